@@ -11,9 +11,18 @@ status() {
   printf '%s' "$code"
 }
 
+# Without etcd the replicas stream from a former primary that serves reads only, and /readiness calls them ready.
+knows_a_leader() {
+  exec 3<>/dev/tcp/127.0.0.1/8008
+  printf 'GET /patroni HTTP/1.0\r\nHost: localhost\r\n\r\n' >&3
+  local answer
+  answer=$(cat <&3)
+  [[ $answer == *'"patroni"'* && $answer != *'"cluster_unlocked"'* ]]
+}
+
 case "${1:-}" in
-  # PostgreSQL runs, and as a replica it streams.
-  node) [ "$(status 8008 /readiness)" = 200 ] ;;
+  # PostgreSQL runs, as a replica it streams, and somebody leads.
+  node) [ "$(status 8008 /readiness)" = 200 ] && knows_a_leader ;;
   pooler)
     if [ ! -e /run/pgdba/was-ready ]; then
       export PGCONNECT_TIMEOUT=5
