@@ -99,8 +99,8 @@ Decision Core::Impl::step(const View& view) {
   v = &view;
   now = view.now;
   d = Decision{};
-  d.wake_at = now + std::min<Duration>(b.ttl / 3, 10s);
-  d.observe_every = std::clamp<Duration>(b.ttl / 6, 250ms, 1s);
+  d.wake_at = now + std::min<Duration>(b.ttl / 3, waits::kLongestSleep);
+  d.observe_every = b.observe_every;
   if (exiting) return std::move(d);
   if (first) begin();
   if (!stopped()) {
@@ -277,7 +277,7 @@ void Core::Impl::mark_panic() {
 
 // The guardian ends what a dead postmaster leaves behind; when it died before it was done, we do (G1).
 void Core::Impl::end_leftovers() {
-  if (!stopped() || pg().all_dead || !local_ready() || now < std::max(server.stopped_since, server.leftovers_at) + 1s) return;
+  if (!stopped() || pg().all_dead || !local_ready() || now < std::max(server.stopped_since, server.leftovers_at) + waits::kGuardianCleansUp) return;
   server.leftovers_at = now;
   stop_now("processes of a dead postmaster are left");
 }
@@ -371,7 +371,7 @@ void Core::Impl::requests() {
 // A start has ended. One that fails at once (a port in use, a library that is gone) is not tried in a tight loop.
 void Core::Impl::started(bool ok, const std::string& text) {
   retry.failed_starts = ok ? 0 : retry.failed_starts + 1;
-  retry.start_at = ok ? BootTime{} : now + std::min<Duration>(5s, 25ms * (1 << std::min(retry.failed_starts, 8)));
+  retry.start_at = ok ? BootTime{} : now + std::min<Duration>(waits::kStartAgainAtMost, waits::kStartAgain * (1 << std::min(retry.failed_starts, 8)));
   if (!orders.restart.request || !orders.restart.stopped) return;
   emit(Answer{*orders.restart.request, ok, ok ? "restarted successfully" : "restart failed: " + text}, "postgres was stopped and started");
   orders.restart.answered = orders.restart.request;

@@ -60,7 +60,7 @@ bool Core::Impl::restart_outgrown() {
   }
   if (server.outgrown_since == BootTime{}) server.outgrown_since = now;
   const long before = std::ranges::count_if(c().members, [&](const auto& m) { return m.first < self.name && m.first != leader_name(); });
-  const BootTime at = server.outgrown_since + before * 2s;
+  const BootTime at = server.outgrown_since + before * waits::kTurnToRestart;
   d.state = "the replay is paused until a restart: the primary has greater settings";
   if (now < at) {
     wake(at);

@@ -170,16 +170,16 @@ void Core::Impl::keep_member_key() {
     return x;
   };
   bool shape_changed = !(shape(m) == shape(member_key.value));
-  bool due = now >= member_key.written_at + std::clamp<Duration>(b.ttl / 3, 1s, 10s) && !(m == member_key.value);
+  bool due = now >= member_key.written_at + b.publish_every && !(m == member_key.value);
   // While nobody leads, and after a reset of etcd, what is said here must be known to be new.
   // Also when somebody else has seen etcd replaced, and waits for the word of all.
   const bool asked = own != c().members.end() && std::ranges::any_of(c().members, [&](const auto& other) {
                        return other.second.value.etcd_reset && other.second.mod > own->second.mod;
                      });
-  bool word = now >= member_key.written_at + 1s && (etcd.reset_at || !c().leader || asked);
+  bool word = now >= member_key.written_at + waits::kRetry && (etcd.reset_at || !c().leader || asked);
   if (!lease_changed && !missing && !shape_changed && !due && !word && !member_key.lost) return;
   if (!lane_idle(Lane::dcs)) return;
-  if ((missing || member_key.lost) && now < member_key.written_at + 200ms && !lease_changed && !shape_changed) return;
+  if ((missing || member_key.lost) && now < member_key.written_at + waits::kRetrySoon && !lease_changed && !shape_changed) return;
   emit(Txn{{}, {Write{Key{KeyKind::member, self.name}, m, lease.id()}}, {}}, "member key", TxnFor::member);
   member_key.value = m;
   member_key.lease = lease.id();

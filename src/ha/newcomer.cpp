@@ -71,7 +71,7 @@ bool Core::Impl::bring_in() {
   observe(100ms);
   for (const Completion& done : v->completed) {
     if (done.id != new_cluster.backup.id || done.outcome != Completion::Outcome::failed) continue;
-    new_cluster.backup.retry_at = now + 10s;
+    new_cluster.backup.retry_at = now + waits::kRetryLater;
     new_cluster.backup.problem = done.text;
   }
   if (n.standby || (n.started_elsewhere && running() && pg().answers->in_recovery)) {

@@ -134,7 +134,7 @@ void Core::Impl::become_primary() {
   }
   if (tenure.promote_given) {
     d.state = "promoting";
-    if (now >= tenure.promote_since + std::max<Duration>(b.ttl, 5s)) {
+    if (now >= tenure.promote_since + std::max<Duration>(b.ttl, waits::kPromotion)) {
       tenure.promotion_failed = true;
       stop_now("the promotion did not finish");
     }
@@ -246,11 +246,10 @@ bool Core::Impl::end_is_on(const SyncNames& names) const {
 
 // Members that are, or a moment ago were, fit to be synchronous: streaming, caught up, not leaving. Best first.
 std::vector<std::string> Core::Impl::active_members() {
-  Duration grace = std::clamp<Duration>(b.ttl / 2, 1s, 5s);
   for (const model::ReplicationRow& row : pg().answers->replication) {
     if (row.state != "streaming" || !c().members.contains(row.application_name)) continue;
     StandbyStream& stream = tenure.streams[row.application_name];
-    if (now > stream.last_streaming + grace) {  // a new stretch: it must reach what was written before it came
+    if (now > stream.last_streaming + b.reconnect_grace) {  // a new stretch: it must reach what was written before it came
       stream.caught_up = false;
       stream.join_at = pg().answers->flush_lsn;  // the insert position is ahead of it until somebody writes again
     }
@@ -263,7 +262,7 @@ std::vector<std::string> Core::Impl::active_members() {
     if (member == c().members.end() || name == self.name) continue;
     const model::Member& m = member->second.value;
     if (m.leaving_sync) gone.push_back(name);  // its data is about to be other data, which has to catch up first (W9)
-    if (m.tags.nosync || m.leaving_sync || now > stream.last_streaming + grace || !stream.caught_up) continue;
+    if (m.tags.nosync || m.leaving_sync || now > stream.last_streaming + b.reconnect_grace || !stream.caught_up) continue;
     if (recorded({name})) active.push_back(name);  // D2
   }
   for (const std::string& name : gone) tenure.streams.erase(name);
@@ -327,7 +326,7 @@ void Core::Impl::carry_out(const SyncStep& step, const std::vector<Compare>& unc
       break;
     case SyncStep::What::write_wal:
       observe(20ms);
-      if (now >= upkeep.wal_written_at + 200ms) {
+      if (now >= upkeep.wal_written_at + waits::kRetrySoon) {
         upkeep.wal_written_at = now;
         emit(WriteWal{}, step.reason);
       }
@@ -403,14 +402,14 @@ void Core::Impl::housekeeping() {
     } else if (keep_slots(true)) {
     } else if (pg().loaded && !pg().loaded->gate_closed) {
       // Somebody's function in its place may not let itself be replaced: asking twice a second would fill the logs.
-      if (!pg().answers->pooler_auth_present && now >= std::max(tenure.since + 1s, tenure.pooler_auth_at + 10s)) {
+      if (!pg().answers->pooler_auth_present && now >= std::max(tenure.since + waits::kClientsReturn, tenure.pooler_auth_at + waits::kRetryLater)) {
         tenure.pooler_auth_at = now;
         emit(EnsurePoolerAuth{}, "the pooler's role or function is missing or not as it should be");
       }
     }
   }
   // Not while clients wait: it has the disk and the checkpointer to itself for its time.
-  const bool serves = (pg().loaded && !pg().loaded->gate_closed) || now >= tenure.since + 3s;
+  const bool serves = (pg().loaded && !pg().loaded->gate_closed) || now >= tenure.since + waits::kGateOpens;
   if (serves && !tenure.checkpoint_done && !tenure.checkpoint_asked && !under_way<Checkpoint>()) {
     tenure.checkpoint_asked = true;
     emit(Checkpoint{}, "after promotion, so that pg_rewind sees the new timeline");
@@ -434,7 +433,7 @@ void Core::Impl::housekeeping() {
     return;
   }
   if (serves && write_history()) return;
-  if (now >= upkeep.status_at + std::clamp<Duration>(b.ttl / 3, 1s, 10s)) {
+  if (now >= upkeep.status_at + b.publish_every) {
     const model::Status status = slots.planner.status(slots_input(true));
     upkeep.status_at = now;
     if (!c().status || !(c().status->value == status)) {

@@ -64,7 +64,7 @@ void Core::Impl::keep_record() {
   for (const auto& [number, timeline] : c().timelines) next.timelines[number] = timeline.value;
   disk.compared_with = c().revision;
   if (disk.record == next) return;
-  retry.record_at = now + 200ms;
+  retry.record_at = now + waits::kRetrySoon;
   emit(KeepRecord{std::move(next)}, "what is needed should etcd lose its data");
 }
 
@@ -110,8 +110,8 @@ void Core::Impl::publish_data_key() {
   if (!no_cluster()) return void(emit(Txn{{}, {}, {key}}, "etcd knows the cluster", TxnFor::upkeep));
   if (!have) {
     if (disk.gone_since == BootTime{}) disk.gone_since = now;
-    if (now >= disk.gone_since + 10s) return void(emit(Txn{{}, {}, {key}}, "the data directory is empty", TxnFor::upkeep));
-    wake(disk.gone_since + 10s);
+    if (now >= disk.gone_since + waits::kDataReturns) return void(emit(Txn{{}, {}, {key}}, "the data directory is empty", TxnFor::upkeep));
+    wake(disk.gone_since + waits::kDataReturns);
   }
   DataWord word = data_word();
   if (!have) word.position.reset();
@@ -277,7 +277,7 @@ void Core::Impl::order_recovery(const Request& request) {
     refusal = fmt::format("this data belongs to the database {}, the cluster to {}", pg().control->system_id, c().initialize->value);
   }
   if (orders.recovery.request != request.id) orders.recovery.since = now;
-  const BootTime until = orders.recovery.since + std::max<Duration>(3 * b.ttl, 30s);
+  const BootTime until = orders.recovery.since + std::max<Duration>(3 * b.ttl, waits::kOrderedRecovery);
   if (refusal.empty() && now >= until) refusal = "the lock could not be taken in time: " + orders.recovery.state;
   if (refusal.empty()) {
     orders.recovery.request = request.id;

@@ -43,7 +43,7 @@ bool Core::Impl::keep_slots(bool leads) {
   if (keep_logical_slots(plan, leads)) return true;
   if (plan.drop.empty() && plan.make.empty() && plan.advance.empty()) return false;
   // Whoever streams waits for its slot; that one moves on, or goes, is in no hurry.
-  const BootTime next = slots.given_at + (plan.make.empty() ? Duration(1s) : Duration(200ms));
+  const BootTime next = slots.given_at + (plan.make.empty() ? waits::kRetry : waits::kRetrySoon);
   if (now < next) {
     wake(next);
     return false;
@@ -58,19 +58,19 @@ bool Core::Impl::keep_logical_slots(const SlotsPlan& plan, bool leads) {
     // Each standby stops for it. They take turns, so that those who wait for a confirmation have somebody.
     if (slots.copies_wanted.first != plan.copy) slots.copies_wanted = {plan.copy, now};
     const auto rank = std::ranges::count_if(c().members, [&](const auto& m) { return m.first < self.name && m.first != leader_name(); });
-    const BootTime turn = slots.copies_wanted.second + 1s + rank * 10s;
+    const BootTime turn = slots.copies_wanted.second + waits::kSlotsSettle + rank * waits::kTurnToCopySlots;
     auto leader = c().members.find(leader_name());
     if (now < turn) {
       wake(turn);
     } else if (leader != c().members.end() && !pg().novote) {
-      slots.copies_wanted.second = now + 30s;  // not again at once, if it fails
+      slots.copies_wanted.second = now + waits::kCopySlotsAgain;  // not again at once, if it fails
       emit(CopySlots{plan.copy, leader->first, leader->second.value.conn_url}, "declared logical slots that this standby lacks");
       return true;
     }
   }
   if (plan.make_logical.empty()) slots.problem.clear();
   if ((plan.make_logical.empty() && plan.advance_logical.empty()) || under_way<TendLogicalSlots>()) return false;
-  if (now < slots.logical_given_at + (plan.make_logical.empty() ? 1s : 5s)) return false;
+  if (now < slots.logical_given_at + (plan.make_logical.empty() ? waits::kRetry : waits::kMakeSlotAgain)) return false;
   slots.logical_given_at = now;
   emit(TendLogicalSlots{plan.make_logical, plan.advance_logical}, "declared logical slots");
   return false;
@@ -91,11 +91,11 @@ bool Core::Impl::lacks_wal(const std::string& leader, const model::Member& membe
   const auto& up = v->upstream;
   const bool answered = up && up->from == leader && !up->in_recovery && up->next == missing.at && up->asked_at >= patient;
   if (!answered || now >= up->asked_at + waits::kNextWal) {
-    if (!under_way<FetchHistory>() && now >= rejoining.history_asked + 1s) {
+    if (!under_way<FetchHistory>() && now >= rejoining.history_asked + waits::kRetry) {
       rejoining.history_asked = now;
       emit(FetchHistory{leader, member.conn_url, missing.at}, "does the leader still have the WAL that this member needs?");
     }
-    wake(now + 1s);
+    wake(now + waits::kRetry);
   }
   if (!answered || !up->removed || missing.at >= up->flush_lsn) return false;
   missing.gone = fmt::format("WAL from {} on is gone from {}{}", format_lsn(missing.at), leader, a.has_archive ? " and not in the archive" : "");

@@ -53,7 +53,7 @@ void Core::Impl::note_service() {
   if (not_serving.first == BootTime{}) not_serving = {now, now, {}};
   if (tries_to_serve() && not_serving.recovering == BootTime{}) not_serving.recovering = now;
   if (!tries_to_serve() && not_serving.recovering != BootTime{}) {
-    if (now > not_serving.recovering + 1s) not_serving.since = now;
+    if (now > not_serving.recovering + waits::kRealRecovery) not_serving.since = now;
     not_serving.recovering = {};
   }
   if (now < may_try_until()) wake(may_try_until());

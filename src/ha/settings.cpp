@@ -10,6 +10,9 @@ Budgets budgets_for(Duration ttl) {
   b.renew_every = ttl / 6;
   b.margin = std::clamp<Duration>(ttl / 15, 100ms, 1s);
   b.stop_budget = std::clamp<Duration>(ttl / 12, 150ms, 2s);
+  b.observe_every = std::clamp<Duration>(ttl / 6, 250ms, 1s);
+  b.publish_every = std::clamp<Duration>(ttl / 3, 1s, 10s);
+  b.reconnect_grace = std::clamp<Duration>(ttl / 2, 1s, 5s);
   b.suspect_gap = 200ms;
   b.rank_step = 150ms;
   b.freeze_proof = 400ms;

@@ -33,6 +33,9 @@ struct Budgets {
   Duration renew_every;   // ttl / 6: a stall of 60 % of ttl still leaves a renewal before the deadline
   Duration margin;        // clock drift and the time between etcd's answer and our reading of it
   Duration stop_budget;   // an immediate stop must be done this long before the deadline
+  Duration observe_every{};     // between two readings of PostgreSQL while nothing happens
+  Duration publish_every{};     // between two writes of a position to etcd
+  Duration reconnect_grace{};   // a standby whose stream has ended stays in the sync set for so long
   Duration suspect_gap;   // between the two failed probes of 4.2
   Duration rank_step;     // candidate of rank k waits k times this
   Duration freeze_proof;  // then the postmaster is stopped instead

@@ -262,7 +262,7 @@ void Core::Impl::rewind_or_clone(const std::string& why, bool rewindable) {
   const bool may_clone = use_pg_rewind && self.remove_data_on_rewind_failure;
   if (may_clone || (!rewind && self.remove_data_on_diverged_timelines)) return rejoin(why, true);
   if (rewind) {  // the source may be another one, or keep more WAL, by and by
-    retry.clone_at = std::max(retry.clone_at, rejoining.failed_rewinds.at + 10s);
+    retry.clone_at = std::max(retry.clone_at, rejoining.failed_rewinds.at + waits::kRetryLater);
     rejoin(why, false);
   }
   observe(1s);

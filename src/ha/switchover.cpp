@@ -18,12 +18,12 @@ using State = model::Switchover::State;
 
 // Whoever streamed to the end and may lead. They all have the shutdown record, or will have it, so failover_priority decides.
 std::string Core::Impl::last_standby() const {
-  BootTime newest = now - 10s;
+  BootTime newest = now - waits::kStreamedLately;
   for (const auto& [name, stream] : tenure.streams) newest = std::max(newest, stream.last_streaming);
   std::string best;
   for (const auto& [name, member] : c().members) {
     auto stream = tenure.streams.find(name);
-    if (!may_take_over(name, member.value) || stream == tenure.streams.end() || stream->second.last_streaming + 1s < newest) continue;
+    if (!may_take_over(name, member.value) || stream == tenure.streams.end() || stream->second.last_streaming + waits::kStreamedToTheEnd < newest) continue;
     if (best.empty() || member.value.tags.failover_priority > c().members.at(best).value.tags.failover_priority) best = name;
   }
   return best;
@@ -61,7 +61,7 @@ void Core::Impl::end_archiving_when_needed() {
   });
   if (!sync_wanted() || others >= sync_node_count()) return;
   // A command that is cut off may leave half a file in the archive.
-  const BootTime until = leader_seen_first(c().term ? c().term->value.term : 0) + 1s;
+  const BootTime until = leader_seen_first(c().term ? c().term->value.term : 0) + waits::kArchiveCommand;
   if (now >= until) return stop_now(fmt::format("writes on {} wait for this member; the agent archives the rest", leader));
   wake(until);
 }
@@ -173,7 +173,7 @@ bool Core::Impl::request_is_due(const model::FailoverRequest& r) {
       wake(now + std::min<Duration>(std::chrono::duration_cast<Duration>(*r.scheduled_at - v->wall), 1s));
       return false;
     }
-    if (v->wall - *r.scheduled_at > std::chrono::seconds(15) + b.ttl) {
+    if (v->wall - *r.scheduled_at > waits::kScheduleOverdue + b.ttl) {
       clear_failover_key("the scheduled time has passed long ago");
       return false;
     }
@@ -257,13 +257,12 @@ void Core::Impl::note_switching() {
     orders.under_way = false;
     return;
   }
-  constexpr Duration kAWhile = 60s;
   const model::TermRecord& t = c().term->value;
   const bool is_open = c().switchover && c().switchover->value.term == t.term && c().switchover->value.from == t.leader &&
                        (c().switchover->value.state == State::draining || c().switchover->value.state == State::stopped);
   bool part = is_open && (c().switchover->value.from == self.name || c().switchover->value.to == self.name);
   if (t.cause == "switchover" || t.cause == "handover" || t.cause == "recovery") {
-    const bool fresh = c().config->mod < c().term->mod || now < leader_seen_first(t.term) + kAWhile;
+    const bool fresh = c().config->mod < c().term->mod || now < leader_seen_first(t.term) + waits::kSwitchoverBeforePause;
     // Stopped, pg_control tells of the last checkpoint only; the history file comes with the timeline.
     const bool on_it = running() ? pg().answers->timeline >= t.timeline
                                  : !present() || pg().control->timeline >= t.timeline || pg().timeline_starts.contains(t.timeline);
@@ -293,7 +292,7 @@ void Core::Impl::begin_switchover(const std::string& candidate, bool by_failover
   s.term = newest_term;
   s.reason = by_failover_key ? fmt::format("switchover from {}, as an operator asked", self.name) : fmt::format("switchover: the agent of {} was stopped", self.name);
   draining.grace = std::max(v->drain_timeout.value_or(b.switchover_grace), waits::kPoolersHold);
-  s.hold_ms = to_ms(draining.grace + b.fast_stop + 2s);
+  s.hold_ms = to_ms(draining.grace + b.fast_stop + waits::kHoldAfterStop);
   draining.poolers.clear();
   for (const auto& [id, pooler] : c().poolers) draining.poolers.insert(id);
   draining.since = now;
@@ -389,7 +388,7 @@ void Core::Impl::shut_down() {
   observe(20ms);
   wake(now + 100ms);
   // Whoever waits for etcd here waits for ever. The lease of the lock is over by now, and an agent may die at any time.
-  bool etcd_is_away = now >= orders.shutdown->since + 1s && now >= c().as_of + b.ttl;
+  bool etcd_is_away = now >= orders.shutdown->since + waits::kEtcdReturns && now >= c().as_of + b.ttl;
   if (stopped() && etcd_is_away && local_ready()) return leave("postgres is stopped, and etcd does not answer");
   bool announced = c().intents.contains(self.name) || orders.shutdown->force;
   Duration fast = orders.shutdown->force ? Duration(0) : b.fast_stop;
