@@ -337,6 +337,7 @@ wire::NodeStatus Agent::status() const {
   in.name = settings_.name;
   in.tags = settings_.tags;
   in.warnings = warnings();
+  in.situation = log_.state();
   in.config_revision = config_shown_;
   wire::NodeStatus out = make_status(in);
   if (planned_) {

@@ -124,6 +124,7 @@ wire::NodeStatus make_status(const StatusInput& in) {
   own.gate_open = !(pg.loaded && pg.loaded->gate_closed);
   own.no_data = pg.measured_at != BootTime{} && pg.data != model::DataDir::present;
   own.warnings = in.warnings;
+  own.situation = in.situation;
   own.config_revision = in.config_revision;
   status.pgdba = own;
   return status;

@@ -169,6 +169,9 @@ std::optional<JsonValue> pid_json(const std::optional<pid_t>& pid) {
   return pid ? std::optional<JsonValue>(int{*pid}) : std::nullopt;
 }
 
+// Empty for a member that is silent or runs Patroni.
+std::string situation_of(const MemberSight& member) { return member.status && member.status->pgdba ? member.status->pgdba->situation : std::string(); }
+
 JsonValue member_json(const Target& target, const MemberSight& member, const MachineSight* machine) {
   JsonValue out;
   out.set("name", member.name);
@@ -183,6 +186,7 @@ JsonValue member_json(const Target& target, const MemberSight& member, const Mac
   out.set("received_lsn", member.received ? JsonValue(format_lsn(*member.received)) : JsonValue());
   out.set("lag_bytes", member.lag_bytes).set("lag_seconds", member.lag_seconds).set("sync_state", member.sync_state);
   out.set("pending_restart", member.pending_restart);
+  if (const std::string situation = situation_of(member); !situation.empty()) out.set("situation", situation);
   if (!machine || !target.local) return out;
   auto node = std::ranges::find(machine->nodes, member.name, &MachineSight::Part::name);
   if (node == machine->nodes.end()) return out;
@@ -421,6 +425,11 @@ std::string status_text(const Terminal& terminal, const Target& target, const Fu
   if (sight.answers > 0)
     out += terminal.tint(Tint::dim, fmt::format("   data {} ms old", to_ms(now - sight.measured_at)));
   out += "\n" + status_table(sight).render(terminal);
+  for (const MemberSight& member : sight.members) {
+    const std::string situation = situation_of(member);
+    const bool at_rest = situation.empty() || situation.find("no action.") != std::string::npos;  // the table says it all
+    if (!at_rest) out += fmt::format("{}: {}\n", member.name, situation);
+  }
   if (full.machine) {
     std::vector<std::string> parts;
     for (const EtcdSight& member : full.machine->etcd)

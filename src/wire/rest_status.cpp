@@ -62,6 +62,7 @@ void write_pgdba(JsonWriter& w, const PgdbaStatus& p) {
   w.boolean("frozen", p.frozen).boolean("gate_open", p.gate_open);
   if (p.no_data) w.boolean("no_data", true);
   if (p.config_revision != 0) w.integer("config_revision", p.config_revision);
+  if (!p.situation.empty()) w.text("situation", p.situation);
   if (!p.warnings.empty()) {
     w.key("warnings").begin_array();
     for (const std::string& warning : p.warnings) w.text(warning);
@@ -90,6 +91,7 @@ std::optional<PgdbaStatus> pgdba_of(const js::object& parent) {
   p.gate_open = !gate || !gate->is_bool() || gate->get_bool();
   p.no_data = true_of(*object, "no_data");
   p.config_revision = integer_of(*object, "config_revision").value_or(0);
+  p.situation = text_of(*object, "situation").value_or("");
   if (const js::array* warnings = array_of(*object, "warnings")) {
     for (const js::value& warning : *warnings) {
       if (warning.is_string()) p.warnings.emplace_back(view(warning.get_string()));

@@ -60,6 +60,7 @@ struct PgdbaStatus {
   bool no_data = false;                     // its data directory is empty, or marked as half-made: nothing of it counts
   int64_t config_revision = 0;              // of the dynamic configuration: what its PostgreSQL makes of that one is seen here
   std::vector<std::string> warnings{};      // sentences that `status` shows
+  std::string situation{};                  // what the member does or waits for, as its log has said last
   bool operator==(const PgdbaStatus&) const = default;
 };
 
