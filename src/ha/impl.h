@@ -304,6 +304,8 @@ struct Core::Impl {
   [[nodiscard]] bool begins_a_timeline() const;
   void start_as_primary(const std::string& why);
   void lead();
+  void warn_of_missing_standbys();
+  [[nodiscard]] BootTime commits_alone_from() const;
   void warn_of_strict_mode();
   SyncInput sync_input();
   void carry_out(const SyncStep& step, const std::vector<Compare>& unchanged, model::PgConfig& want);

@@ -183,8 +183,16 @@ void Core::Impl::warn_of_strict_mode() {
   d.warnings.emplace_back("No active replication connections from Patroni members and synchronous_mode_strict is requested. Commits will be delayed.");
 }
 
+void Core::Impl::warn_of_missing_standbys() {
+  if (!sync_wanted() || !sync_active() || config().synchronous_mode_strict || c().sync->value.standbys.empty()) return;
+  if (!pg().answers->replication.empty() || tenure.active_streamed_at == BootTime{} || now < tenure.active_streamed_at + waits::kStandbyStreams) return;
+  d.warnings.push_back(fmt::format("no standby streams: commits wait until one is back, or for ttl ({} s) since the last one left; then this leader commits alone",
+                                   std::chrono::round<std::chrono::seconds>(b.ttl).count()));
+}
+
 void Core::Impl::lead() {
   warn_of_wal();
+  warn_of_missing_standbys();
   warn_of_strict_mode();
   if (!pg().loaded) {
     observe(50ms);
@@ -192,6 +200,7 @@ void Core::Impl::lead() {
   }
   if (upkeep.led_incarnation != pg().incarnation) {
     upkeep.led_incarnation = pg().incarnation;
+    tenure.active_streamed_at = {};
     sync.restart(SyncDuty::Postmaster::fresh);
   }
   tenure.crashed = false;
@@ -270,9 +279,17 @@ std::vector<std::string> Core::Impl::active_members() {
     auto listed = [&](const std::string& name) { return sync_active() && c().sync->value.standbys.contains(name); };
     std::ranges::stable_sort(active, [&](const std::string& x, const std::string& y) { return listed(x) && !listed(y); });
   }
+  if (tenure.active_streamed_at == BootTime{}) tenure.active_streamed_at = now;  // nobody could stream while the server started
+  for (const std::string& name : active) tenure.active_streamed_at = std::max(tenure.active_streamed_at, tenure.streams.at(name).last_streaming);
   if (active.empty() && !tenure.active_empty) tenure.active_since_empty = now;
   tenure.active_empty = active.empty();
   return active;
+}
+
+// The lease time counts from the end of the last stream: a standby's time to connect again is part of it. No promise rests on this
+// wait, for the compare on `sync` decides between a leader that goes on alone and voters that elect (W6).
+BootTime Core::Impl::commits_alone_from() const {
+  return std::max({tenure.active_streamed_at, tenure.active_since_empty - b.reconnect_grace, tenure.since}) + b.ttl;
 }
 
 SyncInput Core::Impl::sync_input() {
@@ -291,14 +308,13 @@ SyncInput Core::Impl::sync_input() {
   for (const auto& [name, member] : c().members) {
     in.leaving = in.leaving || (member.value.leaving_sync && in.sync && in.sync->standbys.contains(name));
   }
-  BootTime empty_since = std::max(tenure.active_since_empty, tenure.since);
   // Who has said that it leaves is not waited for.
   const bool all_leave = in.sync && !in.sync->standbys.empty() && std::ranges::all_of(in.sync->standbys, [&](const std::string& name) {
     auto member = c().members.find(name);
     return member != c().members.end() && member->second.value.leaving_sync;
   });
-  in.may_degrade = !in.active.empty() || all_leave || now >= empty_since + b.ttl;
-  if (!in.may_degrade) wake(empty_since + b.ttl);
+  in.may_degrade = !in.active.empty() || all_leave || now >= commits_alone_from();
+  if (!in.may_degrade) wake(commits_alone_from());
   return in;
 }
 

@@ -45,6 +45,7 @@ struct Tenure {
   BootTime pooler_auth_at{};      // EnsurePoolerAuth was given out
   bool active_empty = false;      // nobody is fit to be synchronous
   BootTime active_since_empty{};
+  BootTime active_streamed_at{};  // when somebody who is fit for that was last seen to stream
   std::map<std::string, StandbyStream> streams;
   NotServing not_serving;
 };

@@ -30,6 +30,19 @@ TEST(Words, strict_mode_without_a_standby_is_a_warning) {
   EXPECT_TRUE(a.warnings.empty()) << a.warnings.front();
 }
 
+// The first commit waited for the lease time and half of it again, and nothing said why.
+TEST(Words, without_standbys_commits_wait_for_the_lease_time_and_a_warning_says_so) {
+  Rig a("a");
+  a.run("wait 2s\nb: lost\nc: lost\nwait 1s");
+  ASSERT_EQ(a.warnings.size(), 1U);
+  EXPECT_TRUE(a.warnings.front().starts_with("no standby streams: commits wait until one is back, or for ttl (3 s)")) << a.warnings.front();
+  a.run("wait 1s");
+  EXPECT_FALSE(a.etcd.sync->value.standbys.empty());
+  a.run("wait 1s");
+  EXPECT_TRUE(a.etcd.sync->value.standbys.empty());
+  EXPECT_TRUE(a.warnings.empty()) << a.warnings.front();
+}
+
 // It said "a rewind was interrupted: cloning" during a rewind that went well: its own mark of a half-made directory.
 TEST(Words, a_rewind_under_way_is_called_a_rewind) {
   Rig a("a");
