@@ -290,7 +290,11 @@ void Core::Impl::begin_switchover(const std::string& candidate, bool by_failover
   s.from = self.name;
   s.to = candidate;
   s.term = newest_term;
-  s.reason = by_failover_key ? fmt::format("switchover from {}, as an operator asked", self.name) : fmt::format("switchover: the agent of {} was stopped", self.name);
+  s.reason = fmt::format("switchover: the agent of {} was stopped", self.name);
+  if (by_failover_key) {
+    const std::string& who = c().failover->value.asked_by;
+    s.reason = fmt::format("switchover from {}, as {} asked", self.name, who.empty() ? "an operator" : who);
+  }
   draining.grace = std::max(v->drain_timeout.value_or(b.switchover_grace), waits::kPoolersHold);
   s.hold_ms = to_ms(draining.grace + b.fast_stop + waits::kHoldAfterStop);
   draining.poolers.clear();

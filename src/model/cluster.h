@@ -130,6 +130,7 @@ struct FailoverRequest {
   std::string leader;     // set: a switchover away from it
   std::string candidate;  // empty: any
   std::optional<WallTime> scheduled_at;
+  std::string asked_by{};  // ours: the user and address of the REST request, for the history
   [[nodiscard]] bool present() const { return !leader.empty() || !candidate.empty(); }
   bool operator==(const FailoverRequest&) const = default;
 };

@@ -205,6 +205,7 @@ Result<model::FailoverRequest> parse_failover(std::string_view text) {
   if (!object) return request;
   request.leader = text_of(*object, "leader").value_or("");
   request.candidate = text_of(*object, "member").value_or("");
+  request.asked_by = text_of(*object, "pgdba_asked_by").value_or("");
   if (const js::value* at = find(*object, "scheduled_at"); at && !at->is_null()) {
     // A time that cannot be read must not turn into "now": as 1970 the request is stale, and the leader clears it.
     auto moment = at->is_string() ? parse_moment(view(at->get_string())) : std::nullopt;
@@ -219,6 +220,7 @@ std::string format_failover(const model::FailoverRequest& request) {
   write_filled(w, "leader", request.leader);
   write_filled(w, "member", request.candidate);
   if (request.scheduled_at) w.text("scheduled_at", format_moment(*request.scheduled_at));
+  write_filled(w, "pgdba_asked_by", request.asked_by);
   w.end_object();
   return w.take();
 }

@@ -33,6 +33,7 @@ class Api {
     wire::RestTarget target;
     bool json = false;  // the client sent JSON: it gets {"message": …} in place of plain text
     std::optional<std::string_view> body;
+    std::string caller{};  // "admin at 10.0.0.7"
   };
 
   net::Response read(const Call& call, wire::Route route) const;

@@ -81,6 +81,7 @@ Task<RestAnswer> Api::switchover(const Call& call, bool is_switchover) {
   if (request->switchover) order.leader = request->leader;
   order.candidate = request->candidate;
   order.scheduled_at = request->scheduled_at;
+  order.asked_by = call.caller;
   dcs::Txn txn;
   const std::string key(wire::keys::failover);
   txn.compares.push_back(dcs::Compare::mod_is(key, view->failover ? view->failover->mod : 0));
