@@ -315,10 +315,14 @@ void read_ctl(Section& top, AgentSettings& settings) {
 void warn_conflict(Section& s, const YamlNode& tags, const char* flag, const char* priority) {
   const YamlNode* a = tags.find(flag);
   const YamlNode* b = tags.find(priority);
-  if (!a || !b || a->kind != Kind::boolean || b->kind != Kind::integer || a->boolean == (b->integer <= 0)) return;
-  const char* word = a->boolean ? "True" : "False";
+  if (!a || !b) return;
+  // Templates quote their values, and the tags count all the same.
+  const std::optional<bool> set = a->kind == Kind::boolean ? std::optional(a->boolean) : parse_bool(a->text);
+  const std::optional<int64_t> number = b->kind == Kind::integer ? std::optional(b->integer) : parse_int(trim(b->text));
+  if (!set || !number || *set == (*number <= 0)) return;
+  const char* word = *set ? "True" : "False";
   s.warn("tags", fmt::format("Conflicting configuration between {}: {} and {}: {}. Defaulting to {}: {}", flag, word,
-                             priority, b->integer, flag, word));
+                             priority, *number, flag, word));
 }
 
 void read_tags(Section& top, AgentSettings& settings) {

@@ -523,6 +523,7 @@ TEST(PatroniYaml, contradicting_tags) {
             "Defaulting to nofailover: True\n"
             "patroni.yml:12: tags: Conflicting configuration between nosync: False and sync_priority: 0. Defaulting to "
             "nosync: False\n");
+  EXPECT_EQ(with("tags", "tags: {nofailover: true, failover_priority: '1', nosync: 'false', sync_priority: '0'}").warnings, r.warnings);
   EXPECT_FALSE(with("tags", "tags: []").ok());
 }
 
