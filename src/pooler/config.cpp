@@ -125,6 +125,7 @@ std::vector<std::string> load_auth_files(Loaded& loaded) {
       errors.push_back("auth_ident_file: " + maps.error().text);
     }
   }
+  for (std::string& warning : conf::missing_maps(loaded.hba, loaded.ident)) loaded.warnings.push_back(std::move(warning));
   return errors;
 }
 
