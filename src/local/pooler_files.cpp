@@ -19,7 +19,7 @@ std::string pooler_ini_text(const ClusterFile& cluster) {
 ; Any database, on the primary, whoever that is. While there is none, transactions wait.
 * = role=primary
 ; A name that ends in _ro leads to the database without it, on a replica that is at most so far behind (if none is, on the
-; primary). A database that is really called like that needs an entry of its own in {6}.
+; primary). A database that is really called like that is found by the line above.
 *_ro = role=replica max_lag=16MB
 
 [pgbouncer]
@@ -63,8 +63,7 @@ std::string own_ini_text(const std::vector<std::string>& databases) {
 ; default_pool_size = 50
 
 [databases]
-; For a database whose name really ends in _ro:
-; sales_ro = role=primary
+; reports = dbname=sales role=replica pool_size=5
 )";
   for (const std::string& line : databases) out += line + "\n";
   return out;

@@ -147,6 +147,14 @@ bool Core::kill_client(uint64_t shown_id) {
   return false;
 }
 
+void Core::close_clients(const Database& of, const Farewell& farewell) {
+  std::vector<Client*> clients;
+  for (Client& client : clients_) {
+    if (client.pool != nullptr && client.pool->database == &of) clients.push_back(&client);
+  }
+  for (Client* client : clients) close_client(*client, farewell);
+}
+
 void Core::set_disabled(std::string_view database, bool disabled) {
   if (disabled) {
     disabled_.emplace(database);

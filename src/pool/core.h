@@ -167,6 +167,7 @@ class Core {
   // The id as people see it: PgBouncer's has 31 bits.
   static uint64_t shown_id(const Conn& conn) { return conn.id & 0x7fffffff; }
   bool kill_client(uint64_t shown_id);     // false: there is none
+  void close_clients(const Database& of, const Farewell& farewell);
   void set_disabled(std::string_view database, bool disabled);  // refuses new clients
   [[nodiscard]] bool paused(std::string_view database) const;   // itself, not because everything is
   [[nodiscard]] bool disabled(std::string_view database) const { return disabled_.contains(database); }

@@ -116,6 +116,11 @@ pool::Tls ClientDirectory::tls_policy(const pool::Client& client) {
 
 ClientDirectory::Found ClientDirectory::find_entry(std::string_view name) const {
   if (const auto* own = conf::find_database(loaded_->config, name)) return {own, name};
+  if (const Found best = by_suffix(name); best.conf != nullptr && !is_real(name)) return best;
+  return {conf::find_template(loaded_->config), name};
+}
+
+ClientDirectory::Found ClientDirectory::by_suffix(std::string_view name) const {
   Found best;
   for (const conf::DatabaseEntry& entry : loaded_->config.databases) {
     if (entry.is_template() || !entry.name.starts_with('*')) continue;
@@ -123,8 +128,7 @@ ClientDirectory::Found ClientDirectory::find_entry(std::string_view name) const 
     if (name.size() <= suffix.size() || !name.ends_with(suffix)) continue;
     if (best.conf == nullptr || best.conf->name.size() < entry.name.size()) best = {&entry, name.substr(0, name.size() - suffix.size())};
   }
-  if (best.conf != nullptr) return best;
-  return {conf::find_template(loaded_->config), name};
+  return best;
 }
 
 bool ClientDirectory::has_database(std::string_view name) const { return name == kConsole || find_entry(name).conf != nullptr; }
@@ -224,6 +228,11 @@ pool::Method ClientDirectory::method_for(const pool::Client& client, std::string
 }
 
 pool::Directory::Lookup ClientDirectory::secret_of(pool::Client& client, std::string_view database, std::string_view user) {
+  if (ask_whether_real(client, database)) return {.pending = true, .secret = {}};
+  return find_secret(client, database, user);
+}
+
+pool::Directory::Lookup ClientDirectory::find_secret(pool::Client& client, std::string_view database, std::string_view user) {
   const Secret no_password{std::string()};
   if (database == kConsole && owns_process(client)) return {.pending = false, .secret = no_password};
   // Users of PAM need not be known to us, as in PgBouncer; those of LDAP do.
@@ -258,18 +267,20 @@ pool::Directory::Lookup ClientDirectory::secret_of(pool::Client& client, std::st
   if (!core.is_open(asked->route)) {
     if (auto cached = secrets_.secret(user)) return {.secret = *cached};
   }
-  ask_for_secret(client, *asked, rules, user);
+  ask(client, *asked, rules.auth_user, rules.auth_query, {.user = std::string(user), .there = there});
   return {.pending = true, .secret = {}};
 }
 
-void ClientDirectory::ask_for_secret(pool::Client& client, pool::Database& asked, const conf::PoolRules& rules, std::string_view user) {
+void ClientDirectory::ask(pool::Client& client, pool::Database& asked, const std::string& as, std::string_view sql, Question question) {
   pool::Core& core = worker_->core();
-  pool::Client& own = core.open_own(core.pool_for(asked, rules.auth_user, settings_of(rules.auth_user)));
-  questions_[&own] = {.waiting = client.id, .user = std::string(user), .there = rules.auth_dbname.empty(), .answer = {}, .asked_at = core.now()};
+  pool::Client& own = core.open_own(core.pool_for(asked, as, settings_of(as)));
+  question.waiting = client.id;
+  question.asked_at = core.now();
+  const Question& open = questions_[&own] = std::move(question);
   worker_->remember(client);
   std::string request;
-  const wire::Value value = user;
-  wire::append_parse(request, "", rules.auth_query, {});
+  const wire::Value value = open.database.empty() ? open.user : open.database;
+  wire::append_parse(request, "", sql, {});
   wire::append_bind(request, "", "", {&value, 1});
   wire::append_describe(request, 'P', "");
   wire::append_execute(request, "");
@@ -294,6 +305,9 @@ void ClientDirectory::answered(pool::Client& own, bool ended, std::optional<Secr
   if (found == questions_.end()) return;
   Question question = std::move(found->second);
   questions_.erase(found);
+  if (!question.database.empty()) {
+    return name_answered(ended ? nullptr : &own, question, problem.empty() ? std::optional(secret.has_value()) : std::nullopt);
+  }
   if (!problem.empty()) {
     log::warning("pooler", "{} (auth_query for {})", problem, question.user);
     secret = secrets_.secret(question.user);
@@ -376,10 +390,14 @@ std::vector<pool::Database*> ClientDirectory::filled() {
   return found;
 }
 
+bool ClientDirectory::was_answered_before(const Question& question) {
+  return question.database.empty() ? secrets_.secret(question.user).has_value() : databases_.contains(question.database);
+}
+
 void ClientDirectory::tick(pool::Moment now) {
   std::vector<pool::Client*> late;
   for (const auto& [own, question] : questions_) {
-    if (now - question.asked_at > kKnownSecretAfter && secrets_.secret(question.user)) late.push_back(own);
+    if (now - question.asked_at > kKnownSecretAfter && was_answered_before(question)) late.push_back(own);
   }
   for (pool::Client* own : late) answered(*own, false, std::nullopt, "no answer yet; an earlier one is used");
 }
@@ -440,7 +458,7 @@ void ClientDirectory::forget_client(const pool::Client& client, const pool::Data
 void ClientDirectory::answer_from_memory() {
   std::vector<pool::Client*> known;
   for (const auto& [own, question] : questions_) {
-    if (own->pool->database->route == pool::Route::primary && secrets_.secret(question.user)) known.push_back(own);
+    if (own->pool->database->route == pool::Route::primary && was_answered_before(question)) known.push_back(own);
   }
   for (pool::Client* own : known) answered(*own, false, std::nullopt, "nobody leads just now");
 }

@@ -9,6 +9,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <unordered_map>
 
@@ -56,6 +57,8 @@ class ClientDirectory : public pool::Directory {
   void each_database(const std::function<void(const pool::Database&, const conf::DatabaseEntry&)>& call) const;
   // Whether a client may ask for it. Makes none of "*".
   [[nodiscard]] bool has_database(std::string_view name) const;
+  // A "*_suffix" entry fits this name, but the server has a database that is called so.
+  [[nodiscard]] bool is_real(std::string_view name) const { return real_names_.contains(name); }
   // The address of the next server for this entry; hosts take turns.
   Result<Target> target_of(const pool::Pool& pool);
 
@@ -91,9 +94,10 @@ class ClientDirectory : public pool::Directory {
  private:
   struct Question {
     uint64_t waiting = 0;  // the client's id
-    std::string user;
-    bool there = false;  // in the client's own database
-    std::string answer;  // bytes so far
+    std::string user{};      // whose secret is asked for, or
+    std::string database{};  // of which it is asked whether it exists
+    bool there = false;      // in the client's own database
+    std::string answer{};    // bytes so far
     pool::Moment asked_at = 0;
   };
   struct Entry {
@@ -120,6 +124,12 @@ class ClientDirectory : public pool::Directory {
     std::string_view name;  // on the server, unless the entry has a dbname
   };
   [[nodiscard]] Found find_entry(std::string_view name) const;
+  [[nodiscard]] Found by_suffix(std::string_view name) const;
+  // real_names.cpp
+  bool ask_whether_real(pool::Client& client, std::string_view name);
+  void name_answered(pool::Client* own, const Question& question, std::optional<bool> real);
+  void note_real(const std::string& name, bool real);
+
   static pool::Database make_database(const Found& found, std::string_view requested);
   void settle_servers(const Entry& entry);
   // The members that may serve this route now. `slack`: by how much max_lag may be exceeded.
@@ -128,7 +138,9 @@ class ClientDirectory : public pool::Directory {
   bool owns_process(const pool::Client& client) const;
   void note_change(const pool::RouteState& before, bool moved);
   Result<Target> cluster_target(const pool::Pool& pool, const Entry& entry);
-  void ask_for_secret(pool::Client& client, pool::Database& asked, const conf::PoolRules& rules, std::string_view user);
+  Lookup find_secret(pool::Client& client, std::string_view database, std::string_view user);
+  void ask(pool::Client& client, pool::Database& asked, const std::string& as, std::string_view sql, Question question);
+  bool was_answered_before(const Question& question);
   void answer_from_memory();
   void derive_stored(const std::string& last);
   void answered(pool::Client& own, bool ended, std::optional<Secret> secret, std::string_view problem, bool of_config = false);
@@ -148,6 +160,7 @@ class ClientDirectory : public pool::Directory {
   uint64_t derivation_ = 0;     // counts the reloads
   std::map<std::string, std::unique_ptr<Entry>, std::less<>> databases_;
   std::map<std::string, std::unique_ptr<pool::User>, std::less<>> users_;
+  std::set<std::string, std::less<>> real_names_;
   std::unordered_map<pool::Client*, Question> questions_;     // by our own client
   std::unordered_map<pool::Pool*, pool::Moment> empty_since_;
   pool::Moment swept_at_ = 0;

@@ -92,6 +92,8 @@ class Worker : public pool::Host {
   // The question is answered: our own client goes, in the next round, and the one that waited goes on.
   // `problem`: it is refused with that instead.
   void finish_own(pool::Client* own, uint64_t waiting, std::optional<Secret> secret, std::string problem = {}, std::string sqlstate = "08006");
+  // The same, for another way to go on.
+  void after_own(pool::Client* own, uint64_t waiting, std::function<void(pool::Client&)> go_on);
   // What suspect_leader() calls, on this worker's thread. Before run().
   void on_suspicion(std::function<void()> look) { look_ = std::move(look); }
   // Servers at an address that this name does not have any more end as they are released.
@@ -172,6 +174,7 @@ class Worker : public pool::Host {
     Worker* to = nullptr;
     Socket* socket = nullptr;
     pool::Transfer transfer;
+    bool real = false;  // what ClientDirectory::is_real() said of its database here
   };
   std::vector<Departure> departures_;
   std::unordered_set<Socket*> sockets_;

@@ -29,7 +29,8 @@ void Worker::make_way_elsewhere(std::string_view server_database) {
 void Worker::give_to_worker(size_t worker, pool::Transfer transfer) {
   Socket* socket = socket_of(*transfer.server);
   socket->leaving = true;
-  departures_.push_back({colleagues_[worker].get(), socket, std::move(transfer)});
+  const bool real = directory_.is_real(transfer.database);
+  departures_.push_back({colleagues_[worker].get(), socket, std::move(transfer), real});
 }
 
 void Worker::depart() {
@@ -39,7 +40,13 @@ void Worker::depart() {
     sockets_.erase(socket);
     if (socket->queued) std::erase(again_, socket);
     socket->queued = false;
-    each.to->post([to = each.to, socket, transfer = std::move(each.transfer)]() mutable { to->take_over(std::move(transfer), socket); });
+    each.to->post([to = each.to, socket, real = each.real, transfer = std::move(each.transfer)]() mutable {
+      if (to->directory_.is_real(transfer.database) != real) {  // the name leads to another database there
+        transfer.server->close_when_free = true;
+        transfer.server->close_reason = "database configuration changed";
+      }
+      to->take_over(std::move(transfer), socket);
+    });
   }
   departures_.clear();
 }

@@ -92,17 +92,21 @@ void Worker::later(pool::Client& own, std::string request) {
 }
 
 void Worker::finish_own(pool::Client* own, uint64_t waiting, std::optional<Secret> secret, std::string problem, std::string sqlstate) {
+  after_own(own, waiting, [this, secret = std::move(secret), problem = std::move(problem), sqlstate = std::move(sqlstate)](pool::Client& client) {
+    if (problem.empty()) core_.secret_found(client, secret);
+    else core_.close_client(client, {.sqlstate = sqlstate, .text = problem});
+  });
+}
+
+void Worker::after_own(pool::Client* own, uint64_t waiting, std::function<void(pool::Client&)> go_on) {
   uint64_t own_id = 0;
   if (own != nullptr) {
     own_id = own->id;
     waiting_[own_id] = own;
   }
-  post([this, own_id, waiting, secret = std::move(secret), problem = std::move(problem), sqlstate = std::move(sqlstate)] {
+  post([this, own_id, waiting, go_on = std::move(go_on)] {
     if (auto* conn = alive(own_id)) core_.client_gone(static_cast<pool::Client&>(*conn));
-    auto* conn = alive(waiting);
-    if (conn == nullptr) return;
-    if (problem.empty()) core_.secret_found(static_cast<pool::Client&>(*conn), secret);
-    else core_.close_client(static_cast<pool::Client&>(*conn), {.sqlstate = sqlstate, .text = problem});
+    if (auto* conn = alive(waiting)) go_on(static_cast<pool::Client&>(*conn));
   });
 }
 

@@ -47,14 +47,12 @@ def test_up_again_says_that_it_runs(cluster):
 
 
 def test_a_line_of_the_user_survives_the_next_up(cluster):
-    """The line for a database that is really called sales_ro was deleted, and its clients read sales."""
-    for name in ("sales", "sales_ro"):
-        cluster.primary().sql(f"create database {name}")
+    """It was deleted, and its clients were led elsewhere."""
     with open(os.path.join(cluster.data_dir, "pooler", "local.ini"), "a") as own:
-        own.write("sales_ro = role=primary\n")
+        own.write("sales = dbname=postgres role=primary\n")
     cluster.act("stop", "pooler", wait=True)
     cluster.up()
-    assert ask(cluster.pooled("sales_ro").conninfo(read_write=True), "select current_database()", 5) == ("sales_ro",)
+    assert ask(cluster.pooled("sales").conninfo(read_write=True), "select current_database()", 5) == ("postgres",)
 
 
 @pytest.mark.long
