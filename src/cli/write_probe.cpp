@@ -69,18 +69,18 @@ struct WriteProbe::Impl {
     ++acknowledged;
   }
 
-  // One per node: only one of them succeeds at a time.
-  Task<void> try_node(net::PgTarget target) {
+  // One for the pooler, or one per node, of which only one succeeds at a time.
+  Task<void> write_on(net::PgTarget target, Duration patience) {
     net::PgConnection db(loop);
     for (;;) {
       if (!db.is_open()) {
-        auto connected = co_await db.connect(target, loop.after(500ms));
+        auto connected = co_await db.connect(target, loop.after(patience / 4));
         if (!connected) {
           co_await loop.sleep_for(20ms);
           continue;
         }
       }
-      auto rows = co_await db.query(kWrite, {}, loop.after(2s));
+      auto rows = co_await db.query(kWrite, {}, loop.after(patience));
       if (wrote(rows)) note(loop.now());
       co_await loop.sleep_for(wrote(rows) ? 10ms : 20ms);
     }
@@ -89,8 +89,13 @@ struct WriteProbe::Impl {
 
 WriteProbe::WriteProbe(const Target& target) : impl_(std::make_unique<Impl>()) {
   net::forget_libpq_environment();  // PGPASSWORD of whoever calls would beat the passfile
-  for (const auto& node : target.local->nodes)
-    impl_->loop.spawn(impl_->try_node(superuser_at(*target.local, node.pg_port)), "probe of " + node.name);
+  const local::ClusterFile& cluster = *target.local;
+  // Applications wait for the drain and for the pooler's new connections, too; a client of the nodes sees neither.
+  if (cluster.pooler_port != 0 && write_once(impl_->loop, cluster, cluster.pooler_port, 1s)) {
+    impl_->loop.spawn(impl_->write_on(superuser_at(cluster, cluster.pooler_port), 60s), "probe of the pooler");
+  } else {
+    for (const auto& node : cluster.nodes) impl_->loop.spawn(impl_->write_on(superuser_at(cluster, node.pg_port), 2s), "probe of " + node.name);
+  }
   impl_->thread = std::thread([impl = impl_.get()] { impl->loop.run(); });
 }
 

@@ -1,5 +1,6 @@
-// How long writes are away, measured as a client sees it: one small committed write after the other, to whichever node
-// takes it, each 10 ms, from a thread of its own. What counts is the longest time between two acknowledged ones.
+// How long writes are away, measured as a client sees it: one small committed write after the other, through the pooler
+// or, where none answers, to whichever node takes it, each 10 ms, from a thread of its own.
+// What counts is the longest time between two acknowledged ones.
 //
 // Works where this user has the cluster's password (made by `up`). It writes pg_logical_emit_message: WAL, no table.
 #pragma once
