@@ -66,8 +66,8 @@ Agent::Agent(Parts parts)
       site_(loop_, *this, api_, film_) {
   hands_.on_exit = [this](int code) { exit_code_ = code; };
   hands_.on_answer = [this](const ha::Answer& answer) {
-    std::erase_if(requests_, [&](const ha::Request& request) { return request.id == answer.request; });
-    if (auto waiting = answers_.find(answer.request); waiting != answers_.end()) waiting->second = answer;
+    std::erase_if(orders_.requests, [&](const ha::Request& request) { return request.id == answer.request; });
+    if (auto waiting = orders_.answers.find(answer.request); waiting != orders_.answers.end()) waiting->second = answer;
     changed_.notify();
   };
 }
@@ -114,13 +114,13 @@ Task<int> Agent::run() {
   while (!exit_code_) {
     step();
     if (exit_code_) break;
-    co_await wake_.wait_until(next_step_);
+    co_await wake_.wait_until(steps_.next_at);
     // A core that contradicts itself must not take the loop away from the lease.
     const BootTime now = loop_.now();
-    if (now > burst_since_ + kBurst) {
-      burst_since_ = now;
-      burst_ = 0;
-    } else if (++burst_ > kMostStepsPerBurst) {
+    if (now > steps_.burst_since + kBurst) {
+      steps_.burst_since = now;
+      steps_.burst = 0;
+    } else if (++steps_.burst > kMostStepsPerBurst) {
       log::warning(kLog, "more than {} steps in {} ms, slowing down: {}", kMostStepsPerBurst, to_ms(kBurst), log_.state());
       co_await loop_.sleep_for(20ms);
     }
@@ -201,10 +201,10 @@ void Agent::stop_requested() {
     wake_.notify();
     return;
   }
-  auto shutdown = std::find_if(requests_.begin(), requests_.end(), [](const ha::Request& r) { return r.kind == ha::Request::Kind::shutdown; });
-  if (shutdown == requests_.end()) {
+  auto shutdown = std::find_if(orders_.requests.begin(), orders_.requests.end(), [](const ha::Request& r) { return r.kind == ha::Request::Kind::shutdown; });
+  if (shutdown == orders_.requests.end()) {
     log::info(kLog, "stopping on request");
-    requests_.push_back({next_request_++, ha::Request::Kind::shutdown, false});
+    orders_.requests.push_back({orders_.next_id++, ha::Request::Kind::shutdown, false});
   } else if (!shutdown->force) {
     log::info(kLog, "stopping on request, without waiting for clients");
     shutdown->force = true;
@@ -228,13 +228,13 @@ void Agent::note_cluster() {
   watch_.want_fresh(ttl / 5);
   std::map<std::string, std::string> urls;
   for (const auto& [name, member] : view->members) urls[name] = member.value.conn_url;
-  if (urls != members_told_) {
-    members_told_ = urls;
+  if (urls != told_.members) {
+    told_.members = urls;
     local_.set_members(std::move(urls));
   }
-  if (view->unreadable != unreadable_told_) {
-    unreadable_told_ = view->unreadable;
-    for (const auto& [key, revision] : unreadable_told_) log::warning("etcd", "the value of {} cannot be read revision={}", key, revision);
+  if (view->unreadable != told_.unreadable) {
+    told_.unreadable = view->unreadable;
+    for (const auto& [key, revision] : told_.unreadable) log::warning("etcd", "the value of {} cannot be read revision={}", key, revision);
   }
 }
 
@@ -270,7 +270,7 @@ ha::View Agent::take_view() {
   view.guardian_page = local_.page();
   view.peers = hands_.peers;
   view.upstream = hands_.upstream;
-  view.requests = requests_;
+  view.requests = orders_.requests;
   view.drain_timeout = longest_drain(view.cluster);
   if (planned_) view.scheduled_restart = record_of(*planned_);
   for (ha::Completion& completion : lanes_.take_completed()) {
@@ -299,7 +299,7 @@ void Agent::follow_plan() {
   if (verdict.due == RestartDue::wait) return;
   if (verdict.due == RestartDue::now) {
     log::info(kLog, "the time of the scheduled restart has come");
-    requests_.push_back({next_request_++, ha::Request::Kind::restart, false});
+    orders_.requests.push_back({orders_.next_id++, ha::Request::Kind::restart, false});
   } else {
     log::warning(kLog, "the scheduled restart is dropped: {}", verdict.why);
   }
@@ -310,13 +310,13 @@ void Agent::step() {
   follow_plan();
   const ha::View view = take_view();
   ha::Decision decision = core_->step(view);
-  leaders_.note(view.cluster, cluster_fresh(), view.now);
-  ++steps_;
-  actions_ += decision.actions.size();
+  tally_.leaders.note(view.cluster, cluster_fresh(), view.now);
+  ++tally_.steps;
+  tally_.actions += decision.actions.size();
   log_.decided(decision, view.now);
-  next_step_ = decision.wake_at;
-  warnings_ = decision.warnings;
-  if (planned_) next_step_ = std::min(next_step_, loop_.after(500ms));
+  steps_.next_at = decision.wake_at;
+  steps_.warnings = decision.warnings;
+  if (planned_) steps_.next_at = std::min(steps_.next_at, loop_.after(500ms));
   local_.observe_every(decision.observe_every);
   lanes_.submit(std::move(decision.actions));
   changed_.notify();
@@ -348,7 +348,7 @@ wire::NodeStatus Agent::status() const {
 }
 
 std::vector<std::string> Agent::warnings() const {
-  std::vector<std::string> out = warnings_;
+  std::vector<std::string> out = steps_.warnings;
   const pg::Archiver::Standing& archive = local_.unarchived();
   if (archive.waiting > 0 && !archive.problem.empty()) {
     out.push_back(fmt::format("{} WAL files that it wrote as the primary are not archived yet: {}", archive.waiting, archive.problem));
@@ -373,15 +373,15 @@ bool Agent::believes_leader() const { return core_->status(loop_.now()).leader; 
 
 Lsn Agent::leader_lsn() const { return agent::leader_lsn(local_.reading(), watch_.view()); }
 
-Duration Agent::late() const { return std::max<Duration>(Duration{0}, loop_.now() - next_step_); }
+Duration Agent::late() const { return std::max<Duration>(Duration{0}, loop_.now() - steps_.next_at); }
 
 std::vector<wire::OwnMetric> Agent::metrics() const {
-  OwnFigures figures{.pg = local_.reading(), .leaders = leaders_, .surroundings = surroundings_};
+  OwnFigures figures{.pg = local_.reading(), .leaders = tally_.leaders, .surroundings = tally_.surroundings};
   figures.cluster = watch_.view();
   figures.now = loop_.now();
   figures.standing = core_->status(figures.now);
-  figures.steps = steps_;
-  figures.actions = actions_;
+  figures.steps = tally_.steps;
+  figures.actions = tally_.actions;
   figures.unarchived = local_.unarchived().waiting;
   figures.lines_dropped = log::dropped();
   if (server_) {
@@ -395,7 +395,7 @@ std::vector<wire::OwnMetric> Agent::metrics() const {
 Task<void> Agent::watch_surroundings() {
   const std::function<Surroundings()> look = [layout = local_.settings().layout] { return look_around(layout); };
   for (;;) {
-    surroundings_ = co_await loop_.offload(look);
+    tally_.surroundings = co_await loop_.offload(look);
     co_await loop_.sleep_for(kLookAround);
   }
 }
@@ -428,16 +428,16 @@ Task<Result<net::Response>> Agent::pass_on(std::string api_url, net::Request req
 }
 
 Task<Result<ha::Answer>> Agent::operate(ha::Request::Kind kind, bool force, BootTime deadline) {
-  const uint64_t id = next_request_++;
-  requests_.push_back({id, kind, force});
-  answers_[id] = std::nullopt;
+  const uint64_t id = orders_.next_id++;
+  orders_.requests.push_back({id, kind, force});
+  orders_.answers[id] = std::nullopt;
   wake_.notify();
-  while (!answers_[id] && loop_.now() < deadline) co_await changed_.wait_until(std::min(deadline, loop_.after(1s)));
-  std::optional<ha::Answer> answer = std::move(answers_[id]);
-  answers_.erase(id);
+  while (!orders_.answers[id] && loop_.now() < deadline) co_await changed_.wait_until(std::min(deadline, loop_.after(1s)));
+  std::optional<ha::Answer> answer = std::move(orders_.answers[id]);
+  orders_.answers.erase(id);
   if (!answer) {
     if (kind == ha::Request::Kind::restart) {
-      std::erase_if(requests_, [id](const ha::Request& request) { return request.id == id; });
+      std::erase_if(orders_.requests, [id](const ha::Request& request) { return request.id == id; });
       log::warning(kLog, "whoever asked for a restart has given up waiting: unless it has begun, it is dropped");
       wake_.notify();
     }

@@ -112,24 +112,32 @@ class Agent final : public rest::Node {
   std::unique_ptr<net::HttpServer> server_;
   ActionLog log_;
 
-  BootTime next_step_{};
-  std::vector<std::string> warnings_;  // of the last decision
-  std::vector<ha::Request> requests_;
-  std::map<uint64_t, std::optional<ha::Answer>> answers_;  // of those that a REST request waits for
-  uint64_t next_request_ = 1;
+  struct Steps {
+    BootTime next_at{};
+    std::vector<std::string> warnings;  // of the last decision
+    BootTime burst_since{};
+    int burst = 0;
+  } steps_;
+  struct Orders {
+    std::vector<ha::Request> requests;
+    std::map<uint64_t, std::optional<ha::Answer>> answers;  // of those that a REST request waits for
+    uint64_t next_id = 1;
+  } orders_;
+  struct Tally {  // is only shown in the metrics
+    LeaderTally leaders;
+    Surroundings surroundings;
+    uint64_t steps = 0;
+    uint64_t actions = 0;
+  } tally_;
+  struct Told {
+    std::map<std::string, std::string> members;  // conn_urls as the observer knows them
+    std::map<std::string, model::Revision> unreadable;
+  } told_;
   std::optional<PlannedRestart> planned_;
   ha::ActionId next_own_action_ = kOwnActions;
   Rendering rendering_;
   model::Revision config_shown_ = 0;  // PostgreSQL has the parameters of this revision, and the last reading what it makes of them
   std::optional<int> exit_code_;
-  LeaderTally leaders_;       // these two are only shown in the metrics
-  Surroundings surroundings_;
-  uint64_t steps_ = 0;
-  uint64_t actions_ = 0;
-  BootTime burst_since_{};
-  int burst_ = 0;
-  std::map<std::string, std::string> members_told_;  // conn_urls as the observer knows them
-  std::map<std::string, model::Revision> unreadable_told_;
   std::function<Result<conf::AgentSettings>()> read_settings_;
 };
 
