@@ -90,7 +90,7 @@ bool Core::Impl::bring_in() {
     return true;
   }
   if (!present() || !local_ready() || !dcs_ready()) {
-    d.state = "this data begins a new cluster";
+    d.state = under_way<FinishRecovery>() ? "finishing the recovery of the backup in this data directory" : "this data begins a new cluster";
     return true;
   }
   if (n.started_elsewhere) {

@@ -287,6 +287,8 @@ Task<Result<void>> recovered(Server& server, int64_t log_start, BootTime deadlin
 Task<Result<void>> finish_recovery(Server& server, std::string config_dir, Progress* progress, BootTime deadline) {
   const Layout layout = server.settings().layout;
   if (auto stopped = co_await server.make_sure_stopped(deadline); !stopped) co_return stopped;
+  // A member's backup looks like a directory at rest. A reading would put standby.signal back, and the recovery would never end.
+  const Server::JobMark job(server);
   if (progress != nullptr) progress->step = "recovery of the backup";
   std::function<Result<void>()> prepare = [layout] { return prepare_recovery(layout); };
   if (auto prepared = co_await server.on_files(prepare); !prepared) co_return prepared;

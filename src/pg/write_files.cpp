@@ -80,10 +80,12 @@ Result<bool> clean_auto_conf(const Layout& layout) {
 Result<Written> write_files(const Settings& settings, FileInputs inputs, const PgConfig& config,
                             const Install& install) {
   const Layout& layout = settings.layout;
-  if (inputs.pg_hba.empty()) {
+  // Somebody's server gets our files for the first time: its own rules are kept for its way back.
+  const bool found = !exists(layout.base_conf()) && !exists(layout.initdb_mark()) && !exists(layout.unusable_mark());
+  if (inputs.pg_hba.empty() || found) {
     auto lines = first_hba(layout);
     if (!lines) return tl::unexpected(lines.error());
-    inputs.pg_hba = std::move(*lines);
+    if (inputs.pg_hba.empty()) inputs.pg_hba = std::move(*lines);
   }
   RenderedFiles files = render(settings, inputs, config, install, os_user());
   Written out;

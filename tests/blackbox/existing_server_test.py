@@ -7,6 +7,7 @@ import glob
 import json
 import os
 import pwd
+import re
 import shutil
 import subprocess
 import threading
@@ -19,6 +20,7 @@ from harness.client import Session, ask
 from harness.cluster import PROGRAM, fresh_folder
 from harness.journal import Endpoints
 from harness.servers import Etcd, Server, as_user, http, kill_everything_below
+from harness.tree import ROOT
 from harness.waiting import stays, wait_until
 
 USER = "postgres" if os.geteuid() == 0 else None
@@ -242,6 +244,27 @@ def test_restored_backup_finishes_its_recovery_and_leads(site):
     site.wait_leader("node1")
     assert site.sql("node1", "select string_agg(a::text, ' ' order by a) from mine")[0] == "1 2"
     assert site.sql("node1", "create table more (i int)") == ()
+
+
+def test_a_base_backup_of_the_leader_is_restored_with_and_without_pgdba(site):
+    """It has standby.signal, like every member's directory, and must not stay a standby for that."""
+    site.initdb("node1", ports.free_ports(1)[0])
+    agent = site.agent("node1")
+    site.wait_leader("node1")
+    site.sql("node1", "create table mine as select 42 as a")
+    for copy in ("node2", "plain"):
+        site.run(f"{BIN}/pg_basebackup", "-h", "127.0.0.1", "-p", site.ports["node1"], "-U", "postgres", "-D", site.make(copy) + "/data", "-c", "fast")
+    agent.stop()
+    site.etcd.ctl("del", "--prefix", "/service/")
+    site.agent("node2")
+    site.wait_leader("node2")
+    assert site.sql("node2", "insert into mine table mine returning a") == ("42",)
+
+    steps = re.findall(r"```sh\n(.*?)```", (ROOT / "docs" / "existing-server.md").read_text().split("Settings in the data directory itself:")[1], re.S)
+    site.run("sh", "-ec", "".join(steps).replace("/srv/pgdata", site.data("plain")))
+    site.ports["plain"] = site.ports["node1"]
+    site.start("plain")
+    assert site.sql("plain", "insert into mine table mine returning a") == ("42",)
 
 
 def test_data_of_a_standby_is_left_alone(site):
