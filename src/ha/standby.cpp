@@ -128,6 +128,8 @@ bool Core::Impl::without_data() {
   } else if (under_way<Rewind>() || under_way<Clone>()) {  // the mark of a half-made directory is that of this very job
     d.state = fmt::format("{} from {}", under_way<Rewind>() ? "rewinding" : "cloning", leader_name());
     observe(100ms);
+  } else if (pg().data == model::DataDir::unusable && pg().measured_at < given.local_done_at) {  // or of one that has ended since
+    observe(20ms);
   } else if (pg().data == model::DataDir::unusable) {
     rejoin(pg().unusable_why, true);
   } else {
