@@ -58,6 +58,7 @@ void Core::Impl::absorb() {
         }
         if (std::holds_alternative<Clone>(was.body) && orders.reinitialize) {
           emit(Answer{*orders.reinitialize, ok, ok ? "reinitialized" : "reinitialize failed: " + done.text}, "clone ended");
+          orders.reinitialized = orders.reinitialize;
           orders.reinitialize.reset();
         }
         break;

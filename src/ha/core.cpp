@@ -353,7 +353,7 @@ void Core::Impl::requests() {
         order_recovery(r);
         break;
       case Request::Kind::reinitialize:
-        if (orders.reinitialize == r.id) break;
+        if (orders.reinitialize == r.id || orders.reinitialized == r.id) break;
         if (owner() || leader_name() == self.name) {
           emit(Answer{r.id, false, "I am the leader, can not reinitialize"}, "the leader holds the data");
         } else if (!c().leader) {
