@@ -207,24 +207,5 @@ TEST(Core, a_server_that_does_not_answer_may_be_a_primary_when_its_files_do_not_
   }
 }
 
-// An older write of the member key landed after the newer one, and the leader never read what that had said.
-TEST(Core, a_member_key_that_was_overwritten_is_written_again) {
-  Following it;
-  for (int i = 0; i < 100; ++i) it.step();
-  const auto writes = [&] {
-    return std::count_if(it.given.begin(), it.given.end(), [](const Action& action) {
-      const auto* txn = std::get_if<Txn>(&action.body);
-      return txn != nullptr && !txn->puts.empty() && txn->puts.front().key.kind == model::KeyKind::member;
-    });
-  };
-  const auto before = writes();
-  EXPECT_GT(before, 0);
-  for (int i = 0; i < 20; ++i) it.step();
-  EXPECT_EQ(writes(), before);
-  it.cluster.members["b"].mod = ++it.cluster.revision;
-  for (int i = 0; i < 20; ++i) it.step();
-  EXPECT_GT(writes(), before);
-}
-
 }  // namespace
 }  // namespace pgdba::ha

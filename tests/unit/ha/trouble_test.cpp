@@ -285,5 +285,20 @@ TEST(Trouble, a_copy_may_lead_in_asynchronous_mode) {
   }
 }
 
+// An older write of the member key landed after the newer one, and the leader never read what that had said.
+TEST(Trouble, a_member_key_that_was_overwritten_is_written_again) {
+  Rig b("b");
+  b.run("wait 5s");
+  const auto written = b.etcd.members.at("b");
+  b.run("wait 2s");
+  EXPECT_EQ(b.etcd.members.at("b").mod, written.mod);
+  b.on("an older write lands", [](Rig& rig, const std::string& who) {
+    rig.etcd.members.at(who).value.state = model::PgState::starting;
+    rig.etcd.members.at(who).mod = ++rig.etcd.revision;
+  });
+  b.run("b: an older write lands");
+  EXPECT_TRUE(b.etcd.members.at("b").value == written.value);
+}
+
 }  // namespace
 }  // namespace pgdba::ha

@@ -63,6 +63,18 @@ TEST(Story, without_etcd_the_last_primary_serves_reads) {
   )");
 }
 
+TEST(Story, without_etcd_reads_wait_for_a_standby_in_priority_mode_and_for_nobody_in_asynchronous_mode) {
+  for (const model::SyncMode mode : {model::SyncMode::priority, model::SyncMode::off}) {
+    Story story([mode](Plan& plan) { plan.mode = mode; });
+    story.world().etcd.begin_stall();
+    story.run("a: cut off\nwait 20s");
+    EXPECT_EQ(story.world().node(0).pg.takes_clients(), mode == model::SyncMode::off);
+    story.run("a: reachable again\nwait 10s");
+    EXPECT_TRUE(story.world().node(0).pg.takes_clients());
+    EXPECT_FALSE(story.world().node(0).pg.is_primary());
+  }
+}
+
 // Nobody can know whether the others would keep a row that only this member has.
 TEST(Story, without_etcd_nobody_reads_what_no_other_member_has) {
   Story story;

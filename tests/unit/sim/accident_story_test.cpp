@@ -1,0 +1,127 @@
+// Two things that go wrong at once. Each of these has left a simulated cluster without a leader, or with the wrong one.
+#include "unit/sim/story.h"
+
+namespace pgdba::sim {
+namespace {
+
+// The event befalls the member in the moment in which it has the lock and is no primary yet.
+Story::Event when_elected(const Story::Event& event) {
+  return [event](World& world, int member) {
+    world.when([&world, member] { return world.leader() == member; }, [&world, member, event] { event(world, member); }, 10s);
+  };
+}
+
+TEST(Accident, an_agent_that_restarts_before_its_promotion_goes_on_with_it) {
+  Story story;
+  story.on("agent is killed when elected", when_elected([](World& world, int member) { world.node(member).kill_agent(200ms); }));
+  expect_story(story, R"(
+    b: agent is killed when elected
+    a: postmaster killed
+    until settled
+    > a: writes switchover: postgres died at LSN; b has it all
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
+    > a: start_pg as standby: waiting for b to become the primary of term 4
+    > b: writes leader, sync: the former leader with its own data, term 5
+    > b: promote: leader of term 5
+  )");
+}
+
+TEST(Accident, a_member_that_was_elected_and_never_promoted_is_replaced) {
+  Story story;
+  story.on("loses its power when elected", when_elected([](World& world, int member) { world.node(member).power_off(); }));
+  expect_story(story, R"(
+    b: loses its power when elected
+    a: postmaster killed
+    wait 20s
+    > a: writes switchover: postgres died at LSN; b has it all
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
+    > a: write_freeze_record: enough voters suspect b
+    > c: write_freeze_record: enough voters suspect b
+    > a: writes promise: frozen at LSN on timeline 3
+    > c: writes promise: frozen at LSN on timeline 3
+    > a: writes promise, leader, sync: 2 promises of 2 needed, none ahead of LSN, term 5
+    > a: clear_freeze_record: this member leads now
+    > a: start_pg as standby: to be promoted
+    > c: clear_freeze_record: the promise was consumed
+    > a: promote: leader of term 5
+    > a: writes sync: sync: {b,c} quorum 1 -> {c} quorum 0
+    b: power back
+    until settled
+    > b: start_pg as standby: following a
+    > a: writes sync: sync: {c} quorum 0 -> {b,c} quorum 1
+  )");
+}
+
+TEST(Accident, no_data_is_given_up_for_a_leader_that_has_lost_its_disk) {
+  Story story;
+  expect_story(story, R"(
+    a: power lost
+    a: data lost
+    c: reinit asked
+    a: power back
+    until settled
+    > b: write_freeze_record: no member owns the leader lock
+    > c: write_freeze_record: no member owns the leader lock
+    > b: writes promise: frozen at LSN on timeline 3
+    > c: writes promise: frozen at LSN on timeline 3
+    > b: writes promise, leader, sync: 2 promises of 2 needed, none ahead of LSN, term 4
+    > b: clear_freeze_record: this member leads now
+    > b: promote: leader of term 4
+    > c: clear_freeze_record: the promise was consumed
+    > b: writes sync: no member streams: only this leader may lead from now on
+    > c: stop_pg fast: reinitialize requested
+    > a: clone from b: an empty data directory
+    > c: mark_novote: reinitialize requested
+    > c: clone from b: reinitialize requested
+    > a: start_pg as standby: following b
+    > b: writes sync: sync: leader only -> {a} quorum 0
+    > a: clear_novote: confirmed by the leader
+    > c: answer 1 reinitialized: clone ended
+    > c: start_pg as standby: following b
+    > b: writes sync: sync: {a} quorum 0 -> {a,c} quorum 1
+  )");
+}
+
+TEST(Accident, the_only_voter_of_a_strict_cluster_loses_its_disk) {
+  Story story([](Plan& plan) {
+    plan.members = 2;
+    plan.tags.resize(2);
+    plan.strict = true;
+  });
+  expect_story(story, R"(
+    b: power lost
+    b: data lost
+    b: power back
+    until settled
+    > a: writes sync: the last voters ask to be dropped: their data is to be replaced
+    > b: clone from a: an empty data directory
+    > b: start_pg as standby: following a
+    > a: writes sync: sync: leader only -> {b} quorum 0
+  )");
+}
+
+TEST(Accident, a_former_leader_with_nosync_has_a_vote) {
+  Story story([](Plan& plan) { plan.tags[0].nosync = true; });
+  story.on("loses its power when elected", when_elected([](World& world, int member) { world.node(member).power_off(); }));
+  expect_story(story, R"(
+    b: loses its power when elected
+    a: postmaster killed
+    wait 20s
+    > a: writes switchover: postgres died at LSN; b has it all
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
+    > c: write_freeze_record: enough voters suspect b
+    > a: write_freeze_record: enough voters suspect b
+    > a: writes promise: frozen at LSN on timeline 3
+    > c: writes promise: frozen at LSN on timeline 3
+    > a: writes promise, leader, sync: 2 promises of 2 needed, none ahead of LSN, term 5
+    > a: clear_freeze_record: this member leads now
+    > c: clear_freeze_record: the promise was consumed
+    > a: start_pg as standby: to be promoted
+    > a: promote: leader of term 5
+    > a: writes sync: sync: {b,c} quorum 1 -> {c} quorum 0
+  )");
+  EXPECT_GE(story.world().leader(), 0);
+}
+
+}  // namespace
+}  // namespace pgdba::sim
