@@ -235,12 +235,16 @@ def test_etcd_leader_lost(cluster):
 
 def test_etcd_quorum_lost_and_back(cluster):
     """Without etcd nobody may acknowledge for longer than the lease; with it back, somebody does again."""
+    old = cluster.primary()
     with observed(cluster) as journal:
         for name in ("etcd1", "etcd2"):
             cluster.act("kill", name)
         wait_until("the primary stepped down", RECOVERY, lambda: not cluster.primaries())
         count = journal.count("ok")
         time.sleep(1.0)  # a time in which nothing may happen
+        rows, = wait_until("the last primary serves reads", RECOVERY, lambda: old.sql("select count(*) from journal"))
+        promise(int(rows) >= count, "the last primary does not show all that it has acknowledged")
+        assert f"{old.name}: etcd does not answer: reads only" in cluster.run("status", "--name", cluster.name, code=None).out
         promise(journal.count("ok") == count, "a write was acknowledged without a leader lock")
         for name in ("etcd1", "etcd2"):
             cluster.act("start", name)

@@ -44,3 +44,16 @@ def test_nobody_creates_a_tablespace_that_goes_with_the_container(home):
     docker("exec", home.leader(), "mkdir", "/tmp/more")
     done = home.sh("psql -h localhost -p 6432 -U postgres -c \"create tablespace more location '/tmp/more'\"", check=False)
     assert done.code != 0 and "Permission denied" in done.err and "pg_tblspc" in done.err, done
+
+
+def test_transaction_timeout_ends_no_session_of_the_agents(home):
+    """A switchover has a checkpoint before it, and a commit that has to wait after it."""
+    old = home.leader()
+    new = next(name for name in NODES if name != old)
+    home.sql("alter role postgres set transaction_timeout = '1ms'", port=NODES[old][0])
+    try:
+        home.switchover(new)
+    finally:
+        reset = "PGOPTIONS='-c transaction_timeout=0' psql -h localhost -p {} -U postgres -c 'alter role postgres reset transaction_timeout'"
+        wait_until("the leader takes writes", 60, lambda: home.sh(reset.format(NODES[home.leader()][0])))
+    home.wait_healthy()
