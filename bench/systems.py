@@ -1,4 +1,5 @@
 """The systems behind one set of verbs, so that run.py does the same to both."""
+import contextlib
 import dataclasses
 import os
 import pathlib
@@ -21,11 +22,11 @@ POOL = 20  # servers behind the port that clients use; what `pgdba up` writes
 
 
 class Pgdba:
-    def __init__(self, profile="fast"):
+    def __init__(self, profile="fast", nodes=3):
         self.label = f"pgdba {profile}"
         self.profile = profile
         self._offset = ports.offset()
-        self.cluster = Cluster(fresh_folder(), offset=self._offset.__enter__(), name=f"bench{os.getpid()}", profile=profile)
+        self.cluster = Cluster(fresh_folder(), offset=self._offset.__enter__(), name=f"bench{os.getpid()}", profile=profile, nodes=nodes)
         self.ttl = self.cluster.ttl
 
     def start(self):
@@ -43,6 +44,15 @@ class Pgdba:
 
     def pooled(self):
         return self.cluster.pooled()
+
+    def clients(self):
+        return {"endpoints": self.pooled(), "read_write": False}
+
+    def beside_clients(self, _leader):
+        return contextlib.nullcontext()
+
+    def log(self):
+        return self.cluster.run("logs", "--name", self.cluster.name, "-n", "1000").out
 
     def go_home(self):
         self.wait_ready()
@@ -78,7 +88,7 @@ class Pgdba:
         self.cluster.act("start", name)
 
     def switchover(self, _leader, candidate):
-        self.cluster.run("cluster", "switchover", "--candidate", candidate, "--name", self.cluster.name, "--yes")
+        return self.cluster.run("cluster", "switchover", "--candidate", candidate, "--name", self.cluster.name, "--yes").err
 
     def others(self, leader):
         return [name for name in self.cluster.nodes if name != leader]
