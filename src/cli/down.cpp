@@ -42,57 +42,36 @@ bool nothing_made(const std::string& root) {
   return !local::exists(root) || (local::is_folder(root) && folder_is_free(root));
 }
 
-}  // namespace
-
-Done down(Context& context, const DownOptions& options) {
+// A registered cluster whose folder is gone, or was never filled, has nothing to stop.
+Done forget_unmade(Context& context, const DownOptions& options, const Failure& not_found) {
   Terminal& terminal = context.terminal;
-  auto target = find_managed(context, options.target, "down");
-  if (!target) {
-    // A registered cluster whose folder is gone, or was never filled, has nothing to stop.
-    auto known = options.purge ? context.registry.read() : Outcome<std::vector<Registered>>{};
-    if (!known) return tl::unexpected(target.error());
-    std::string name = options.target.name.empty() && known->size() == 1 ? known->front().name : options.target.name;
-    auto gone = std::ranges::find_if(
-        *known, [&](const Registered& r) { return r.managed && r.compose.empty() && r.name == name && nothing_made(r.root); });
-    if (gone == known->end()) return tl::unexpected(target.error());
-    if (terminal.options().dry_run) {
-      terminal.data(fmt::format("would forget {}\n", name));
-      return Exit::done;
-    }
-    if (auto done = local::remove_tree(gone->root); !done) return tl::unexpected(as_failure(done.error()));
-    if (auto done = context.registry.remove(name); !done) return tl::unexpected(done.error());
-    terminal.say(fmt::format("{} had no files any more; it is forgotten", name));
-    return Exit::done;
-  }
-  if (target->in_containers()) return down_docker(context, options, *target);
-  auto identity = identity_of(*target);
-  if (!identity) return tl::unexpected(identity.error());
-  const local::ClusterFile& cluster = *target->local;
+  auto known = options.purge ? context.registry.read() : Outcome<std::vector<Registered>>{};
+  if (!known) return tl::unexpected(not_found);
+  std::string name = options.target.name.empty() && known->size() == 1 ? known->front().name : options.target.name;
+  auto gone = std::ranges::find_if(
+      *known, [&](const Registered& r) { return r.managed && r.compose.empty() && r.name == name && nothing_made(r.root); });
+  if (gone == known->end()) return tl::unexpected(not_found);
   if (terminal.options().dry_run) {
-    terminal.data(fmt::format("would stop {}{}\n", cluster.name, options.purge ? " and delete " + cluster.root : ""));
+    terminal.data(fmt::format("would forget {}\n", name));
     return Exit::done;
   }
-  if (options.purge) {
-    auto sure = terminal.confirm(
-        fmt::format("This stops cluster {} and deletes all its data in {}. Go on?", cluster.name, cluster.root));
-    if (!sure) return tl::unexpected(sure.error());
-  }
-  local::ActAs act(*identity);
-  auto lock = local::FileLock::take(cluster.root + "/lock", 120s, [&](pid_t pid) {
-    terminal.say(fmt::format("waiting for another pgdba command (process {})", pid));
-  });
-  if (!lock) return tl::unexpected(as_failure(lock.error()));
+  if (auto done = local::remove_tree(gone->root); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = context.registry.remove(name); !done) return tl::unexpected(done.error());
+  terminal.say(fmt::format("{} had no files any more; it is forgotten", name));
+  return Exit::done;
+}
 
-  Machine machine(cluster);
-  bool ran = machine.anything_runs();
+Outcome<void> end_in_order(Context& context, const DownOptions& options, const Target& target, const Machine& machine, bool ran) {
+  Terminal& terminal = context.terminal;
+  const local::ClusterFile& cluster = *target.local;
   // A node that is to stop cleanly asks etcd, and waits for the others.
   for (const std::string& name : options.purge ? std::vector<std::string>{} : machine.names()) {
     if (!machine.report(name).frozen) continue;
     if (auto thawed = machine.thaw(name); !thawed) return tl::unexpected(as_failure(thawed.error()));
     terminal.say(fmt::format("{} was frozen: thawed", name));
   }
-  Rest rest(context.loop, target->credentials, target->tls);
-  FullSight seen = look(rest, *target, 400ms);
+  Rest rest(context.loop, target.credentials, target.tls);
+  FullSight seen = look(rest, target, 400ms);
   std::vector<std::string> replicas, leaders, etcd, etcd_leader;
   for (const auto& node : cluster.nodes) (seen.sight.leader == node.name ? leaders : replicas).push_back(node.name);
   // An etcd leader hands over before it ends, and waits for seconds if the others are just leaving, too.
@@ -117,20 +96,12 @@ Done down(Context& context, const DownOptions& options) {
   for (const std::string& name : killed)
     terminal.warn(fmt::format("{} did not stop within {:.0f} s and was killed; its next start recovers from its WAL",
                               name, options.timeout_s));
+  return {};
+}
 
-  if (!options.purge) {
-    for (const std::string& name : machine.names()) {
-      auto left = machine.processes(name);
-      if (!left.empty())
-        return give_up(Exit::partly, fmt::format("{} still has {} processes", name, left.size()),
-                       "pgdba down" + target->flag());
-    }
-    // `up` takes its default name, whatever other cluster is known.
-    const std::string up = cluster.name == UpOptions{}.name ? "pgdba up" : "pgdba up --name " + cluster.name;
-    terminal.say(ran ? fmt::format("{} is down; its data is in {}, and `{}` brings it back", cluster.name, cluster.root, up)
-                     : fmt::format("{} was down already", cluster.name));
-    return Exit::done;
-  }
+Done delete_cluster(Context& context, const Target& target, const Machine& machine) {
+  Terminal& terminal = context.terminal;
+  const local::ClusterFile& cluster = *target.local;
   terminal.phase("deleting " + cluster.root);
   auto outside = local::remove_outside(cluster);
   if (!outside) return tl::unexpected(as_failure(outside.error()));
@@ -138,12 +109,55 @@ Done down(Context& context, const DownOptions& options) {
   if (!left) return tl::unexpected(as_failure(left.error()));
   if (!left->empty())
     return give_up(Exit::partly, "not everything is gone: " + join(*left, "; "),
-                   "pgdba down" + target->flag() + " --purge");
+                   "pgdba down" + target.flag() + " --purge");
   if (auto done = context.registry.remove(cluster.name); !done) return tl::unexpected(done.error());
   if (!outside->empty())
     terminal.warn(fmt::format("tablespaces or WAL of {} stay outside of its folder, where other servers may use them: {}", cluster.name, join(*outside, ", ")));
   terminal.say(fmt::format("{} is gone: no process, no port ({} looked at), no file is left", cluster.name,
                            cluster.ports().size()));
+  return Exit::done;
+}
+
+}  // namespace
+
+Done down(Context& context, const DownOptions& options) {
+  Terminal& terminal = context.terminal;
+  auto target = find_managed(context, options.target, "down");
+  if (!target) return forget_unmade(context, options, target.error());
+  if (target->in_containers()) return down_docker(context, options, *target);
+  auto identity = identity_of(*target);
+  if (!identity) return tl::unexpected(identity.error());
+  const local::ClusterFile& cluster = *target->local;
+  if (terminal.options().dry_run) {
+    terminal.data(fmt::format("would stop {}{}\n", cluster.name, options.purge ? " and delete " + cluster.root : ""));
+    return Exit::done;
+  }
+  if (options.purge) {
+    auto sure = terminal.confirm(
+        fmt::format("This stops cluster {} and deletes all its data in {}. Go on?", cluster.name, cluster.root));
+    if (!sure) return tl::unexpected(sure.error());
+  }
+  local::ActAs act(*identity);
+  auto lock = local::FileLock::take(cluster.root + "/lock", 120s, [&](pid_t pid) {
+    terminal.say(fmt::format("waiting for another pgdba command (process {})", pid));
+  });
+  if (!lock) return tl::unexpected(as_failure(lock.error()));
+
+  Machine machine(cluster);
+  bool ran = machine.anything_runs();
+  if (auto done = end_in_order(context, options, *target, machine, ran); !done) return tl::unexpected(done.error());
+  if (options.purge) return delete_cluster(context, *target, machine);
+
+  for (const std::string& name : machine.names()) {
+    auto left = machine.processes(name);
+    if (!left.empty())
+      return give_up(Exit::partly, fmt::format("{} still has {} processes", name, left.size()),
+                     "pgdba down" + target->flag());
+  }
+  // `up` takes its default name, whatever other cluster is known.
+  const std::string up = cluster.name == UpOptions{}.name ? "pgdba up" : "pgdba up --name " + cluster.name;
+  terminal.say(ran ? fmt::format("{} is down; its data is in {}, and `{}` brings it back", cluster.name, cluster.root, up)
+                   : fmt::format("{} was down already", cluster.name));
   return Exit::done;
 }
 

@@ -100,6 +100,82 @@ Outcome<bool> in_containers(const Context& context, const UpOptions& options) {
   return docker;
 }
 
+Outcome<void> write_cluster(Context& context, const UpOptions& options, const UpPlan& plan, const Machine& machine, const std::string& root) {
+  const ClusterFile& cluster = plan.cluster;
+  // First where it can be found, then what it is: nothing that was made is forgotten.
+  Registered entry;
+  entry.name = cluster.name;
+  entry.managed = true;
+  entry.root = root;
+  entry.added = cluster.created;
+  if (auto done = context.registry.put(entry); !done) return tl::unexpected(done.error());
+  if (plan.is_new || !options.pg_bin_dir.empty() || options.monitoring) {
+    if (auto done = local::write_cluster_file(cluster); !done) return tl::unexpected(as_failure(done.error()));
+  }
+  if (auto done = local::write_node_files(cluster); !done) return tl::unexpected(as_failure(done.error()));
+  if (options.monitoring) tell_pooler(machine);
+  if (auto parted = part_tablespaces(context.terminal, machine); !parted) return tl::unexpected(parted.error());
+  std::vector<std::string> first = {cluster.etcd.front().name, cluster.nodes.front().name};
+  if (auto done = local::write_specs(cluster, plan.is_new ? first : machine.names()); !done) {
+    return tl::unexpected(as_failure(done.error()));
+  }
+  return {};
+}
+
+Outcome<void> run_supervisor(Terminal& terminal, const Machine& machine, const local::Identity& identity) {
+  const ClusterFile& cluster = machine.cluster();
+  if (machine.supervisor_is_another_program()) {
+    terminal.warn(
+        fmt::format("{0} still runs the build of pgdba that started it; to change that: "
+                    "pgdba down --name {0} && pgdba up --name {0}",
+                    cluster.name));
+  }
+  // A supervisor of an older build cannot start a pooler: it starts the program that it is itself. What it watches goes
+  // on, and the next one adopts it.
+  if (machine.supervisor_is_another_program() && !machine.report(local::kPooler).id && cluster.pooler_port != 0) {
+    if (auto done = machine.stop_supervisor(); !done) return tl::unexpected(as_failure(done.error()));
+  }
+  auto supervisor = machine.ensure_supervisor(identity);
+  if (!supervisor) return tl::unexpected(as_failure(supervisor.error()));
+  return {};
+}
+
+Done start_cluster(Context& context, const UpOptions& options, const UpPlan& plan, const Machine& machine, const std::string& root,
+                   const local::Identity& identity) {
+  Terminal& terminal = context.terminal;
+  const ClusterFile& cluster = plan.cluster;
+  auto started = want_all(context, machine);
+  if (!started) return tl::unexpected(started.error());
+  Target target = managed_target(cluster);
+  target.named_explicitly = several_known(context);
+  bool had_supervisor = machine.supervisor().has_value();
+  if (auto done = run_supervisor(terminal, machine, identity); !done) return tl::unexpected(done.error());
+
+  auto patience = from_seconds(options.timeout_s);
+  Waiting waiting(context, target, [&] { return never_starts(machine, target); }, context.loop.after(patience));
+  if (!plan.is_new) waiting.look_now();
+  if (!plan.is_new && started->empty() && had_supervisor && waiting.full().sight.healthy()) {
+    if (auto wrote = waiting.write(); !wrote) return tl::unexpected(wrote.error());
+    if (auto wrote = waiting.pooler(); !wrote) return tl::unexpected(wrote.error());
+    terminal.say(fmt::format("{} is up and healthy already; nothing was changed", cluster.name));
+    print_ready(context, target, waiting.full());
+    return Exit::done;
+  }
+  terminal.phase(plan.is_new        ? fmt::format("{}: {} PostgreSQL {} nodes and 3 etcd members in {}", cluster.name,
+                                                  cluster.nodes.size(), cluster.pg_major, root)
+                 : started->empty() ? fmt::format("{}: waiting until it is healthy", cluster.name)
+                                    : fmt::format("{}: starting {}", cluster.name, join(*started, ", ")));
+  if (auto done = wait_ready(context, plan, machine, waiting); !done) return tl::unexpected(done.error());
+  // Without `delay: 0`: there is data now, and a node that loses its own has to wait for the others.
+  if (auto done = local::write_patroni_files(cluster); !done) return tl::unexpected(as_failure(done.error()));
+  if (cluster.monitoring) {
+    if (auto done = start_monitoring(context, machine, target, waiting.full().sight); !done) return tl::unexpected(done.error());
+  }
+  if (plan.is_new) terminal.say(kNamesAreNoRoles);
+  print_ready(context, target, waiting.full());
+  return Exit::done;
+}
+
 }  // namespace
 
 Done up(Context& context, const UpOptions& options) {
@@ -148,65 +224,8 @@ Done up(Context& context, const UpOptions& options) {
   if (plan->is_new && !local::is_tested_major(cluster.pg_major)) {
     terminal.warn(fmt::format("PostgreSQL {} is supported but untested; tested are 15, 17 and 18", cluster.pg_major));
   }
-  // First where it can be found, then what it is: nothing that was made is forgotten.
-  Registered entry;
-  entry.name = cluster.name;
-  entry.managed = true;
-  entry.root = *root;
-  entry.added = cluster.created;
-  if (auto done = context.registry.put(entry); !done) return tl::unexpected(done.error());
-  if (plan->is_new || !options.pg_bin_dir.empty() || options.monitoring) {
-    if (auto done = local::write_cluster_file(cluster); !done) return tl::unexpected(as_failure(done.error()));
-  }
-  if (auto done = local::write_node_files(cluster); !done) return tl::unexpected(as_failure(done.error()));
-  if (options.monitoring) tell_pooler(machine);
-  if (auto parted = part_tablespaces(terminal, machine); !parted) return tl::unexpected(parted.error());
-  std::vector<std::string> first = {cluster.etcd.front().name, cluster.nodes.front().name};
-  if (auto done = local::write_specs(cluster, plan->is_new ? first : machine.names()); !done) {
-    return tl::unexpected(as_failure(done.error()));
-  }
-  auto started = want_all(context, machine);
-  if (!started) return tl::unexpected(started.error());
-  Target target = managed_target(cluster);
-  target.named_explicitly = several_known(context);
-  bool had_supervisor = machine.supervisor().has_value();
-  if (machine.supervisor_is_another_program()) {
-    terminal.warn(
-        fmt::format("{0} still runs the build of pgdba that started it; to change that: "
-                    "pgdba down --name {0} && pgdba up --name {0}",
-                    cluster.name));
-  }
-  // A supervisor of an older build cannot start a pooler: it starts the program that it is itself. What it watches goes
-  // on, and the next one adopts it.
-  if (machine.supervisor_is_another_program() && !machine.report(local::kPooler).id && cluster.pooler_port != 0) {
-    if (auto done = machine.stop_supervisor(); !done) return tl::unexpected(as_failure(done.error()));
-  }
-  auto supervisor = machine.ensure_supervisor(*identity);
-  if (!supervisor) return tl::unexpected(as_failure(supervisor.error()));
-
-  auto patience = from_seconds(options.timeout_s);
-  Waiting waiting(context, target, [&] { return never_starts(machine, target); }, context.loop.after(patience));
-  if (!plan->is_new) waiting.look_now();
-  if (!plan->is_new && started->empty() && had_supervisor && waiting.full().sight.healthy()) {
-    if (auto wrote = waiting.write(); !wrote) return tl::unexpected(wrote.error());
-    if (auto wrote = waiting.pooler(); !wrote) return tl::unexpected(wrote.error());
-    terminal.say(fmt::format("{} is up and healthy already; nothing was changed", cluster.name));
-    print_ready(context, target, waiting.full());
-    return Exit::done;
-  }
-  terminal.phase(plan->is_new       ? fmt::format("{}: {} PostgreSQL {} nodes and 3 etcd members in {}", cluster.name,
-                                                  cluster.nodes.size(), cluster.pg_major, *root)
-                 : started->empty() ? fmt::format("{}: waiting until it is healthy", cluster.name)
-                                    : fmt::format("{}: starting {}", cluster.name, join(*started, ", ")));
-  if (auto done = wait_ready(context, *plan, machine, waiting); !done) return tl::unexpected(done.error());
-  // Without `delay: 0`: there is data now, and a node that loses its own has to wait for the others.
-  if (auto done = local::write_patroni_files(cluster); !done) return tl::unexpected(as_failure(done.error()));
-  if (cluster.monitoring) {
-    if (auto done = start_monitoring(context, machine, target, waiting.full().sight); !done) return tl::unexpected(done.error());
-  }
-  if (plan->is_new) terminal.say(kNamesAreNoRoles);
-  print_ready(context, target, waiting.full());
-  return Exit::done;
+  if (auto done = write_cluster(context, options, *plan, machine, *root); !done) return tl::unexpected(done.error());
+  return start_cluster(context, options, *plan, machine, *root, *identity);
 }
 
 }  // namespace pgdba::cli

@@ -141,6 +141,50 @@ Outcome<void> thaw(const Terminal& terminal, const DockerPlan& plan) {
   return {};
 }
 
+Done start_project(Context& context, const UpOptions& options, const DockerPlan& plan, const local::ClusterFile& cluster, const std::string& folder) {
+  Terminal& terminal = context.terminal;
+  const ComposeProject& project = plan.project;
+  // What stays: check-env, for one, ends when it has checked.
+  auto running = [&](const std::vector<Container>& containers) {
+    std::vector<std::string> ids;
+    for (const std::string& service : project.services()) {
+      auto found = std::ranges::find(containers, service, &Container::service);
+      if (found != containers.end() && found->running()) ids.push_back(found->id);
+    }
+    return ids;
+  };
+  const std::vector<std::string> before = running(plan.containers);
+  bool is_new = plan.containers.empty() && !plan.has_data;
+  if (before.size() < project.services().size()) {
+    terminal.phase(fmt::format("{}: {}{} PostgreSQL nodes, {} etcd members and the pooler in containers of {}", options.name,
+                               is_new ? "" : "starting ", project.nodes.size(), project.etcd.size(), folder));
+  }
+  auto patience = from_seconds(options.timeout_s);
+  if (auto done = thaw(terminal, plan); !done) return tl::unexpected(done.error());
+  if (auto done = start_containers(terminal, project, patience); !done) return tl::unexpected(done.error());
+  auto after = local::containers_of(project.name);
+  if (!after) return tl::unexpected(docker_failure(after.error()));
+
+  Target target = managed_target(cluster);
+  target.named_explicitly = several_known(context);
+  Waiting waiting(context, target, Restarts(context.loop, project, target), context.loop.after(patience));
+  if (before.size() == project.services().size() && running(*after) == before) {
+    waiting.look_closely();
+    if (waiting.full().sight.healthy()) {
+      if (auto wrote = waiting.write(); !wrote) return tl::unexpected(wrote.error());
+      if (auto wrote = waiting.pooler(); !wrote) return tl::unexpected(wrote.error());
+      terminal.say(fmt::format("{} is up and healthy already; nothing was changed", options.name));
+      print_ready(context, target, waiting.full());
+      return Exit::done;
+    }
+    terminal.phase(fmt::format("{}: waiting until it is healthy", options.name));
+  }
+  if (auto done = wait_serving(terminal, waiting, cluster); !done) return tl::unexpected(done.error());
+  if (is_new) terminal.say(kNamesAreNoRoles);
+  print_ready(context, target, waiting.full());
+  return Exit::done;
+}
+
 }  // namespace
 
 Done up_docker(Context& context, const UpOptions& options) {
@@ -201,46 +245,7 @@ Done up_docker(Context& context, const UpOptions& options) {
   now.scope = project.scope;
   now.added = cluster.created;
   if (auto done = context.registry.put(now); !done) return tl::unexpected(done.error());
-
-  // What stays: check-env, for one, ends when it has checked.
-  auto running = [&](const std::vector<Container>& containers) {
-    std::vector<std::string> ids;
-    for (const std::string& service : project.services()) {
-      auto found = std::ranges::find(containers, service, &Container::service);
-      if (found != containers.end() && found->running()) ids.push_back(found->id);
-    }
-    return ids;
-  };
-  const std::vector<std::string> before = running(plan->containers);
-  bool is_new = plan->containers.empty() && !plan->has_data;
-  if (before.size() < project.services().size()) {
-    terminal.phase(fmt::format("{}: {}{} PostgreSQL nodes, {} etcd members and the pooler in containers of {}", options.name,
-                               is_new ? "" : "starting ", project.nodes.size(), project.etcd.size(), *folder));
-  }
-  auto patience = from_seconds(options.timeout_s);
-  if (auto done = thaw(terminal, *plan); !done) return tl::unexpected(done.error());
-  if (auto done = start_containers(terminal, project, patience); !done) return tl::unexpected(done.error());
-  auto after = local::containers_of(project.name);
-  if (!after) return tl::unexpected(docker_failure(after.error()));
-
-  Target target = managed_target(cluster);
-  target.named_explicitly = several_known(context);
-  Waiting waiting(context, target, Restarts(context.loop, project, target), context.loop.after(patience));
-  if (before.size() == project.services().size() && running(*after) == before) {
-    waiting.look_closely();
-    if (waiting.full().sight.healthy()) {
-      if (auto wrote = waiting.write(); !wrote) return tl::unexpected(wrote.error());
-      if (auto wrote = waiting.pooler(); !wrote) return tl::unexpected(wrote.error());
-      terminal.say(fmt::format("{} is up and healthy already; nothing was changed", options.name));
-      print_ready(context, target, waiting.full());
-      return Exit::done;
-    }
-    terminal.phase(fmt::format("{}: waiting until it is healthy", options.name));
-  }
-  if (auto done = wait_serving(terminal, waiting, cluster); !done) return tl::unexpected(done.error());
-  if (is_new) terminal.say(kNamesAreNoRoles);
-  print_ready(context, target, waiting.full());
-  return Exit::done;
+  return start_project(context, options, *plan, cluster, *folder);
 }
 
 }  // namespace pgdba::cli
