@@ -16,12 +16,8 @@ bool follows_cluster(const PoolerSettings& settings) {
   return !settings.cluster_dcs.addresses.empty() || !settings.cluster_api.addresses.empty();
 }
 
-}  // namespace
-
-std::vector<Contradiction> check_pooler(const PoolerConfig& config) {
+void check_authentication(const PoolerConfig& config, std::vector<Contradiction>& out) {
   const PoolerSettings& settings = config.settings;
-  std::vector<Contradiction> out;
-  const bool cluster = follows_cluster(settings);
   if (settings.auth_type == AuthType::any) {
     for (const DatabaseEntry& entry : config.databases) {
       if (entry.user) continue;
@@ -48,6 +44,10 @@ std::vector<Contradiction> check_pooler(const PoolerConfig& config) {
                                shown(settings.auth_dbname)),
                    false});
   }
+}
+
+void check_databases(const PoolerConfig& config, std::vector<Contradiction>& out) {
+  const bool cluster = follows_cluster(config.settings);
   bool said = false;  // one sentence of a kind is enough
   for (const DatabaseEntry& entry : config.databases) {
     if (entry.auth_dbname == "pgbouncer") {  // PgBouncer takes it, too, and refuses whoever needs it
@@ -76,6 +76,9 @@ std::vector<Contradiction> check_pooler(const PoolerConfig& config) {
                      false, entry.name});
     }
   }
+}
+
+void check_cluster(const PoolerSettings& settings, std::vector<Contradiction>& out) {
   if (!settings.cluster_dcs.addresses.empty() && settings.cluster_scope.empty()) {
     out.push_back({"cluster_dcs", "cluster_dcs needs cluster_scope, the name of the cluster"});
   }
@@ -92,6 +95,16 @@ std::vector<Contradiction> check_pooler(const PoolerConfig& config) {
   if (!settings.cluster_dcs_cert_file.empty() && !settings.cluster_dcs.tls) {
     out.push_back({"cluster_dcs_cert_file", "cluster_dcs_cert_file has no effect: cluster_dcs is not etcds://", false});
   }
+}
+
+}  // namespace
+
+std::vector<Contradiction> check_pooler(const PoolerConfig& config) {
+  const PoolerSettings& settings = config.settings;
+  std::vector<Contradiction> out;
+  check_authentication(config, out);
+  check_databases(config, out);
+  check_cluster(settings, out);
   if (settings.client_tls_sslmode != SslMode::disable &&
       (settings.client_tls_key_file.empty() || settings.client_tls_cert_file.empty())) {
     out.push_back({"client_tls_sslmode", "client_tls_sslmode needs client_tls_key_file and client_tls_cert_file"});

@@ -252,6 +252,7 @@ struct PgConnection::Impl {
   static Task<Result<Rows>> query(std::shared_ptr<Impl> self, std::string sql,
                                   std::vector<std::optional<std::string>> parameters, BootTime deadline);
   static Task<Result<void>> cancel(std::shared_ptr<Impl> self, BootTime deadline);
+  static void take_rows(PGresult* r, Rows& rows);
 };
 
 namespace {
@@ -365,6 +366,24 @@ Task<Result<void>> PgConnection::Impl::connect(std::shared_ptr<Impl> self, PgTar
   co_return tl::unexpected(std::move(last.error()).context(target.describe()));
 }
 
+// A statement without columns leaves the rows of the one before it.
+void PgConnection::Impl::take_rows(PGresult* r, Rows& rows) {
+  if (PQnfields(r) > 0 || rows.columns_.empty()) {
+    rows = Rows();
+    for (int c = 0; c < PQnfields(r); ++c) rows.columns_.emplace_back(PQfname(r, c));
+    for (int i = 0; i < PQntuples(r); ++i) {
+      for (int c = 0; c < PQnfields(r); ++c) {
+        if (PQgetisnull(r, i, c) != 0) {
+          rows.cells_.emplace_back();
+        } else {
+          rows.cells_.emplace_back(std::string(PQgetvalue(r, i, c), static_cast<size_t>(PQgetlength(r, i, c))));
+        }
+      }
+    }
+  }
+  rows.command_ = PQcmdStatus(r);
+}
+
 Task<Result<Rows>> PgConnection::Impl::query(std::shared_ptr<Impl> self, std::string sql,
                                              std::vector<std::optional<std::string>> parameters, BootTime deadline) {
   if (self->busy) co_return fail(Errc::bug, "a query is under way on this connection");
@@ -406,24 +425,7 @@ Task<Result<Rows>> PgConnection::Impl::query(std::shared_ptr<Impl> self, std::st
     switch (PQresultStatus(result.get())) {
       case PGRES_EMPTY_QUERY:
       case PGRES_COMMAND_OK:
-      case PGRES_TUPLES_OK: {
-        PGresult* r = result.get();
-        if (PQnfields(r) > 0 || rows.columns_.empty()) {
-          rows = Rows();
-          for (int c = 0; c < PQnfields(r); ++c) rows.columns_.emplace_back(PQfname(r, c));
-          for (int i = 0; i < PQntuples(r); ++i) {
-            for (int c = 0; c < PQnfields(r); ++c) {
-              if (PQgetisnull(r, i, c) != 0) {
-                rows.cells_.emplace_back();
-              } else {
-                rows.cells_.emplace_back(std::string(PQgetvalue(r, i, c), static_cast<size_t>(PQgetlength(r, i, c))));
-              }
-            }
-          }
-        }
-        rows.command_ = PQcmdStatus(r);
-        break;
-      }
+      case PGRES_TUPLES_OK: take_rows(result.get(), rows); break;
       case PGRES_COPY_IN:
       case PGRES_COPY_OUT:
       case PGRES_COPY_BOTH: co_return fail(Errc::bug, "COPY is not for this connection, which is closed now");

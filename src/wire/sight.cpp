@@ -127,6 +127,31 @@ void find_problems(Sight& sight) {
     sight.problems.push_back("more than one member says that it is primary: " + join(primaries, ", "));
 }
 
+// Lag and sync state of a member depend on what the leader says, so the leader is found first.
+void judge_members(Sight& out, std::map<std::string, MemberSight>& members, const ClusterReport* report, WallTime now) {
+  const MemberSight* leader = nullptr;
+  for (auto& [name, sight] : members) {
+    bool in_report =
+        report && std::ranges::any_of(report->members, [&](const MemberReport& m) { return m.name == name; });
+    if (!sight.status && !sight.endpoint.empty()) {
+      sight.state = in_report ? "unreachable" : "missing";
+    } else if (!sight.status && !in_report) {
+      sight.state = "missing";
+    }
+    if (out.leader == name) leader = &sight;
+    if (!out.leader && sight.role && (*sight.role == "leader" || *sight.role == "standby_leader"))
+      sight.role = "replica";
+  }
+  out.leader_answers = leader && leader->status &&
+                       (serves_as_primary(*leader->status) || leader->status->role == model::Role::standby_leader);
+  for (auto& [name, sight] : members) {
+    ask_leader_about(sight, leader);
+    judge_lag(sight, leader, now);
+    sight.sync_state = sync_state_of(sight);
+    out.members.push_back(sight);
+  }
+}
+
 }  // namespace
 
 // The answers of members lag behind etcd by different amounts. The word of the member that is a primary with the lock
@@ -206,27 +231,7 @@ Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<
   }
   // Everybody who answered knows that nobody holds the lock: the name in the report is of the past.
   if (out.answers > 0 && all_unlocked) out.leader.reset();
-  const MemberSight* leader = nullptr;
-  for (auto& [name, sight] : members) {
-    bool in_report =
-        report && std::ranges::any_of(report->members, [&](const MemberReport& m) { return m.name == name; });
-    if (!sight.status && !sight.endpoint.empty()) {
-      sight.state = in_report ? "unreachable" : "missing";
-    } else if (!sight.status && !in_report) {
-      sight.state = "missing";
-    }
-    if (out.leader == name) leader = &sight;
-    if (!out.leader && sight.role && (*sight.role == "leader" || *sight.role == "standby_leader"))
-      sight.role = "replica";
-  }
-  out.leader_answers = leader && leader->status &&
-                       (serves_as_primary(*leader->status) || leader->status->role == model::Role::standby_leader);
-  for (auto& [name, sight] : members) {
-    ask_leader_about(sight, leader);
-    judge_lag(sight, leader, now);
-    sight.sync_state = sync_state_of(sight);
-    out.members.push_back(sight);
-  }
+  judge_members(out, members, report, now);
   for (const MemberSight& member : out.members) {
     if (!member.status || !member.status->pgdba) continue;
     for (const std::string& warning : member.status->pgdba->warnings) out.warnings.push_back(fmt::format("{}: {}", member.name, warning));
