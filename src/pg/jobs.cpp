@@ -334,6 +334,31 @@ std::string error_line(std::string_view text) {
   return std::string(trim(text.substr(0, std::min<size_t>(text.find('\n'), 500))));
 }
 
+// First without writing: what cannot be done (WAL is missing, the source does not answer) leaves the data as it is.
+Task<Result<void>> rehearse_rewind(Server& server, const std::vector<std::string>& argv, const UpstreamAnswer& answer, BootTime deadline) {
+  const Layout& layout = server.settings().layout;
+  std::vector<std::string> rehearsal = argv;
+  rehearsal.push_back("--dry-run");
+  std::string said;
+  if (auto ran = co_await run_job(server.loop(), job_process(layout, std::move(rehearsal)), deadline, &said); !ran) {
+    bool unreachable = ran.error().text.find("connection to server") != std::string::npos ||
+                       ran.error().text.find("could not connect") != std::string::npos;
+    if (unreachable) co_return fail(Errc::unavailable, ran.error().text);
+    co_return ran;
+  }
+  if (said.find("no rewind required") != std::string::npos) {
+    // It compares timeline numbers; whether our WAL leaves the source's history we can tell ourselves (R3).
+    auto end = co_await server.find_end_of_wal(deadline);
+    if (!end) co_return tl::unexpected(end.error());
+    auto leaves = answer.ends.find(end->timeline);
+    bool fits = end->timeline == answer.timeline || (leaves != answer.ends.end() && end->lsn <= leaves->second);
+    if (!fits)
+      co_return fail(Errc::invalid, fmt::format("pg_rewind sees nothing to do, but our WAL ends at {} on timeline {}",
+                                                format_lsn(end->lsn), end->timeline));
+  }
+  co_return Result<void>{};
+}
+
 }  // namespace
 
 Task<Result<void>> wipe(Server& server, BootTime deadline) {
@@ -460,27 +485,8 @@ Task<Result<void>> rewind(Server& server, std::string conn_url, Progress* progre
   std::vector<std::string> argv{server.install().program("pg_rewind"), "--target-pgdata=" + layout.data_dir,
                                 "--source-server=" + dsn, "--no-ensure-shutdown"};
   argv.insert(argv.end(), settings.rewind_options.begin(), settings.rewind_options.end());
-  // First without writing: what cannot be done (WAL is missing, the source does not answer) leaves the data as it is.
   show(progress, "pg_rewind --dry-run");
-  std::vector<std::string> rehearsal = argv;
-  rehearsal.push_back("--dry-run");
-  std::string said;
-  if (auto ran = co_await run_job(server.loop(), job_process(layout, std::move(rehearsal)), deadline, &said); !ran) {
-    bool unreachable = ran.error().text.find("connection to server") != std::string::npos ||
-                       ran.error().text.find("could not connect") != std::string::npos;
-    if (unreachable) co_return fail(Errc::unavailable, ran.error().text);
-    co_return ran;
-  }
-  if (said.find("no rewind required") != std::string::npos) {
-    // It compares timeline numbers; whether our WAL leaves the source's history we can tell ourselves (R3).
-    auto end = co_await server.find_end_of_wal(deadline);
-    if (!end) co_return tl::unexpected(end.error());
-    auto leaves = answer->ends.find(end->timeline);
-    bool fits = end->timeline == answer->timeline || (leaves != answer->ends.end() && end->lsn <= leaves->second);
-    if (!fits)
-      co_return fail(Errc::invalid, fmt::format("pg_rewind sees nothing to do, but our WAL ends at {} on timeline {}",
-                                                format_lsn(end->lsn), end->timeline));
-  }
+  if (auto possible = co_await rehearse_rewind(server, argv, *answer, deadline); !possible) co_return possible;
   auto own = std::make_shared<std::vector<std::string>>();
   std::function<Result<void>()> mark = [layout, own, why = fmt::format("a rewind to {}:{} was interrupted", source->host, source->port)]() -> Result<void> {
     auto folders = own_elsewhere(layout);

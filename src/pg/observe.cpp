@@ -56,23 +56,29 @@ struct Observer::Impl {
   bool fresh = false;                 // nothing was asked on it yet
   bool hba_taken = false;             // pg_hba.conf of that generation has no error
 
-  // Facts about one postmaster.
-  uint64_t incarnation = 0;
-  bool exhausted = false;
-  uint32_t received_timeline = 0;  // of the last walreceiver seen streaming
-  std::string proved_nonce;
   struct Drained {
     Lsn receive, replay;
     bool operator==(const Drained&) const = default;
   };
-  std::optional<Drained> drained;  // at these positions replay was seen to have nothing left to read
   struct KnownTimeline {
     Drained at;
     uint32_t timeline = 0;
   };
-  std::optional<KnownTimeline> identified;
-  ProbeCalls calls_before;
-  Lsn replay_before;
+  // These facts hold for one postmaster, and end with it.
+  struct PostmasterFacts {
+    bool exhausted = false;
+    uint32_t received_timeline = 0;  // of the last walreceiver seen streaming
+    std::string proved_nonce;
+    std::optional<Drained> drained;  // at these positions replay was seen to have nothing left to read
+    std::optional<KnownTimeline> identified;
+    ProbeCalls calls_before;
+    Lsn replay_before;
+    BootTime rare_asked{};
+    std::map<std::string, model::ValueChange> pending_restart;
+    Lsn redo_lsn;
+  };
+  uint64_t incarnation = 0;
+  PostmasterFacts learned;
 
   std::optional<FileFacts> last_files;  // when they cannot be read in time, they are what they were
   struct Known {
@@ -90,11 +96,8 @@ struct Observer::Impl {
   bool seen_bad = false;
   std::optional<bool> panicked;  // what the log said of the end of this incarnation
   uint64_t panicked_in = 0;
-  BootTime rare_asked{};
   bool in_a_hurry = false;  // parameters_changed()
   std::string not_archived;
-  std::map<std::string, model::ValueChange> pending_restart;
-  Lsn redo_lsn;
 
   Task<void> read_data_dir(LocalPg& out, BootTime deadline);
   Task<void> read_processes(LocalPg& out);
@@ -111,16 +114,7 @@ struct Observer::Impl {
 };
 
 void Observer::Impl::forget_postmaster() {
-  exhausted = false;
-  received_timeline = 0;
-  proved_nonce.clear();
-  drained.reset();
-  identified.reset();
-  calls_before = {};
-  replay_before = {};
-  redo_lsn = {};
-  pending_restart.clear();
-  rare_asked = {};
+  learned = {};
   db.reset();
 }
 
@@ -293,7 +287,7 @@ Task<Result<RawAnswers>> Observer::Impl::query(BootTime deadline) {
 
 // The timeline of the last replayed record: no SQL function tells it, IDENTIFY_SYSTEM on a standby does (W4).
 Task<std::optional<uint32_t>> Observer::Impl::replayed_timeline(Drained at, BootTime deadline) {
-  if (identified && identified->at == at) co_return identified->timeline;
+  if (learned.identified && learned.identified->at == at) co_return learned.identified->timeline;
   net::PgConnection self(loop);
   net::PgTarget target = server.local_target("pgdba");
   target.replication = true;
@@ -304,8 +298,8 @@ Task<std::optional<uint32_t>> Observer::Impl::replayed_timeline(Drained at, Boot
   if (!rows) co_return std::nullopt;
   auto timeline = rows->integer(0, "timeline");
   if (!timeline || *timeline <= 0) co_return std::nullopt;
-  identified = KnownTimeline{at, static_cast<uint32_t>(*timeline)};
-  co_return identified->timeline;
+  learned.identified = KnownTimeline{at, static_cast<uint32_t>(*timeline)};
+  co_return learned.identified->timeline;
 }
 
 std::string Observer::Impl::streaming_from(const RawAnswers& raw, const std::optional<model::PgConfig>& loaded) const {
@@ -329,25 +323,25 @@ Task<void> Observer::Impl::conclude_standby(RawAnswers& raw, const std::optional
   // A walreceiver is started only after the startup process found nothing more on disk, and it waits for the retry
   // interval only after that, too. Both hold as long as this postmaster lives.
   const bool waits = raw.startup_wait == "RecoveryRetrieveRetryInterval";
-  exhausted = exhausted || raw.receive_lsn.valid() || raw.has_walreceiver || waits;
+  learned.exhausted = learned.exhausted || raw.receive_lsn.valid() || raw.has_walreceiver || waits;
   Drained at{raw.receive_lsn, answers.replay_lsn};
   if (raw.has_walreceiver) {
-    drained.reset();
+    learned.drained.reset();
   } else if (waits) {
-    drained = at;
+    learned.drained = at;
   }
-  if (raw.receiver_streams && answers.streaming_timeline != 0) received_timeline = answers.streaming_timeline;
+  if (raw.receiver_streams && answers.streaming_timeline != 0) learned.received_timeline = answers.streaming_timeline;
 
-  answers.wal_exhausted = exhausted;
-  answers.starved = drained && *drained == at;
-  if (drained && *drained == at) {
+  answers.wal_exhausted = learned.exhausted;
+  answers.starved = learned.drained && *learned.drained == at;
+  if (learned.drained && *learned.drained == at) {
     // What was received beyond this is no whole record.
     answers.flush_lsn = answers.replay_lsn;
     auto timeline = co_await replayed_timeline(at, deadline);
     answers.timeline = timeline.value_or(0);
-  } else if (received_timeline != 0) {
-    answers.timeline = timeline_at(last_files->histories, received_timeline, answers.flush_lsn);
-  } else if (exhausted && raw.receive_lsn <= answers.replay_lsn) {
+  } else if (learned.received_timeline != 0) {
+    answers.timeline = timeline_at(last_files->histories, learned.received_timeline, answers.flush_lsn);
+  } else if (learned.exhausted && raw.receive_lsn <= answers.replay_lsn) {
     auto timeline = co_await replayed_timeline(at, deadline);
     answers.timeline = timeline.value_or(0);
   } else {
@@ -355,21 +349,21 @@ Task<void> Observer::Impl::conclude_standby(RawAnswers& raw, const std::optional
     answers.wal_exhausted = false;
   }
   if (answers.timeline == 0) answers.wal_exhausted = false;
-  if (answers.timeline == 0 && received_timeline != 0) answers.timeline = received_timeline;
+  if (answers.timeline == 0 && learned.received_timeline != 0) answers.timeline = learned.received_timeline;
 
   const bool frozen = loaded && loaded->upstream == model::PgConfig::Upstream::frozen && !loaded->freeze_nonce.empty();
-  if (!frozen || loaded->freeze_nonce != proved_nonce) proved_nonce.clear();
-  if (frozen && proved_nonce.empty() && server.install().major() >= 14 && !raw.has_walreceiver && calls.repeated >= 2) {
+  if (!frozen || loaded->freeze_nonce != learned.proved_nonce) learned.proved_nonce.clear();
+  if (frozen && learned.proved_nonce.empty() && server.install().major() >= 14 && !raw.has_walreceiver && calls.repeated >= 2) {
     // Two calls for one segment (4.3: not one), read before the query was sent, show that the startup process has taken the configuration, at which it
     // ends the walreceiver. If it then waits for the retry interval it has since found nothing more on disk and nobody
     // to stream from. So do two more calls for the same segment between two readings without any movement.
-    bool came_back = calls.segment == calls_before.segment && calls.repeated >= calls_before.repeated + 2 &&
-                     replay_before == answers.replay_lsn;
-    if (waits || came_back) proved_nonce = loaded->freeze_nonce;
+    bool came_back = calls.segment == learned.calls_before.segment && calls.repeated >= learned.calls_before.repeated + 2 &&
+                     learned.replay_before == answers.replay_lsn;
+    if (waits || came_back) learned.proved_nonce = loaded->freeze_nonce;
   }
-  calls_before = calls;
-  replay_before = answers.replay_lsn;
-  answers.frozen_nonce = proved_nonce;
+  learned.calls_before = calls;
+  learned.replay_before = answers.replay_lsn;
+  answers.frozen_nonce = learned.proved_nonce;
 }
 
 // Of a paused replay: whether it waits for greater settings. pg_control has the primary's since the record was read that raised them.
@@ -387,8 +381,8 @@ Task<bool> Observer::Impl::outgrown(BootTime deadline) {
 
 Task<void> Observer::Impl::ask_rare_things(const std::string& generation, bool in_recovery, BootTime deadline) {
   const bool hurry = in_a_hurry && generation == server.confirmed_generation();
-  if ((loop.now() < rare_asked + kRareThings && !hurry) || !db) co_return;
-  rare_asked = loop.now();
+  if ((loop.now() < learned.rare_asked + kRareThings && !hurry) || !db) co_return;
+  learned.rare_asked = loop.now();
   in_a_hurry = in_a_hurry && !hurry;
   auto rows = co_await db->query(std::string(kPendingRestart), {}, deadline);
   if (!rows) {
@@ -400,14 +394,14 @@ Task<void> Observer::Impl::ask_rare_things(const std::string& generation, bool i
     db.reset();
     co_return;
   }
-  redo_lsn = redo->lsn(0, "redo_lsn").value_or(Lsn{});
+  learned.redo_lsn = redo->lsn(0, "redo_lsn").value_or(Lsn{});
   not_archived.clear();
   if (!in_recovery) {
     auto failed = co_await db->query("SELECT last_failed_wal FROM pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')",
                                      {}, deadline);
     if (failed && !failed->empty()) not_archived = failed->text(0, "last_failed_wal").value_or("");
   }
-  pending_restart = read_pending_restart(*rows);
+  learned.pending_restart = read_pending_restart(*rows);
 }
 
 Task<void> Observer::Impl::ask(LocalPg& out, BootTime deadline) {
@@ -445,17 +439,17 @@ Task<void> Observer::Impl::ask(LocalPg& out, BootTime deadline) {
     trim_probe_file(layout);
   } else {
     // A postmaster that was a standby before keeps none of a standby's facts.
-    exhausted = true;
-    proved_nonce.clear();
-    drained.reset();
-    received_timeline = 0;
+    learned.exhausted = true;
+    learned.proved_nonce.clear();
+    learned.drained.reset();
+    learned.received_timeline = 0;
   }
   for (model::Slot& slot : raw->answers.slots) slot.made = last_files && last_files->made_slots.contains(slot.name);
   if (raw->answers.replay_paused) raw->answers.outgrown = co_await outgrown(deadline);
   co_await ask_rare_things(raw->generation, raw->answers.in_recovery, deadline);
   raw->answers.not_archived = not_archived;
-  raw->answers.pending_restart = pending_restart;
-  raw->answers.redo_lsn = redo_lsn;
+  raw->answers.pending_restart = learned.pending_restart;
+  raw->answers.redo_lsn = learned.redo_lsn;
   out.loaded = loaded;
   out.answers = std::move(raw->answers);
 }

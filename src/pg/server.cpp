@@ -188,7 +188,8 @@ Task<StartSettings> Server::settings_to_start_with(bool as_primary, BootTime dea
   co_return out;
 }
 
-Task<Result<void>> Server::start(bool as_primary, BootTime deadline) {
+// A start needs the data directory to itself. What is left of an earlier one is ended; a server that runs is a conflict.
+Task<Result<void>> Server::end_earlier_start(BootTime deadline) {
   const Layout& layout = settings_.layout;
   GuardStatus status = guard_.status();
   while (status.alive && !guards(status)) {
@@ -206,6 +207,12 @@ Task<Result<void>> Server::start(bool as_primary, BootTime deadline) {
   } else if (auto clean = co_await stop_unguarded(deadline); !clean) {
     co_return clean;
   }
+  co_return Result<void>{};
+}
+
+Task<Result<void>> Server::start(bool as_primary, BootTime deadline) {
+  const Layout& layout = settings_.layout;
+  if (auto alone = co_await end_earlier_start(deadline); !alone) co_return alone;
   ++*starts_;
   Result<void> kept;
   if (!as_primary) kept = co_await keep_unarchived(NextUse::read, deadline);
@@ -347,7 +354,7 @@ Task<bool> Server::still_archives() {
   co_return ready.value_or(true);
 }
 
-Task<Result<void>> Server::stop(StopMode mode, Duration budget, BootTime deadline, Duration archiving) {
+Task<Result<void>> Server::stop_guarded(StopMode mode, Duration budget, BootTime deadline, Duration archiving) {
   const Layout& layout = settings_.layout;
   bool may_shut_down = mode == StopMode::fast;  // what a primary writes; a standby says "shut down in recovery"
   // Of a server that is shut down and still archives; 0: it is not, or does not. What takes longer than a moment our Archiver
@@ -356,59 +363,65 @@ Task<Result<void>> Server::stop(StopMode mode, Duration budget, BootTime deadlin
   BootTime look_again{};
   auto library = inputs_.parameters.find("archive_library");
   bool may_end_archiver = library == inputs_.parameters.end() || library->second.empty();
-  if (guard_.status().alive) {
-    const BootTime until = loop_.after(budget);
-    if (mode == StopMode::fast) {
-      guard_.stop_fast(until);
-    } else {
-      guard_.kill();
+  const BootTime until = loop_.after(budget);
+  if (mode == StopMode::fast) {
+    guard_.stop_fast(until);
+  } else {
+    guard_.kill();
+  }
+  Duration pause = 1ms;
+  BootTime patience =
+      mode == StopMode::fast ? loop_.after(budget + kGuardianPatience) : loop_.after(kGuardianPatience);
+  // Until the guardian itself is gone: it holds the lock of the data directory.
+  while (guard_.status().alive) {
+    if (loop_.now() >= deadline) co_return fail(Errc::timeout, "PostgreSQL is not all dead yet");
+    if (loop_.now() >= patience && guard_.status().state != GuardStatus::State::killing) {
+      // The guardian is frozen. We are the first wall.
+      if (auto clean = co_await stop_unguarded(deadline); !clean) co_return clean;
+      guard_.end_guardian();
     }
-    Duration pause = 1ms;
-    BootTime patience =
-        mode == StopMode::fast ? loop_.after(budget + kGuardianPatience) : loop_.after(kGuardianPatience);
-    // Until the guardian itself is gone: it holds the lock of the data directory.
-    while (guard_.status().alive) {
-      if (loop_.now() >= deadline) co_return fail(Errc::timeout, "PostgreSQL is not all dead yet");
-      if (loop_.now() >= patience && guard_.status().state != GuardStatus::State::killing) {
-        // The guardian is frozen. We are the first wall.
-        if (auto clean = co_await stop_unguarded(deadline); !clean) co_return clean;
-        guard_.end_guardian();
+    Result<bool> shut_down = false;
+    if (may_shut_down) {  // on a helper thread: the disk may not answer
+      std::function<Result<bool>()> look = [data = layout.data_dir]() -> Result<bool> { return says_shut_down(data); };
+      shut_down = co_await net::with_deadline(loop_, loop_.offload(look), loop_.after(200ms));
+    }
+    if (archive_until != BootTime{} && loop_.now() >= look_again) {
+      look_again = loop_.after(100ms);
+      if (may_end_archiver && loop_.now() >= archive_until - archiving + kArchiverAlone) {
+        may_end_archiver = false;
+        std::function<Result<bool>()> end = [layout]() -> Result<bool> { return archiver_lives(layout, true); };
+        (void)co_await net::with_deadline(loop_, loop_.offload(end), loop_.after(200ms));
       }
-      Result<bool> shut_down = false;
-      if (may_shut_down) {  // on a helper thread: the disk may not answer
-        std::function<Result<bool>()> look = [data = layout.data_dir]() -> Result<bool> { return says_shut_down(data); };
-        shut_down = co_await net::with_deadline(loop_, loop_.offload(look), loop_.after(200ms));
+      if (!co_await still_archives()) {
+        guard_.stop_fast(std::max(until, loop_.after(500ms)));
+        archive_until = {};
       }
-      if (archive_until != BootTime{} && loop_.now() >= look_again) {
+    }
+    if (shut_down.value_or(false)) {
+      may_shut_down = false;
+      if (archiving > 0s) {
+        archive_until = loop_.after(archiving);
         look_again = loop_.after(100ms);
-        if (may_end_archiver && loop_.now() >= archive_until - archiving + kArchiverAlone) {
-          may_end_archiver = false;
-          std::function<Result<bool>()> end = [layout]() -> Result<bool> { return archiver_lives(layout, true); };
-          (void)co_await net::with_deadline(loop_, loop_.offload(end), loop_.after(200ms));
-        }
-        if (!co_await still_archives()) {
-          guard_.stop_fast(std::max(until, loop_.after(500ms)));
-          archive_until = {};
-        }
+        patience = std::max(patience, archive_until + kGuardianPatience);
+        guard_.stop_fast(std::max(until, archive_until));
       }
-      if (shut_down.value_or(false)) {
-        may_shut_down = false;
-        if (archiving > 0s) {
-          archive_until = loop_.after(archiving);
-          look_again = loop_.after(100ms);
-          patience = std::max(patience, archive_until + kGuardianPatience);
-          guard_.stop_fast(std::max(until, archive_until));
-        }
-        // Not in time, or not to be read: then it is measured when all is dead.
-        auto control = co_await read_control(loop_, install_, layout.data_dir, loop_.after(1s));
-        if (control && control->file.state == model::ControlState::shut_down) {
-          auto end = co_await last_record(*control, loop_.after(1s));
-          if (end) wal_end_ = model::Position{.term = 0, .timeline = end->timeline, .lsn = end->lsn};
-        }
+      // Not in time, or not to be read: then it is measured when all is dead.
+      auto control = co_await read_control(loop_, install_, layout.data_dir, loop_.after(1s));
+      if (control && control->file.state == model::ControlState::shut_down) {
+        auto end = co_await last_record(*control, loop_.after(1s));
+        if (end) wal_end_ = model::Position{.term = 0, .timeline = end->timeline, .lsn = end->lsn};
       }
-      co_await loop_.sleep_for(pause);
-      pause = std::min<Duration>(pause * 5 / 4, 10ms);
     }
+    co_await loop_.sleep_for(pause);
+    pause = std::min<Duration>(pause * 5 / 4, 10ms);
+  }
+  co_return Result<void>{};
+}
+
+Task<Result<void>> Server::stop(StopMode mode, Duration budget, BootTime deadline, Duration archiving) {
+  const Layout& layout = settings_.layout;
+  if (guard_.status().alive) {
+    if (auto stopped = co_await stop_guarded(mode, budget, deadline, archiving); !stopped) co_return stopped;
   }
   // Its proof holds unless somebody has started a postmaster without it since.
   if (guard_.status().state != GuardStatus::State::all_dead || exists(layout.postmaster_pid())) {

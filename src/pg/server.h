@@ -150,6 +150,8 @@ class Server {
   Task<Result<void>> unblock_freeze(std::string nonce, BootTime deadline);
   Task<Result<void>> wait_for_guardian(BootTime deadline);
   Task<Result<void>> wait_for_sockets(int64_t log_start, BootTime deadline);
+  Task<Result<void>> end_earlier_start(BootTime deadline);
+  Task<Result<void>> stop_guarded(StopMode mode, Duration budget, BootTime deadline, Duration archiving);
   Task<Result<void>> stop_unguarded(BootTime deadline);
   Task<Result<void>> keep_unarchived(NextUse next, BootTime deadline);
   Task<bool> still_archives();
