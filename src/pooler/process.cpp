@@ -81,9 +81,9 @@ int Process::run() {
     return die(started.error().text);
   }
   auto next_look = Clock::now() + kLook;
-  stats_at_ = Clock::now();
+  period_.began = Clock::now();
   std::optional<Clock::time_point> settled = Clock::now() + kSettled;
-  while (!ended_) {
+  while (!ending_.done) {
     const auto now = Clock::now();
     if (settled && now >= *settled) {
       settled.reset();
@@ -93,34 +93,34 @@ int Process::run() {
       next_look = now + kLook;
       check_auth_file();
     }
-    if (now - stats_at_ >= loaded()->config.settings.stats_period && !asking_) {
-      asking_ = true;
-      const double seconds = std::chrono::duration<double>(now - stats_at_).count();
-      stats_at_ = now;
+    if (now - period_.began >= loaded()->config.settings.stats_period && !period_.asking) {
+      period_.asking = true;
+      const double seconds = std::chrono::duration<double>(now - period_.began).count();
+      period_.began = now;
       ask_totals([this, seconds](const Totals& totals) { say_stats(totals, seconds); });
     }
-    if (shutting_down_ && now >= next_drain_) {
-      next_drain_ = now + kDrain;
+    if (shutting_down_ && now >= ending_.next_drain) {
+      ending_.next_drain = now + kDrain;
       check_shutdown();
     }
     std::array<pollfd, 2> ready = {pollfd{signals_, POLLIN, 0}, pollfd{wakeup_, POLLIN, 0}};
-    const auto until = shutting_down_ ? next_drain_ : next_look;
+    const auto until = shutting_down_ ? ending_.next_drain : next_look;
     const auto wait = std::chrono::duration_cast<std::chrono::milliseconds>(until - now).count() + 1;
     if (::poll(ready.data(), ready.size(), static_cast<int>(std::max<int64_t>(0, wait))) < 0 && errno != EINTR) break;
     uint64_t count = 0;
     if ((ready[1].revents & POLLIN) != 0) [[maybe_unused]] const ssize_t got = ::read(wakeup_, &count, sizeof count);
     signalfd_siginfo signal{};
-    while (!ended_ && ::read(signals_, &signal, sizeof signal) == static_cast<ssize_t>(sizeof signal)) on_signal(static_cast<int>(signal.ssi_signo));
+    while (!ending_.done && ::read(signals_, &signal, sizeof signal) == static_cast<ssize_t>(sizeof signal)) on_signal(static_cast<int>(signal.ssi_signo));
     std::vector<std::function<void()>> work;
     {
       std::lock_guard lock(mutex_);
       work.swap(posted_);
     }
     for (const auto& each : work) {
-      if (!ended_) each();
+      if (!ending_.done) each();
     }
   }
-  return code_;
+  return ending_.code;
 }
 
 // Everything up to "process up". What cannot be had is the error; what was made goes with this object.
@@ -175,6 +175,24 @@ Result<void> Process::start() {
     if (!seed) return fail(seed.error().code, "auth_seed_file: " + seed.error().text);
     seed_ = std::move(*seed);
   }
+  make_workers(loaded);
+  if (auto serving = serve_http(settings.http_listen); !serving) return serving;
+  if (auto watched = watch_cluster(); !watched) return watched;
+  running_ = workers_.size();
+  for (auto& worker : workers_) {
+    threads_.emplace_back([this, worker = worker.get()] {
+      worker->run();
+      --running_;
+      wake();
+    });
+  }
+  say_up();
+  return {};
+}
+
+// Their threads start later, so that each finds all of its colleagues.
+void Process::make_workers(const std::shared_ptr<const Loaded>& loaded) {
+  const conf::PoolerSettings& settings = loaded->config.settings;
   const auto count = static_cast<size_t>(std::max(1, settings.workers));
   limits_.configure(core_settings(settings));
   limit_logins();
@@ -199,18 +217,6 @@ Result<void> Process::start() {
     worker->use_console(console_.get());
     worker->use_process(this);
   }
-  if (auto serving = serve_http(settings.http_listen); !serving) return serving;
-  if (auto watched = watch_cluster(); !watched) return watched;
-  running_ = count;
-  for (auto& worker : workers_) {
-    threads_.emplace_back([this, worker = worker.get()] {
-      worker->run();
-      --running_;
-      wake();
-    });
-  }
-  say_up();
-  return {};
 }
 
 // In place of what answered before.
@@ -292,8 +298,8 @@ Result<void> Process::watch_cluster() {
   };
   if (settings.cluster_dcs.addresses.empty()) {
     if (settings.cluster_api.addresses.empty()) return {};
-    api_watch_ = std::make_unique<ApiWatch>(ApiWatch::Options{.endpoints = urls_of(settings.cluster_api), .ca_file = settings.cluster_dcs_ca_file}, news);
-    if (auto started = api_watch_->start(); !started) return fail(started.error().code, "cluster_api: " + started.error().text);
+    watch_.api = std::make_unique<ApiWatch>(ApiWatch::Options{.endpoints = urls_of(settings.cluster_api), .ca_file = settings.cluster_dcs_ca_file}, news);
+    if (auto started = watch_.api->start(); !started) return fail(started.error().code, "cluster_api: " + started.error().text);
   } else {
     LeaderWatch::Options options;
     options.endpoints = urls_of(settings.cluster_dcs);
@@ -312,19 +318,19 @@ Result<void> Process::watch_cluster() {
     options.drain = drain_timeout(loaded()->config);
     options.refuse = [this](const std::string& why) {
       post([this, why] {
-        code_ = die(why);
+        ending_.code = die(why);
         end("");
       });
     };
-    watch_ = std::make_unique<LeaderWatch>(std::move(options), news,
+    watch_.dcs = std::make_unique<LeaderWatch>(std::move(options), news,
                                            [this](std::function<void(LeaderWatch::Load)> answer) { ask_load(std::move(answer)); });
-    if (auto started = watch_->start(); !started) return fail(started.error().code, "cluster_dcs: " + started.error().text);
+    if (auto started = watch_.dcs->start(); !started) return fail(started.error().code, "cluster_dcs: " + started.error().text);
   }
   for (const auto& worker : workers_) {
     worker->on_suspicion([this] {
-      std::lock_guard lock(watching_);
-      if (watch_ != nullptr) watch_->look();
-      if (api_watch_ != nullptr) api_watch_->look();
+      std::lock_guard lock(watch_.mutex);
+      if (watch_.dcs != nullptr) watch_.dcs->look();
+      if (watch_.api != nullptr) watch_.api->look();
     });
   }
   return {};
@@ -334,9 +340,9 @@ Result<void> Process::watch_cluster() {
 void Process::end_watch() {
   std::unique_ptr<LeaderWatch> watch;
   std::unique_ptr<ApiWatch> api_watch;
-  std::lock_guard lock(watching_);
-  watch.swap(watch_);
-  api_watch.swap(api_watch_);
+  std::lock_guard lock(watch_.mutex);
+  watch.swap(watch_.dcs);
+  api_watch.swap(watch_.api);
 }
 
 // Adds up what all workers have in flight and in their queues.

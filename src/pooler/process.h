@@ -58,8 +58,27 @@ class Process : public ProcessControl {
     pool::Stats stats;
     int lent = 0;
   };
+  struct Ending {
+    ShutdownMode mode = ShutdownMode::now;
+    Clock::time_point next_drain;  // when it is looked who is left; the answers to it wake us, too
+    bool done = false;
+    int code = 0;  // that run() returns
+  };
+  // The log tells what was counted since the period began.
+  struct StatsPeriod {
+    Clock::time_point began;
+    pool::Stats before;
+    bool asking = false;  // totals are on their way
+  };
+  // Workers ask for a look from their own threads, while the main thread may end the watch.
+  struct ClusterWatch {
+    std::mutex mutex;
+    std::unique_ptr<LeaderWatch> dcs;
+    std::unique_ptr<ApiWatch> api;
+  };
 
   Result<void> start();
+  void make_workers(const std::shared_ptr<const Loaded>& loaded);
   Result<void> open_log();
   Result<void> serve_http(const std::optional<conf::Address>& address);
   Result<void> watch_cluster();
@@ -89,13 +108,9 @@ class Process : public ProcessControl {
   std::shared_ptr<const Loaded> loaded_;
   std::vector<std::function<void()>> posted_;
   std::atomic<bool> shutting_down_ = false;
-  ShutdownMode mode_ = ShutdownMode::now;
+  Ending ending_;
   bool paused_ = false;
-  bool ended_ = false;
-  Clock::time_point next_drain_;  // when it is looked who is left; the answers to it wake us, too
-  int code_ = 0;           // that run() returns
   bool logging_ = false;   // the log is open: errors go there
-  bool asking_ = false;    // totals are on their way
   std::string seed_;
   int wakeup_ = -1;
   int signals_ = -1;
@@ -111,13 +126,10 @@ class Process : public ProcessControl {
   std::vector<std::unique_ptr<Worker>> workers_;
   std::unique_ptr<Console> console_;
   std::unique_ptr<HttpEndpoint> http_;
-  std::mutex watching_;  // of the two
-  std::unique_ptr<LeaderWatch> watch_;
-  std::unique_ptr<ApiWatch> api_watch_;
+  ClusterWatch watch_;
   std::vector<std::thread> threads_;
   std::atomic<size_t> running_ = 0;
-  pool::Stats before_;
-  Clock::time_point stats_at_;
+  StatsPeriod period_;
 };
 
 }  // namespace pgdba::pooler

@@ -79,17 +79,17 @@ void Process::shutdown(ShutdownMode mode) {
 
 void Process::begin_shutdown(ShutdownMode mode) {
   notify_systemd("STOPPING=1");
-  mode_ = mode;
+  ending_.mode = mode;
   shutting_down_ = true;
   limits_.close(std::string(kShutdown));
   on_every_worker([](Worker& worker, ClientDirectory&) { worker.stop_listening_tcp(); });
   if (mode == ShutdownMode::wait_for_servers) pause(true);
-  next_drain_ = Clock::now() + kDrain;  // who gave the order has its answer before others hear of it
+  ending_.next_drain = Clock::now() + kDrain;  // who gave the order has its answer before others hear of it
 }
 
 void Process::check_shutdown() {
-  if (ended_) return;
-  if (mode_ == ShutdownMode::wait_for_clients) {
+  if (ending_.done) return;
+  if (ending_.mode == ShutdownMode::wait_for_clients) {
     if (limits_.nobody_is_in()) end("client connections dropped, exiting");
     return;
   }
@@ -102,9 +102,9 @@ void Process::check_shutdown() {
 
 // Clients are told and workers end. A worker that does not is not waited for.
 void Process::end(const std::string& why) {
-  if (ended_) return;
+  if (ending_.done) return;
   if (!why.empty()) log::info("pooler", "{}", why);
-  ended_ = true;
+  ending_.done = true;
   shutting_down_ = true;
   for (auto& worker : workers_) worker->stop(std::string(kShutdown));
   const auto until = Clock::now() + kEnd;
@@ -187,8 +187,8 @@ void Process::apply(Loaded fresh) {
   limit_logins();
   resolver_.set_ttl(settings.dns_max_ttl, settings.dns_nxdomain_ttl);
   {
-    std::lock_guard watching(watching_);
-    if (watch_ != nullptr) watch_->set_drain(drain_timeout(shared->config));
+    std::lock_guard watching(watch_.mutex);
+    if (watch_.dcs != nullptr) watch_.dcs->set_drain(drain_timeout(shared->config));
   }
   on_every_worker([shared](Worker& worker, ClientDirectory& directory) {
     directory.reload(shared);
@@ -245,8 +245,8 @@ void Process::ask_totals(std::function<void(Totals)> answer) {
 }
 
 void Process::say_stats(const Totals& now, double seconds) {
-  asking_ = false;
-  const pool::Stats before = std::exchange(before_, now.stats);
+  period_.asking = false;
+  const pool::Stats before = std::exchange(period_.before, now.stats);
   const auto grown = [&](uint64_t pool::Stats::* field) { return now.stats.*field > before.*field ? now.stats.*field - before.*field : 0; };
   const auto rate = [&](uint64_t pool::Stats::* field) { return static_cast<uint64_t>(static_cast<double>(grown(field)) / std::max(0.001, seconds)); };
   const auto mean = [&](uint64_t pool::Stats::* sum, uint64_t pool::Stats::* count) { return grown(count) == 0 ? 0 : grown(sum) / grown(count); };

@@ -76,15 +76,15 @@ void Worker::listen(int fd, bool tcp, bool shared) {
   auto* socket = new Socket(Kind::listener, fd);
   socket->tcp = tcp;
   socket->shared = shared;
-  listeners_.push_back(socket);
+  accepting_.listeners.push_back(socket);
   add(*socket);
 }
 
 void Worker::stop_listening_tcp() {
-  for (Socket* socket : listeners_) {
+  for (Socket* socket : accepting_.listeners) {
     if (socket->tcp) bury(*socket);
   }
-  std::erase_if(listeners_, [](const Socket* socket) { return socket->dead; });
+  std::erase_if(accepting_.listeners, [](const Socket* socket) { return socket->dead; });
 }
 
 // By a posted call, so that what was posted before is done.
@@ -274,7 +274,7 @@ void Worker::bury(Socket& socket) {
 }
 
 void Worker::accept_clients(Socket& listener) {
-  if (accept_again_at_ != 0) return;
+  if (accepting_.again_at != 0) return;
   for (int i = 0; i < 256; ++i) {
     sockaddr_storage peer{};
     socklen_t size = sizeof peer;
@@ -283,11 +283,11 @@ void Worker::accept_clients(Socket& listener) {
       if (errno == EINTR || errno == ECONNABORTED) continue;
       if (errno != EMFILE && errno != ENFILE && errno != ENOBUFS && errno != ENOMEM) return;
       log::warning("pooler", "accept() failed: {}; no new clients for {} s", std::strerror(errno), kAcceptPause / 1'000'000);
-      accept_again_at_ = core_.now() + kAcceptPause;
+      accepting_.again_at = core_.now() + kAcceptPause;
       return;
     }
     if (listener.shared && colleagues_.size() > 1) {
-      Worker* other = colleagues_[next_colleague_++ % colleagues_.size()].get();
+      Worker* other = colleagues_[accepting_.next_colleague++ % colleagues_.size()].get();
       if (other != this) {
         other->post([other, fd, peer] { other->welcome(fd, peer); });
         continue;
@@ -358,9 +358,9 @@ void Worker::close(pool::Conn& conn) {
 }
 
 void Worker::expire() {
-  if (accept_again_at_ != 0 && core_.now() >= accept_again_at_) {
-    accept_again_at_ = 0;
-    for (Socket* listener : listeners_) look_again(*listener);
+  if (accepting_.again_at != 0 && core_.now() >= accepting_.again_at) {
+    accepting_.again_at = 0;
+    for (Socket* listener : accepting_.listeners) look_again(*listener);
   }
   directory_.drop_unused(core_.now());
   std::vector<Socket*> late;
@@ -403,11 +403,11 @@ void Worker::help_long(std::function<void()> work, std::function<void()> done) {
 
 void Worker::random(std::span<uint8_t> bytes) {
   for (uint8_t& byte : bytes) {
-    if (random_left_ == 0) {
-      while (::getrandom(random_.data(), random_.size(), 0) != static_cast<ssize_t>(random_.size())) {}
-      random_left_ = random_.size();
+    if (random_.left == 0) {
+      while (::getrandom(random_.bytes.data(), random_.bytes.size(), 0) != static_cast<ssize_t>(random_.bytes.size())) {}
+      random_.left = random_.bytes.size();
     }
-    byte = std::exchange(random_[--random_left_], uint8_t{0});
+    byte = std::exchange(random_.bytes[--random_.left], uint8_t{0});
   }
 }
 

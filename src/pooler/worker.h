@@ -188,11 +188,18 @@ class Worker : public pool::Host {
   // Clients of our own that stand for a requester of another worker: what to do when they have ended.
   std::unordered_map<const pool::Conn*, std::function<void()>> proxies_;
   std::function<void()> look_;
-  std::vector<Socket*> listeners_;
-  size_t next_colleague_ = 0;    // gets the next client of a shared listener
-  int64_t accept_again_at_ = 0;  // there was no descriptor left for another client; 0: there is
-  std::array<uint8_t, 4096> random_{};
-  size_t random_left_ = 0;
+  struct Accepting {
+    std::vector<Socket*> listeners;
+    size_t next_colleague = 0;  // gets the next client of a shared listener
+    int64_t again_at = 0;       // there was no descriptor left for another client; 0: there is
+  };
+  Accepting accepting_;
+  // One system call serves many logins.
+  struct RandomStock {
+    std::array<uint8_t, 4096> bytes{};
+    size_t left = 0;
+  };
+  RandomStock random_;
   std::atomic<bool> stopping_ = false;
   std::mutex mutex_;
   std::vector<std::function<void()>> posted_;
