@@ -21,6 +21,7 @@
 
 #include "local/files.h"
 #include "local/spawn.h"
+#include "net/clock.h"
 
 namespace pgdba::local {
 
@@ -30,16 +31,6 @@ constexpr Duration kTick = 10s;
 constexpr int64_t kFirstBackoffMs = 200;
 constexpr int64_t kLastBackoffMs = 5000;
 constexpr Duration kHealthy = 10s;
-
-BootTime boot_now() {
-  timespec t{};
-  ::clock_gettime(CLOCK_BOOTTIME, &t);
-  return BootTime(std::chrono::seconds(t.tv_sec) + std::chrono::nanoseconds(t.tv_nsec));
-}
-
-WallTime wall_now() {
-  return std::chrono::time_point_cast<std::chrono::microseconds>(std::chrono::system_clock::now());
-}
 
 BootTime started_at(const ProcessId& id) {
   static const uint64_t hertz = static_cast<uint64_t>(::sysconf(_SC_CLK_TCK));
@@ -90,7 +81,7 @@ class Supervisor {
 };
 
 void Supervisor::say(std::string_view level, const std::string& text) {
-  std::string line = fmt::format("{} {} supervisor: {}\n", format_utc(wall_now()), level, text);
+  std::string line = fmt::format("{} {} supervisor: {}\n", format_utc(net::wall_now()), level, text);
   if (::write(STDERR_FILENO, line.data(), line.size()) < 0) errno = 0;  // nobody is left to tell
 }
 
@@ -172,7 +163,7 @@ void Supervisor::watch(Watched& watched) {
 
 void Supervisor::start_due() {
   for (auto& [name, watched] : processes_) {
-    if (watched.want == Want::up && watched.id.pid == 0 && boot_now() >= watched.next_start) start(watched);
+    if (watched.want == Want::up && watched.id.pid == 0 && net::boot_now() >= watched.next_start) start(watched);
   }
 }
 
@@ -186,7 +177,7 @@ void Supervisor::start(Watched& watched) {
   if (!id || !fd.open()) {
     say("ERROR", fmt::format("cannot start {}: {}", name, id ? "no pidfd" : id.error().text));
     watched.exits.backoff_ms = next_backoff_ms(watched.exits.backoff_ms, 0s);
-    watched.next_start = boot_now() + std::chrono::milliseconds(watched.exits.backoff_ms);
+    watched.next_start = net::boot_now() + std::chrono::milliseconds(watched.exits.backoff_ms);
     return;
   }
   watched.id = *id;
@@ -202,11 +193,11 @@ void Supervisor::start(Watched& watched) {
 
 void Supervisor::died(Watched& watched, const std::string& how) {
   const std::string& name = watched.spec.name;
-  Duration lived = boot_now() - started_at(watched.id);
+  Duration lived = net::boot_now() - started_at(watched.id);
   watched.id = {};
   watched.pidfd.reset();
   watched.exits.last = how;
-  watched.exits.at = wall_now();
+  watched.exits.at = net::wall_now();
   watched.exits.next.reset();
   // The command that took it down wrote what is wanted before it sent the signal.
   watched.want = files_.read_want(name);
@@ -214,8 +205,8 @@ void Supervisor::died(Watched& watched, const std::string& how) {
     watched.exits.restarts++;
     watched.exits.backoff_ms = next_backoff_ms(watched.exits.backoff_ms, lived);
     auto delay = std::chrono::milliseconds(watched.exits.backoff_ms);
-    watched.next_start = boot_now() + delay;
-    watched.exits.next = wall_now() + delay;
+    watched.next_start = net::boot_now() + delay;
+    watched.exits.next = net::wall_now() + delay;
     say("WARNING", fmt::format("{} {} after {:.1f} s; restart {} in {:.1f} s", name, how,
                                std::chrono::duration<double>(lived).count(), watched.exits.restarts,
                                std::chrono::duration<double>(delay).count()));
@@ -259,7 +250,7 @@ int Supervisor::wait_ms() const {
   for (const auto& [name, watched] : processes_) {
     if (watched.want == Want::up && watched.id.pid == 0) next = std::min(next, watched.next_start);
   }
-  return static_cast<int>(std::clamp<int64_t>(to_ms(next - boot_now()) + 1, 0, to_ms(kTick)));
+  return static_cast<int>(std::clamp<int64_t>(to_ms(next - net::boot_now()) + 1, 0, to_ms(kTick)));
 }
 
 int Supervisor::run() {
@@ -276,7 +267,7 @@ int Supervisor::run() {
   }
   say("INFO", fmt::format("watching {} as process {}", files_.folder(), ::getpid()));
   read_specs();
-  next_tick_ = boot_now() + kTick;
+  next_tick_ = net::boot_now() + kTick;
   while (!end_) {
     start_due();
     epoll_event events[16];
@@ -297,8 +288,8 @@ int Supervisor::run() {
     }
     reap();
     look_at_pidfds();
-    if (boot_now() >= next_tick_) {
-      next_tick_ = boot_now() + kTick;
+    if (net::boot_now() >= next_tick_) {
+      next_tick_ = net::boot_now() + kTick;
       rotate();
     }
   }
@@ -349,7 +340,7 @@ Result<ProcessId> start_supervisor(const Supervised& supervised, const std::stri
   spec.log = log;
   auto done = spawn_detached(spec, identity);
   if (!done) return tl::unexpected(done.error());
-  for (BootTime give_up = boot_now() + 5s; boot_now() < give_up;) {
+  for (BootTime give_up = net::boot_now() + 5s; net::boot_now() < give_up;) {
     if (auto id = supervised.running(Supervised::supervisor)) return *id;
     timespec nap{0, 2000000};
     ::nanosleep(&nap, nullptr);

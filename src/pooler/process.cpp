@@ -12,12 +12,12 @@
 #include <poll.h>
 #include <sys/eventfd.h>
 #include <sys/signalfd.h>
-#include <time.h>
 #include <unistd.h>
 #include <utility>
 
 #include "base/version.h"
 #include "conf/pooler_rules.h"
+#include "net/clock.h"
 #include "net/log.h"
 #include "net/memory.h"
 
@@ -29,12 +29,6 @@ constexpr std::chrono::seconds kLook = std::chrono::seconds(1);                /
 constexpr std::chrono::seconds kSettled = std::chrono::seconds(15);            // after the start
 constexpr int64_t kLeastLogins = 100;                                          // connections that are not in yet
 constexpr int64_t kSpareDescriptors = 10;                                      // beside clients and servers
-
-int64_t clock_us(clockid_t clock) {
-  timespec time{};
-  ::clock_gettime(clock, &time);
-  return int64_t{time.tv_sec} * 1'000'000 + time.tv_nsec / 1000;
-}
 
 std::vector<std::string> urls_of(const conf::Endpoints& endpoints) {
   std::vector<std::string> urls;
@@ -50,7 +44,7 @@ Process::Process(Arguments arguments, Loaded loaded)
     : arguments_(std::move(arguments)),
       loaded_(std::make_shared<const Loaded>(std::move(loaded))),
       seed_(32, '\0'),
-      resolver_(Resolver::system_lookup, [] { return clock_us(CLOCK_BOOTTIME); }) {}
+      resolver_(Resolver::system_lookup, net::boot_now_us) {}
 
 Process::~Process() {
   end_watch();

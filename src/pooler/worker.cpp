@@ -6,9 +6,9 @@
 #include <sys/eventfd.h>
 #include <sys/random.h>
 #include <sys/socket.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "net/clock.h"
 #include "net/log.h"
 #include "pool/client_login.h"
 #include "pooler/console/console.h"
@@ -30,12 +30,6 @@ constexpr int64_t kTick = 333'000;            // microseconds
 constexpr int64_t kLinger = 5'000'000;        // for the last bytes of a connection that ends
 constexpr int64_t kAcceptPause = 5'000'000;   // without descriptors
 
-int64_t clock_us() {
-  timespec time{};
-  ::clock_gettime(CLOCK_BOOTTIME, &time);
-  return int64_t{time.tv_sec} * 1'000'000 + time.tv_nsec / 1000;
-}
-
 }  // namespace
 
 Worker::Worker(ClientDirectory& directory, Limits& limits, Resolver& resolver, const std::vector<std::unique_ptr<Worker>>& colleagues, size_t number)
@@ -50,7 +44,7 @@ Worker::Worker(ClientDirectory& directory, Limits& limits, Resolver& resolver, c
       helpers_(4),
       buffer_(kBuffer) {
   add(*new Socket(Kind::wakeup, wakeup_));
-  core_.set_now(clock_us());
+  core_.set_now(net::boot_now_us());
 }
 
 Worker::~Worker() {
@@ -119,13 +113,13 @@ void Worker::run_posted() {
 
 void Worker::run() {
   std::array<epoll_event, 256> events;
-  int64_t next_tick = clock_us() + kTick;
+  int64_t next_tick = net::boot_now_us() + kTick;
   while (!stopping_) {
-    int64_t now = clock_us();
+    int64_t now = net::boot_now_us();
     int64_t wait_us = again_.empty() ? std::max<int64_t>(0, next_tick - now) : 0;
     if (!held_.empty()) wait_us = std::min<int64_t>(wait_us, 1000);
     const int count = ::epoll_wait(epoll_, events.data(), static_cast<int>(events.size()), static_cast<int>((wait_us + 999) / 1000));
-    now = clock_us();
+    now = net::boot_now_us();
     core_.set_now(now);
     handshakes_ = 0;
     for (int i = 0; i < count; ++i) {
