@@ -14,29 +14,15 @@
 #include <thread>
 
 #include "base/text.h"
+#include "pg/durable.h"
 
 namespace pgdba::local {
 
 namespace {
 
-Result<void> write_all(int fd, std::string_view content, const std::string& path) {
-  while (!content.empty()) {
-    ssize_t n = ::write(fd, content.data(), content.size());
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return tl::unexpected(errno_error("cannot write " + path));
-    content.remove_prefix(static_cast<size_t>(n));
-  }
-  return {};
-}
-
 std::string folder_of(const std::string& path) {
   auto parent = std::filesystem::path(path).parent_path().string();
   return parent.empty() ? "." : parent;
-}
-
-void sync_folder(const std::string& folder) {
-  Fd fd(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (fd.open()) ::fsync(fd.get());
 }
 
 }  // namespace
@@ -78,20 +64,10 @@ Result<std::string> read_file(const std::string& path, size_t limit) {
 }
 
 Result<void> write_atomic(const std::string& path, std::string_view content, mode_t mode, bool lasting) {
-  std::string temporary = fmt::format("{}.{}.tmp", path, ::getpid());
-  ::unlink(temporary.c_str());
-  Fd fd(::open(temporary.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, mode));
-  if (!fd.open()) return tl::unexpected(errno_error("cannot create " + temporary));
-  ::fchmod(fd.get(), mode);  // whatever the umask is
-  auto done = write_all(fd.get(), content, temporary);
-  if (done && lasting && ::fsync(fd.get()) != 0) done = tl::unexpected(errno_error("cannot flush " + temporary));
-  if (done && ::rename(temporary.c_str(), path.c_str()) != 0)
-    done = tl::unexpected(errno_error("cannot replace " + path));
-  if (!done) {
-    ::unlink(temporary.c_str());
-    return done;
-  }
-  if (lasting) sync_folder(folder_of(path));
+  // Several commands may write the same file at once, so each has a draft of its own.
+  const pg::Draft draft{.path = fmt::format("{}.{}.tmp", path, ::getpid()), .mode = mode, .synced = lasting};
+  if (auto replaced = pg::replace_file(path, content, draft, errno_error); !replaced) return replaced;
+  if (lasting) (void)pg::fsync_folder(folder_of(path));  // a person may name a folder that cannot be read
   return {};
 }
 

@@ -13,10 +13,14 @@ namespace pgdba::pg {
 
 namespace {
 
-tl::unexpected<Error> system_error(std::string_view doing, const std::string& path) {
+Error file_error(std::string_view what) {
   int error = errno;
   Errc code = error == ENOENT ? Errc::not_found : error == EACCES || error == EPERM ? Errc::denied : Errc::unavailable;
-  return fail(code, fmt::format("cannot {} {}: {}", doing, path, std::strerror(error)));
+  return Error{code, fmt::format("{}: {}", what, std::strerror(error))};
+}
+
+tl::unexpected<Error> system_error(std::string_view doing, const std::string& path) {
+  return tl::unexpected(file_error(fmt::format("cannot {} {}", doing, path)));
 }
 
 class File {
@@ -52,25 +56,29 @@ Result<void> fsync_folder(const std::string& path) {
   return {};
 }
 
-Result<void> write_durably(const std::string& path, std::string_view text) {
-  std::string draft = path + ".pgdba-tmp";
-  ::unlink(draft.c_str());
-  {
-    File file(::open(draft.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600));
-    if (!file) return system_error("create", draft);
-    while (!text.empty()) {
-      ssize_t written = ::write(file.get(), text.data(), text.size());
-      if (written < 0 && errno == EINTR) continue;
-      if (written < 0) {
-        auto error = system_error("write", draft);
-        ::unlink(draft.c_str());
-        return error;
-      }
-      text.remove_prefix(static_cast<size_t>(written));
-    }
-    if (::fsync(file.get()) != 0) return system_error("sync", draft);
+Result<void> replace_file(const std::string& path, std::string_view text, const Draft& draft, Error (*from_errno)(std::string_view what)) {
+  ::unlink(draft.path.c_str());
+  File file(::open(draft.path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, draft.mode));
+  if (!file) return tl::unexpected(from_errno("cannot create " + draft.path));
+  ::fchmod(file.get(), draft.mode);  // whatever the umask is
+  auto give_up = [&](const std::string& what) {
+    Error error = from_errno(what);
+    ::unlink(draft.path.c_str());
+    return tl::unexpected(std::move(error));
+  };
+  while (!text.empty()) {
+    ssize_t written = ::write(file.get(), text.data(), text.size());
+    if (written < 0 && errno == EINTR) continue;
+    if (written < 0) return give_up("cannot write " + draft.path);
+    text.remove_prefix(static_cast<size_t>(written));
   }
-  if (::rename(draft.c_str(), path.c_str()) != 0) return system_error("rename", draft);
+  if (draft.synced && ::fsync(file.get()) != 0) return give_up("cannot sync " + draft.path);
+  if (::rename(draft.path.c_str(), path.c_str()) != 0) return give_up("cannot replace " + path);
+  return {};
+}
+
+Result<void> write_durably(const std::string& path, std::string_view text) {
+  if (auto replaced = replace_file(path, text, {.path = path + ".pgdba-tmp"}, file_error); !replaced) return replaced;
   return fsync_folder(folder_of(path));
 }
 

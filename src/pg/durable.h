@@ -1,6 +1,8 @@
 // Files that must be whole or absent after a crash. Blocking.
 #pragma once
 
+#include <sys/types.h>
+
 #include <optional>
 #include <string>
 #include <string_view>
@@ -8,6 +10,16 @@
 #include "base/error.h"
 
 namespace pgdba::pg {
+
+// The temporary file that takes the place of another one.
+struct Draft {
+  std::string path;
+  mode_t mode = 0600;
+  bool synced = true;
+};
+// Writes the draft and renames it; the caller syncs the folder. The caller also makes the errors, because a full disk is
+// `unavailable` for an agent, which tries again, and final for a command.
+Result<void> replace_file(const std::string& path, std::string_view text, const Draft& draft, Error (*from_errno)(std::string_view what));
 
 // Temporary file beside it, fsync, rename, fsync of the folder; mode 0600.
 Result<void> write_durably(const std::string& path, std::string_view text);
