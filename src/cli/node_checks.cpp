@@ -33,7 +33,7 @@ bool can_listen(const std::string& address, uint16_t port) {
 }
 
 std::string said_by(const std::vector<std::string>& command) {
-  auto output = local::run_for_output(command);
+  auto output = local::run_for_output(command, local::kQuickProgram);
   return output ? *output : "";
 }
 

@@ -1,13 +1,11 @@
 // `pgdba ui`: the address of the page that every agent serves, and a browser with it where there is a screen.
-#include <fcntl.h>
 #include <fmt/format.h>
-#include <spawn.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <cstdlib>
 
 #include "cli/action.h"
+#include "net/process.h"
 
 namespace pgdba::cli {
 
@@ -22,16 +20,10 @@ std::string member_to_watch(const Sight& sight) {
 // Whether a browser was asked to; what it makes of it, it shows.
 bool open_browser(std::string url) {
   if (std::getenv("DISPLAY") == nullptr && std::getenv("WAYLAND_DISPLAY") == nullptr) return false;
-  std::string program = "xdg-open";
-  char* argv[] = {program.data(), url.data(), nullptr};
-  posix_spawn_file_actions_t actions;
-  ::posix_spawn_file_actions_init(&actions);
-  ::posix_spawn_file_actions_addopen(&actions, 1, "/dev/null", O_WRONLY, 0);
-  ::posix_spawn_file_actions_adddup2(&actions, 1, 2);
-  pid_t pid = 0;
-  const int failed = ::posix_spawnp(&pid, program.c_str(), &actions, nullptr, argv, environ);
-  ::posix_spawn_file_actions_destroy(&actions);
-  return failed == 0;
+  net::ProcessSpec spec;
+  spec.argv = {"xdg-open", std::move(url)};
+  spec.own_group = false;
+  return net::start_and_forget(std::move(spec)).has_value();
 }
 
 }  // namespace

@@ -3,18 +3,17 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <poll.h>
-#include <sys/prctl.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
 #include <chrono>
 #include <csignal>
-#include <cstdlib>
 
 #include "base/text.h"
 #include "local/files.h"
+#include "net/process.h"
+#include "net/spawn.h"
 
 namespace pgdba::local {
 
@@ -22,7 +21,6 @@ namespace {
 
 constexpr size_t kMostOutput = 8 * 1024 * 1024;
 constexpr size_t kMostComplaint = 16 * 1024;
-constexpr int kNoProgram = 127;
 
 // One pipe's reading end, and what of its last line is still missing.
 struct Stream {
@@ -30,29 +28,25 @@ struct Stream {
   std::string rest;
 };
 
-[[noreturn]] void become_docker(const DockerCall& call, int out, int err) {
+Result<net::SpawnPlan> plan_docker(const DockerCall& call) {
+  net::ProcessSpec spec;
+  spec.argv = {"docker"};
+  spec.argv.insert(spec.argv.end(), call.arguments.begin(), call.arguments.end());
+  spec.cwd = call.folder;
   // Whoever ends this command ends what it began, too; the next one goes on from there.
-  ::prctl(PR_SET_PDEATHSIG, SIGTERM);
-  int null = ::open("/dev/null", O_RDONLY);
-  ::dup2(null, STDIN_FILENO);
-  ::dup2(out, STDOUT_FILENO);
-  ::dup2(err, STDERR_FILENO);
-  if (!call.folder.empty() && ::chdir(call.folder.c_str()) != 0) {
-    std::string text = errno_text(call.folder) + "\n";
-    (void)!::write(STDERR_FILENO, text.data(), text.size());
-    ::_exit(1);
+  spec.parent_death_signal = SIGTERM;
+  spec.own_group = false;
+  for (const std::string& name : call.without) spec.env.emplace_back(name, "");
+  auto plan = net::plan_spawn(spec);
+  if (!plan && plan.error().code == Errc::not_found) return fail(Errc::not_found, "there is no program `docker` in PATH");
+  if (!plan) return plan;
+  // The spec would remove a variable that is empty, and Compose tells that from one that is not set.
+  for (const std::string& variable : call.variables) {
+    const std::string name = variable.substr(0, variable.find('=')) + "=";
+    std::erase_if(plan->env, [&](const std::string& entry) { return entry.starts_with(name); });
+    plan->env.push_back(variable);
   }
-  for (const std::string& name : call.without) ::unsetenv(name.c_str());
-  for (std::string variable : call.variables) {
-    auto equals = variable.find('=');
-    ::setenv(variable.substr(0, equals).c_str(), variable.substr(equals + 1).c_str(), 1);
-  }
-  std::vector<std::string> arguments = call.arguments;
-  std::vector<char*> argv = {const_cast<char*>("docker")};
-  for (std::string& argument : arguments) argv.push_back(argument.data());
-  argv.push_back(nullptr);
-  ::execvp("docker", argv.data());
-  ::_exit(errno == ENOENT ? kNoProgram : 126);
+  return plan;
 }
 
 std::vector<std::string> take_lines(std::string& rest, bool all) {
@@ -69,30 +63,25 @@ std::string command_of(const DockerCall& call) {
   return "docker " + join(call.arguments, " ");
 }
 
-// Waits for a child that has closed its outputs, or was killed: it ends at once.
-int reap(pid_t pid) {
-  int status = 0;
-  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-  }
-  return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
-}
-
 }  // namespace
 
 Result<DockerAnswer> run_docker(const DockerCall& call) {
+  auto plan = plan_docker(call);
+  if (!plan) return tl::unexpected(plan.error());
   int out_ends[2], err_ends[2];
   if (::pipe2(out_ends, O_CLOEXEC) != 0) return tl::unexpected(errno_error("pipe"));
   Stream streams[2] = {{Fd(out_ends[0]), {}}, {}};
-  Fd out(out_ends[1]);
+  plan->out = net::Fd(out_ends[1]);
   if (::pipe2(err_ends, O_CLOEXEC) != 0) return tl::unexpected(errno_error("pipe"));
   streams[1].fd = Fd(err_ends[0]);
-  Fd err(err_ends[1]);
-  pid_t pid = ::fork();
-  if (pid < 0) return tl::unexpected(errno_error("fork"));
-  if (pid == 0) become_docker(call, out.get(), err.get());
-  out.reset();
-  err.reset();
+  plan->err = net::Fd(err_ends[1]);
   DockerAnswer answer;
+  auto child = net::spawn(std::move(*plan));
+  if (!child) {  // not_found would tell callers that Docker is missing, when it may be the folder
+    answer.code = 1;
+    answer.complaint = (call.folder.empty() ? "" : call.folder + ": ") + child.error().text + "\n";
+    return answer;
+  }
   auto give_up = std::chrono::steady_clock::now() + call.patience.value_or(Duration{});
   char buffer[16384];
   while (streams[0].fd.open() || streams[1].fd.open()) {
@@ -100,8 +89,7 @@ Result<DockerAnswer> run_docker(const DockerCall& call) {
     pollfd wait[2] = {{streams[0].fd.get(), POLLIN, 0}, {streams[1].fd.get(), POLLIN, 0}};
     int ready = ::poll(wait, 2, call.patience ? static_cast<int>(std::max<int64_t>(0, left.count())) : -1);
     if (ready == 0) {
-      ::kill(pid, SIGKILL);
-      reap(pid);
+      (void)net::reap_child(child->pid, net::boot_now());
       return fail(Errc::timeout, command_of(call) + " did not end; it was killed");
     }
     for (int i = 0; i < 2; ++i) {
@@ -121,9 +109,9 @@ Result<DockerAnswer> run_docker(const DockerCall& call) {
       }
     }
   }
-  answer.code = reap(pid);
-  if (answer.code == kNoProgram && answer.complaint.empty())
-    return fail(Errc::not_found, "there is no program `docker` in PATH");
+  auto status = net::reap_child(child->pid, net::boot_now() + 30s);  // it has closed its outputs, so it ends at once
+  if (!status) return tl::unexpected(std::move(status.error()).context(command_of(call)));
+  answer.code = status->code ? *status->code : 128 + *status->signal;
   return answer;
 }
 

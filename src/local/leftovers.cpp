@@ -6,7 +6,6 @@
 #include <sys/sendfile.h>
 #include <sys/shm.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -15,6 +14,7 @@
 
 #include "base/text.h"
 #include "local/files.h"
+#include "net/process.h"
 #include "pg/marks.h"
 
 namespace pgdba::local {
@@ -142,10 +142,9 @@ Result<std::string> program_for(const Identity& identity, const std::string& roo
   pid_t pid = ::fork();
   if (pid < 0) return tl::unexpected(errno_error("fork"));
   if (pid == 0) ::_exit(become_for_good(identity) && ::access("/proc/self/exe", R_OK | X_OK) == 0 ? 0 : 1);
-  int status = 0;
-  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-  }
-  if (WIFEXITED(status) && WEXITSTATUS(status) == 0) return std::string();
+  auto status = net::reap_child(pid, net::boot_now() + 30s);  // the user database may be remote
+  if (!status) return tl::unexpected(std::move(status.error()).context("while becoming user " + identity.user));
+  if (status->success()) return std::string();
   std::string target = root + "/pgdba";
   if (auto done = copy_program(target); !done) return tl::unexpected(done.error());
   return target;

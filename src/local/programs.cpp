@@ -1,18 +1,16 @@
 #include "local/programs.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <glob.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <cstdlib>
 #include <set>
 
 #include "base/text.h"
 #include "local/files.h"
+#include "net/process.h"
 
 namespace pgdba::local {
 
@@ -46,7 +44,7 @@ std::vector<std::string> missing_programs(const std::string& folder) {
 Result<PostgresPrograms> look_at(const std::string& folder) {
   auto missing = missing_programs(folder);
   if (!missing.empty()) return fail(Errc::not_found, fmt::format("{} has no {}", folder, join(missing, ", ")));
-  auto output = run_for_output({folder + "/postgres", "--version"});  // "postgres (PostgreSQL) 15.13 (Debian …)"
+  auto output = run_for_output({folder + "/postgres", "--version"}, kQuickProgram);  // "postgres (PostgreSQL) 15.13 (Debian …)"
   if (!output) return tl::unexpected(output.error());
   auto words = split(trim(*output), ' ');
   if (words.size() < 3)
@@ -63,38 +61,17 @@ bool supported(const PostgresPrograms& found) {
 
 }  // namespace
 
-Result<std::string> run_for_output(const std::vector<std::string>& argv) {
-  int ends[2];
-  if (::pipe2(ends, O_CLOEXEC) != 0) return tl::unexpected(errno_error("pipe"));
-  Fd read_end(ends[0]), write_end(ends[1]);
-  pid_t pid = ::fork();
-  if (pid < 0) return tl::unexpected(errno_error("fork"));
-  if (pid == 0) {
-    ::dup2(write_end.get(), STDOUT_FILENO);
-    ::dup2(write_end.get(), STDERR_FILENO);
-    // As root this is another user by now, who may not enter the caller's folder: PostgreSQL's programs complain about that.
-    if (argv.front().starts_with('/') || argv.front().find('/') == std::string::npos) (void)!::chdir("/");
-    std::vector<std::string> copy = argv;
-    std::vector<char*> arguments;
-    for (std::string& argument : copy) arguments.push_back(argument.data());
-    arguments.push_back(nullptr);
-    ::execvp(arguments[0], arguments.data());
-    ::_exit(127);
-  }
-  write_end.reset();
-  std::string out;
-  char buffer[4096];
-  for (;;) {
-    ssize_t n = ::read(read_end.get(), buffer, sizeof buffer);
-    if (n < 0 && errno == EINTR) continue;
-    if (n <= 0) break;
-    if (out.size() < 65536) out.append(buffer, static_cast<size_t>(n));
-  }
-  int status = 0;
-  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-  }
-  if (WIFEXITED(status) && WEXITSTATUS(status) == 0) return out;
-  return fail(Errc::invalid, fmt::format("{} failed: {}", argv.front(), out.empty() ? "no output" : trim(out)));
+Result<std::string> run_for_output(const std::vector<std::string>& argv, Duration patience) {
+  net::ProcessSpec spec;
+  spec.argv = argv;
+  spec.own_group = false;  // Ctrl-C has to end it with us
+  spec.capture_bytes = 8 * 1024 * 1024;
+  // As root this is another user by now, who may not enter the caller's folder: PostgreSQL's programs complain about that.
+  if (argv.front().starts_with('/') || argv.front().find('/') == std::string::npos) spec.cwd = "/";
+  auto ran = net::run_process_blocking(spec, net::boot_now() + patience);
+  if (!ran) return fail(ran.error().code == Errc::timeout ? Errc::timeout : Errc::invalid, ran.error().text);
+  if (ran->status.success()) return std::move(ran->output);
+  return fail(Errc::invalid, fmt::format("{} failed: {}", argv.front(), ran->output.empty() ? "no output" : trim(ran->output)));
 }
 
 Result<PostgresPrograms> find_postgres(const std::string& bin_dir) {

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "base/error.h"
+#include "base/time.h"
 
 namespace pgdba::local {
 
@@ -31,7 +32,10 @@ Result<std::string> find_etcd();  // its path
 // In PATH and the customary folders.
 std::optional<std::string> find_program(const std::string& name);
 
-// Output of a short-lived program (at most 64 KiB), or Errc::invalid with what it said.
-Result<std::string> run_for_output(const std::vector<std::string>& argv);
+inline constexpr Duration kQuickProgram = 30s;                       // it only prints what it knows
+inline constexpr Duration kSlowProgram = std::chrono::minutes(15);  // systemctl may wait ten minutes for an agent to stop
+
+// Output of a short-lived program (at most 8 MiB), or Errc::invalid with what it said. After `patience` it is killed: Errc::timeout.
+Result<std::string> run_for_output(const std::vector<std::string>& argv, Duration patience = kSlowProgram);
 
 }  // namespace pgdba::local

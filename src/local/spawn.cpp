@@ -4,12 +4,13 @@
 #include <fmt/format.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <csignal>
 #include <cstring>
+
+#include "net/process.h"
 
 namespace pgdba::local {
 
@@ -85,10 +86,9 @@ Result<void> spawn_detached(const Spec& spec, const Identity& identity) {
     if (!become_for_good(identity)) ::_exit(126);
     become(spec, identity, nullptr);
   }
-  int status = 0;
-  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-  }
-  if (!WIFEXITED(status) || WEXITSTATUS(status) != 0) return fail(Errc::invalid, "fork failed");
+  auto status = net::reap_child(pid, net::boot_now() + 30s);
+  if (!status) return tl::unexpected(status.error());
+  if (!status->success()) return fail(Errc::invalid, "fork failed");
   return {};
 }
 

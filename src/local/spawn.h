@@ -1,5 +1,8 @@
 // fork and exec with everything that must be true of a long-lived process: a session of its own, a known environment,
 // no inherited descriptor, its output appended to a log, its record on disk before it runs.
+//
+// net/spawn.h cannot do this: its child shares our memory and may only make system calls, while this one writes its own
+// record, so that no process runs unrecorded when the supervisor is killed.
 #pragma once
 
 #include "base/error.h"

@@ -9,6 +9,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <cerrno>
@@ -72,6 +73,45 @@ bool readable_now(int fd) {
   return poll(&entry, 1, 0) > 0;
 }
 
+bool readable_by(int fd, BootTime deadline) {
+  pollfd entry{fd, POLLIN, 0};
+  for (BootTime now = boot_now(); now < deadline; now = boot_now()) {
+    // poll() does not count a suspend, so the clock is read again each second.
+    const auto wait = std::chrono::ceil<std::chrono::milliseconds>(std::min<Duration>(deadline - now, 1s));
+    if (poll(&entry, 1, static_cast<int>(wait.count())) > 0) return true;
+  }
+  return readable_now(fd);
+}
+
+tl::unexpected<Error> killed_late(std::string_view name, std::string_view output) {
+  std::string_view tail = trim(output);
+  if (tail.size() > 500) tail.remove_prefix(tail.size() - 500);
+  return fail(Errc::timeout, fmt::format("{} did not end in time and was killed{}{}", name, tail.empty() ? "" : ": ", tail));
+}
+
+// `read_end` is set when the output is captured.
+Result<Spawned> launch(const ProcessSpec& spec, Fd& read_end) {
+  auto planned = plan_spawn(spec);
+  if (!planned) return tl::unexpected(planned.error());
+  SpawnPlan& plan = *planned;
+  switch (spec.output) {
+    case ProcessSpec::Output::inherit: break;
+    case ProcessSpec::Output::discard: plan.out = Fd(fcntl(plan.in.get(), F_DUPFD_CLOEXEC, 3)); break;
+    case ProcessSpec::Output::append:
+      plan.out = Fd(open(spec.append_to.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600));
+      if (!plan.out) return tl::unexpected(system_error(Errc::invalid, "cannot write " + spec.append_to, errno));
+      break;
+    case ProcessSpec::Output::capture: {
+      int ends[2];
+      if (pipe2(ends, O_CLOEXEC) != 0) return tl::unexpected(system_error(Errc::unavailable, "no pipe", errno));
+      read_end = Fd(ends[0]);
+      plan.out = Fd(ends[1]);
+      break;
+    }
+  }
+  return spawn(std::move(plan));
+}
+
 }  // namespace
 
 std::string ExitStatus::describe() const {
@@ -95,6 +135,78 @@ Result<RunAs> find_user(const std::string& name) {
   }
   groups.resize(static_cast<size_t>(count));
   return RunAs{found->pw_uid, found->pw_gid, std::move(groups), found->pw_dir};
+}
+
+Result<SpawnPlan> plan_spawn(const ProcessSpec& spec) {
+  SpawnPlan plan;
+  auto path = find_program(spec.argv.empty() ? std::string() : spec.argv[0]);
+  if (!path) return tl::unexpected(path.error());
+  plan.path = std::move(*path);
+  plan.env = environment(spec);
+  plan.argv = spec.argv;
+  plan.cwd = spec.cwd;
+  plan.own_group = spec.own_group;
+  plan.own_session = spec.own_session;
+  plan.parent_death_signal = spec.parent_death_signal;
+  plan.umask = spec.umask;
+  plan.keeps_modes = spec.keeps_modes;
+  if (spec.run_as) {
+    plan.switch_user = true;
+    plan.uid = spec.run_as->uid;
+    plan.gid = spec.run_as->gid;
+    plan.groups = spec.run_as->groups;
+  }
+  plan.in = Fd(open("/dev/null", O_RDWR | O_CLOEXEC));
+  if (!plan.in) return tl::unexpected(system_error(Errc::unavailable, "cannot open /dev/null", errno));
+  return plan;
+}
+
+// ---- without a loop
+
+Result<ExitStatus> reap_child(pid_t pid, BootTime deadline) {
+  const Fd pidfd(pidfd_open(pid));
+  if (pidfd && !readable_by(pidfd.get(), deadline)) {
+    (void)pidfd_signal(pidfd.get(), SIGKILL);
+    // A process that waits for a dead disk does not even end by SIGKILL.
+    if (readable_by(pidfd.get(), boot_now() + 2s)) waitpid(pid, nullptr, WNOHANG);
+    return fail(Errc::timeout, fmt::format("process {} did not end in time and was killed", pid));
+  }
+  int status = 0;
+  while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+  }
+  if (WIFEXITED(status)) return ExitStatus{WEXITSTATUS(status), std::nullopt};
+  return ExitStatus{std::nullopt, WTERMSIG(status)};
+}
+
+Result<ProcessResult> run_process_blocking(const ProcessSpec& spec, BootTime deadline) {
+  Fd read_end;
+  auto child = launch(spec, read_end);
+  if (!child) return tl::unexpected(child.error());
+  std::string output;
+  std::array<char, 8192> buffer;
+  while (read_end && readable_by(read_end.get(), deadline)) {
+    const ssize_t size = read(read_end.get(), buffer.data(), buffer.size());
+    if (size < 0 && errno == EINTR) continue;
+    if (size <= 0) break;
+    output.append(buffer.data(), static_cast<size_t>(size));
+    if (output.size() > spec.capture_bytes) output.erase(0, output.size() - spec.capture_bytes);
+    if (boot_now() >= deadline) break;
+  }
+  if (!readable_by(child->pidfd.get(), deadline)) {
+    kill(spec.own_group || spec.own_session ? -child->pid : child->pid, SIGKILL);
+    (void)reap_child(child->pid, deadline);
+    return killed_late(spec.argv[0], output);
+  }
+  auto status = reap_child(child->pid, deadline);
+  if (!status) return tl::unexpected(status.error());
+  return ProcessResult{*status, std::move(output)};
+}
+
+Result<void> start_and_forget(ProcessSpec spec) {
+  spec.output = ProcessSpec::Output::discard;
+  Fd none;
+  if (auto child = launch(spec, none); !child) return tl::unexpected(child.error());
+  return {};
 }
 
 // ---- Process
@@ -165,43 +277,8 @@ struct Process::Impl {
 };
 
 Result<std::unique_ptr<Process>> Process::start(Loop& loop, ProcessSpec spec) {
-  SpawnPlan plan;
-  auto path = find_program(spec.argv.empty() ? std::string() : spec.argv[0]);
-  if (!path) return tl::unexpected(path.error());
-  plan.path = std::move(*path);
-  plan.env = environment(spec);
-  plan.argv = std::move(spec.argv);
-  plan.cwd = std::move(spec.cwd);
-  plan.own_group = spec.own_group;
-  plan.own_session = spec.own_session;
-  plan.parent_death_signal = spec.parent_death_signal;
-  plan.umask = spec.umask;
-  plan.keeps_modes = spec.keeps_modes;
-  if (spec.run_as) {
-    plan.switch_user = true;
-    plan.uid = spec.run_as->uid;
-    plan.gid = spec.run_as->gid;
-    plan.groups = spec.run_as->groups;
-  }
-  plan.in = Fd(open("/dev/null", O_RDWR | O_CLOEXEC));
-  if (!plan.in) return tl::unexpected(system_error(Errc::unavailable, "cannot open /dev/null", errno));
   Fd read_end;
-  switch (spec.output) {
-    case ProcessSpec::Output::inherit: break;
-    case ProcessSpec::Output::discard: plan.out = Fd(fcntl(plan.in.get(), F_DUPFD_CLOEXEC, 3)); break;
-    case ProcessSpec::Output::append:
-      plan.out = Fd(open(spec.append_to.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600));
-      if (!plan.out) return tl::unexpected(system_error(Errc::invalid, "cannot write " + spec.append_to, errno));
-      break;
-    case ProcessSpec::Output::capture: {
-      int ends[2];
-      if (pipe2(ends, O_CLOEXEC) != 0) return tl::unexpected(system_error(Errc::unavailable, "no pipe", errno));
-      read_end = Fd(ends[0]);
-      plan.out = Fd(ends[1]);
-      break;
-    }
-  }
-  auto child = spawn(std::move(plan));
+  auto child = launch(spec, read_end);
   if (!child) return tl::unexpected(child.error());
   auto impl = std::make_shared<Impl>(loop, std::move(*child), spec.capture_bytes);
   impl->group = spec.own_group || spec.own_session;
@@ -256,10 +333,7 @@ Task<Result<ProcessResult>> run_process(Loop& loop, ProcessSpec spec, BootTime d
   if (status) co_return ProcessResult{*status, (*process)->output()};
   if (auto killed = (*process)->kill_group(SIGKILL); !killed) (void)(*process)->signal(SIGKILL);
   (void)co_await (*process)->wait(loop.after(2s));
-  std::string_view tail = trim((*process)->output());
-  if (tail.size() > 500) tail.remove_prefix(tail.size() - 500);
-  co_return fail(Errc::timeout, fmt::format("{} did not end in time and was killed{}{}", name,
-                                         tail.empty() ? "" : ": ", tail));
+  co_return killed_late(name, (*process)->output());
 }
 
 // ---- ProcessWatch

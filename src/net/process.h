@@ -96,6 +96,16 @@ struct ProcessResult {
 // An exit code other than 0 is a result, not an error. Cancelling kills it, too.
 Task<Result<ProcessResult>> run_process(Loop& loop, ProcessSpec spec, BootTime deadline);
 
+// These block, and are for callers without a loop.
+Result<ProcessResult> run_process_blocking(const ProcessSpec& spec, BootTime deadline);  // as run_process()
+// Waits for a child that nobody has reaped. At the deadline it is killed, and the error is Errc::timeout.
+Result<ExitStatus> reap_child(pid_t pid, BootTime deadline);
+// Nobody reaps this child or reads its output, so the caller must be about to exit.
+Result<void> start_and_forget(ProcessSpec spec);
+// A caller with pipes of its own adds them to this plan and gives it to spawn() of spawn.h. `spec.output` does not count.
+struct SpawnPlan;
+Result<SpawnPlan> plan_spawn(const ProcessSpec& spec);
+
 // Field 22 of /proc/<pid>/stat (clock ticks after boot): with the pid it names one process of this boot for good.
 // not_found when there is no such process; a zombie counts as none.
 Result<uint64_t> process_start_time(pid_t pid);

@@ -105,6 +105,7 @@ int child_main(void* argument) {
   if (!plan.cwd.empty() && chdir(plan.cwd.c_str()) != 0) failed("enter the working directory");
   if (dup2(plan.in.get(), 0) < 0) failed("set stdin");
   if (plan.out && (dup2(plan.out.get(), 1) < 0 || dup2(plan.out.get(), 2) < 0)) failed("set stdout");
+  if (plan.err && dup2(plan.err.get(), 2) < 0) failed("set stderr");
   close_from(3);
   if (plan.parent_death_signal != 0) {
     // After the change of user, which clears it.
@@ -168,7 +169,7 @@ Fd::~Fd() {
 int Fd::release() { return std::exchange(fd_, -1); }
 
 Result<Spawned> spawn(SpawnPlan plan) {
-  for (Fd* fd : {&plan.in, &plan.out}) {
+  for (Fd* fd : {&plan.in, &plan.out, &plan.err}) {
     if (auto moved = above_stdio(*fd); !moved) return tl::unexpected(moved.error());
   }
   auto argv = pointers(plan.argv);

@@ -1,4 +1,4 @@
-// fork and exec as one step, for process.cpp: everything is prepared by the caller, the child only makes system calls.
+// fork and exec as one step: everything is prepared by the caller, the child only makes system calls.
 #pragma once
 
 #include <sys/types.h>
@@ -33,6 +33,7 @@ struct SpawnPlan {
   std::vector<std::string> env;  // "NAME=value", all of it
   std::string cwd;
   Fd in, out;  // become 0, and 1 and 2; without `out` the child keeps ours
+  Fd err;      // becomes 2 instead of `out`
   bool switch_user = false;
   uid_t uid = 0;
   gid_t gid = 0;

@@ -1,9 +1,6 @@
 #include "pg/install.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
-#include <spawn.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <cstdlib>
@@ -12,9 +9,9 @@
 #include <vector>
 
 #include "base/text.h"
+#include "net/log.h"
+#include "net/process.h"
 #include "pg/durable.h"
-
-extern char** environ;
 
 namespace pgdba::pg {
 
@@ -22,6 +19,7 @@ namespace {
 
 constexpr int kOldest = 13;
 constexpr int kNewest = 18;
+constexpr Duration kTellsVersion = 30s;  // it takes milliseconds, unless its disk hangs
 
 // "postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)" -> 150018; "18beta1" -> 180000.
 std::optional<int> parse_version(std::string_view text) {
@@ -48,27 +46,14 @@ std::optional<int> parse_version(std::string_view text) {
 std::optional<int> version_of(const std::string& bin_dir) {
   std::string program = bin_dir + "/postgres";
   if (::access(program.c_str(), X_OK) != 0) return std::nullopt;
-  int ends[2];
-  if (::pipe2(ends, O_CLOEXEC) != 0) return std::nullopt;
-  posix_spawn_file_actions_t actions;
-  posix_spawn_file_actions_init(&actions);
-  posix_spawn_file_actions_adddup2(&actions, ends[1], 1);
-  std::string option = "--version";
-  char* argv[] = {program.data(), option.data(), nullptr};
-  pid_t pid = 0;
-  int failed = posix_spawn(&pid, program.c_str(), &actions, nullptr, argv, environ);
-  posix_spawn_file_actions_destroy(&actions);
-  ::close(ends[1]);
-  std::string text;
-  char buffer[512];
-  for (ssize_t got; failed == 0 && (got = ::read(ends[0], buffer, sizeof buffer)) > 0;)
-    text.append(buffer, static_cast<size_t>(got));
-  ::close(ends[0]);
-  if (failed != 0) return std::nullopt;
-  int status = 0;
-  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-  }
-  return parse_version(text);
+  net::ProcessSpec spec;
+  spec.argv = {program, "--version"};
+  spec.own_group = false;  // Ctrl-C has to end it with us
+  auto ran = net::run_process_blocking(spec, net::boot_now() + kTellsVersion);
+  const std::optional<int> version = ran ? parse_version(ran->output) : std::nullopt;
+  // Only the program can tell why it does not run, a missing library for one.
+  if (!version) log::warning("postgres", "{} --version: {}", program, trim(ran ? ran->output : ran.error().text));
+  return version;
 }
 
 std::vector<std::string> places(int major) {

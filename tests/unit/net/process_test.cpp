@@ -33,6 +33,27 @@ TEST_F(ProcessTest, captures_both_streams_in_order_and_the_exit_code) {
   EXPECT_EQ(result->status.describe(), "exited with code 3");
 }
 
+TEST_F(ProcessTest, a_blocking_run_ends_at_its_deadline_whatever_the_child_does_with_its_output) {
+  for (const char* script : {"exec sleep 60", "exec sleep 60 >&- 2>&-", "exec yes"}) {
+    const BootTime before = boot_now();
+    auto result = run_process_blocking(shell(script), before + 200ms);
+    ASSERT_FALSE(result) << script;
+    EXPECT_EQ(result.error().code, Errc::timeout) << script;
+    EXPECT_GE(boot_now() - before, 200ms) << script;
+    EXPECT_LT(boot_now() - before, 10s) << script;
+  }
+}
+
+TEST_F(ProcessTest, a_forked_child_is_killed_and_reaped_at_the_deadline) {
+  const pid_t child = fork();
+  ASSERT_GE(child, 0);
+  if (child == 0) _exit(static_cast<int>(sleep(60)));
+  auto status = reap_child(child, boot_now() + 50ms);
+  ASSERT_FALSE(status);
+  EXPECT_EQ(status.error().code, Errc::timeout);
+  EXPECT_EQ(waitpid(child, nullptr, WNOHANG), -1);
+}
+
 TEST_F(ProcessTest, death_by_signal_is_told_apart) {
   auto result = run(shell("kill -9 $$"));
   ASSERT_TRUE(result);
