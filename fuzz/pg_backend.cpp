@@ -65,8 +65,6 @@ bool write_backend_again(const Message& message, std::string& out) {
     }
     case backend::error_response:
     case backend::notice_response: check_error(body); return false;
-    case backend::parameter_description: (void)parse_parameter_description(body); return false;
-    case backend::negotiate_protocol_version: (void)parse_negotiate_protocol_version(body); return false;
     default: return false;
   }
 }

@@ -1,5 +1,6 @@
 // A stream of a client's messages: each body that is taken is written again and must give the same bytes.
 #include "target.h"
+#include "unit/wire/inverses.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"
@@ -63,10 +64,6 @@ bool write_frontend_again(const Message& message, std::string& out) {
       return execute && append_execute(out, execute->portal, execute->max_rows);
     }
     case frontend::password: return write_password(out, body);
-    case frontend::copy_fail: {
-      auto reason = parse_copy_fail(body);
-      return reason && append_copy_fail(out, *reason);
-    }
     default: return false;
   }
 }

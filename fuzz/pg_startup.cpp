@@ -2,6 +2,7 @@
 #include "wire/pg_startup.h"
 
 #include "target.h"
+#include "unit/wire/inverses.h"
 
 FUZZ_TARGET(pg_startup) {
   using namespace pgdba::wire;

@@ -31,7 +31,6 @@ FUZZ_TARGET(pooler_ini) {
     CHECK(!entry.name.empty() && entry.port != 0);
     auto rules = pool_rules(reading.config, entry, "requested", "user");
     CHECK(rules.pool_size >= 0 && rules.max_db_connections >= 0 && !rules.server_dbname.empty());
-    CHECK(client_rules(reading.config, entry, "user").query_timeout.count() >= 0);
     CHECK(!needs_reconnect(entry, entry));
   }
   for (const PeerEntry& entry : reading.config.peers) CHECK(entry.id >= 1 && entry.id <= 16383 && !entry.host.empty());

@@ -14,11 +14,8 @@ FUZZ_TARGET(userlist) {
   };
   for (const auto& [name, secret] : list.users) {
     CHECK(name.size() <= 127 && secret.reveal().size() <= kMaxSecret);
-    CHECK(classify_secret(secret).index() != 0 || secret.empty());
     written += quoted(name) + " " + quoted(secret.reveal()) + "\n";
   }
   Userlist again = parse_userlist("u", written);
   CHECK(again.errors.empty() && again.users == list.users);
-  if (auto stored = classify_secret(Secret(std::string(data))); const auto* scram = std::get_if<pgdba::conf::ScramVerifier>(&stored))
-    CHECK(scram->iterations > 0 && scram->stored_key.reveal().size() == 32 && scram->server_key.reveal().size() == 32);
 }

@@ -236,8 +236,4 @@ std::optional<std::vector<std::string>> effective_pg_ident(const AgentSettings& 
   return dynamic.postgresql.pg_ident;
 }
 
-bool effective_use_pg_rewind(const AgentSettings& local, const model::DynamicConfig& dynamic) {
-  return local.postgresql.use_pg_rewind.value_or(dynamic.postgresql.use_pg_rewind);
-}
-
 }  // namespace pgdba::conf

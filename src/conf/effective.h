@@ -39,6 +39,5 @@ std::optional<std::vector<std::string>> effective_pg_hba(const AgentSettings& lo
                                                          const model::DynamicConfig& dynamic);
 std::optional<std::vector<std::string>> effective_pg_ident(const AgentSettings& local,
                                                            const model::DynamicConfig& dynamic);
-bool effective_use_pg_rewind(const AgentSettings& local, const model::DynamicConfig& dynamic);
 
 }  // namespace pgdba::conf

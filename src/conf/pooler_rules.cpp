@@ -56,22 +56,6 @@ PoolRules pool_rules(const PoolerConfig& config, const DatabaseEntry& database, 
   return out;
 }
 
-ClientRules client_rules(const PoolerConfig& config, const DatabaseEntry& database, std::string_view login_user) {
-  const PoolerSettings& global = config.settings;
-  const UserEntry& user = user_or_empty(config, login_user);
-  ClientRules out;
-  out.max_db_client_connections = limit(database.max_db_client_connections.value_or(global.max_db_client_connections));
-  out.max_user_client_connections =
-      limit(user.max_user_client_connections.value_or(global.max_user_client_connections));
-  out.query_timeout = user.query_timeout.value_or(global.query_timeout);
-  auto wait = user.query_wait_timeout ? user.query_wait_timeout : database.query_wait_timeout;
-  out.query_wait_timeout = wait.value_or(global.query_wait_timeout);
-  out.idle_transaction_timeout = user.idle_transaction_timeout.value_or(global.idle_transaction_timeout);
-  out.transaction_timeout = user.transaction_timeout.value_or(global.transaction_timeout);
-  out.client_idle_timeout = user.client_idle_timeout.value_or(global.client_idle_timeout);
-  return out;
-}
-
 bool needs_reconnect(const DatabaseEntry& before, const DatabaseEntry& after) {
   return before.dbname != after.dbname || before.hosts != after.hosts || before.port != after.port ||
          before.user != after.user || before.connect_query != after.connect_query ||

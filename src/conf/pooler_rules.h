@@ -33,18 +33,6 @@ struct PoolRules {
 PoolRules pool_rules(const PoolerConfig& config, const DatabaseEntry& database, std::string_view requested,
                      std::string_view login_user);
 
-// For one client. A timeout of 0 is none.
-struct ClientRules {
-  int32_t max_db_client_connections = 0;
-  int32_t max_user_client_connections = 0;
-  microseconds query_timeout{};
-  microseconds query_wait_timeout{};
-  microseconds idle_transaction_timeout{};
-  microseconds transaction_timeout{};
-  microseconds client_idle_timeout{};
-};
-ClientRules client_rules(const PoolerConfig& config, const DatabaseEntry& database, std::string_view login_user);
-
 // A reload that changes one of these closes the database's server connections as they are released.
 bool needs_reconnect(const DatabaseEntry& before, const DatabaseEntry& after);
 

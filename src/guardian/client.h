@@ -95,9 +95,6 @@ class Client {
   void end_guardian();
 
   [[nodiscard]] Status status() const;
-  // Readable when the guardian has exited; -1 without one. Belongs to the Client; stays valid until the next launch or
-  // adopt.
-  [[nodiscard]] int guardian_fd() const { return pidfd_; }
 
  private:
   void unmap();

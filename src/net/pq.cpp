@@ -17,8 +17,6 @@
 namespace pgdba::net {
 namespace {
 
-constexpr size_t max_notices = 100;
-
 struct ConnClose {
   void operator()(PGconn* conn) const { PQfinish(conn); }
 };
@@ -172,7 +170,6 @@ struct PgConnection::Impl {
   asio::posix::stream_descriptor socket;
   bool busy = false;
   std::string sqlstate;
-  std::vector<std::string> notices;
 
   void close() {
     error_code ignored;
@@ -232,11 +229,8 @@ struct PgConnection::Impl {
     bool complete = false;
   };
 
-  static void on_notice(void* self, const PGresult* result) {
-    auto& notices = static_cast<Impl*>(self)->notices;
-    if (notices.size() >= max_notices) notices.erase(notices.begin());
-    notices.push_back(one_line(PQresultErrorMessage(result)));
-  }
+  // Without a receiver libpq prints each notice on stderr.
+  static void ignore_notice(void*, const PGresult*) {}
 
   Error connect_error(std::string text) {
     text = one_line(text);
@@ -324,7 +318,7 @@ Task<Result<void>> PgConnection::Impl::attempt(std::shared_ptr<Impl> self, PgTar
     co_return tl::unexpected(error);
   }
   PQsetErrorVerbosity(conn, PQERRORS_VERBOSE);
-  PQsetNoticeReceiver(conn, on_notice, self.get());
+  PQsetNoticeReceiver(conn, ignore_notice, nullptr);
   PostgresPollingStatusType next = PGRES_POLLING_WRITING;
   while (next == PGRES_POLLING_READING || next == PGRES_POLLING_WRITING) {
     // The socket may be another one after each step (an SSL attempt that is refused reconnects).
@@ -346,7 +340,6 @@ Task<Result<void>> PgConnection::Impl::attempt(std::shared_ptr<Impl> self, PgTar
 Task<Result<void>> PgConnection::Impl::connect(std::shared_ptr<Impl> self, PgTarget target, BootTime deadline) {
   if (self->busy) co_return fail(Errc::bug, "the connection is in use");
   self->sqlstate.clear();
-  self->notices.clear();
   std::vector<std::string> addresses{""};
   if (!target.host.starts_with('/')) {
     auto resolved = co_await resolve(self->loop, target.host, deadline);
@@ -470,7 +463,6 @@ Task<Result<void>> PgConnection::cancel(BootTime deadline) { return Impl::cancel
 
 bool PgConnection::is_open() const { return impl_->conn && PQstatus(impl_->conn.get()) == CONNECTION_OK; }
 std::string_view PgConnection::sqlstate() const { return impl_->sqlstate; }
-std::vector<std::string> PgConnection::take_notices() { return std::exchange(impl_->notices, {}); }
 int PgConnection::server_version() const { return impl_->conn ? PQserverVersion(impl_->conn.get()) : 0; }
 int PgConnection::backend_pid() const { return impl_->conn ? PQbackendPID(impl_->conn.get()) : 0; }
 

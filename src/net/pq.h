@@ -91,7 +91,6 @@ class PgConnection {
   bool is_open() const;
   void close();
   std::string_view sqlstate() const;  // of the last error of connect() or query(); empty: none, or it had none
-  std::vector<std::string> take_notices();  // "WARNING: …", the newest 100
   int server_version() const;  // 150020; 0 while closed
   int backend_pid() const;
   std::optional<std::string> parameter(const char* name) const;  // reported by the server: "in_hot_standby"

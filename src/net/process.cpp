@@ -234,7 +234,6 @@ struct Process::Impl {
   asio::posix::stream_descriptor pidfd;
   asio::posix::stream_descriptor pipe;
   std::string output;
-  bool truncated = false;
   std::optional<ExitStatus> status;
   bool finished = false;  // ended and its output read
   Event ended;
@@ -256,7 +255,6 @@ struct Process::Impl {
       self->output.append(buffer.data(), size);
       if (self->output.size() > self->capture_bytes) {
         self->output.erase(0, self->output.size() - self->capture_bytes);
-        self->truncated = true;
       }
     }
   }
@@ -301,7 +299,6 @@ pid_t Process::pid() const { return impl_->pid; }
 uint64_t Process::start_time() const { return impl_->start_time; }
 std::optional<ExitStatus> Process::status() const { return impl_->look(); }
 const std::string& Process::output() const { return impl_->output; }
-bool Process::output_truncated() const { return impl_->truncated; }
 void Process::detach() { impl_->detached = true; }
 
 Task<Result<ExitStatus>> Process::wait(BootTime deadline) {

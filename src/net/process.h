@@ -78,7 +78,6 @@ class Process {
   Result<void> signal(int signal);      // not_found once it ended
   Result<void> kill_group(int signal);  // everybody in its group; needs own_group or own_session
   const std::string& output() const;    // so far
-  bool output_truncated() const;        // the beginning was dropped
   void detach();                        // lives on without us; reaped in the background while the loop runs
 
   struct Impl;

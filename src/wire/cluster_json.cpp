@@ -278,9 +278,4 @@ std::string format_failsafe(const std::map<std::string, std::string>& members) {
   return w.take();
 }
 
-bool is_system_identifier(std::string_view text) {
-  return text.size() >= 10 && text.size() <= 20 &&
-         std::ranges::all_of(text, [](char c) { return c >= '0' && c <= '9'; });
-}
-
 }  // namespace pgdba::wire

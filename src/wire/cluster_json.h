@@ -46,9 +46,6 @@ std::string format_history(const std::vector<model::HistoryLine>& lines);
 Result<std::map<std::string, std::string>> parse_failsafe(std::string_view text);
 std::string format_failsafe(const std::map<std::string, std::string>& members);
 
-// A published `initialize` value counts when it is at least ten digits and nothing else.
-bool is_system_identifier(std::string_view text);
-
 // Ours. A missing field has its default; a field of a wrong type, a negative number where none can be, or an unknown
 // word of an enum is an error: these values decide elections, so nothing is guessed.
 Result<model::TermRecord> parse_term(std::string_view text);

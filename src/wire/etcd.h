@@ -43,9 +43,6 @@ struct Compare {
   static Compare lease_is(std::string key, int64_t lease) {
     return {std::move(key), Target::lease, Relation::equal, lease, {}};
   }
-  static Compare value_is(std::string key, std::string value) {
-    return {std::move(key), Target::value, Relation::equal, 0, std::move(value)};
-  }
 };
 
 struct Op {

@@ -103,13 +103,6 @@ std::optional<int64_t> JsonValue::as_integer() const {
   return std::nullopt;
 }
 
-std::optional<double> JsonValue::as_number() const {
-  if (const auto* value = std::get_if<double>(&value_)) return *value;
-  if (const auto* value = std::get_if<uint64_t>(&value_)) return static_cast<double>(*value);
-  if (const auto* value = std::get_if<int64_t>(&value_)) return static_cast<double>(*value);
-  return std::nullopt;
-}
-
 std::optional<bool> JsonValue::as_boolean() const {
   const auto* value = std::get_if<bool>(&value_);
   return value ? std::optional(*value) : std::nullopt;

@@ -49,7 +49,6 @@ class JsonValue {
   [[nodiscard]] const Object* as_object() const { return std::get_if<Object>(&value_); }
   [[nodiscard]] const std::string* as_text() const { return std::get_if<std::string>(&value_); }
   [[nodiscard]] std::optional<int64_t> as_integer() const;  // a whole number that fits
-  [[nodiscard]] std::optional<double> as_number() const;
   [[nodiscard]] std::optional<bool> as_boolean() const;
 
   // The member of an object; a null value when there is none or this is no object.

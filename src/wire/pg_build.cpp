@@ -158,20 +158,11 @@ bool append_parse(std::string& out, std::string_view name, std::string_view quer
   return append_oids(writer, oids);
 }
 
-bool append_parse_raw(std::string& out, std::string_view name, std::string_view query, std::string_view oids) {
-  if (oids.size() % 4 != 0) return false;
-  return MessageWriter(out, frontend::parse).text(name).text(query).count(oids.size() / 4).bytes(oids).finish();
-}
-
 bool append_bind(std::string& out, std::string_view portal, std::string_view statement, std::span<const Value> values) {
   MessageWriter writer(out, frontend::bind);
   writer.text(portal).text(statement).count(0);  // no formats: all values are text
   write_values(writer, values);
   return writer.count(0).finish();
-}
-
-bool append_bind_head(std::string& out, std::string_view portal, std::string_view statement, size_t rest) {
-  return MessageWriter(out, frontend::bind).text(portal).text(statement).finish(rest);
 }
 
 bool append_describe(std::string& out, char kind, std::string_view name) {

@@ -46,11 +46,7 @@ bool append_parameter_description(std::string& out, std::span<const uint32_t> oi
 
 bool append_query(std::string& out, std::string_view sql);
 bool append_parse(std::string& out, std::string_view name, std::string_view query, std::span<const uint32_t> oids);
-// With the OIDs as ParseMessage has them.
-bool append_parse_raw(std::string& out, std::string_view name, std::string_view query, std::string_view oids);
 bool append_bind(std::string& out, std::string_view portal, std::string_view statement, std::span<const Value> values);
-// The message up to BindMessage::rest, whose `rest` bytes the caller sends behind it.
-bool append_bind_head(std::string& out, std::string_view portal, std::string_view statement, size_t rest);
 bool append_describe(std::string& out, char kind, std::string_view name);
 bool append_close(std::string& out, char kind, std::string_view name);
 bool append_execute(std::string& out, std::string_view portal, int32_t max_rows = 0);

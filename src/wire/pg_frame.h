@@ -57,11 +57,10 @@ inline constexpr char ready_for_query = 'Z';
 inline constexpr char row_description = 'T';
 }  // namespace backend
 
-// Limits on a length as it stands in the frame. The general one is PgBouncer's default of max_packet_size; the next two
-// are what PostgreSQL itself accepts from a client; before the login a password of 65,535 bytes has to fit, as in PgBouncer.
+// Limits on a length as it stands in the frame. The general one is PgBouncer's default of max_packet_size; the next one
+// is what PostgreSQL itself accepts from a client; before the login a password of 65,535 bytes has to fit, as in PgBouncer.
 inline constexpr uint32_t kMaxMessage = 0x7fffffff;
-inline constexpr uint32_t kMaxLongMessage = 0x3ffffffe;  // Query, Parse, Bind, FunctionCall, CopyData
-inline constexpr uint32_t kMaxShortMessage = 10000;      // all others
+inline constexpr uint32_t kMaxShortMessage = 10000;      // all but Query, Parse, Bind, FunctionCall, CopyData
 inline constexpr uint32_t kMaxAuthMessage = 65540;       // before the login is done
 
 inline constexpr size_t kHeadSize = 5;
@@ -69,10 +68,9 @@ inline constexpr uint32_t kMinLength = 4;
 
 namespace detail {
 inline constexpr auto message_kinds = [] {
-  std::array<uint8_t, 256> kinds{};  // 1: frontend, 2: backend, 4: a frontend message that may be long
+  std::array<uint8_t, 256> kinds{};  // 1: frontend, 2: backend
   for (char type : std::string_view("BCdcfDEHFPpQSX")) kinds[static_cast<unsigned char>(type)] |= 1;
   for (char type : std::string_view("RK23CWdcGHDIEVvnNAtS1sZT")) kinds[static_cast<unsigned char>(type)] |= 2;
-  for (char type : std::string_view("QPBFd")) kinds[static_cast<unsigned char>(type)] |= 4;
   return kinds;
 }();
 }  // namespace detail
@@ -82,10 +80,6 @@ constexpr bool is_frontend_type(char type) {
 }
 constexpr bool is_backend_type(char type) {
   return (detail::message_kinds[static_cast<unsigned char>(type)] & 2) != 0;
-}
-// The limit for a client's message after the login.
-constexpr uint32_t frontend_limit(char type) {
-  return (detail::message_kinds[static_cast<unsigned char>(type)] & 4) != 0 ? kMaxLongMessage : kMaxShortMessage;
 }
 
 inline uint16_t load_u16(const char* at) {

@@ -127,17 +127,6 @@ std::optional<std::string_view> parse_command_complete(std::string_view body) {
   return only_text(body);
 }
 
-std::optional<NegotiateProtocolVersion> parse_negotiate_protocol_version(std::string_view body) {
-  ByteReader reader(body);
-  NegotiateProtocolVersion found;
-  found.version = reader.u32();
-  uint32_t count = reader.u32();
-  if (count > reader.left()) return std::nullopt;
-  found.unknown_options.reserve(count);
-  for (uint32_t i = 0; i < count && reader.ok(); ++i) found.unknown_options.push_back(reader.text());
-  return exact(reader, std::move(found));
-}
-
 std::optional<std::vector<Column>> parse_row_description(std::string_view body) {
   ByteReader reader(body);
   size_t count = reader.u16();
@@ -161,17 +150,7 @@ std::optional<std::vector<Value>> parse_data_row(std::string_view body) {
   return exact(reader, std::move(values));
 }
 
-std::optional<std::string_view> parse_parameter_description(std::string_view body) {
-  ByteReader reader(body);
-  std::string_view oids = read_oids(reader);
-  return exact(reader, oids);
-}
-
 std::optional<std::string_view> parse_query(std::string_view body) {
-  return only_text(body);
-}
-
-std::optional<std::string_view> parse_copy_fail(std::string_view body) {
   return only_text(body);
 }
 

@@ -50,12 +50,6 @@ std::optional<char> parse_ready_for_query(std::string_view body);  // 'I', 'T' o
 
 std::optional<std::string_view> parse_command_complete(std::string_view body);  // the tag
 
-struct NegotiateProtocolVersion {
-  uint32_t version = 0;
-  std::vector<std::string_view> unknown_options;
-};
-std::optional<NegotiateProtocolVersion> parse_negotiate_protocol_version(std::string_view body);
-
 struct Column {
   std::string_view name = {};
   uint32_t type = 25;  // text
@@ -71,13 +65,9 @@ std::optional<std::vector<Column>> parse_row_description(std::string_view body);
 using Value = std::optional<std::string_view>;  // none is NULL
 std::optional<std::vector<Value>> parse_data_row(std::string_view body);
 
-// Four bytes for each type OID, as they came; ParameterDescription's whole list.
-std::optional<std::string_view> parse_parameter_description(std::string_view body);
-
 // From the client
 
 std::optional<std::string_view> parse_query(std::string_view body);
-std::optional<std::string_view> parse_copy_fail(std::string_view body);  // the reason
 
 struct ParseMessage {
   std::string_view name;
@@ -87,7 +77,7 @@ struct ParseMessage {
 std::optional<ParseMessage> parse_parse(std::string_view body);
 
 // What a pooler has to know of a Bind. To rename the statement, replace statement.size() bytes at statement_offset and
-// change the length; append_bind_head() gives all that comes before `rest`.
+// change the length.
 struct BindMessage {
   std::string_view portal;
   std::string_view statement;

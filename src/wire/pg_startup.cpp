@@ -137,16 +137,4 @@ Result<std::vector<StartupParameter>> parse_options(std::string_view text) {
   return options;
 }
 
-std::string format_options(const std::vector<StartupParameter>& options) {
-  std::string text;
-  for (const auto& [name, value] : options) {
-    text += text.empty() ? "-c " : " -c ";
-    for (char c : name + '=' + value) {
-      if (is_space(c) || c == '\\') text += '\\';
-      text += c;
-    }
-  }
-  return text;
-}
-
 }  // namespace pgdba::wire

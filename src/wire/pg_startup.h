@@ -68,7 +68,5 @@ bool append_cancel_request(std::string& out, const CancelKey& key);
 // The key "options": `-c k=v`, `-ck=v` and `--k=v`, separated by white space; a backslash takes the next character as
 // it is. As in PostgreSQL a `-` in a name means `_`. Anything else is an error.
 Result<std::vector<StartupParameter>> parse_options(std::string_view text);
-// One `-c k=v` each, escaped: parse_options() gives the same list, for names without '=', '-' and NUL.
-std::string format_options(const std::vector<StartupParameter>& options);
 
 }  // namespace pgdba::wire

@@ -74,8 +74,6 @@ bool is_of_another_site(const net::Request& request) {
 
 }  // namespace
 
-bool is_address_rule(std::string_view rule) { return parse_network(rule).has_value(); }
-
 bool address_matches(std::string_view rule, std::string_view ip) {
   auto net = parse_network(rule);
   auto address = parse_network(ip);

@@ -16,8 +16,7 @@ std::optional<net::Response> refuse(const net::Request& request, const net::Peer
                                     const model::ClusterView* members);
 
 // "10.0.0.0/8", "::1", "127.0.0.1"; a host name admits nobody here (names would have to be resolved while a client
-// waits) and is named in a warning at start.
+// waits).
 bool address_matches(std::string_view rule, std::string_view ip);
-bool is_address_rule(std::string_view rule);
 
 }  // namespace pgdba::agent::rest

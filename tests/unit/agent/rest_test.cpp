@@ -397,7 +397,6 @@ TEST(Access, networks_match_by_their_bits) {
   EXPECT_FALSE(address_matches("fd00::/8", "10.0.0.1"));
   EXPECT_FALSE(address_matches("10.0.0.0/33", "10.0.0.1"));
   EXPECT_FALSE(address_matches("some.host", "10.0.0.1"));
-  EXPECT_FALSE(is_address_rule("some.host"));
 }
 
 TEST_F(Rest, failsafe_gives_no_consent_that_nobody_keeps) {

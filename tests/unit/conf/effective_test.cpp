@@ -145,10 +145,6 @@ TEST(Effective, lists_of_lines_hide_each_other) {
   EXPECT_EQ(effective_pg_hba(mine, config), std::vector<std::string>{"a"});
   mine.postgresql.pg_hba = std::vector<std::string>{};
   EXPECT_EQ(effective_pg_hba(mine, config), std::vector<std::string>{});
-  config.postgresql.use_pg_rewind = true;
-  EXPECT_TRUE(effective_use_pg_rewind(mine, config));
-  mine.postgresql.use_pg_rewind = false;
-  EXPECT_FALSE(effective_use_pg_rewind(mine, config));
 }
 
 }  // namespace

@@ -196,7 +196,7 @@ TEST(PoolerRules, the_user_comes_first_then_the_database) {
   EXPECT_EQ(user.max_user_connections, 3);
 }
 
-TEST(PoolerRules, a_forced_user_decides_about_the_pool_and_the_client_about_itself) {
+TEST(PoolerRules, a_forced_user_decides_about_the_pool) {
   PoolerConfig config = config_of(
       "[pgbouncer]\nquery_timeout=1\nquery_wait_timeout=2\nmax_user_client_connections=9\n"
       "[databases]\nf = user=forced pool_size=5 query_wait_timeout=4 max_db_client_connections=6\n"
@@ -207,14 +207,6 @@ TEST(PoolerRules, a_forced_user_decides_about_the_pool_and_the_client_about_itse
   EXPECT_EQ(pool.server_user, "forced");
   EXPECT_EQ(pool.pool_mode, PoolMode::transaction);
   EXPECT_EQ(pool.pool_size, 2);
-  auto client = client_rules(config, f, "login");
-  EXPECT_EQ(client.query_timeout, 60s);
-  EXPECT_EQ(client.query_wait_timeout, 4s);
-  EXPECT_EQ(client.max_user_client_connections, 8);
-  EXPECT_EQ(client.max_db_client_connections, 6);
-  auto unlisted = client_rules(config, f, "nobody");
-  EXPECT_EQ(unlisted.query_timeout, 1s);
-  EXPECT_EQ(unlisted.max_user_client_connections, 9);
 }
 
 TEST(PoolerRules, the_template) {

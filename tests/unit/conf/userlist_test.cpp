@@ -2,7 +2,6 @@
 
 #include <gtest/gtest.h>
 
-#include "base/base64.h"
 #include "base/text.h"
 
 namespace pgdba::conf {
@@ -63,52 +62,6 @@ TEST(Userlist, a_flood_of_mistakes_ends) {
   std::string text;
   for (int i = 0; i < 100000; ++i) text += "x\n";
   EXPECT_EQ(parse_userlist("u", text).errors.size(), 100u);
-}
-
-std::string kind(const std::string& secret) {
-  auto stored = classify_secret(Secret(secret));
-  if (std::holds_alternative<EmptySecret>(stored)) return "empty";
-  if (std::holds_alternative<PlainSecret>(stored)) return "plain";
-  if (std::holds_alternative<Md5Secret>(stored)) return "md5";
-  return "scram";
-}
-
-TEST(Userlist, kinds_of_secrets) {
-  const std::string key = base64_encode(std::string(32, 'k'));
-  const std::string salt = base64_encode("0123456789abcdef");
-  const std::string hex = "0123456789abcdef0123456789abcdef";
-  auto scram = [](const std::string& rest) { return "SCRAM-SHA-256$" + rest; };
-  struct Row {
-    std::string name, secret, kind;
-  };
-  for (const Row& row : std::vector<Row>{
-           {"nothing", "", "empty"},
-           {"a word", "secret", "plain"},
-           {"md5", "md5" + hex, "md5"},
-           {"md5 in capitals", "md50123456789ABCDEF0123456789abcdef", "plain"},
-           {"md5 too short", "md5" + hex.substr(1), "plain"},
-           {"md5 too long", "md5" + hex + "0", "plain"},
-           {"md5 with another letter", "md5" + hex.substr(1) + "g", "plain"},
-           {"verifier", scram("4096:" + salt + "$" + key + ":" + key), "scram"},
-           {"no salt", scram("4096:$" + key + ":" + key), "plain"},
-           {"no iterations", scram("0:" + salt + "$" + key + ":" + key), "plain"},
-           {"negative iterations", scram("-1:" + salt + "$" + key + ":" + key), "plain"},
-           {"too many iterations", scram("4294967296:" + salt + "$" + key + ":" + key), "plain"},
-           {"short key", scram("4096:" + salt + "$" + key + ":" + salt), "plain"},
-           {"no keys", scram("4096:" + salt), "plain"},
-           {"one key", scram("4096:" + salt + "$" + key), "plain"},
-           {"broken base64", scram("4096:" + salt + "$" + key + ":" + key.substr(1)), "plain"},
-           {"something behind", scram("4096:" + salt + "$" + key + ":" + key + ":"), "plain"},
-           {"another hash", "SCRAM-SHA-1$4096:" + salt + "$" + key + ":" + key, "plain"},
-       }) {
-    EXPECT_EQ(kind(row.secret), row.kind) << row.name;
-  }
-  auto stored = classify_secret(Secret(scram("1000:" + salt + "$" + key + ":" + base64_encode(std::string(32, 's')))));
-  const auto& verifier = std::get<ScramVerifier>(stored);
-  EXPECT_EQ(verifier.iterations, 1000u);
-  EXPECT_EQ(verifier.salt, "0123456789abcdef");
-  EXPECT_EQ(verifier.stored_key.reveal(), std::string(32, 'k'));
-  EXPECT_EQ(verifier.server_key.reveal(), std::string(32, 's'));
 }
 
 }  // namespace

@@ -15,6 +15,7 @@
 #include "net/loop.h"
 #include "net/port.h"
 #include "net/process.h"
+#include "unit/net/free_port.h"
 
 namespace pgdba::dcs {
 

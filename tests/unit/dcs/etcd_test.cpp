@@ -4,6 +4,7 @@
 #include <gtest/gtest.h>
 
 #include "etcd_cluster.h"
+#include "unit/net/free_port.h"
 
 namespace pgdba::dcs {
 namespace {

@@ -15,6 +15,7 @@
 
 #include "net/http_client.h"
 #include "net/port.h"
+#include "unit/net/free_port.h"
 
 namespace pgdba::net {
 namespace {

@@ -6,6 +6,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "unit/net/free_port.h"
+
 namespace pgdba::net {
 namespace {
 
@@ -49,20 +51,13 @@ TEST_F(PortTest, tells_a_listener_from_nobody_and_from_silence) {
   EXPECT_LT(boot_now() - before, 500ms);
 }
 
-TEST_F(PortTest, finds_the_holder_and_says_whether_a_port_is_free) {
+TEST_F(PortTest, says_whether_a_port_is_free) {
   listen_on(5);
   EXPECT_FALSE(port_is_free("127.0.0.1", port));
   EXPECT_FALSE(port_is_free("*", port));
   EXPECT_TRUE(port_is_free("127.0.0.2", port));
-  auto holder = port_holder(port);
-  ASSERT_TRUE(holder);
-  EXPECT_EQ(holder->pid, getpid());
-  EXPECT_EQ(holder->program, "unit_net");
-  EXPECT_EQ(holder->uid, getuid());
-  EXPECT_EQ(holder->address, "127.0.0.1");
   uint16_t free = pick_free_port().value();
   EXPECT_TRUE(port_is_free("127.0.0.1", free));
-  EXPECT_FALSE(port_holder(free));
 }
 
 }  // namespace

@@ -14,6 +14,7 @@
 
 #include "net/port.h"
 #include "net/process.h"
+#include "unit/net/free_port.h"
 
 namespace pgdba::net {
 namespace {
@@ -169,9 +170,6 @@ TEST_F(PqTest, errors_carry_their_sqlstate_and_the_connection_lives_on) {
     auto fine = co_await db.query("DO $$ BEGIN RAISE WARNING 'careful'; END $$", {}, in(5s));
     EXPECT_TRUE(fine);
     EXPECT_EQ(db.sqlstate(), "");
-    auto notices = db.take_notices();
-    CO_ASSERT(notices.size() == 1);
-    EXPECT_TRUE(notices[0].starts_with("WARNING:  careful")) << notices[0];
     auto copy = co_await db.query("COPY (SELECT 1) TO STDOUT", {}, in(5s));
     EXPECT_TRUE(!copy && copy.error().code == Errc::bug);
     EXPECT_FALSE(db.is_open());

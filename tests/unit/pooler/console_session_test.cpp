@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "pooler/console/session.h"
+#include "unit/wire/inverses.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"

@@ -211,10 +211,6 @@ TEST(ClusterJson, patronis_keys_round_trip) {
   std::map<std::string, std::string> failsafe = {{"a", "http://a:8008/patroni"}, {"b", "http://b:8008/patroni"}};
   EXPECT_EQ(format_failsafe(failsafe), R"({"a":"http://a:8008/patroni","b":"http://b:8008/patroni"})");
   EXPECT_EQ(value(parse_failsafe(format_failsafe(failsafe))), failsafe);
-  EXPECT_TRUE(is_system_identifier("7711349752793788765"));
-  for (const char* bad : {"", "123456789", "77113497527937887651234", "77113x9752793788765", "-711349752793788765"}) {
-    EXPECT_FALSE(is_system_identifier(bad)) << bad;
-  }
 }
 
 TEST(ClusterJson, hostile_values_are_errors_and_nothing_else) {

@@ -23,8 +23,8 @@ TEST(EtcdJson, requests) {
 }
 
 TEST(EtcdJson, a_transaction_with_everything) {
-  Txn txn({Compare::absent("k"), Compare::mod_is("k", 5), Compare::lease_is("k", 9), Compare::value_is("k", "v"),
-           Compare::exists("k")},
+  Txn txn({Compare::absent("k"), Compare::mod_is("k", 5), Compare::lease_is("k", 9),
+           Compare{"k", Compare::Target::value, Compare::Relation::equal, 0, "v"}, Compare::exists("k")},
           {Op::put("k", "v", 9), Op::remove("k"), Op::remove_prefix("k")}, {Op::range("k"), Op::range_prefix("k")});
   EXPECT_EQ(format_txn(txn).value(),
             R"({"compare":[{"key":"aw==","target":"CREATE","result":"EQUAL","create_revision":"0"},)"

@@ -57,10 +57,6 @@ TEST(PgFrame, types_and_their_limits) {
   }
   EXPECT_EQ(frontends, 14);
   EXPECT_EQ(backends, 24);
-  EXPECT_EQ(frontend_limit(frontend::parse), kMaxLongMessage);
-  EXPECT_EQ(frontend_limit(frontend::copy_data), kMaxLongMessage);
-  EXPECT_EQ(frontend_limit(frontend::describe), kMaxShortMessage);
-  EXPECT_EQ(frontend_limit(frontend::sync), kMaxShortMessage);
 }
 
 TEST(PgFrame, a_reader_stays_failed) {

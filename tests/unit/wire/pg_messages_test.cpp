@@ -4,6 +4,7 @@
 #include <functional>
 
 #include "unit/wire/exact_copy.h"
+#include "unit/wire/inverses.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"
@@ -123,11 +124,9 @@ TEST(PgMessages, a_body_that_is_cut_or_has_more_is_refused) {
       {"parameter", takes(parse_parameter_status), "TimeZone\0UTC\0"sv},
       {"ready", takes(parse_ready_for_query), "I"sv},
       {"complete", takes(parse_command_complete), "INSERT 0 1\0"sv},
-      {"version", takes(parse_negotiate_protocol_version), "\0\3\0\0\0\0\0\2a\0b\0"sv},
       {"columns", takes(parse_row_description),
        "\0\2c\0\0\0\0\0\0\0\0\0\0\x17\0\4\xff\xff\xff\xff\0\0d\0\0\0\0\0\0\0\0\0\0\x17\0\4\xff\xff\xff\xff\0\0"sv},
       {"row", takes(parse_data_row), "\0\3\0\0\0\1a\xff\xff\xff\xff\0\0\0\0"sv},
-      {"parameters", takes(parse_parameter_description), "\0\2\0\0\0\x17\1\2\3\4"sv},
       {"query", takes(parse_query), "select 1\0"sv},
       {"parse", takes(parse_parse), "s\0select $1\0\0\1\0\0\0\x17"sv},
       {"bind values", takes(parse_bind_values), "\0\1\0\1\0\2\0\0\0\1a\xff\xff\xff\xff\0\1\0\0"sv},
@@ -135,7 +134,6 @@ TEST(PgMessages, a_body_that_is_cut_or_has_more_is_refused) {
       {"execute", takes(parse_execute), "p\0\0\0\0\7"sv},
       {"password", takes(parse_password), "secret\0"sv},
       {"sasl initial", takes(parse_sasl_initial_response), "SCRAM-SHA-256\0\0\0\0\3n,,"sv},
-      {"copy fail", takes(parse_copy_fail), "why\0"sv},
       {"key", takes(parse_backend_key_data), "\0\0\0\1abcd"sv, true},
       {"bind", takes(parse_bind), "portal\0statement\0rest"sv, true},
       {"sasl continue", takes(parse_authentication), "\0\0\0\x0br=abc"sv, true},
@@ -169,9 +167,6 @@ TEST(PgMessages, invalid_bodies) {
       {"a kind that is neither", takes(parse_describe_or_close), "Xname\0"sv},
       {"a NUL in a query", takes(parse_query), "a\0b\0"sv},
       {"no end of the errors", takes(parse_error_response), "SERROR\0"sv},
-      {"many unknown options", takes(parse_negotiate_protocol_version),
-       "\0\3\0\0\xff\xff\xff\xff"
-       "a\0"sv},
       {"negative SASL length", takes(parse_sasl_initial_response), "M\0\x80\0\0\0abc"sv},
   };
   for (const Sweep& row : rows) EXPECT_FALSE(row.parses(ExactCopy(row.body).view())) << row.name;

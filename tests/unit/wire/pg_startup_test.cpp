@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "unit/wire/exact_copy.h"
+#include "unit/wire/inverses.h"
 
 namespace pgdba::wire {
 namespace {
