@@ -17,8 +17,6 @@
 namespace pgdba::net {
 namespace {
 
-constexpr size_t max_notices = 100;
-
 struct ConnClose {
   void operator()(PGconn* conn) const { PQfinish(conn); }
 };
@@ -172,7 +170,6 @@ struct PgConnection::Impl {
   asio::posix::stream_descriptor socket;
   bool busy = false;
   std::string sqlstate;
-  std::vector<std::string> notices;
 
   void close() {
     error_code ignored;
@@ -232,11 +229,8 @@ struct PgConnection::Impl {
     bool complete = false;
   };
 
-  static void on_notice(void* self, const PGresult* result) {
-    auto& notices = static_cast<Impl*>(self)->notices;
-    if (notices.size() >= max_notices) notices.erase(notices.begin());
-    notices.push_back(one_line(PQresultErrorMessage(result)));
-  }
+  // Without a receiver libpq prints each notice on stderr.
+  static void ignore_notice(void*, const PGresult*) {}
 
   Error connect_error(std::string text) {
     text = one_line(text);
@@ -252,6 +246,7 @@ struct PgConnection::Impl {
   static Task<Result<Rows>> query(std::shared_ptr<Impl> self, std::string sql,
                                   std::vector<std::optional<std::string>> parameters, BootTime deadline);
   static Task<Result<void>> cancel(std::shared_ptr<Impl> self, BootTime deadline);
+  static void take_rows(PGresult* r, Rows& rows);
 };
 
 namespace {
@@ -323,7 +318,7 @@ Task<Result<void>> PgConnection::Impl::attempt(std::shared_ptr<Impl> self, PgTar
     co_return tl::unexpected(error);
   }
   PQsetErrorVerbosity(conn, PQERRORS_VERBOSE);
-  PQsetNoticeReceiver(conn, on_notice, self.get());
+  PQsetNoticeReceiver(conn, ignore_notice, nullptr);
   PostgresPollingStatusType next = PGRES_POLLING_WRITING;
   while (next == PGRES_POLLING_READING || next == PGRES_POLLING_WRITING) {
     // The socket may be another one after each step (an SSL attempt that is refused reconnects).
@@ -345,7 +340,6 @@ Task<Result<void>> PgConnection::Impl::attempt(std::shared_ptr<Impl> self, PgTar
 Task<Result<void>> PgConnection::Impl::connect(std::shared_ptr<Impl> self, PgTarget target, BootTime deadline) {
   if (self->busy) co_return fail(Errc::bug, "the connection is in use");
   self->sqlstate.clear();
-  self->notices.clear();
   std::vector<std::string> addresses{""};
   if (!target.host.starts_with('/')) {
     auto resolved = co_await resolve(self->loop, target.host, deadline);
@@ -363,6 +357,24 @@ Task<Result<void>> PgConnection::Impl::connect(std::shared_ptr<Impl> self, PgTar
     if (!self->sqlstate.empty()) break;
   }
   co_return tl::unexpected(std::move(last.error()).context(target.describe()));
+}
+
+// A statement without columns leaves the rows of the one before it.
+void PgConnection::Impl::take_rows(PGresult* r, Rows& rows) {
+  if (PQnfields(r) > 0 || rows.columns_.empty()) {
+    rows = Rows();
+    for (int c = 0; c < PQnfields(r); ++c) rows.columns_.emplace_back(PQfname(r, c));
+    for (int i = 0; i < PQntuples(r); ++i) {
+      for (int c = 0; c < PQnfields(r); ++c) {
+        if (PQgetisnull(r, i, c) != 0) {
+          rows.cells_.emplace_back();
+        } else {
+          rows.cells_.emplace_back(std::string(PQgetvalue(r, i, c), static_cast<size_t>(PQgetlength(r, i, c))));
+        }
+      }
+    }
+  }
+  rows.command_ = PQcmdStatus(r);
 }
 
 Task<Result<Rows>> PgConnection::Impl::query(std::shared_ptr<Impl> self, std::string sql,
@@ -406,24 +418,7 @@ Task<Result<Rows>> PgConnection::Impl::query(std::shared_ptr<Impl> self, std::st
     switch (PQresultStatus(result.get())) {
       case PGRES_EMPTY_QUERY:
       case PGRES_COMMAND_OK:
-      case PGRES_TUPLES_OK: {
-        PGresult* r = result.get();
-        if (PQnfields(r) > 0 || rows.columns_.empty()) {
-          rows = Rows();
-          for (int c = 0; c < PQnfields(r); ++c) rows.columns_.emplace_back(PQfname(r, c));
-          for (int i = 0; i < PQntuples(r); ++i) {
-            for (int c = 0; c < PQnfields(r); ++c) {
-              if (PQgetisnull(r, i, c) != 0) {
-                rows.cells_.emplace_back();
-              } else {
-                rows.cells_.emplace_back(std::string(PQgetvalue(r, i, c), static_cast<size_t>(PQgetlength(r, i, c))));
-              }
-            }
-          }
-        }
-        rows.command_ = PQcmdStatus(r);
-        break;
-      }
+      case PGRES_TUPLES_OK: take_rows(result.get(), rows); break;
       case PGRES_COPY_IN:
       case PGRES_COPY_OUT:
       case PGRES_COPY_BOTH: co_return fail(Errc::bug, "COPY is not for this connection, which is closed now");
@@ -468,7 +463,6 @@ Task<Result<void>> PgConnection::cancel(BootTime deadline) { return Impl::cancel
 
 bool PgConnection::is_open() const { return impl_->conn && PQstatus(impl_->conn.get()) == CONNECTION_OK; }
 std::string_view PgConnection::sqlstate() const { return impl_->sqlstate; }
-std::vector<std::string> PgConnection::take_notices() { return std::exchange(impl_->notices, {}); }
 int PgConnection::server_version() const { return impl_->conn ? PQserverVersion(impl_->conn.get()) : 0; }
 int PgConnection::backend_pid() const { return impl_->conn ? PQbackendPID(impl_->conn.get()) : 0; }
 
