@@ -94,6 +94,13 @@ Core::Load Core::load(Route which) const {
   return load;
 }
 
+// Its node may be dying, and the end of the others not have reached us yet: a client that tries again would fail twice.
+void Core::note_loss(Pool& pool) {
+  if (pool.database->route == Route::fixed) return;
+  ++pool.losses;
+  if (pool.share != nullptr) ++pool.share->losses;
+}
+
 // Gives the client an idle server. False: there is none, or it needs attention first and the client waits for it.
 bool Core::lend(Pool& pool, Client& client) {
   if (!may_lend(pool)) return false;
@@ -101,6 +108,11 @@ bool Core::lend(Pool& pool, Client& client) {
     Server& server = settings_.server_round_robin ? pool.idle.back() : pool.idle.front();
     if (server.close_when_free) {
       close_server(server, server.close_reason);
+      continue;
+    }
+    if (const uint32_t losses = losses_of(pool); server.losses != losses && settings_.server_check_query) [[unlikely]] {
+      server.losses = losses;
+      start_chore(server, Chore::check, *settings_.server_check_query);
       continue;
     }
     if (settings_.server_check_query && now_ - server.since > settings_.server_check_delay.count()) {
@@ -310,6 +322,7 @@ Ledger::Verdict Core::launch(Pool& pool, int limit, Evict evict, Client* dedicat
   server->id = ledger_.new_id();
   server->pool = &pool;
   server->connected_at = now_;
+  server->losses = losses_of(pool);
   server->parameters = parameters_.empty();
   if (dedicated != nullptr) {
     server->replication = true;

@@ -143,6 +143,7 @@ struct Server : Conn {
   bool cut_off = false;      // has the beginning of a message whose end is not sent any more
   bool close_when_free = false;
   bool used = false;         // was lent since its last check
+  uint32_t losses = 0;       // its pool's, when it was connected or checked last
   bool being_canceled = false;  // a cancel request for it is on its way: it is not reused
   bool cancel_again = false;    // another one came meanwhile
   bool forgets = false;         // DISCARD or DEALLOCATE is under way
@@ -235,6 +236,7 @@ struct Pool {
   Moment shown_oldest = 0;
   bool asked = false;            // another worker, for a server; it has not answered
   int pinned = 0;                // servers that a client keeps, of this worker
+  uint32_t losses = 0;           // grows when a server of a cluster ends by itself
   bool paused = false;
   bool serving = false;          // serve_queue() is at work
   Moment lifetime_ended_at = 0;

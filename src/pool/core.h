@@ -7,6 +7,7 @@
 // transaction; no byte of a client is lost, doubled or given to another one; what has been sent to a server is never sent
 // again to another one; a server of an older term than the newest known is never lent. While a server that no cluster moves has let
 // nobody in, one connection at a time knocks there; who waits hears of its refusal unless another server will be free.
+// Once a pool that follows a cluster has lost a server, each of its others answers the check query before it is lent again.
 //
 // The caller sets now() at the start of each round, hands over events, and ends the round with tidy(), which frees what
 // died in it. tick() about three times a second carries out limits in time.
@@ -338,6 +339,8 @@ class Core {
   void request_server(Client& client);
   bool may_lend(const Pool& pool) const { return !pool.paused && !paused_ && !held(pool); }
   bool lend(Pool& pool, Client& client);
+  static void note_loss(Pool& pool);
+  static uint32_t losses_of(const Pool& pool) { return pool.share != nullptr ? pool.share->losses.load() : pool.losses; }
   void link(Server& server, Client& client);
   void unlink(Server& server);
   void resume(Client& client);

@@ -267,6 +267,7 @@ size_t Core::idle_responses(Server& server, std::string_view in) {
           // Ended by an administrator, say: its last words.
           host_.log(LogLevel::warning, &server, std::string(fields->severity) + ": " + std::string(fields->message));
           why = "server conn crashed?";
+          note_loss(*server.pool);
         }
       }
       close_server(server, why);
@@ -285,7 +286,10 @@ void Core::on_error(Server& server, std::string_view body, bool expected) {
   auto fields = wire::parse_error_response(body);
   if (!fields) return;
   server.unnamed_statement = server.unnamed_portal = Ending::commit;  // which ones are there now is not known
-  if (fields->severity == "FATAL" || fields->severity == "PANIC") server.said_goodbye = true;
+  if (fields->severity == "FATAL" || fields->severity == "PANIC") {
+    server.said_goodbye = true;
+    note_loss(*server.pool);  // its client may be back before the connection's end is here
+  }
   // A primary that turns out to be read-only is none: it is not lent again.
   if (fields->sqlstate == "25006" && server.pool->database->route == Route::primary) {
     server.close_when_free = true;

@@ -25,6 +25,7 @@ struct PoolShare {
   alignas(64) std::atomic<int> sides_waiting{0};  // how many of them have `waiting`; changed after it, read before it
   std::atomic<int> servers{0};  // of the pool, on all workers; the ledger's
   std::atomic<int> pinned{0};   // of these, kept by clients that need one for themselves
+  std::atomic<uint32_t> losses{0};  // Pool::losses of all workers
   size_t workers = 1;
 
   // Another worker with an idle server; `self` when there is none.

@@ -638,5 +638,22 @@ TEST(PoolArrivalsOfOneServer, every_attempt_is_said) {
   EXPECT_EQ(rig.host.logged.size(), 6u);
 }
 
+// A client that had got the error of a killed node came back, was lent another idle server of that node, and failed again.
+TEST(PoolLosses, the_other_servers_are_checked_first) {
+  for (const char* end : {"1! lost", "1: F(57P01,terminating connection)"}) {
+    Rig rig;
+    rig.settings.default_pool_size = 2;
+    rig.settings.server_check_query = "check";
+    rig.directory.databases["db"].route = Route::primary;
+    rig.run("a! in\n1! up\nb! in\na: Q(one)\nb: Q(two)\n2! up\n2: C(x) Z(I)");
+    rig.run(end);
+    EXPECT_EQ(rig.run("b: Q(three)"), "b: Q(three)\n> 2: Q(check)\n");
+    EXPECT_EQ(rig.run("2: C(x) Z(I)"), "2: C(x) Z(I)\n> 2: Q(three)\n");
+    rig.run("2: C(x) Z(I)");
+    EXPECT_EQ(rig.run("b: Q(four)"), "b: Q(four)\n> 2: Q(four)\n");
+    rig.end();
+  }
+}
+
 }  // namespace
 }  // namespace pgdba::pool::testing
