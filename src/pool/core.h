@@ -243,6 +243,8 @@ class Core {
   // server_login.cpp
   size_t server_login_input(Server& server, std::string_view in);
   void on_authentication(Server& server, std::string_view body);
+  void no_password(Server& server, const std::string& method, const std::string& why);
+  void find_keys(Server& server, const wire::ScramChallenge& challenge);
   void answer_challenge(Server& server, const wire::ScramKeys& keys);
   void logged_in(Server& server);
   void accepted(Server& server);
@@ -255,7 +257,7 @@ class Core {
   // relay_client.cpp: requests of a client that has a server.
   size_t forward_requests(Client& client, std::string_view in);
   enum class Step : uint8_t { passed, taken, incomplete, lost };
-  // Over what a client has sent: a message at `at`, of `size` bytes as a whole; what is before it and not before `run` still has to leave.
+  // Over what has been received: a message at `at`, of `size` bytes as a whole; what is before it and not before `run` still has to leave.
   struct Walk {
     const char* run;
     const char* at;
@@ -302,6 +304,13 @@ class Core {
 
   // relay_server.cpp: answers.
   size_t forward_responses(Server& server, std::string_view in);
+  enum class Response : uint8_t { shown, hidden, last, incomplete, lost };  // `last`: shown, and the server owes nothing more
+  Response take_response(Server& server, Walk& walk);
+  Response take_ready(Server& server, Walk& walk);
+  Response take_error(Server& server, Walk& walk);
+  Response give_up(Server& server, Walk& walk, std::string_view why);
+  void emit_due(Server& server, Walk& walk);
+  size_t end_transaction(Server& server, std::string_view rest);
   size_t idle_responses(Server& server, std::string_view in);
   size_t chore_responses(Server& server, std::string_view in);
   void send_batch(Client& client);

@@ -46,201 +46,186 @@ void Core::server_input(Server& server, std::string_view bytes) {
   if (!server.dead) keep(server, joined, bytes, done);
 }
 
+// Answers of ours that are due, but not in the middle of a message.
+void Core::emit_due(Server& server, Walk& walk) {
+  if (server.pass != 0 && settings_.rules.whole_messages) return;
+  while (auto request = server.requests.due_fake()) {
+    pass_before(walk);
+    char* own = batch_.own(wire::kHeadSize);
+    own[0] = *request == Request::parse ? wire::backend::parse_complete : wire::backend::close_complete;
+    wire::store_u32(own + 1, wire::kMinLength);
+    if (batch_.full()) send_batch(*server.client);
+  }
+}
+
+// What came before this message still reaches the client.
+Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
+  pass_before(walk);
+  send_batch(*server.client);
+  close_server(server, why);
+  return Response::lost;
+}
+
+[[gnu::always_inline]] inline Core::Response Core::take_ready(Server& server, Walk& walk) {
+  Client& client = *server.client;
+  Requests& requests = server.requests;
+  if (walk.size != 6 || !requests.ready()) return give_up(server, walk, "server was ready without having been asked");
+  server.status = walk.at[5];
+  server.copying = false;
+  // Between transactions the server goes back; in session mode, and with a replication connection, never.
+  const bool lent_by_transaction = !client.session && !client.replication;
+  Stats& stats = server.pool->stats;
+  ++stats.queries;
+  stats.query_us += static_cast<uint64_t>(now_ - client.request_at);
+  if (server.status == 'I') {
+    ++stats.transactions;
+    stats.transaction_us += static_cast<uint64_t>(now_ - client.transaction_at);
+  } else if (client.pool->mode == PoolMode::statement && lent_by_transaction) {
+    pass_before(walk);
+    send_batch(client);
+    close_client(client, {.text = "transaction blocks not allowed in statement pooling mode"});
+    return Response::lost;
+  }
+  if (requests.empty()) {
+    server.may_commit = false;
+    server.forgets = false;
+    server.deallocated.clear();
+    server.cancel_again = false;
+  }
+  if (server.status != 'I') {
+    client.input_at = now_;  // from now on it is idle in its transaction
+    return Response::shown;
+  }
+  if (!lent_by_transaction || (!requests.empty() && settings_.rules.owes_nothing)) return Response::shown;
+  if (client.pins != 0 && unknown_of(server) == 0) [[unlikely]] return Response::shown;  // it keeps its server
+  // It waits for the rest of a message, or may have more to say: it is of no use to anybody else.
+  if (settings_.rules.owes_nothing && (client.pass != 0 || !requests.certain())) server.close_when_free = true;
+  return Response::last;
+}
+
+Core::Response Core::take_error(Server& server, Walk& walk) {
+  if (!walk.whole() && walk.size < kMaxSeen) return Response::incomplete;
+  server.copying = false;
+  const std::string_view body = walk.seen().substr(wire::kHeadSize);
+  const Requests::Failed failed = server.requests.error();
+  const bool expected = failed.duplicate.has_value() || failed.outdated;
+  undo(server, failed.undone);
+  if (walk.whole()) on_error(server, body, expected);
+  server.looks = false;
+  if (!expected || !walk.whole()) return Response::shown;
+  pass_before(walk);
+  if (failed.outdated) has_changed(*server.client, body);
+  else already_exists(*server.client, *failed.duplicate, body);
+  return Response::hidden;
+}
+
+[[gnu::always_inline]] inline Core::Response Core::take_response(Server& server, Walk& walk) {
+  Requests& requests = server.requests;
+  const char type = *walk.at;
+  switch (type) {
+    case wire::backend::parse_complete:
+      if (requests.next_parse() != nullptr) note_parsed(server);
+      break;
+    case wire::backend::parameter_description: return requests.hides_next() ? Response::hidden : Response::shown;
+    case wire::backend::no_data:
+    case wire::backend::row_description:
+      if (!requests.hides_next()) break;
+      if (!walk.whole()) return Response::incomplete;
+      on_columns(server, walk.seen());  // we have asked
+      break;
+    case wire::backend::bind_complete:
+    case wire::backend::close_complete:
+    case wire::backend::empty_query_response:
+    case wire::backend::function_call_response:
+    case wire::backend::portal_suspended: break;
+    case wire::backend::command_complete:
+      if (!walk.whole() && walk.size < kMaxSeen) return Response::incomplete;
+      on_complete_tag(server, walk.seen().substr(wire::kHeadSize));
+      server.copying = false;
+      break;
+    case wire::backend::ready_for_query: return walk.whole() ? take_ready(server, walk) : Response::incomplete;
+    case wire::backend::error_response: return take_error(server, walk);
+    case wire::backend::parameter_status:
+      if (walk.size > kMaxSeen) return give_up(server, walk, "server sent a parameter that is too long");
+      if (!walk.whole()) return Response::incomplete;
+      on_parameter(server, walk.seen().substr(wire::kHeadSize));
+      return Response::shown;
+    case wire::backend::copy_in_response:
+    case wire::backend::copy_both_response: requests.copy_in(); [[fallthrough]];
+    case wire::backend::copy_out_response: server.copying = true; return Response::shown;
+    default: return Response::shown;  // rows, COPY's data and end, notices and notifications
+  }
+  return requests.answer(type) ? Response::shown : Response::hidden;
+}
+
 // How much of `in` has been dealt with.
 size_t Core::forward_responses(Server& server, std::string_view in) {
   Client& client = *server.client;
-  Requests& requests = server.requests;
-  const char* at = in.data();
-  const char* run = at;
-  const char* const end = at + in.size();
-  // Answers of ours that are due, but not in the middle of a message.
-  const auto emit_due = [&] {
-    if (server.pass != 0 && settings_.rules.whole_messages) return;
-    while (auto request = requests.due_fake()) {
-      batch_.pass(run, at);
-      run = at;
-      char* own = batch_.own(wire::kHeadSize);
-      own[0] = *request == Request::parse ? wire::backend::parse_complete : wire::backend::close_complete;
-      wire::store_u32(own + 1, wire::kMinLength);
-      if (batch_.full()) send_batch(client);
-    }
-  };
+  Walk walk{in.data(), in.data(), in.data() + in.size(), 0};
   if (server.pass != 0) {
     const size_t more = std::min<size_t>(server.pass, in.size());
     server.pass -= static_cast<uint32_t>(more);
-    at += more;
-    emit_due();
+    walk.at += more;
+    emit_due(server, walk);
   }
-  // Between transactions the server goes back; in session mode, and with a replication connection, never.
-  const bool lent_by_transaction = !client.session && !client.replication;
-  bool free = false;
-  const auto up_to_here = [&] {
-    batch_.pass(run, at);
-    send_batch(client);
-    return static_cast<size_t>(at - in.data());
-  };
-  while (!free && static_cast<size_t>(end - at) >= wire::kHeadSize) {
-    const char type = *at;
-    const uint32_t length = wire::load_u32(at + 1);
-    if (length < wire::kMinLength || !wire::is_backend_type(type)) {
-      up_to_here();
-      close_server(server, "server sent something that is no message");
+  Response response = Response::shown;
+  while (response != Response::last && walk.have() >= wire::kHeadSize) {
+    const uint32_t length = wire::load_u32(walk.at + 1);
+    if (length < wire::kMinLength || !wire::is_backend_type(*walk.at)) {
+      give_up(server, walk, "server sent something that is no message");
       return in.size();
     }
-    const size_t size = size_t{length} + 1;
-    const auto have = static_cast<size_t>(end - at);
-    if (type == wire::backend::data_row && size <= have) {  // most of all messages: it only passes through
-      at += size;
+    walk.size = size_t{length} + 1;
+    if (*walk.at == wire::backend::data_row && walk.whole()) {  // most of all messages: it only passes through
+      walk.at += walk.size;
       continue;
     }
-    bool shown = true;
-    switch (type) {
-      case wire::backend::data_row:
-      case wire::backend::copy_data:
-      case wire::backend::notice_response:
-      case wire::backend::notification_response: break;
-
-      case wire::backend::parse_complete:
-        if (requests.next_parse() != nullptr) note_parsed(server);
-        shown = requests.answer(type);
-        break;
-
-      case wire::backend::no_data:
-      case wire::backend::row_description:
-      case wire::backend::parameter_description:
-        if (requests.hides_next()) {  // we have asked
-          if (have < size) return up_to_here();
-          if (type != wire::backend::parameter_description) on_columns(server, {at, size});
-        }
-        shown = type == wire::backend::parameter_description ? !requests.hides_next() : requests.answer(type);
-        break;
-
-      case wire::backend::bind_complete:
-      case wire::backend::close_complete:
-      case wire::backend::empty_query_response:
-      case wire::backend::function_call_response:
-      case wire::backend::portal_suspended: shown = requests.answer(type); break;
-
-      case wire::backend::command_complete: {
-        if (have < size && size < kMaxSeen) return up_to_here();
-        on_complete_tag(server, {at + wire::kHeadSize, std::min(size, have) - wire::kHeadSize});
-        server.copying = false;
-        shown = requests.answer(type);
-        break;
-      }
-      case wire::backend::ready_for_query: {
-        if (have < size) return up_to_here();
-        if (size != 6 || !requests.ready()) {
-          up_to_here();
-          close_server(server, "server was ready without having been asked");
-          return in.size();
-        }
-        server.status = at[5];
-        server.copying = false;
-        Stats& stats = server.pool->stats;
-        ++stats.queries;
-        stats.query_us += static_cast<uint64_t>(now_ - client.request_at);
-        if (server.status == 'I') {
-          ++stats.transactions;
-          stats.transaction_us += static_cast<uint64_t>(now_ - client.transaction_at);
-        } else if (client.pool->mode == PoolMode::statement && lent_by_transaction) {
-          up_to_here();
-          close_client(client, {.text = "transaction blocks not allowed in statement pooling mode"});
-          return in.size();
-        }
-        if (requests.empty()) {
-          server.may_commit = false;
-          server.forgets = false;
-          server.deallocated.clear();
-          server.cancel_again = false;
-        }
-        free = lent_by_transaction && (requests.empty() || !settings_.rules.owes_nothing) && server.status == 'I';
-        if (free && client.pins != 0 && unknown_of(server) == 0) [[unlikely]] free = false;  // it keeps its server
-        if (free) {
-          // It waits for the rest of a message, or may have more to say: it is of no use to anybody else.
-          if (settings_.rules.owes_nothing && (client.pass != 0 || !requests.certain())) server.close_when_free = true;
-        } else if (server.status != 'I') {
-          client.input_at = now_;  // from now on it is idle in its transaction
-        }
-        break;
-      }
-      case wire::backend::error_response: {
-        if (have < size && size < kMaxSeen) return up_to_here();
-        server.copying = false;
-        const std::string_view body(at + wire::kHeadSize, std::min(size, have) - wire::kHeadSize);
-        Requests::Failed failed = requests.error();
-        undo(server, failed.undone);
-        if (have >= size) on_error(server, body, failed.duplicate.has_value() || failed.outdated);
-        server.looks = false;
-        if ((failed.duplicate || failed.outdated) && have >= size) {
-          batch_.pass(run, at);
-          at += size;
-          run = at;
-          if (failed.outdated) has_changed(client, body);
-          else already_exists(client, *failed.duplicate, body);
-          continue;
-        }
-        break;
-      }
-      case wire::backend::parameter_status: {
-        if (size > kMaxSeen) {
-          up_to_here();
-          close_server(server, "server sent a parameter that is too long");
-          return in.size();
-        }
-        if (have < size) return up_to_here();
-        on_parameter(server, {at + wire::kHeadSize, size - wire::kHeadSize});
-        break;
-      }
-      case wire::backend::copy_in_response:
-      case wire::backend::copy_both_response:
-        requests.copy_in();
-        server.copying = true;
-        break;
-      case wire::backend::copy_out_response: server.copying = true; break;
-      default: break;  // CopyDone
-    }
-    if (!shown) {
-      if (size > have) return up_to_here();
-      batch_.pass(run, at);
-      at += size;
-      run = at;
+    response = take_response(server, walk);
+    if (response == Response::lost) return in.size();
+    if (response == Response::hidden && !walk.whole()) response = Response::incomplete;
+    if (response == Response::incomplete) break;
+    if (response == Response::hidden) {
+      pass_before(walk);
+      walk.run = walk.at += walk.size;
       if (batch_.full()) send_batch(client);
-    } else if (size <= have) {
-      at += size;
     } else {
-      server.pass = static_cast<uint32_t>(size - have);
-      at = end;
+      const size_t taken = walk.seen().size();
+      server.pass = static_cast<uint32_t>(walk.size - taken);
+      walk.at += taken;
     }
-    if (requests.fake_is_due()) emit_due();
+    if (server.requests.fake_is_due()) emit_due(server, walk);
   }
-  size_t done = up_to_here();
-  const bool woken = server.stalled && !names_in_doubt(server);
-  if (!free) {
-    if (woken) {
-      server.stalled = false;
-      resume(client);
-      if (server.dead) return in.size();
-    }
-    return done;
+  batch_.pass(walk.run, walk.at);
+  send_batch(client);
+  const auto done = static_cast<size_t>(walk.at - in.data());
+  if (response == Response::last) return done + end_transaction(server, in.substr(done));
+  if (response != Response::incomplete && server.stalled && !names_in_doubt(server)) {
+    server.stalled = false;
+    resume(client);
   }
+  return server.dead ? in.size() : done;
+}
+
+// The client has its last answer. Gives how much of what came behind it has been dealt with.
+size_t Core::end_transaction(Server& server, std::string_view rest) {
+  Client& client = *server.client;
   if (client.tracking != Tracking::off && (client.pins | unknown_of(server)) != 0) [[unlikely]] {
-    if (client.pass != 0 || !requests.certain()) {  // nothing can be asked there any more
+    if (client.pass != 0 || !server.requests.certain()) {  // nothing can be asked there any more
       close_client(client, {.sqlstate = "08006", .text = "what this session has set is not known any more"});
-      return in.size();
+      return rest.size();
     }
     session_stays(server);
-    if (!server.dead && done < in.size()) done += chore_responses(server, in.substr(done));
-    return server.dead ? in.size() : done;
+    return server.dead || rest.empty() ? rest.size() : chore_responses(server, rest);
   }
+  const bool woken = server.stalled && !names_in_doubt(server);
   // Whatever follows is said to nobody.
   unlink(server);
-  if (done < in.size()) done += idle_responses(server, in.substr(done));
-  if (server.dead) return in.size();
-  if (done < in.size()) server.close_when_free = true;  // half a message, which nobody asked for
+  const size_t done = rest.empty() ? 0 : idle_responses(server, rest);
+  if (server.dead) return rest.size();
+  if (done < rest.size()) server.close_when_free = true;  // half a message, which nobody asked for
   release(server);
   if (woken && !client.dead && !client.held.empty()) client_input(client, {});
-  return in.size();
+  return rest.size();
 }
 
 void Core::send_batch(Client& client) {

@@ -107,16 +107,17 @@ size_t Core::server_login_input(Server& server, std::string_view in) {
   return done;
 }
 
+// Nothing that a second attempt would change: whoever waits is told at once.
+void Core::no_password(Server& server, const std::string& method, const std::string& why) {
+  log_arrival(server, LogLevel::error, "cannot do " + method + " authentication: wrong password type: " + why);
+  server.close_reason = "failed to answer authreq";
+  login_failed(server, {.text = "server login failed: wrong password type: " + why, .sqlstate = "08P01", .at = now_, .from_server = true});
+}
+
 void Core::on_authentication(Server& server, std::string_view body) {
   ServerLogin& login = *server.login;
   const auto refuse = [&](const std::string& text) {
     login_failed(server, {.text = "failed to answer authreq: " + text, .sqlstate = "08P01", .at = now_});
-  };
-  // Nothing that a second attempt would change: whoever waits is told at once.
-  const auto no_password = [&](const std::string& method, const std::string& why) {
-    log_arrival(server, LogLevel::error, "cannot do " + method + " authentication: wrong password type: " + why);
-    server.close_reason = "failed to answer authreq";
-    login_failed(server, {.text = "server login failed: wrong password type: " + why, .sqlstate = "08P01", .at = now_, .from_server = true});
   };
   auto parsed = wire::parse_authentication(body);
   if (!parsed) return refuse("server sent a broken authentication request");
@@ -129,14 +130,14 @@ void Core::on_authentication(Server& server, std::string_view body) {
     case wire::AuthKind::cleartext: {
       const Credentials shown = directory_.credentials(*server.pool);
       const std::string& secret = shown.secret.reveal();
-      if (secret.empty() || wire::is_md5_secret(secret)) return no_password("password", "the server wants it in clear text, and none is known");
+      if (secret.empty() || wire::is_md5_secret(secret)) return no_password(server, "password", "the server wants it in clear text, and none is known");
       wire::append_password(answer, secret);
       break;
     }
     case wire::AuthKind::md5: {
       const Credentials shown = directory_.credentials(*server.pool);
       std::string secret = shown.secret.reveal();
-      if (secret.empty()) return no_password("MD5", "none is known");
+      if (secret.empty()) return no_password(server, "MD5", "none is known");
       if (!wire::is_md5_secret(secret)) {
         auto hashed = wire::md5_secret(secret, server.pool->user);
         if (!hashed) return refuse(hashed.error().text);
@@ -162,14 +163,7 @@ void Core::on_authentication(Server& server, std::string_view body) {
       auto challenge = login.scram->on_server_first(parsed->data);
       if (!challenge) return refuse(challenge.error().text);
       login.challenge = *challenge;
-      const Credentials shown = directory_.credentials(*server.pool);
-      if (shown.keys && shown.keys->challenge == *challenge) return answer_challenge(server, shown.keys->keys);
-      if (server.pool->keys && server.pool->keys->challenge == *challenge) return answer_challenge(server, server.pool->keys->keys);
-      if (shown.secret.empty() || wire::is_md5_secret(shown.secret.reveal())) {
-        return no_password("SCRAM", "no password of this user is known, and no client has logged in with SCRAM");
-      }
-      host_.derive_scram_keys(server, shown.secret.reveal(), *challenge);
-      return;
+      return find_keys(server, *challenge);
     }
     case wire::AuthKind::sasl_final: {
       if (!login.scram) return refuse("protocol error: AuthenticationSASLFinal without prior AuthenticationSASLContinue");
@@ -181,6 +175,17 @@ void Core::on_authentication(Server& server, std::string_view body) {
     case wire::AuthKind::unsupported: return refuse("unknown/unsupported auth method");
   }
   send(server, answer);
+}
+
+// Hashing takes milliseconds, so keys that are known go first.
+void Core::find_keys(Server& server, const wire::ScramChallenge& challenge) {
+  const Credentials shown = directory_.credentials(*server.pool);
+  if (shown.keys && shown.keys->challenge == challenge) return answer_challenge(server, shown.keys->keys);
+  if (server.pool->keys && server.pool->keys->challenge == challenge) return answer_challenge(server, server.pool->keys->keys);
+  if (shown.secret.empty() || wire::is_md5_secret(shown.secret.reveal())) {
+    return no_password(server, "SCRAM", "no password of this user is known, and no client has logged in with SCRAM");
+  }
+  host_.derive_scram_keys(server, shown.secret.reveal(), challenge);
 }
 
 void Core::answer_challenge(Server& server, const wire::ScramKeys& keys) {
