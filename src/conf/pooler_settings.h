@@ -180,6 +180,7 @@ struct PoolerSettings {
   SessionTracking session_tracking = SessionTracking::text;
   SessionPinning session_pinning = SessionPinning::keep;  // what happens to a client that needs one server for itself
   int32_t max_pinned_servers = 0;                         // in each pool; 0: half of its size
+  bool server_give_way = false;                           // to DROP DATABASE and its kin
   bool prepared_statement_refresh = false;                // a client's Parse goes to a server that has the statement, too
 };
 

@@ -213,6 +213,7 @@ const std::vector<SettingRow>& rows() {
       row<&S::server_check_query>("server_check_query", "<empty>", Y, U, "SQL for that check; `<empty>` is an empty query."),
       row<&S::server_connect_timeout>("server_connect_timeout", "15", Y, E, "How long connecting to a server may take."),
       row<&S::server_fast_close>("server_fast_close", "0", Y, U, "Sessions, too, lose a server that has to be closed."),
+      row<&S::server_give_way>("server_give_way", "1", Y, U, "Closes servers whose database a client drops, renames or copies."),
       row<&S::server_idle_timeout>("server_idle_timeout", "600", Y, E, "Closes servers that nobody has needed in this time."),
       row<&S::server_lifetime>("server_lifetime", "3600", Y, E, "Closes servers that are older, as soon as they are free."),
       row<&S::server_login_retry>("server_login_retry", "15", Y, E, "Pause after a server could not be connected to."),

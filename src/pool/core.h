@@ -285,6 +285,7 @@ class Core {
   void close_statement(Server& server, const StatementId& id);
   void make_sure_of(Server& server, const StatementRef& statement);
   static std::string scope_of(const Client& client);
+  [[nodiscard]] bool refreshes(const Server& server) const { return settings_.refresh_statements && server.client->tracking != Tracking::off; }
   Step ready_to_use(Server& server, const StatementRef& statement);
   void prepare(Server& server, const StatementRef& statement);
   void describe_hidden(Server& server, const StatementRef& statement);
@@ -324,6 +325,7 @@ class Core {
   void has_changed(Client& client, std::string_view body);
 
   // session.cpp: what a client has of its own in a server.
+  [[nodiscard]] Tracking tracking_of(const Pool& pool) const { return pool.database->session_tracking.value_or(settings_.session_tracking); }
   static bool leaves_traces(Client& client, std::string_view sql, bool cut);
   void note_part(Client& client, std::string_view part);
   void suspect(Client& client, Traces traces);

@@ -83,7 +83,7 @@ Core::Step Core::ready_to_use(Server& server, const StatementRef& statement) {
   if (server.statements.use(statement->id, statement->shape)) return Step::passed;
   if (statement->outdated) return Step::taken;
   make_sure_of(server, statement);
-  if (!settings_.refresh_statements || statement->shape == 0) return Step::passed;
+  if (!refreshes(server) || statement->shape == 0) return Step::passed;
   char* at = batch_.own(wire::kHeadSize);
   at[0] = wire::frontend::flush;
   wire::store_u32(at + 1, wire::kMinLength);
@@ -107,7 +107,7 @@ void Core::prepare(Server& server, const StatementRef& statement) {
 
 // Its columns tell whether a table has changed since the text was prepared first.
 void Core::describe_hidden(Server& server, const StatementRef& statement) {
-  if (!settings_.refresh_statements) return;
+  if (!refreshes(server)) return;
   append_named(batch_, wire::frontend::describe, "S", statement->server_name, 0);
   server.requests.push_hidden_describe();
 }
@@ -117,7 +117,7 @@ void Core::prepare_for(Client& client, std::string name, const StatementRef& sta
   Server& server = *client.server;
   client.statements->set(name, statement);
   if (server.statements.use(statement->id)) {
-    if (!settings_.refresh_statements) {
+    if (!refreshes(server)) {
       server.requests.push({Request::parse, Show::fake, std::move(name), statement});
       return;
     }

@@ -230,7 +230,7 @@ void Core::accepted(Server& server) {
 
 // What connect_query has set there is where the sessions of its clients begin.
 void Core::connect_query_done(Server& server) {
-  if (server.pool->database->session_tracking.value_or(settings_.session_tracking) == Tracking::off) return new_server(server);
+  if (tracking_of(*server.pool) == Tracking::off) return new_server(server);
   server.traces.add(traces_of(server.pool->database->connect_query));  // has names that PostgreSQL does not list
   ask_session(server, trace::settings);
 }

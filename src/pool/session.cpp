@@ -102,6 +102,7 @@ void Core::suspect(Client& client, Traces traces) {
   });
   if (traces.settings.empty()) traces.kinds &= ~trace::setting;
   forget_sequences(server, traces);
+  if (!settings_.give_way) traces.databases.clear();
   for (const std::string& database : traces.databases) {
     make_way(database);
     host_.make_way_elsewhere(database);

@@ -63,6 +63,7 @@ struct Settings {
   bool refuse_pins = false;        // a client that needs one server for itself gets an error
   int max_pinned_servers = 0;      // that a pool keeps for such clients; 0: half of its size
   bool refresh_statements = true;  // a client's Parse is carried out also where the server has the statement
+  bool give_way = true;            // servers are closed for who drops, renames or copies their database
   int peer_id = 0;           // in cancel keys; 0: no peers
   int connects_at_once = 4;  // per pool
   Rules rules;

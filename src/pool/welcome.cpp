@@ -45,7 +45,7 @@ void Core::fail_fast(Client& client) {
 }
 
 void Core::admit(Client& client, Pool& pool) {
-  client.tracking = pool.database->session_tracking.value_or(settings_.session_tracking);
+  client.tracking = tracking_of(pool);
   if (const std::string text = client.login->untracked; !text.empty() && client.tracking == Tracking::off) {
     client.pool = &pool;
     ++pool.clients;

@@ -205,6 +205,7 @@ pool::Settings core_settings(const conf::PoolerSettings& from) {
   to.session_tracking = core_tracking(from.session_tracking);
   to.refuse_pins = from.session_pinning == conf::SessionPinning::refuse;
   to.max_pinned_servers = from.max_pinned_servers;
+  to.give_way = from.server_give_way;
   to.refresh_statements = from.prepared_statement_refresh;
   to.peer_id = from.peer_id;
   to.tracked = from.track_extra_parameters.names;

@@ -255,6 +255,15 @@ def test_a_database_can_be_dropped_renamed_and_copied_after_a_visit(pooler):
             assert time.monotonic() - began < 4, order
 
 
+@pytest.mark.parametrize("gives_way", [0, 1])
+def test_giving_way_has_a_switch(pooler, gives_way):
+    made = pooler(server_give_way=gives_way)
+    before = made.value("select pg_backend_pid()")
+    with made.connect("postgres") as admin, pytest.raises(errors.DuplicateDatabase):  # fails at once, where a DROP would wait for 5 s
+        admin.execute("alter database test rename to postgres")
+    assert (made.value("select pg_backend_pid()") != before) == gives_way
+
+
 def test_the_last_value_of_a_sequence_is_never_somebody_elses(pooler, postgres):
     postgres.sql("create sequence numbers", "test")
     with two(pooler()) as (a, b):
@@ -284,7 +293,9 @@ def test_a_new_pool_mode_counts_at_once(pooler):
 
 
 def test_as_pgbouncer(pooler):
-    with two(pooler(session_tracking="off", prepared_statement_refresh=0)) as (a, b):
+    with two(pooler(session_tracking="off")) as (a, b):
+        when = "select prepare_time from pg_prepared_statements"
+        assert a.execute(when, prepare=True).fetchall() == b.execute(when, prepare=True).fetchall()
         a.execute("set work_mem = '6MB'")
         assert shown(b, "work_mem") == "6MB"
         with pytest.raises(psycopg.OperationalError, match="unsupported startup parameter in options: work_mem"):

@@ -33,7 +33,7 @@ TEST(PoolerSettings, the_table_is_sorted_and_complete) {
     EXPECT_TRUE(row.acted_on || !row.not_done.empty()) << row.name;
   }
   // 98 of 1.25, two that will be in 1.26, and seventeen of our own.
-  EXPECT_EQ(setting_rows().size(), 117u);
+  EXPECT_EQ(setting_rows().size(), 118u);
   EXPECT_EQ(find_setting(""), nullptr);
   EXPECT_EQ(find_setting("zzz"), nullptr);
   EXPECT_EQ(find_setting("Pool_Mode"), nullptr);
