@@ -209,6 +209,7 @@ void Core::let_go(Server& server) {
     return;
   }
   const bool reset = std::exchange(server.reset_due, false) || settings_.server_reset_query_always;
+  if (reset) server.parameters = parameters_.in_doubt(server.parameters);  // nobody reads what a session or the reset query does
   if (reset && !settings_.server_reset_query.empty()) {
     start_chore(server, Chore::reset, settings_.server_reset_query);
     return;

@@ -70,7 +70,7 @@ Transfer Core::take_out(Server& server) {
   Pool& pool = *server.pool;
   server.list.unlink();
   --pool.servers;
-  Transfer transfer{&server, pool.database->name, pool.user, pool.welcome, *server.parameters};
+  Transfer transfer{&server, pool.database->name, pool.user, pool.welcome, *server.parameters, *pool.defaults};
   server.parameters = nullptr;
   server.pool = nullptr;
   return transfer;
@@ -84,11 +84,7 @@ void Core::adopt(Transfer transfer, Pool& pool) {
   ++pool.servers;
   if (!pool.welcomed) {
     pool.welcome = std::move(transfer.welcome);
-    // What a server says at login: by now its last client may have set something else.
-    pool.defaults = parameters_.empty();
-    for (const auto& [name, value] : pool.welcome) {
-      if (auto index = parameters_.index_of(name)) pool.defaults = parameters_.with(pool.defaults, *index, value);
-    }
+    pool.defaults = parameters_.intern(std::move(transfer.defaults));
     pool.welcomed = true;
     welcome_newcomers(pool);
   }

@@ -251,6 +251,7 @@ struct Transfer {
   std::string database, user;
   std::vector<std::pair<std::string, std::string>> welcome;  // what the old pool knew
   ParameterSet parameters;
+  ParameterSet defaults;  // of the old pool, with what connect_query has set
 };
 
 }  // namespace pgdba::pool

@@ -12,7 +12,9 @@ constexpr size_t kFew = 64;
 
 constexpr std::string_view kUser = "session_authorization", kRole = "role";
 
-bool is_identity(std::string_view name) { return name == kUser || name == kRole; }
+constexpr size_t kAlwaysTracked = 5;
+
+bool has_identity(const std::vector<Setting>& own) { return find_setting(own, kUser) != nullptr || find_setting(own, kRole) != nullptr; }
 
 // A literal that is right whatever standard_conforming_strings says.
 void append_literal(std::string& sql, std::string_view value) {
@@ -43,31 +45,37 @@ bool is_plain(std::string_view value) {
   return std::all_of(value.begin(), value.end(), [](char c) { return c >= ' ' && c <= '~'; });
 }
 
-// By set_config(), since SET would take a list for one element. Bytes outside of ASCII go as digits: what the server takes the
-// packet's bytes for changes with client_encoding.
-void append_setting(std::string& sql, const Setting& setting) {
+bool is_list(std::string_view name) {
   static constexpr std::string_view lists[] = {"search_path", "temp_tablespaces", "session_preload_libraries", "local_preload_libraries"};
-  const bool list = std::find(std::begin(lists), std::end(lists), setting.name) != std::end(lists);
-  if (is_plain(setting.value) && !list) {
+  return std::any_of(std::begin(lists), std::end(lists), [&](std::string_view list) { return iequals(name, list); });
+}
+
+// Bytes outside of ASCII go as digits: what the server takes the packet's bytes for changes with client_encoding.
+void append_text(std::string& sql, std::string_view value, std::string_view encoding = "UTF8") {
+  if (is_plain(value)) return append_literal(sql, value);
+  static constexpr char digits[] = "0123456789abcdef";
+  sql += "pg_catalog.convert_from(pg_catalog.decode('";
+  for (const char c : value) {
+    sql += digits[static_cast<unsigned char>(c) >> 4];
+    sql += digits[static_cast<unsigned char>(c) & 15];
+  }
+  sql += "','hex'),";
+  append_literal(sql, encoding);
+  sql += ')';
+}
+
+// By set_config(), since SET would take a list for one element.
+void append_setting(std::string& sql, const Setting& setting, std::string_view encoding = "UTF8") {
+  if (is_plain(setting.value) && is_plain(setting.name) && !is_list(setting.name)) {
     sql += "SET " + quoted_name(setting.name) + "=";
     append_literal(sql, setting.value);
     sql += ';';
     return;
   }
   sql += "SELECT pg_catalog.set_config(";
-  append_literal(sql, setting.name);
+  append_text(sql, setting.name);
   sql += ',';
-  if (is_plain(setting.value)) {
-    append_literal(sql, setting.value);
-  } else {
-    static constexpr char digits[] = "0123456789abcdef";
-    sql += "pg_catalog.convert_from(pg_catalog.decode('";
-    for (const char c : setting.value) {
-      sql += digits[static_cast<unsigned char>(c) >> 4];
-      sql += digits[static_cast<unsigned char>(c) & 15];
-    }
-    sql += "','hex'),'UTF8')";
-  }
+  append_text(sql, setting.value, encoding);
   sql += ",false);";
 }
 
@@ -95,25 +103,22 @@ bool same_identity(const std::vector<Setting>& from, const std::vector<Setting>&
   return true;
 }
 
-// What no server that speaks to this user refuses: everybody may set it, and whether a value is right depends on nothing
-// that somebody may drop.
-bool never_refused(const Setting& setting) {
-  static constexpr std::string_view names[] = {
-      "search_path", "statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout", "idle_session_timeout",
-      "transaction_timeout", "client_min_messages", "intervalstyle", "extra_float_digits", "bytea_output", "row_security",
-      "synchronous_commit", "work_mem", "maintenance_work_mem", "jit", "xmloption", "default_transaction_isolation",
-      "default_transaction_read_only", "default_transaction_deferrable", "standard_conforming_strings", "plan_cache_mode",
-      "constraint_exclusion", "random_page_cost", "seq_page_cost", "effective_cache_size", "check_function_bodies"};
-  const std::string_view name = setting.name;
-  return name == kUnlisted || std::find(std::begin(names), std::end(names), name) != std::end(names) || name.starts_with("enable_") ||
-         name.find('.') != std::string_view::npos;
+// Everything is reset, and set again: somebody else may have left what nobody can name, or what it takes rights to RESET by name.
+// RESET ALL takes none.
+bool begins_anew(const std::vector<Setting>& from, const std::vector<Setting>& to) {
+  return std::any_of(from.begin(), from.end(), [&](const Setting& left) {
+    const std::string* ours = find_setting(to, left.name);
+    if (left.name == kUnlisted) return ours == nullptr || *ours != left.value;
+    return ours == nullptr && !is_identity(left.name) && !never_refused(left.name);
+  });
 }
 
-// Somebody else may have left what nobody can name: everything is reset, and set again.
-bool begins_anew(const std::vector<Setting>& from, const std::vector<Setting>& to) {
-  const std::string* left = find_setting(from, kUnlisted);
-  const std::string* ours = find_setting(to, kUnlisted);
-  return left != nullptr && (ours == nullptr || *ours != *left);
+bool sets_what_may_be_refused(const std::vector<Setting>& from, const std::vector<Setting>& to) {
+  const bool anew = begins_anew(from, to);
+  return std::any_of(to.begin(), to.end(), [&](const Setting& setting) {
+    const std::string* known = find_setting(from, setting.name);
+    return !is_identity(setting.name) && (anew || known == nullptr || *known != setting.value) && !never_refused(setting.name);
+  });
 }
 
 // A limit so short that our own statement may run into it.
@@ -126,6 +131,23 @@ bool is_short(const std::vector<Setting>& own) {
 }
 
 }  // namespace
+
+bool is_identity(std::string_view name) { return name == kUser || name == kRole; }
+
+bool never_refused(std::string_view name) {
+  static constexpr std::string_view names[] = {
+      "search_path", "statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout", "idle_session_timeout",
+      "transaction_timeout", "client_min_messages", "intervalstyle", "extra_float_digits", "bytea_output", "row_security",
+      "synchronous_commit", "work_mem", "maintenance_work_mem", "jit", "xmloption", "default_transaction_isolation",
+      "default_transaction_read_only", "default_transaction_deferrable", "standard_conforming_strings", "plan_cache_mode",
+      "constraint_exclusion", "random_page_cost", "seq_page_cost", "effective_cache_size", "check_function_bodies"};
+  // A name with a dot is an application's own, but for those of extensions that keep some for superusers.
+  static constexpr std::string_view extensions[] = {"pg_", "auto_explain.", "pgaudit.", "plpgsql.", "plperl.", "pltcl.", "postgis."};
+  if (name.find('.') != std::string_view::npos) {
+    return std::none_of(std::begin(extensions), std::end(extensions), [&](std::string_view prefix) { return name.starts_with(prefix); });
+  }
+  return name == kUnlisted || std::find(std::begin(names), std::end(names), name) != std::end(names) || name.starts_with("enable_");
+}
 
 const std::string* find_setting(const std::vector<Setting>& own, std::string_view name) {
   for (const Setting& setting : own) {
@@ -204,18 +226,38 @@ Parameters ParameterSpace::overlay_known(const Parameters& base, const Parameter
   return with_own(intern(std::move(changed)), std::move(own));
 }
 
+Parameters ParameterSpace::in_doubt(const Parameters& base) {
+  if (base->own.empty()) return base;
+  ParameterSet changed = *base;
+  for (Setting& setting : changed.own) setting.value.assign(1, '\0');  // no client has this value
+  return intern(std::move(changed));
+}
+
+Parameters ParameterSpace::unreported_as_own(const Parameters& server, const Parameters& wishes) {
+  Parameters all = wishes;
+  for (size_t i = kAlwaysTracked; i < names_.size(); ++i) {
+    if (server->values[i] || !wishes->values[i]) continue;
+    std::vector<Setting> own = all->own;
+    own.push_back({lower(names_[i]), *wishes->values[i]});
+    all = with_own(all, std::move(own));
+  }
+  return all;
+}
+
 std::string ParameterSpace::set_query(const Parameters& from, const Parameters& to) const {
   std::string sql;
-  const bool same = same_identity(from->own, to->own);
-  // Also gives the role up.
-  if (!same && (find_setting(from->own, kUser) != nullptr || find_setting(from->own, kRole) != nullptr)) {
-    sql += "SET SESSION AUTHORIZATION DEFAULT;RESET ROLE;";
-  }
+  // A role that stays is left for a moment where it might lack the right to what has to be set.
+  const bool same = same_identity(from->own, to->own) && !(has_identity(from->own) && sets_what_may_be_refused(from->own, to->own));
+  if (!same && has_identity(from->own)) sql += "SET SESSION AUTHORIZATION DEFAULT;RESET ROLE;";
   const bool anew = begins_anew(from->own, to->own);
   if (anew) sql += "RESET ALL;";
   for (size_t i = 0; i < names_.size(); ++i) {
     // A parameter that this server never reported is one that it does not have.
     if (!to->values[i] || !from->values[i] || (to->values[i] == from->values[i] && !anew)) continue;
+    if (is_list(names_[i])) {
+      append_setting(sql, {names_[i], *to->values[i]}, to->values[0].value_or("UTF8"));  // it was reported in client_encoding
+      continue;
+    }
     sql += "SET " + names_[i] + "=";  // one of the configured ones
     append_literal(sql, *to->values[i]);
     sql += ';';
@@ -230,12 +272,7 @@ std::string ParameterSpace::set_query(const Parameters& from, const Parameters& 
 
 bool ParameterSpace::may_fail(const ParameterSet& from, const ParameterSet& to) {
   if (is_short(from.own)) return true;
-  if (!same_identity(from.own, to.own) && (find_setting(to.own, kUser) != nullptr || find_setting(to.own, kRole) != nullptr)) return true;
-  const bool anew = begins_anew(from.own, to.own);
-  return std::any_of(to.own.begin(), to.own.end(), [&](const Setting& setting) {
-    const std::string* known = find_setting(from.own, setting.name);
-    return !is_identity(setting.name) && (anew || known == nullptr || *known != setting.value) && !never_refused(setting);
-  });
+  return (!same_identity(from.own, to.own) && has_identity(to.own)) || sets_what_may_be_refused(from.own, to.own);
 }
 
 void ParameterSpace::sweep() {

@@ -3,7 +3,8 @@
 // Two kinds: the tracked parameters (client_encoding, DateStyle and so on), which a server reports by itself whenever they
 // change, and the settings that the session has of its own, role and session_authorization among them. A set of values is
 // interned: equal sets are one object, so that "does this server fit this client" is one comparison of pointers on the hot
-// path. Invariant: a client's requests reach a server only behind what makes the server's set the client's.
+// path. Invariant: a client's requests reach a server only behind what makes the server's set the client's, and
+// no client fails because what another one has set cannot be taken back.
 #pragma once
 
 #include <cstddef>
@@ -50,6 +51,10 @@ class ParameterSpace {
   Parameters overlay(const Parameters& base, const Parameters& over);
   // The same, but what `base` does not know stays unknown, and the session's own settings are those of both.
   Parameters overlay_known(const Parameters& base, const Parameters& over);
+  // The session's own settings may have any value by now: each will be set or reset for the next client.
+  Parameters in_doubt(const Parameters& base);
+  // `wishes`, in which the additional parameters that `server` does not report are settings like any other.
+  Parameters unreported_as_own(const Parameters& server, const Parameters& wishes);
   // The statements that turn `from` into `to`, one Query's text; empty when there is nothing to do.
   [[nodiscard]] std::string set_query(const Parameters& from, const Parameters& to) const;
   // Whether a server may refuse that although another one has taken it, or what runs under `from` may break it off: then its
@@ -66,6 +71,12 @@ class ParameterSpace {
   std::unordered_map<std::string, Parameters> sets_;
   Parameters empty_;
 };
+
+// role or session_authorization.
+bool is_identity(std::string_view name);
+// What no server that speaks to this user refuses: everybody may set it, and whether a value is right depends on nothing
+// that somebody may drop.
+bool never_refused(std::string_view name);
 
 // The session's own value; null: it has none.
 const std::string* find_setting(const std::vector<Setting>& own, std::string_view name);

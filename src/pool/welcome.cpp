@@ -25,7 +25,7 @@ const std::string* value_of(const std::vector<std::pair<std::string, std::string
 
 // What the client has there, not the server by itself; null: the server's value counts.
 const std::string* Core::own_value(const ParameterSet& set, std::string_view name) const {
-  if (const auto index = parameters_.index_of(name)) return set.values[*index] ? &*set.values[*index] : nullptr;
+  if (const auto index = parameters_.index_of(name); index && set.values[*index]) return &*set.values[*index];
   for (const Setting& setting : set.own) {
     if (iequals(setting.name, name)) return &setting.value;
   }
@@ -86,7 +86,7 @@ void Core::welcome_newcomers(Pool& pool) {
 // `bytes`: what has to be said before.
 void Core::welcome_client(Client& client, std::string bytes) {
   Pool& pool = *client.pool;
-  // Only what this server reports can be set there and be seen to be set.
+  if (tracking_of(pool) != Tracking::off) client.wishes = parameters_.unreported_as_own(pool.defaults, client.wishes);
   client.parameters = parameters_.overlay_known(pool.defaults, client.wishes);
   client.unproved = client.parameters != pool.defaults;
   client.welcome_version = pool.welcome_version;

@@ -69,6 +69,26 @@ TEST(PoolParameters, set_says_what_differs_and_nothing_else) {
   EXPECT_EQ(space.set_query(known, space.empty()), "");
 }
 
+// PostgreSQL 18 reports search_path, and "a, b" became the name of one schema.
+TEST(PoolParameters, a_reported_list_keeps_its_elements) {
+  ParameterSpace space({"search_path"});
+  const size_t path = *space.index_of("search_path");
+  EXPECT_EQ(space.set_query(space.with(space.empty(), path, "public"), space.with(space.empty(), path, "a, b")),
+            "SELECT pg_catalog.set_config(E'search_path',E'a, b',false);");
+}
+
+// The RESET was refused under the role, and the next client's INSERT ran without triggers.
+TEST(PoolParameters, a_role_is_in_the_way_of_no_setting) {
+  ParameterSpace space({});
+  const Parameters plain = space.with_own(space.empty(), {{"role", "clerk"}});
+  const Parameters replica = space.with_own(plain, {{"role", "clerk"}, {"session_replication_role", "replica"}});
+  EXPECT_EQ(space.set_query(replica, plain), "RESET ALL;");
+  EXPECT_EQ(space.set_query(plain, replica),
+            "SET SESSION AUTHORIZATION DEFAULT;RESET ROLE;SET \"session_replication_role\"=E'replica';SET \"role\"=E'clerk';");
+  EXPECT_TRUE(ParameterSpace::may_fail(*plain, *replica));
+  EXPECT_FALSE(ParameterSpace::may_fail(*plain, *space.with_own(plain, {{"role", "clerk"}, {"app.tenant", "7"}})));
+}
+
 TEST(PoolParameters, sets_that_nobody_holds_are_forgotten) {
   ParameterSpace space({});
   Parameters kept = space.with(space.empty(), 0, "kept");
