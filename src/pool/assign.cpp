@@ -137,7 +137,7 @@ void Core::link(Server& server, Client& client) {
   client.server = &server;
   server.client = &client;
   server.used = true;
-  server.stranger = server.last_client != client.id || client.last_server != server.id;
+  server.stranger = server.stranger || server.last_client != client.id || client.last_server != server.id;
   server.last_client = client.id;
   client.last_server = server.id;
   server.own_unnamed = false;

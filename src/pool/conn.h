@@ -109,6 +109,10 @@ struct Client : Conn {
   std::unique_ptr<ClientStatements> statements;
   std::string unnamed;       // the unnamed statement's text and types, while it may be bound on another server
   std::string seam;          // the last bytes of a long text that has passed in part
+  std::unique_ptr<Traces> unnamed_traces;   // what each Bind of the unnamed statement leaves; null: nothing
+  std::unique_ptr<Traces> prepared_traces;  // what an EXECUTE may leave
+  uint32_t unlisted = 0;     // how often it may have set what nobody can name
+  bool asks_sequences = false;  // has called lastval() or currval()
   std::unique_ptr<ClientLogin> login;  // gone once it is in
   uint64_t last_server = 0;            // its id
   uint64_t cancel_key = 0;             // as its BackendKeyData says
@@ -153,6 +157,7 @@ struct Server : Conn {
   bool reset_due = false;       // a session has ended there
   bool unclean = false;         // somebody has left what the next client must not find
   bool stranger = false;        // what it remembers of sequences is another client's
+  bool discards = false;        // our DISCARD SEQUENCES is among the client's requests, and an error would skip it
   bool own_unnamed = false;     // its unnamed statement is its client's
   bool fresh_unnamed = false;   // and was parsed since the last Sync
   std::string deallocated;      // the client's name for a statement that a DEALLOCATE on its way is for

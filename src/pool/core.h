@@ -270,7 +270,9 @@ class Core {
   bool begin_requests(Client& client, const Walk& walk, bool starts_here);
   Step take_request(Client& client, Walk& walk);
   Step take_query(Client& client, Walk& walk);
-  void pass_named(Client& client, const Walk& walk);
+  void pass_named(Client& client, Walk& walk);
+  bool suspect_query(Client& client, Traces traces);
+  void append_flush();
   Step rewrite_named(Client& client, Walk& walk);
   void pass_before(Walk& walk);
   void part_with(Client& client, const Walk& walk, const Farewell& farewell);
@@ -284,7 +286,7 @@ class Core {
   void append_parse_of(std::string_view sql);
   void close_statement(Server& server, const StatementId& id);
   void make_sure_of(Server& server, const StatementRef& statement);
-  static std::string scope_of(const Client& client);
+  [[nodiscard]] std::string scope_of(const Client& client) const;
   [[nodiscard]] bool refreshes(const Server& server) const { return settings_.refresh_statements && server.client->tracking != Tracking::off; }
   Step ready_to_use(Server& server, const StatementRef& statement);
   void prepare(Server& server, const StatementRef& statement);
@@ -292,7 +294,8 @@ class Core {
   void prepare_for(Client& client, std::string name, const StatementRef& statement);
   std::string_view deallocate(Client& client, std::string_view sql);
   void restore_unnamed(Client& client);
-  static void keep_unnamed(Client& client, std::string_view message, char next);
+  static void keep_unnamed(Client& client, std::string_view message, size_t whole, char next);
+  Step bind_unnamed(Client& client, std::string_view values);
   void emit_fakes(Client& client);
   void flush_to_server(Server& server);
   void flush_to_client(Client& client);
@@ -329,7 +332,10 @@ class Core {
   static bool leaves_traces(Client& client, std::string_view sql, bool cut);
   void note_part(Client& client, std::string_view part);
   void suspect(Client& client, Traces traces);
+  void suspect_bound(Client& client, Traces traces, std::string_view values);
   void forget_sequences(Server& server, const Traces& traces);
+  void discard_sequences(Server& server);
+  [[nodiscard]] bool may_be_temporary(const Server& server) const;
   [[nodiscard]] uint32_t unknown_of(const Server& server) const;
   bool session_stays(Server& server);
   [[nodiscard]] std::set<std::string> unlisted_settings(const Server& server) const;

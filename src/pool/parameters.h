@@ -74,6 +74,8 @@ class ParameterSpace {
 
 // role or session_authorization.
 bool is_identity(std::string_view name);
+// Whether the same names may mean other tables when this setting changes: search_path may hold "$user".
+inline bool moves_names(std::string_view name) { return name == "search_path" || is_identity(name); }
 // What no server that speaks to this user refuses: everybody may set it, and whether a value is right depends on nothing
 // that somebody may drop.
 bool never_refused(std::string_view name);

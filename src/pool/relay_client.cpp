@@ -119,6 +119,8 @@ bool Core::begin_requests(Client& client, const Walk& walk, bool starts_here) {
     batch_.pass(server.preface);
     ++server.hidden;
   }
+  // Who has asked once begins without another client's values, for no text tells whether an INSERT draws its own.
+  if (client.asks_sequences && server.stranger && starts_here && client.pass == 0 && server.requests.clean()) [[unlikely]] discard_sequences(server);
   return true;
 }
 
@@ -220,7 +222,7 @@ Core::Step Core::take_query(Client& client, Walk& walk) {
   }
   if (tracked && leaves_traces(client, text, !whole)) [[unlikely]] {
     pass_before(walk);
-    suspect(client, whole ? traces_of(text) : Traces::unseen());
+    if (!suspect_query(client, traces_of(text, !whole))) return Step::incomplete;
   }
   note_use(server, text);
   server.requests.push(Request::query);
@@ -228,20 +230,38 @@ Core::Step Core::take_query(Client& client, Walk& walk) {
   return step;
 }
 
+// False: a Query of ours has to go first, and that waits until what is under way has been answered.
+bool Core::suspect_query(Client& client, Traces traces) {
+  Server& server = *client.server;
+  if ((traces.kinds & trace::sequence) != 0) {
+    client.asks_sequences = true;
+    if (server.stranger && !server.requests.empty()) {
+      append_flush();
+      server.forgets = true;
+      if (waits_for_names(client)) return false;
+    }
+    if (server.stranger) discard_sequences(server);
+  }
+  suspect(client, std::move(traces));
+  return true;
+}
+
 // Bind, Parse, Describe and Close of a client whose names are the server's.
-void Core::pass_named(Client& client, const Walk& walk) {
+void Core::pass_named(Client& client, Walk& walk) {
   Server& server = *client.server;
   const std::string_view message = walk.seen();
   switch (*walk.at) {
     case wire::frontend::bind:
       note_bind(server, message);
+      if (client.unnamed_traces) [[unlikely]] {
+        const auto parsed = wire::parse_bind(message.substr(wire::kHeadSize));
+        suspect_bound(client, *client.unnamed_traces, parsed ? parsed->rest : "");
+      }
       server.requests.push(Request::bind);
       return;
     case wire::frontend::parse:
-      note_parse(server, message);
-      if (client.tracking != Tracking::off && leaves_traces(client, text_of(message), !walk.whole())) suspect(client, Traces::unseen());
-      note_use(server, text_of(message));
-      server.requests.push({Request::parse, Show::forward, {}, {}});
+      pass_before(walk);
+      pass_parse(client, message, walk.size);
       return;
     case wire::frontend::describe: server.requests.push(Request::describe); return;
     default: server.requests.push({Request::close, Show::forward, {}, {}});

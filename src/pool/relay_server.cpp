@@ -21,6 +21,17 @@ bool unasked(char type) {
          type == wire::backend::notification_response;
 }
 
+// What PostgreSQL compares before it says that a result has changed: not which table a column comes from.
+std::string result_type(std::string_view message) {
+  std::string text(1, message[0]);
+  const auto columns = wire::parse_row_description(message.substr(wire::kHeadSize));
+  if (!columns) return text;
+  for (const wire::Column& column : *columns) {
+    text += std::string(column.name) + '\0' + std::to_string(column.type) + ' ' + std::to_string(column.modifier) + ' ';
+  }
+  return text;
+}
+
 }  // namespace
 
 void Core::server_input(Server& server, std::string_view bytes) {
@@ -112,6 +123,8 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
   undo(server, failed.undone);
   if (walk.whole()) on_error(server, body, expected);
   server.looks = false;
+  if (std::exchange(server.discards, false)) server.stranger = true;
+  if ((server.traces.kinds & trace::setting) != 0) server.traces.kinds |= trace::listed;
   if (!expected || !walk.whole()) return Response::shown;
   pass_before(walk);
   if (failed.outdated) has_changed(*server.client, body);
@@ -131,7 +144,7 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
     case wire::backend::row_description:
       if (!requests.hides_next()) break;
       if (!walk.whole()) return Response::incomplete;
-      on_columns(server, walk.seen());  // we have asked
+      on_columns(server, result_type(walk.seen()));  // we have asked
       break;
     case wire::backend::bind_complete:
     case wire::backend::close_complete:
@@ -363,6 +376,8 @@ void Core::has_changed(Client& client, std::string_view body) {
 }
 
 void Core::on_complete_tag(Server& server, std::string_view body) {
+  if (!body.starts_with('D')) return;
+  if (body.starts_with("DISCARD SEQUENCES")) server.discards = false;
   // "DEALLOCATE ALL" and "DISCARD ALL", NUL included.
   static constexpr std::string_view deallocate("DEALLOCATE ALL", 15), discard("DISCARD ALL", 12);
   static constexpr std::string_view one("DEALLOCATE", 11);
@@ -417,6 +432,7 @@ size_t Core::chore_responses(Server& server, std::string_view in) {
     }
     if (in.size() - done < size) {
       if (size <= kMaxSeen) return done;
+      if (server.chore == Chore::session) server.answer->failed = true;  // a value that is not seen is still there
       server.pass = static_cast<uint32_t>(size - (in.size() - done));
       return in.size();
     }

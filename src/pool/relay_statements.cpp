@@ -45,6 +45,12 @@ void Core::append_parse_of(std::string_view sql) {
   batch_.own(std::string_view("\0\0\0", 3));
 }
 
+void Core::append_flush() {
+  char* at = batch_.own(wire::kHeadSize);
+  at[0] = wire::frontend::flush;
+  wire::store_u32(at + 1, wire::kMinLength);
+}
+
 void Core::close_statement(Server& server, const StatementId& id) {
   auto gone = std::make_shared<Statement>();
   gone->id = id;
@@ -67,14 +73,17 @@ void Core::make_sure_of(Server& server, const StatementRef& statement) {
   describe_hidden(server, statement);
 }
 
-// Where a client's statements look for their tables, if that is not the same for all.
-std::string Core::scope_of(const Client& client) {
-  const Traces& traces = client.server->traces;
-  const bool path_is_open = (traces.kinds & (trace::path | trace::settings)) != 0 ||
-                            std::find(traces.settings.begin(), traces.settings.end(), "search_path") != traces.settings.end();
-  if (path_is_open || ((traces.kinds | client.pins) & trace::temporary) != 0) return "client " + std::to_string(client.id);
-  const std::string* path = find_setting(client.parameters->own, "search_path");
-  return path == nullptr ? std::string() : "path " + *path;
+// Where a client's statements look for their tables.
+std::string Core::scope_of(const Client& client) const {
+  const uint32_t seen = client.server->traces.kinds | client.pins;
+  if ((seen & (trace::path | trace::settings | trace::resets | trace::temporary)) != 0) return "client " + std::to_string(client.id);
+  // Pools share no servers, but they would share what is known of a statement's columns.
+  std::string scope = refreshes(*client.server) ? client.pool->database->name + '\0' + client.pool->user : std::string();
+  if (client.tracking == Tracking::off) return scope;
+  for (const std::string_view name : {"search_path", "session_authorization", "role"}) {
+    if (const std::string* value = own_value(*client.parameters, name)) scope.append(1, '\0').append(name).append(*value);
+  }
+  return scope;
 }
 
 // Before a client binds or describes what it has prepared earlier. `incomplete`: first it has to be known whether the result
@@ -84,9 +93,7 @@ Core::Step Core::ready_to_use(Server& server, const StatementRef& statement) {
   if (statement->outdated) return Step::taken;
   make_sure_of(server, statement);
   if (!refreshes(server) || statement->shape == 0) return Step::passed;
-  char* at = batch_.own(wire::kHeadSize);
-  at[0] = wire::frontend::flush;
-  wire::store_u32(at + 1, wire::kMinLength);
+  append_flush();
   server.looks = server.stalled = true;
   want_input(*server.client, false);
   return Step::incomplete;
@@ -109,7 +116,7 @@ void Core::prepare(Server& server, const StatementRef& statement) {
 void Core::describe_hidden(Server& server, const StatementRef& statement) {
   if (!refreshes(server)) return;
   append_named(batch_, wire::frontend::describe, "S", statement->server_name, 0);
-  server.requests.push_hidden_describe();
+  server.requests.push_hidden(Request::describe);
 }
 
 // A client's Parse of what the server may have already. There it is prepared anew, so that it sees the tables as they are.
@@ -153,8 +160,7 @@ void Core::restore_unnamed(Client& client) {
   Server& server = *client.server;
   if (server.own_unnamed || client.tracking == Tracking::off || server.requests.skipping()) return;
   server.own_unnamed = true;
-  forget_sequences(server, traces_of(client.unnamed.substr(0, client.unnamed.find('\0'))));
-  server.stranger = false;
+  note_use(server, std::string_view(client.unnamed).substr(0, client.unnamed.find('\0')));
   const bool known = !client.unnamed.empty();
   const size_t size = known ? 1 : 2;
   char* at = batch_.own(wire::kHeadSize + size);
@@ -162,14 +168,23 @@ void Core::restore_unnamed(Client& client) {
   wire::store_u32(at + 1, static_cast<uint32_t>(wire::kMinLength + size + client.unnamed.size()));
   at[wire::kHeadSize] = 'S';
   at[wire::kHeadSize + size - 1] = '\0';
-  batch_.pass(client.unnamed);
+  // The next message may replace the text, so the batch must not go on pointing at it.
+  if (client.unnamed.size() <= Batch::kMaxOwn / 2) {
+    batch_.own(client.unnamed);
+  } else {
+    batch_.pass(client.unnamed);
+    flush_to_server(server);
+  }
   server.requests.push({known ? Request::parse : Request::close, Show::hide, {}, {}});
 }
 
-// Kept only by who does not bind it at once: for all others it is done with.
-void Core::keep_unnamed(Client& client, std::string_view message, char next) {
-  client.server->own_unnamed = client.server->fresh_unnamed = true;
-  const bool kept = next != wire::frontend::bind && message.size() <= kCollect && client.tracking != Tracking::off;
+// Kept only by who does not bind it at once, or may lose it to our question: for all others it is done with.
+void Core::keep_unnamed(Client& client, std::string_view message, size_t whole, char next) {
+  if (client.server->requests.skipping()) return;
+  const bool lasts = client.pins != 0 || client.unnamed_traces;
+  client.server->own_unnamed = true;
+  client.server->fresh_unnamed = !lasts;
+  const bool kept = (lasts || next != wire::frontend::bind) && whole <= kCollect && client.tracking != Tracking::off;
   if (kept) client.unnamed = message.substr(wire::kHeadSize + 1);
   else if (!client.unnamed.empty()) std::string().swap(client.unnamed);
 }
@@ -178,8 +193,12 @@ void Core::keep_unnamed(Client& client, std::string_view message, char next) {
 Core::Step Core::pass_parse(Client& client, std::string_view message, size_t whole) {
   Server& server = *client.server;
   note_parse(server, message);
+  if (!server.requests.skipping()) client.unnamed_traces.reset();
   if (client.tracking != Tracking::off && leaves_traces(client, text_of(message), message.size() < whole)) {
-    suspect(client, message.size() < whole ? Traces::unseen() : traces_of(text_of(message)));
+    Traces traces = traces_of(text_of(message), message.size() < whole);
+    if (traces.kinds != 0 && !server.requests.skipping()) client.unnamed_traces = std::make_unique<Traces>(traces);
+    forget_sequences(server, traces);
+    suspect(client, std::move(traces));
   }
   note_use(server, text_of(message));
   server.requests.push({Request::parse, Show::forward, {}, {}});
@@ -190,12 +209,15 @@ Core::Step Core::pass_parse(Client& client, std::string_view message, size_t who
 Core::Step Core::rewrite_parse(Client& client, std::string_view message, size_t whole, char next) {
   Server& server = *client.server;
   if (message.size() > wire::kHeadSize && message[wire::kHeadSize] == 0) {
-    keep_unnamed(client, message, next);
     const std::string_view other = message.size() == whole ? deallocate(client, text_of(message)) : "";
-    if (other.empty()) return pass_parse(client, message, whole);
-    append_parse_of(other);
-    server.requests.push({Request::parse, Show::forward, {}, {}});
-    return Step::taken;
+    if (other.empty()) {
+      pass_parse(client, message, whole);
+    } else {
+      append_parse_of(other);
+      server.requests.push({Request::parse, Show::forward, {}, {}});
+    }
+    keep_unnamed(client, message, whole, next);
+    return other.empty() ? Step::passed : Step::taken;
   }
   auto parsed = wire::parse_parse(message.substr(wire::kHeadSize));
   if (!parsed) return pass_parse(client, message, whole);
@@ -220,6 +242,19 @@ Core::Step Core::rewrite_parse(Client& client, std::string_view message, size_t 
   return Step::taken;
 }
 
+// Its Parse may have been in an earlier transaction, which has left nothing yet.
+Core::Step Core::bind_unnamed(Client& client, std::string_view values) {
+  Server& server = *client.server;
+  if (client.unnamed_traces) [[unlikely]] {
+    forget_sequences(server, *client.unnamed_traces);
+    suspect_bound(client, *client.unnamed_traces, values);
+  }
+  restore_unnamed(client);
+  if (server.fresh_unnamed && !client.unnamed.empty()) std::string().swap(client.unnamed);
+  server.requests.push(Request::bind);
+  return Step::passed;
+}
+
 // `message` may be only the first part of `whole` bytes.
 Core::Step Core::rewrite_bind(Client& client, std::string_view message, size_t whole) {
   Server& server = *client.server;
@@ -234,11 +269,12 @@ Core::Step Core::rewrite_bind(Client& client, std::string_view message, size_t w
   note_bind(server, parsed->portal.empty(), statement != nullptr            ? (*statement)->ending
                                             : parsed->statement.empty() ? server.unnamed_statement
                                                                         : server.named_statements);
-  if (statement == nullptr) {  // unnamed, or unknown: PostgreSQL says so
-    if (parsed->statement.empty()) {
-      restore_unnamed(client);
-      if (server.fresh_unnamed && !client.unnamed.empty()) std::string().swap(client.unnamed);
-    }
+  if (message.size() < whole && whole <= kCollect) {  // a setting's name may be among its values
+    const Traces* traces = statement != nullptr ? &(*statement)->traces : client.unnamed_traces.get();
+    if (traces != nullptr && (traces->kinds & trace::settings) != 0) return Step::incomplete;
+  }
+  if (parsed->statement.empty()) return bind_unnamed(client, parsed->rest);
+  if (statement == nullptr) {  // unknown: PostgreSQL says so
     server.requests.push(Request::bind);
     return Step::passed;
   }
@@ -246,8 +282,8 @@ Core::Step Core::rewrite_bind(Client& client, std::string_view message, size_t w
   const Step use = ready_to_use(server, *statement);
   if (use == Step::incomplete) return use;
   ++server.pool->stats.binds;
-  if ((*statement)->traces.kinds != 0 && client.tracking != Tracking::off) suspect(client, (*statement)->traces);
-  note_use(server, (*statement)->body());
+  if ((*statement)->traces.kinds != 0 && client.tracking != Tracking::off) suspect_bound(client, (*statement)->traces, parsed->rest);
+  if ((*statement)->draws) server.stranger = false;
   const size_t names = parsed->portal.size() + 1 + parsed->statement.size() + 1;
   const size_t new_length = whole - 1 - names + parsed->portal.size() + 1 + kServerNameSize + 1;
   if (new_length > settings_.max_packet_size) return Step::lost;
@@ -279,7 +315,10 @@ Core::Step Core::rewrite_target(Client& client, std::string_view message) {
     return Step::taken;
   }
   if (found == nullptr) {
-    if (!close && parsed && parsed->kind == 'S' && parsed->name.empty()) restore_unnamed(client);
+    if (parsed && parsed->kind == 'S' && parsed->name.empty() && !server.requests.skipping()) {
+      if (close) client.unnamed.clear();
+      else restore_unnamed(client);
+    }
     if (close) server.requests.push({Request::close, Show::forward, {}, {}});
     else server.requests.push(Request::describe);
     return Step::passed;

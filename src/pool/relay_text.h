@@ -4,7 +4,6 @@
 #include <algorithm>
 #include <string_view>
 
-#include "base/text.h"
 #include "pool/conn.h"
 #include "wire/pg_frame.h"
 
@@ -17,12 +16,9 @@ inline std::string_view text_of(std::string_view message) {
   return body.substr(0, body.find('\0'));
 }
 
-// From here on the last value of a sequence may be the client's own, unless it has only begun a transaction.
+// From here on the last value of a sequence may be the client's own.
 inline void note_use(Server& server, std::string_view sql) {
-  if (!server.stranger) return;
-  // Most texts are known by two letters.
-  const bool may_begin = sql.size() >= 5 && ((sql[0] | 0x20) == 'b' || ((sql[0] | 0x20) == 's' && (sql[1] | 0x20) == 't'));
-  server.stranger = may_begin && (iequals(sql.substr(0, 5), "begin") || iequals(sql.substr(0, 5), "start"));
+  if (server.stranger && may_draw(sql)) server.stranger = false;
 }
 
 }  // namespace pgdba::pool

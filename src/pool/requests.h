@@ -87,12 +87,12 @@ class Requests {
     append(pack(request, Show::forward));
   }
   void push(Undo undo);
-  // A Describe of our own.
-  void push_hidden_describe() {
+  // A Describe, Bind or Execute of our own.
+  void push_hidden(Request request) {
     if (skipping_) return;
     in_copy_ = false;
     unsynced_ = true;
-    append(pack(Request::describe, Show::hide));
+    append(pack(request, Show::hide));
   }
   // A Bind or Describe that is to fail.
   void push_outdated(Request request) {

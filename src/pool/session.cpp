@@ -92,16 +92,27 @@ void Core::note_part(Client& client, std::string_view part) {
   else client.seam = seam.substr(seam.size() - std::min(seam.size(), kSeam));
 }
 
-// Whatever was sent before lies in the batch: something of ours may have to go in front of it.
+// What a text on its way may leave is asked for when its transaction has ended.
 void Core::suspect(Client& client, Traces traces) {
   Server& server = *client.server;
+  // Whatever else has run a prepared statement, it is known before DEALLOCATE lets the server go.
+  if (client.prepared_traces && (traces.kinds & (trace::executes | trace::releases)) != 0) traces.add(*client.prepared_traces);
+  if ((traces.kinds & trace::settings) != 0) traces.settings.insert(traces.settings.end(), traces.guesses.begin(), traces.guesses.end());
+  if (std::any_of(traces.settings.begin(), traces.settings.end(), moves_names)) traces.kinds |= trace::path;
   // Servers report these by themselves.
   std::erase_if(traces.settings, [&](const std::string& name) {
     const auto index = parameters_.index_of(name);
     return index && server.parameters->values[*index];
   });
   if (traces.settings.empty()) traces.kinds &= ~trace::setting;
-  forget_sequences(server, traces);
+  for (const std::string& name : traces.settings) {
+    if (!never_refused(name) && !is_identity(name)) traces.kinds |= trace::listed;
+  }
+  if ((traces.kinds & trace::prepared) != 0) {
+    if (!client.prepared_traces) client.prepared_traces = std::make_unique<Traces>();
+    client.prepared_traces->add(traces);
+    client.prepared_traces->kinds &= ~(trace::prepared | trace::sequence);
+  }
   if (!settings_.give_way) traces.databases.clear();
   for (const std::string& database : traces.databases) {
     make_way(database);
@@ -110,23 +121,68 @@ void Core::suspect(Client& client, Traces traces) {
   server.traces.add(traces);
 }
 
+// The same for a Bind, whose values may hold the name of a setting.
+void Core::suspect_bound(Client& client, Traces traces, std::string_view values) {
+  if ((traces.kinds & trace::settings) != 0) {
+    const wire::BindValues bound = wire::parse_bind_values(values).value_or(wire::BindValues{});
+    for (const wire::Value& value : bound.values) traces.guess(value.value_or(""));
+  }
+  suspect(client, std::move(traces));
+}
+
 // Who asks for the last value of a sequence hears that nothing is known, instead of what another client's INSERT has got. This
-// goes first, also in front of what is prepared for the statement.
+// goes first, also in front of what is prepared for the statement. For a Parse or a Bind.
 void Core::forget_sequences(Server& server, const Traces& traces) {
-  if ((traces.kinds & trace::sequence) == 0 || !server.stranger || !server.requests.clean()) return;
+  if ((traces.kinds & trace::sequence) == 0) return;
+  server.client->asks_sequences = true;
+  Requests& requests = server.requests;
+  if (!server.stranger || requests.skipping()) return;
+  if (requests.clean()) return discard_sequences(server);
+  // A Query would end what the client has begun, and its unnamed statement.
+  constexpr std::string_view name = "PGDBA_sequences";
+  std::string messages;
+  wire::append_close(messages, 'S', name);
+  requests.push({Request::close, Show::hide, {}, {}});
+  wire::append_parse(messages, name, "DISCARD SEQUENCES", {});
+  requests.push({Request::parse, Show::hide, {}, {}});
+  wire::append_bind(messages, name, name, {});
+  requests.push_hidden(Request::bind);
+  wire::append_execute(messages, name);
+  requests.push_hidden(Request::execute);
+  batch_.pass(messages);
+  flush_to_server(server);  // `messages` lives no longer
   server.stranger = false;
+  server.discards = true;
+}
+
+// While the server owes nothing. In a failed transaction it would be refused, as the client's statement is.
+void Core::discard_sequences(Server& server) {
+  if (server.status == 'E' || server.pass != 0 || server.requests.skipping()) return;
+  server.stranger = server.own_unnamed = false;
   append_query_of("DISCARD SEQUENCES");
   ++server.hidden;
+}
+
+// With pg_temp in search_path a table may be temporary without saying so; where it comes first, even that of a SELECT INTO.
+bool Core::may_be_temporary(const Server& server) const {
+  const uint32_t seen = server.traces.kinds;
+  const bool creates = (seen & trace::creates) != 0;
+  if (creates && (seen & (trace::path | trace::settings)) != 0) return true;
+  const std::string* path = own_value(*server.client->parameters, "search_path");
+  const size_t at = path == nullptr ? std::string::npos : path->find("pg_temp");
+  return at != std::string::npos && (creates || at <= 1);
 }
 
 // What the server has to be asked now that the transaction has ended; 0: nothing.
 uint32_t Core::unknown_of(const Server& server) const {
   const Client& client = *server.client;
   if (client.tracking == Tracking::off) return 0;
-  if (client.tracking == Tracking::server) return trace::settings | (kPins & ~trace::library);
   const uint32_t seen = server.traces.kinds;
+  if (client.tracking == Tracking::server) return trace::settings | (kPins & ~trace::library) | (seen & trace::library);
   uint32_t unknown = seen & (kPins | trace::setting | trace::settings);
   if ((seen & trace::resets) != 0 && !client.parameters->own.empty()) unknown |= trace::settings;
+  if ((seen & trace::listed) != 0) unknown |= trace::settings;
+  if ((seen != 0 || !client.parameters->own.empty()) && (client.pins & trace::temporary) == 0 && may_be_temporary(server)) unknown |= trace::temporary;
   if ((seen & trace::releases) != 0) unknown |= client.pins;
   return unknown | (client.pins & trace::settings);  // the last question had no answer
 }
@@ -163,14 +219,16 @@ void Core::ask_session(Server& server, uint32_t unknown) {
   std::string sql;
   const auto next = [&] { sql += sql.empty() ? "" : " UNION ALL "; };
   if ((unknown & trace::settings) != 0) {
-    sql = "SELECT 's',name,";
-    append_value(sql, "name");
-    sql += " FROM pg_catalog.pg_settings WHERE source OPERATOR(pg_catalog.=) 'session'";
     for (const std::string& name : unlisted_settings(server)) next(), append_one_setting(sql, name);
-    const Client* client = server.client;
+    // The list comes last and has the last word: an extension's setting has a value also where the session has not set it.
+    sql += " UNION ALL SELECT 's',name,CASE WHEN source OPERATOR(pg_catalog.=) 'session' THEN ";
+    append_value(sql, "name");
+    sql += " END FROM pg_catalog.pg_settings WHERE source OPERATOR(pg_catalog.=) 'session' OR name OPERATOR(pg_catalog.~~) '%.%'";
+    Client* client = server.client;
     const bool more = client != nullptr && (((server.traces.kinds | client->pins) & trace::settings) != 0 || client->tracking == Tracking::server);
     const std::string* before = find_setting(server.parameters->own, kUnlisted);
-    if (more) answer.own.push_back({std::string(kUnlisted), std::to_string(client->id)});
+    // Another value each time, or the client would find its own older settings on a server that it had before.
+    if (more) answer.own.push_back({std::string(kUnlisted), std::to_string(client->id) + '.' + std::to_string(++client->unlisted)});
     else if (before != nullptr) answer.own.push_back({std::string(kUnlisted), *before});
   } else {
     answer.own = server.parameters->own;
@@ -180,6 +238,7 @@ void Core::ask_session(Server& server, uint32_t unknown) {
     if ((unknown & question.kind) != 0) next(), sql += question.sql;
   }
   server.traces = {};
+  server.own_unnamed = false;  // a Query ends it
   want_input(server, true);  // also when its client reads slowly
   start_chore(server, Chore::session, sql);
 }
@@ -202,6 +261,8 @@ void Core::on_session_row(Server& server, std::string_view body) {
   std::string name = lower((*row)[1].value_or(""));
   const auto index = parameters_.index_of(name);
   if (index && server.parameters->values[*index]) return;
+  // These end with their transaction, although PostgreSQL may list them as the session's.
+  if (name == "transaction_isolation" || name == "transaction_read_only" || name == "transaction_deferrable") return;
   std::string value = from_digits((*row)[2].value_or(""));
   const bool none = !(*row)[2] || (name == "role" && value == "none") || (name == "session_authorization" && value == server.pool->user);
   std::erase_if(answer.own, [&](const Setting& known) { return known.name == name; });
@@ -218,9 +279,11 @@ void Core::session_known(Server& server) {
   if (client == nullptr) {
     if (server.login) return new_server(server);
     server.unclean = server.unclean || pins != 0 || answer->failed;
+    if ((pins & trace::library) != 0) server.close_when_free = true;  // no DISCARD unloads it
     return let_go(server);
   }
   if (!answer->failed) client->parameters = parameters_.with_own(client->parameters, answer->own);
+  if ((pins & trace::prepared) == 0) client->prepared_traces.reset();
   if (pins != 0) return pin(*client, pins);
   pin(*client, 0);
   release(server);

@@ -25,6 +25,7 @@ std::shared_ptr<Statement> make_statement(std::string key, size_t body_size, con
   made->body_size = body_size;
   const std::string_view text = made->body().substr(0, made->body().find('\0'));
   made->ending = ending_of_statement(text);
+  made->draws = may_draw(text);
   if (may_leave_traces(text)) made->traces = traces_of(text);
   return made;
 }

@@ -48,6 +48,7 @@ struct Statement {
   size_t body_size = 0;  // of a Parse, after the name: text, NUL, number of types, types
   Ending ending = Ending::commit;  // what it does to a transaction block
   Traces traces;                   // what it leaves in the session
+  bool draws = true;               // it may take a value from a sequence
   mutable size_t shape = 0;        // a hash of its result's columns; 0: not known yet
   mutable bool outdated = false;   // they have changed since: whoever holds it expects the old ones
 

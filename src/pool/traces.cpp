@@ -4,6 +4,7 @@
 #include <array>
 
 #include "base/text.h"
+#include "pool/parameters.h"
 
 namespace pgdba::pool {
 
@@ -134,6 +135,7 @@ class Reading {
       if (begins && token.kind == Token::Kind::word) first_word(token.text);
       begins = false;
       if (token.is_name()) any_word(token.text, before);
+      if (token.kind == Token::Kind::literal) literal(token.text);
     }
     if (lexer_.doubtful()) found_.kinds |= trace::anything;
     return std::move(found_);
@@ -143,6 +145,7 @@ class Reading {
   void first_word(std::string_view word) {
     const auto is = [&](std::string_view which) { return iequals(word, which); };
     in_declare_ = is("declare");
+    in_update_ = false;
     if (is("set")) set();
     else if (is("reset")) found_.kinds |= trace::resets;
     else if (is("listen")) found_.kinds |= trace::channel;
@@ -157,6 +160,11 @@ class Reading {
   void definition(std::string_view word) {
     if (lexer_.peek().is("database")) database(iequals(word, "create"));
     else if (iequals(word, "drop")) found_.kinds |= trace::releases;
+  }
+
+  void literal(std::string_view text) {
+    if (text.find("pg_temp") != std::string_view::npos) found_.kinds |= trace::temporary;
+    found_.guess(text);
   }
 
   // The one that is dropped or changed, or the template.
@@ -181,48 +189,68 @@ class Reading {
     found_.kinds |= trace::settings | trace::temporary | trace::channel | trace::cursor | trace::prepared;
     Lexer ahead = lexer_;
     for (Token token = ahead.next(); token.kind != Token::Kind::end && !token.is(';'); token = ahead.next()) {
-      if (token.kind == Token::Kind::literal && token.text.find("advisory") != std::string_view::npos) found_.kinds |= trace::lock;
+      if (token.kind == Token::Kind::literal) body(lower(token.text));
+    }
+  }
+
+  // Word by word, whatever is quoted: it may be the text of an EXECUTE.
+  void body(std::string_view text) {
+    std::string_view before;
+    for (size_t at = 0, end = 0; at < text.size(); at = end + 1) {
+      for (end = at; end < text.size() && (is_word(text[end]) || text[end] == '.');) ++end;
+      const std::string_view word = text.substr(at, end - at);
+      if (word.empty()) continue;
+      if (word.find("advisory") != std::string_view::npos) found_.kinds |= trace::lock;
+      if (word.ends_with("lastval") || word.ends_with("currval")) found_.kinds |= trace::sequence;
+      if (word == "reset") found_.kinds |= trace::resets;
+      if (word == "load" && text.substr(end).starts_with(" '")) found_.kinds |= trace::library;
+      if (before == "set" || before == "session" || (at > 0 && text[at - 1] == '\'')) found_.guess(word);
+      before = word;
     }
   }
 
   void name(std::string setting) {
     found_.kinds |= trace::setting;
-    found_.settings.push_back(std::move(setting));
+    if (is_identity(setting)) found_.settings.insert(found_.settings.end(), {"session_authorization", "role"});
+    else found_.settings.push_back(std::move(setting));
   }
-  void identity() {
-    name("session_authorization");
-    name("role");
+
+  // The setting that SET means by these words; empty: none of the session. In front of a dot no word is a keyword.
+  static std::string setting_of(const Token& token, Lexer& ahead) {
+    if (!token.is_name()) return {};
+    std::string whole = lower(token.text);
+    if (const Token next = ahead.peek(); !next.is('.')) {
+      if (token.is("transaction") || token.is("constraints")) return {};
+      if (token.is("authorization")) return "session_authorization";
+      if (token.is("time") && next.is("zone")) return "timezone";
+      if (token.is("xml") && next.is("option")) return "xmloption";
+      if (token.is("names")) return "client_encoding";
+      if (token.is("schema")) return "search_path";
+    }
+    while (ahead.peek().is('.')) {
+      ahead.next();
+      whole += '.' + lower(ahead.next().text);
+    }
+    return whole;
   }
 
   void set() {
     Lexer ahead = lexer_;
     Token token = ahead.next();
-    if (token.is("local") && (ahead.peek().is("search_path") || ahead.peek().is("schema"))) found_.kinds |= trace::path;
-    if (token.is("local") || token.is("transaction") || token.is("constraints")) return;
-    if (token.is("session")) {
-      token = ahead.next();
-      if (token.is("authorization")) return identity();
-      if (token.is("characteristics")) {
-        for (const char* each : {"isolation", "read_only", "deferrable"}) name(std::string("default_transaction_") + each);
-        return;
-      }
+    bool local = false;
+    for (; (token.is("local") || token.is("session")) && !ahead.peek().is('.'); token = ahead.next()) local = local || token.is("local");
+    std::string setting = setting_of(token, ahead);
+    if (local && moves_names(setting)) found_.kinds |= trace::path;
+    if (local || setting.empty()) return;
+    if (setting == "characteristics") {
+      for (const char* each : {"isolation", "read_only", "deferrable"}) name(std::string("default_transaction_") + each);
+      return;
     }
-    const Token next = ahead.next();
-    if (token.is("time") && next.is("zone")) return name("timezone");
-    if (token.is("xml") && next.is("option")) return name("xmloption");
-    if (token.is("names")) return name("client_encoding");
-    if (token.is("schema")) return name("search_path");
-    if (token.is("role") || token.is("session_authorization")) return identity();
-    if (!token.is_name()) return;
-    std::string whole = lower(token.text);
-    Token behind = next;
-    while (behind.is('.')) {
-      whole += '.' + lower(ahead.next().text);
-      behind = ahead.next();
-    }
+    Token value = ahead.next();
+    if (value.is("to") || value.is('=') || value.is("zone")) value = ahead.next();
     // "SET x TO DEFAULT" is a RESET.
-    if (ahead.next().is("default")) found_.kinds |= trace::resets;
-    else name(std::move(whole));
+    if (value.is("default") || (setting == "timezone" && value.is("local"))) found_.kinds |= trace::resets;
+    else name(std::move(setting));
   }
 
   void any_word(std::string_view word, const Token& before) {
@@ -235,6 +263,14 @@ class Reading {
       if (kind_of_table) found_.kinds |= trace::temporary;
     } else if (iequals(word, "pg_temp")) {
       found_.kinds |= trace::temporary;
+    } else if (iequals(word, "create")) {
+      found_.kinds |= trace::creates;
+    } else if (iequals(word, "execute")) {
+      found_.kinds |= trace::executes;
+    } else if (iequals(word, "update")) {
+      in_update_ = true;
+    } else if (in_update_ && iequals(word, "pg_settings")) {
+      found_.kinds |= trace::settings;
     } else if (iequals(word, "hold") && in_declare_ && before.is("with")) {
       found_.kinds |= trace::cursor;
     } else if (word.size() >= 7 && lexer_.peek().is('(')) {
@@ -266,22 +302,30 @@ class Reading {
       last = token;
     }
     if (last.is("true")) {
-      if (!named || iequals(setting.text, "search_path")) found_.kinds |= trace::path;
+      if (!named || moves_names(lower(setting.text))) found_.kinds |= trace::path;
       return;
     }
     if (!named) {
       found_.kinds |= trace::settings;
       return;
     }
-    std::string text = lower(setting.text);
-    if (text == "role" || text == "session_authorization") identity();
-    else name(std::move(text));
+    name(lower(setting.text));
   }
 
   Lexer lexer_;
   Traces found_;
   bool in_declare_ = false;
+  bool in_update_ = false;
 };
+
+// Its table cannot be pg_settings.
+bool updates_plainly(std::string_view sql) {
+  size_t at = std::string_view("update").size();
+  while (at < sql.size() && (is_space(sql[at]) || sql[at] == '"')) ++at;
+  if (at + 1 >= sql.size() || !is_letter(sql[at])) return false;
+  const char first = small(sql[at]), second = small(sql[at + 1]);
+  return !(first == 'p' && second == 'g') && !(first == 'o' && second == 'n');  // nor ONLY
+}
 
 // By their first letters: the statements that leave nothing unless a word further on does.
 bool begins_plainly(std::string_view sql) {
@@ -289,7 +333,8 @@ bool begins_plainly(std::string_view sql) {
   const std::array<char, 3> at{small(sql[0]), small(sql[1]), small(sql[2])};
   switch (at[0]) {
     case 's': return at[1] != 'e' || at[2] != 't';  // not SET
-    case 'u': return at[1] != 'n';                  // not UNLISTEN
+    case 'u': return at[1] == 'p' && updates_plainly(sql);
+    case 'e': return at[1] != 'x';                  // not EXECUTE, EXPLAIN
     case 'c': return at[1] == 'o';                  // COMMIT, COPY
     case 'r': return at[2] != 's';                  // not RESET
     case 'd': return at[1] == 'e' && at[2] == 'l';  // DELETE
@@ -308,11 +353,17 @@ constexpr std::array<bool, 256> kOfInterest = [] {
 bool is_suspect(std::string_view sql, size_t at) {
   if (sql[at] == ';') return std::any_of(sql.begin() + static_cast<std::ptrdiff_t>(at) + 1, sql.end(), [](char c) { return !is_space(c) && c != '\0'; });
   if (sql[at] != '(') return at >= 2 && at + 1 < sql.size() && small(sql[at - 2]) == 't' && small(sql[at - 1]) == 'e' && small(sql[at + 1]) == 'p';
-  while (at > 0 && is_space(sql[at - 1])) --at;
+  bool new_line = false;
+  for (; at > 0 && is_space(sql[at - 1]); --at) new_line = new_line || sql[at - 1] == '\n' || sql[at - 1] == '\r';
+  // A comment may stand between a function's name and its bracket.
+  for (size_t back = at; new_line && back >= 2 && sql[back - 1] != '\n' && sql[back - 1] != '\r'; --back) {
+    if (sql[back - 1] == '-' && sql[back - 2] == '-') return true;
+  }
   if (at > 0 && sql[at - 1] == '"') --at;
   const std::string_view before = sql.substr(0, at);
   const auto ends = [&](std::string_view word) { return at >= word.size() && iequals(before.substr(at - word.size()), word); };
   switch (at == 0 ? '\0' : small(sql[at - 1])) {
+    case '/': return ends("*/");
     case 'g': return ends("set_config");
     case 'k': return ends("advisory_lock") || ends("advisory_unlock");
     case 'd': return ends("lock_shared");
@@ -328,6 +379,24 @@ void Traces::add(const Traces& more) {
   for (const std::string& setting : more.settings) {
     if (std::find(settings.begin(), settings.end(), setting) == settings.end()) settings.push_back(setting);
   }
+}
+
+void Traces::guess(std::string_view text) {
+  constexpr size_t kMost = 64, kLongest = 127;  // each one makes the question to the server longer
+  if (guesses.size() == kMost || text.size() > kLongest || text.find('.') == std::string_view::npos || !is_letter(text[0])) return;
+  const auto fits = [](char c) { return c == '.' || (is_word(c) && static_cast<unsigned char>(c) < 0x80); };
+  if (std::all_of(text.begin(), text.end(), fits)) guesses.push_back(lower(text));
+}
+
+bool may_draw(std::string_view sql) {
+  for (size_t at = 0; at < sql.size(); ++at) {
+    if (is_space(sql[at]) || sql[at] == ';') continue;
+    // SELECT, SET, SHOW, START, SAVEPOINT; BEGIN; ROLLBACK, RELEASE, RESET.
+    const char first = small(sql[at]);
+    if (first != 's' && first != 'b' && first != 'r' && !(first == 'c' && iequals(sql.substr(at, 3), "com"))) return true;
+    at = std::min(sql.find(';', at), sql.size());
+  }
+  return sql.find('(') != std::string_view::npos;
 }
 
 std::string deallocated_name(std::string_view sql) {
@@ -351,6 +420,13 @@ bool part_may_leave_traces(std::string_view part) {
   return false;
 }
 
-Traces traces_of(std::string_view sql) { return Reading(sql).read(); }
+Traces traces_of(std::string_view sql, bool cut) {
+  Traces traces = Reading(sql).read();
+  if (cut) {
+    traces.kinds |= trace::anything;
+    traces.databases.clear();  // half a name may be another database's
+  }
+  return traces;
+}
 
 }  // namespace pgdba::pool
