@@ -140,12 +140,13 @@ void Core::link(Server& server, Client& client) {
   server.stranger = server.stranger || server.last_client != client.id || client.last_server != server.id;
   server.last_client = client.id;
   client.last_server = server.id;
-  server.own_unnamed = false;
+  server.own_unnamed = server.undone = false;
   move(server, ServerState::active, pool.lent);
   ++pool.stats.assignments;
   pool.stats.wait_us += static_cast<uint64_t>(now_ - client.request_at);
   if (client.welcome_version != pool.welcome_version) [[unlikely]] refresh_welcome(client);
   if (server.parameters != client.parameters && settings_.rules.own_parameters && fit_settings(server, client)) return;
+  client.unproved = false;
   pace(client, server);
   pace(server, client);
 }

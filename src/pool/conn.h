@@ -105,7 +105,7 @@ struct Client : Conn {
   const User* user = nullptr;  // of the login; its limits
   std::string user_name;
   Parameters parameters;
-  Parameters wishes;         // of its startup packet, until it is welcomed
+  Parameters wishes;         // of its startup packet: what RESET goes back to
   std::unique_ptr<ClientStatements> statements;
   std::string unnamed;       // the unnamed statement's text and types, while it may be bound on another server
   std::string seam;          // the last bytes of a long text that has passed in part
@@ -166,6 +166,8 @@ struct Server : Conn {
   uint8_t hidden = 0;           // our own Queries in front of the client's requests that have not been answered
   std::string preface;          // the first of them: the client's settings
   std::string refusal;          // of the preface
+  bool undone = false;          // a RESET may have taken what its client's startup packet has set
+  bool restoring = false;       // the hidden Query sets that again, and its ReadyForQuery is the client's
   uint64_t last_client = 0;     // its id
   Traces traces;                // what the client's statements may have left since it was last known
   std::unique_ptr<SessionAnswer> answer;  // with Chore::session

@@ -347,6 +347,7 @@ class Core {
   void refuse_session(Client& client);
   bool fit_settings(Server& server, Client& client);
   void settings_fit(Server& server);
+  bool restore_wishes(Server& server);
   void log_wishes(const Server& server, const Client& client);
   void log_spellings(const Server& server, const Client& client);
   size_t hidden_responses(Server& server, std::string_view in);

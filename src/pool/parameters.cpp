@@ -270,6 +270,25 @@ std::string ParameterSpace::set_query(const Parameters& from, const Parameters& 
   return sql;
 }
 
+std::string ParameterSpace::restore_query(const ParameterSet& wishes, const ParameterSet& now) const {
+  std::string rows;
+  const auto add = [&](std::string_view name, std::string_view value) {
+    rows += rows.empty() ? "(" : ",(";
+    append_text(rows, name);
+    rows += ',';
+    append_text(rows, value);
+    rows += name == kRole ? ",'none')" : ",'')";  // what is left of one that is not listed
+  };
+  for (size_t i = 0; i < names_.size(); ++i) {
+    if (wishes.values[i] && now.values[i] && wishes.values[i] != now.values[i]) add(lower(names_[i]), *wishes.values[i]);
+  }
+  for (const Setting& setting : wishes.own) add(setting.name, setting.value);
+  if (rows.empty()) return {};
+  return "SELECT pg_catalog.set_config(n,v,false) FROM (VALUES " + rows +
+         ") w(n,v,unset) LEFT JOIN pg_catalog.pg_settings ON pg_catalog.lower(name COLLATE pg_catalog.\"C\") OPERATOR(pg_catalog.=) n "
+         "WHERE COALESCE(source OPERATOR(pg_catalog.<>) 'session',pg_catalog.current_setting(n,true) OPERATOR(pg_catalog.=) unset)";
+}
+
 bool ParameterSpace::may_fail(const ParameterSet& from, const ParameterSet& to) {
   if (is_short(from.own)) return true;
   return (!same_identity(from.own, to.own) && has_identity(to.own)) || sets_what_may_be_refused(from.own, to.own);

@@ -4,7 +4,7 @@
 // change, and the settings that the session has of its own, role and session_authorization among them. A set of values is
 // interned: equal sets are one object, so that "does this server fit this client" is one comparison of pointers on the hot
 // path. Invariant: a client's requests reach a server only behind what makes the server's set the client's, and
-// no client fails because what another one has set cannot be taken back.
+// no client fails because what another one has set cannot be taken back. RESET goes back to what the startup packet said.
 #pragma once
 
 #include <cstddef>
@@ -57,6 +57,8 @@ class ParameterSpace {
   Parameters unreported_as_own(const Parameters& server, const Parameters& wishes);
   // The statements that turn `from` into `to`, one Query's text; empty when there is nothing to do.
   [[nodiscard]] std::string set_query(const Parameters& from, const Parameters& to) const;
+  // The statement that sets those of `wishes` again that a RESET has taken back to the server's own values; empty when it cannot have.
+  [[nodiscard]] std::string restore_query(const ParameterSet& wishes, const ParameterSet& now) const;
   // Whether a server may refuse that although another one has taken it, or what runs under `from` may break it off: then its
   // answer is waited for.
   [[nodiscard]] static bool may_fail(const ParameterSet& from, const ParameterSet& to);

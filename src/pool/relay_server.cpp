@@ -83,6 +83,7 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
   if (walk.size != 6 || !requests.ready()) return give_up(server, walk, "server was ready without having been asked");
   server.status = walk.at[5];
   server.copying = false;
+  if (server.undone && restore_wishes(server)) [[unlikely]] return Response::hidden;
   // Between transactions the server goes back; in session mode, and with a replication connection, never.
   const bool lent_by_transaction = !client.session && !client.replication;
   Stats& stats = server.pool->stats;
@@ -201,6 +202,7 @@ size_t Core::forward_responses(Server& server, std::string_view in) {
       pass_before(walk);
       walk.run = walk.at += walk.size;
       if (batch_.full()) send_batch(client);
+      if (server.restoring) break;  // the rest is read with its answer
     } else {
       const size_t taken = walk.seen().size();
       server.pass = static_cast<uint32_t>(walk.size - taken);
@@ -376,7 +378,8 @@ void Core::has_changed(Client& client, std::string_view body) {
 }
 
 void Core::on_complete_tag(Server& server, std::string_view body) {
-  if (!body.starts_with('D')) return;
+  if (!body.starts_with('D') && !body.starts_with('R')) return;
+  if (body.starts_with("RESET") || body.starts_with("DISCARD ALL")) server.undone = true;  // in session mode no text is read
   if (body.starts_with("DISCARD SEQUENCES")) server.discards = false;
   // "DEALLOCATE ALL" and "DISCARD ALL", NUL included.
   static constexpr std::string_view deallocate("DEALLOCATE ALL", 15), discard("DISCARD ALL", 12);
@@ -408,7 +411,7 @@ void Core::on_parameter(Server& server, std::string_view body) {
   auto index = parameters_.index_of(parsed->name);
   if (!index) return on_untracked(server, parsed->name, parsed->value);
   server.parameters = parameters_.with(server.parameters, *index, parsed->value);
-  if (server.client != nullptr && server.chore == Chore::none && server.hidden == 0) {
+  if (server.client != nullptr && server.chore == Chore::none && (server.hidden == 0 || server.restoring)) {
     server.client->parameters = parameters_.with(server.client->parameters, *index, parsed->value);
   }
 }

@@ -113,6 +113,7 @@ void Core::suspect(Client& client, Traces traces) {
     client.prepared_traces->add(traces);
     client.prepared_traces->kinds &= ~(trace::prepared | trace::sequence);
   }
+  if ((traces.kinds & trace::resets) != 0) server.undone = true;
   if (!settings_.give_way) traces.databases.clear();
   for (const std::string& database : traces.databases) {
     make_way(database);
@@ -369,7 +370,29 @@ void Core::settings_fit(Server& server) {
   if (host_.logs_debug()) [[unlikely]] log_spellings(server, client);
   server.parameters = parameters_.with_own(server.parameters, client.parameters->own);
   client.parameters = parameters_.overlay(client.parameters, server.parameters);
-  client.unproved = false;
+  if (!std::exchange(client.unproved, false) || !client.wishes) return;
+  // In the server's spelling, so that a comparison tells whether a RESET has changed them.
+  for (size_t i = 0; i < parameters_.names().size(); ++i) {
+    if (client.wishes->values[i] && client.parameters->values[i]) client.wishes = parameters_.with(client.wishes, i, *client.parameters->values[i]);
+  }
+}
+
+// On a connection of its own RESET goes back to what the startup packet said, which this server has never seen. True: that is set
+// again, and the client's ReadyForQuery waits for it, so that it knows its encoding and time zone before it goes on.
+bool Core::restore_wishes(Server& server) {
+  const Client& client = *server.client;
+  if (server.status == 'E' || !server.requests.clean() || client.pass != 0) return false;
+  server.undone = false;
+  const std::string sql = client.wishes ? parameters_.restore_query(*client.wishes, *client.parameters) : std::string();
+  if (sql.empty()) return false;
+  std::string message;
+  wire::append_query(message, sql);
+  send(server, message);
+  server.requests.push(Request::query);
+  server.own_unnamed = false;
+  server.restoring = true;
+  ++server.hidden;
+  return true;
 }
 
 // Answers to our own Queries in front of the client's; what follows them is the client's.
@@ -383,9 +406,17 @@ size_t Core::hidden_responses(Server& server, std::string_view in) {
       close_server(server, "server sent something that is no message");
       return in.size();
     }
+    if (server.restoring && message.type == wire::backend::ready_for_query) {
+      server.restoring = false;
+      --server.hidden;
+      if (server.requests.size() > 1) send_late_cancels(server);
+      return done;
+    }
+    const bool news = message.type == wire::backend::parameter_status || message.type == wire::backend::error_response;
+    if ((server.restoring && news) || message.type == wire::backend::notification_response) send(*server.client, in.substr(done, message.size()));
     done += message.size();
     if (message.type == wire::backend::parameter_status) on_parameter(server, message.body);
-    if (message.type == wire::backend::error_response) {
+    if (message.type == wire::backend::error_response && !server.restoring) {
       const auto fields = wire::parse_error_response(message.body);
       server.refusal = fields ? fields->message : "an error without words";
     }

@@ -105,7 +105,7 @@ void Core::welcome_client(Client& client, std::string bytes) {
 
 // The end of every login; `bytes` is what comes before.
 void Core::say_welcome(Client& client, std::string bytes) {
-  client.wishes.reset();
+  if (client.replication || client.pool == nullptr || tracking_of(*client.pool) == Tracking::off) client.wishes.reset();
   client.cancel_key = new_cancel_key();
   keys_[client.cancel_key] = &client;
   std::string secret(4, '\0');
