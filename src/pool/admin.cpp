@@ -117,7 +117,7 @@ void Core::make_way(std::string_view server_database) {
   for (size_t i = 0; i < pools_.size(); ++i) {
     Pool& pool = *pools_[i];
     if (pool.database->server_name != server_database) continue;
-    pool.makes_way_until = now_ + kPatience;
+    pool.times.makes_way_until = now_ + kPatience;
     while (!pool.idle.empty()) close_server(pool.idle.front(), "the database is wanted for itself");
     for (ServerList* list : {&pool.busy, &pool.lent}) {
       for (Server& server : *list) {
@@ -132,7 +132,7 @@ void Core::reconnect(std::string_view database) {
   for (size_t i = 0; i < pools_.size(); ++i) {
     Pool& pool = *pools_[i];
     if (!concerns(pool, database)) continue;
-    pool.reconnected_at = now_;
+    pool.times.reconnected_at = now_;
     pool.failure.reset();
     let_go(pool, "database configuration changed");
   }

@@ -18,11 +18,11 @@ constexpr Moment kLogAgain = 5'000'000;  // microseconds: who looks at the end o
 
 void Core::log_arrival(Server& server, LogLevel level, std::string text, bool names_it) {
   if (server.pool->database->route == Route::fixed) return host_.log(level, names_it ? &server : nullptr, text);
-  server.arrival.push_back({level, names_it, std::move(text)});
+  server.arrival.lines.push_back({level, names_it, std::move(text)});
 }
 
 void Core::log_arrivals_of(Server& server) {
-  for (const ArrivalLine& line : std::exchange(server.arrival, {})) host_.log(line.level, line.names_it ? &server : nullptr, line.text);
+  for (const ArrivalLine& line : std::exchange(server.arrival.lines, {})) host_.log(line.level, line.names_it ? &server : nullptr, line.text);
 }
 
 // Whether the log has this failure of the last seconds; from now on it has.

@@ -110,8 +110,8 @@ bool Core::lend(Pool& pool, Client& client) {
       close_server(server, server.close_reason);
       continue;
     }
-    if (const uint32_t losses = losses_of(pool); server.losses != losses && settings_.server_check_query) [[unlikely]] {
-      server.losses = losses;
+    if (const uint32_t losses = losses_of(pool); server.check.losses != losses && settings_.server_check_query) [[unlikely]] {
+      server.check.losses = losses;
       start_chore(server, Chore::check, *settings_.server_check_query);
       continue;
     }
@@ -136,17 +136,17 @@ void Core::link(Server& server, Client& client) {
   client.state = ClientState::active;
   client.server = &server;
   server.client = &client;
-  server.used = true;
-  server.stranger = server.stranger || server.last_client != client.id || client.last_server != server.id;
-  server.last_client = client.id;
+  server.check.used = true;
+  server.left.stranger = server.left.stranger || server.left.last_client != client.id || client.last_server != server.id;
+  server.left.last_client = client.id;
   client.last_server = server.id;
-  server.own_unnamed = server.undone = false;
+  server.naming.own_unnamed = server.left.undone = false;
   move(server, ServerState::active, pool.lent);
   ++pool.stats.assignments;
   pool.stats.wait_us += static_cast<uint64_t>(now_ - client.request_at);
-  if (client.welcome_version != pool.welcome_version) [[unlikely]] refresh_welcome(client);
+  if (client.greeting.version != pool.welcome.version) [[unlikely]] refresh_welcome(client);
   if (server.parameters != client.parameters && settings_.rules.own_parameters && fit_settings(server, client)) return;
-  client.unproved = false;
+  client.greeting.unproved = false;
   pace(client, server);
   pace(server, client);
 }
@@ -177,15 +177,15 @@ void Core::wait_again(Client& client) {
 void Core::unlink(Server& server) {
   Client* client = server.client;
   if (client == nullptr) return;
-  server.cut_off = client->pass != 0;
+  server.parting.cut_off = client->pass != 0;
   client->server = nullptr;
   client->state = ClientState::idle;
-  if (client->session) server.reset_due = true;
+  if (client->session) server.left.reset_due = true;
   server.client = nullptr;
   server.cancel_again = false;
-  server.forgets = server.stalled = server.looks = false;
-  server.preface.clear();
-  server.traces = {};
+  server.naming.forgets = server.naming.stalled = server.naming.looks = false;
+  server.ours.preface.clear();
+  server.left.traces = {};
   want_input(*client, true);
   want_input(server, true);
 }
@@ -205,11 +205,11 @@ void Core::let_go(Server& server) {
     close_server(server, server.close_reason.empty() ? "server lifetime over" : server.close_reason);
     return;
   }
-  if (server.unclean) {
+  if (server.left.unclean) {
     start_chore(server, Chore::reset, "DISCARD ALL");
     return;
   }
-  const bool reset = std::exchange(server.reset_due, false) || settings_.server_reset_query_always;
+  const bool reset = std::exchange(server.left.reset_due, false) || settings_.server_reset_query_always;
   if (reset) server.parameters = parameters_.in_doubt(server.parameters);  // nobody reads what a session or the reset query does
   if (reset && !settings_.server_reset_query.empty()) {
     start_chore(server, Chore::reset, settings_.server_reset_query);
@@ -324,7 +324,7 @@ Ledger::Verdict Core::launch(Pool& pool, int limit, Evict evict, Client* dedicat
   server->id = ledger_.new_id();
   server->pool = &pool;
   server->connected_at = now_;
-  server->losses = losses_of(pool);
+  server->check.losses = losses_of(pool);
   server->parameters = parameters_.empty();
   if (dedicated != nullptr) {
     server->replication = true;
@@ -372,18 +372,18 @@ void Core::chore_done(Server& server) {
     return;
   }
   if (chore == Chore::verify) {
-    if (std::string why = directory_.judge(server, server.row); !why.empty()) {
+    if (std::string why = directory_.judge(server, server.arrival.row); !why.empty()) {
       login_failed(server, {.text = std::move(why), .sqlstate = "08006", .at = now_});
       return;
     }
-    server.row.clear();
+    server.arrival.row.clear();
     accepted(server);
     return;
   }
   if (chore == Chore::connect_query) return connect_query_done(server);
   if (chore == Chore::session) return session_known(server);
-  if (chore == Chore::check) server.used = false;
-  if (chore == Chore::reset) server.unclean = false;
+  if (chore == Chore::check) server.check.used = false;
+  if (chore == Chore::reset) server.left.unclean = false;
   if (server.close_when_free) {
     close_server(server, server.close_reason);
     return;

@@ -17,27 +17,27 @@ constexpr Moment kOldestStep = 1000;  // how exactly the others know
 
 void Core::publish_change(Pool& pool) {
   PoolShare::Side& side = pool.share->sides[worker_];
-  if (const bool idle = !pool.idle.empty() && may_lend(pool); idle != pool.shown_idle) {
+  if (const bool idle = !pool.idle.empty() && may_lend(pool); idle != pool.shown.idle) {
     side.idle.store(idle ? 1 : 0);
-    pool.shown_idle = idle;
+    pool.shown.idle = idle;
   }
   const Client* first = !pool.waiting.empty() ? &pool.waiting.front() : !pool.newcomers.empty() ? &pool.newcomers.front() : nullptr;
   const Moment oldest = first == nullptr ? 0 : first->request_at;
-  if (oldest == 0 ? pool.shown_oldest != 0 : (pool.shown_oldest == 0 || oldest - pool.shown_oldest > kOldestStep)) {
+  if (oldest == 0 ? pool.shown.oldest != 0 : (pool.shown.oldest == 0 || oldest - pool.shown.oldest > kOldestStep)) {
     side.oldest.store(oldest);
-    pool.shown_oldest = oldest;
+    pool.shown.oldest = oldest;
   }
-  if (const bool waits = first != nullptr; waits != pool.shown_waiting) {
+  if (const bool waits = first != nullptr; waits != pool.shown.waiting) {
     side.waiting.store(waits ? 1 : 0);
     pool.share->sides_waiting.fetch_add(waits ? 1 : -1);
-    pool.shown_waiting = waits;
+    pool.shown.waiting = waits;
   }
 }
 
 // The server at the head of the idle ones goes to another worker, if somebody there should have it rather than we.
 bool Core::hand_over(Pool& pool) {
   if (pool.share == nullptr || pool.idle.empty()) return false;
-  if (pool.share->sides_waiting.load() == (pool.shown_waiting ? 1 : 0)) return false;  // nobody there
+  if (pool.share->sides_waiting.load() == (pool.shown.waiting ? 1 : 0)) return false;  // nobody there
   const Moment before = pool.waiting.empty() ? std::numeric_limits<Moment>::max() : pool.waiting.front().request_at - (now_ - pool.waiting.front().request_at) - kMuchLonger;
   const size_t other = pool.share->longest_waiting_beside(worker_, before);
   if (other == worker_ || !may_lend(pool)) return false;
@@ -70,7 +70,7 @@ Transfer Core::take_out(Server& server) {
   Pool& pool = *server.pool;
   server.list.unlink();
   --pool.servers;
-  Transfer transfer{&server, pool.database->name, pool.user, pool.welcome, *server.parameters, *pool.defaults};
+  Transfer transfer{&server, pool.database->name, pool.user, pool.welcome.reported, *server.parameters, *pool.welcome.defaults};
   server.parameters = nullptr;
   server.pool = nullptr;
   return transfer;
@@ -82,10 +82,10 @@ void Core::adopt(Transfer transfer, Pool& pool) {
   server.pool = &pool;
   server.parameters = parameters_.intern(std::move(transfer.parameters));
   ++pool.servers;
-  if (!pool.welcomed) {
-    pool.welcome = std::move(transfer.welcome);
-    pool.defaults = parameters_.intern(std::move(transfer.defaults));
-    pool.welcomed = true;
+  if (!pool.welcome.known) {
+    pool.welcome.reported = std::move(transfer.welcome);
+    pool.welcome.defaults = parameters_.intern(std::move(transfer.defaults));
+    pool.welcome.known = true;
     welcome_newcomers(pool);
   }
   if (server.term < route(pool.database->route).term) {
@@ -93,7 +93,7 @@ void Core::adopt(Transfer transfer, Pool& pool) {
     return;
   }
   // An order that came while it was on its way.
-  if (pool.paused || paused_ || server.connected_at <= pool.reconnected_at) {
+  if (pool.paused || paused_ || server.connected_at <= pool.times.reconnected_at) {
     close_server(server, "database configuration changed");
     return;
   }

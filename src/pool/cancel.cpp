@@ -105,7 +105,7 @@ void Core::cancel_server(Server& server, Client* requester) {
     server.cancel_again = true;
   }
   if (server.being_canceled) return;
-  if (server.hidden != 0) {  // it would hit our own Query, which is there first
+  if (server.ours.hidden != 0) {  // it would hit our own Query, which is there first
     if (requester != nullptr) requester->login->cancel_sent = false;
     server.cancel_again = true;
     return;

@@ -83,6 +83,23 @@ struct Conn {
   std::string held;         // received and not dealt with yet
 };
 
+// What is remembered of a client's statements beyond their messages.
+struct Texts {
+  std::string unnamed;                      // the unnamed statement's text and types, while it may be bound on another server
+  std::string seam;                         // the last bytes of a long text that has passed in part
+  std::unique_ptr<Traces> unnamed_traces;   // what each Bind of the unnamed statement leaves; null: nothing
+  std::unique_ptr<Traces> prepared_traces;  // what an EXECUTE may leave
+  uint32_t unlisted = 0;                    // how often it may have set what nobody can name
+  bool asks_sequences = false;              // has called lastval() or currval()
+};
+
+// What a client has asked for at login, and has been told.
+struct Greeting {
+  bool unproved = false;  // no server has taken the settings of its startup packet yet
+  Parameters wishes;      // of its startup packet: what RESET goes back to
+  uint32_t version = 0;   // of what it has been told of the server, as in its pool
+};
+
 struct Client : Conn {
   Client();
   ~Client();
@@ -95,7 +112,7 @@ struct Client : Conn {
   bool own = false;          // one of the pooler's own (auth_query): limits and timeouts of clients do not count
   bool notified = false;     // has been told that it waits
   bool counted = false;      // in the directory's numbers
-  bool unproved = false;     // no server has taken the settings of its startup packet yet
+  Greeting greeting;
   Tracking tracking = Tracking::off;  // how it is known what it has of its own in a server
   uint32_t pins = 0;         // of traces.h: what it has there that cannot move; while there is any it keeps the server
   Moment pinned_at = 0;
@@ -105,18 +122,11 @@ struct Client : Conn {
   const User* user = nullptr;  // of the login; its limits
   std::string user_name;
   Parameters parameters;
-  Parameters wishes;         // of its startup packet: what RESET goes back to
   std::unique_ptr<ClientStatements> statements;
-  std::string unnamed;       // the unnamed statement's text and types, while it may be bound on another server
-  std::string seam;          // the last bytes of a long text that has passed in part
-  std::unique_ptr<Traces> unnamed_traces;   // what each Bind of the unnamed statement leaves; null: nothing
-  std::unique_ptr<Traces> prepared_traces;  // what an EXECUTE may leave
-  uint32_t unlisted = 0;     // how often it may have set what nobody can name
-  bool asks_sequences = false;  // has called lastval() or currval()
+  Texts texts;
   std::unique_ptr<ClientLogin> login;  // gone once it is in
   uint64_t last_server = 0;            // its id
   uint64_t cancel_key = 0;             // as its BackendKeyData says
-  uint32_t welcome_version = 0;        // of what it has been told of the server, as in its pool
   Moment request_at = 0;               // since when it waits, or its query runs
   Moment transaction_at = 0;
   Moment input_at = 0;
@@ -131,6 +141,65 @@ struct ArrivalLine {
   std::string text;
 };
 
+// What the requests under way do to the transaction: a client whose server is lost is told by it.
+struct Endings {
+  bool may_commit = false;                                                     // something under way may end a transaction with success
+  bool block_ends = false;                                                     // something under way ends the transaction block; what follows is outside of it
+  Ending unnamed_statement = Ending::commit, unnamed_portal = Ending::commit;  // what they would do
+  Ending named_statements = Ending::none, named_portals = Ending::none;        // the worst of them
+};
+
+// What is under way that changes which statement a name stands for.
+struct Naming {
+  bool forgets = false;        // DISCARD or DEALLOCATE is under way
+  bool looks = false;          // the columns of a statement are asked for, and a Bind waits for them
+  bool stalled = false;        // its client's requests wait until it is known which names hold
+  bool own_unnamed = false;    // its unnamed statement is its client's
+  bool fresh_unnamed = false;  // and was parsed since the last Sync
+  std::string deallocated;     // the client's name for a statement that a DEALLOCATE on its way is for
+  StatementRef parsed;         // the last ParseComplete's, until its columns are known
+  std::string parsed_name;     // what its client calls it; empty: it was prepared for a Bind
+};
+
+// What we say to a lent server beside its client.
+struct OwnQueries {
+  bool discards = false;   // our DISCARD SEQUENCES is among the client's requests, and an error would skip it
+  uint8_t hidden = 0;      // our own Queries in front of the client's requests that have not been answered
+  std::string preface;     // the first of them: the client's settings
+  std::string refusal;     // of the preface
+  bool restoring = false;  // the hidden Query sets that again, and its ReadyForQuery is the client's
+};
+
+// What clients have left in a server's session, or may have.
+struct Leftovers {
+  bool reset_due = false;                 // a session has ended there
+  bool unclean = false;                   // somebody has left what the next client must not find
+  bool stranger = false;                  // what it remembers of sequences is another client's
+  bool undone = false;                    // a RESET may have taken what its client's startup packet has set
+  uint64_t last_client = 0;               // its id
+  Traces traces;                          // what the client's statements may have left since it was last known
+  std::unique_ptr<SessionAnswer> answer;  // with Chore::session
+};
+
+// Of a server that is not in yet.
+struct Arrival {
+  std::vector<std::optional<std::string>> row;  // what `verify` has answered
+  std::vector<ArrivalLine> lines;               // not logged yet (log_arrival())
+  bool failed_as_before = false;                // nothing new about it: the log stays as it is
+};
+
+// What may still be said when a server's connection ends.
+struct Parting {
+  bool said_goodbye = false;  // its FATAL has been passed on
+  bool cut_off = false;       // has the beginning of a message whose end is not sent any more
+};
+
+// What has happened since a server was last known to answer.
+struct LastCheck {
+  bool used = false;    // was lent since its last check
+  uint32_t losses = 0;  // its pool's, when it was connected or checked last
+};
+
 struct Server : Conn {
   Server();
   ~Server();
@@ -139,38 +208,16 @@ struct Server : Conn {
   Chore chore = Chore::none;
   char status = 'I';         // of the last ReadyForQuery
   bool copying = false;
-  bool may_commit = false;   // something under way may end a transaction with success
-  bool block_ends = false;   // something under way ends the transaction block; what follows is outside of it
-  Ending unnamed_statement = Ending::commit, unnamed_portal = Ending::commit;  // what they would do
-  Ending named_statements = Ending::none, named_portals = Ending::none;        // the worst of them
-  bool said_goodbye = false; // its FATAL has been passed on
-  bool cut_off = false;      // has the beginning of a message whose end is not sent any more
+  Endings endings;
+  Parting parting;
   bool close_when_free = false;
-  bool used = false;         // was lent since its last check
-  uint32_t losses = 0;       // its pool's, when it was connected or checked last
+  LastCheck check;
   bool being_canceled = false;  // a cancel request for it is on its way: it is not reused
   bool cancel_again = false;    // another one came meanwhile
-  bool forgets = false;         // DISCARD or DEALLOCATE is under way
-  bool looks = false;           // the columns of a statement are asked for, and a Bind waits for them
-  bool stalled = false;         // its client's requests wait until it is known which names hold
+  Naming naming;
   bool replication = false;     // for one client only, with which it ends
-  bool reset_due = false;       // a session has ended there
-  bool unclean = false;         // somebody has left what the next client must not find
-  bool stranger = false;        // what it remembers of sequences is another client's
-  bool discards = false;        // our DISCARD SEQUENCES is among the client's requests, and an error would skip it
-  bool own_unnamed = false;     // its unnamed statement is its client's
-  bool fresh_unnamed = false;   // and was parsed since the last Sync
-  std::string deallocated;      // the client's name for a statement that a DEALLOCATE on its way is for
-  StatementRef parsed;          // the last ParseComplete's, until its columns are known
-  std::string parsed_name;      // what its client calls it; empty: it was prepared for a Bind
-  uint8_t hidden = 0;           // our own Queries in front of the client's requests that have not been answered
-  std::string preface;          // the first of them: the client's settings
-  std::string refusal;          // of the preface
-  bool undone = false;          // a RESET may have taken what its client's startup packet has set
-  bool restoring = false;       // the hidden Query sets that again, and its ReadyForQuery is the client's
-  uint64_t last_client = 0;     // its id
-  Traces traces;                // what the client's statements may have left since it was last known
-  std::unique_ptr<SessionAnswer> answer;  // with Chore::session
+  Leftovers left;
+  OwnQueries ours;
   Pool* pool = nullptr;
   Client* client = nullptr;
   Requests requests;
@@ -180,12 +227,10 @@ struct Server : Conn {
   wire::CancelKey key;
   uint64_t term = 0;         // the number of the leadership it was connected under; 0 where there is no cluster
   uint64_t config = 0;       // the shell's: by which reading of the configuration it was connected
-  std::vector<std::optional<std::string>> row;  // what `verify` has answered
+  Arrival arrival;
   std::string member;        // of the cluster; empty where there is none
   std::string address;       // where it was connected to, for people
   std::string close_reason;  // with close_when_free
-  std::vector<ArrivalLine> arrival;  // not logged yet (log_arrival())
-  bool failed_as_before = false;     // nothing new about it: the log stays as it is
   Moment since = 0;          // in this state
   Hook list;                 // in one list of its pool
 };
@@ -215,6 +260,29 @@ struct LoggedFailure {
   Moment at = 0;
 };
 
+// What the clients of a pool begin with.
+struct Welcome {
+  std::vector<std::pair<std::string, std::string>> reported;  // ParameterStatus of the newest server
+  Parameters defaults;                                        // the tracked ones among them
+  std::string told;                                           // made of it for the last client; good for all with the same parameters
+  Parameters told_to;                                         // those; null: none
+  bool known = false;
+  uint32_t version = 0;                                       // grows when a server says something else than those before
+};
+
+// What a pool's share says of this worker.
+struct Published {
+  bool idle = false, waiting = false;
+  Moment oldest = 0;
+};
+
+// When a pool's servers were last closed on purpose.
+struct PoolTimes {
+  Moment lifetime_ended_at = 0;
+  Moment makes_way_until = 0;    // no server is opened before somebody asks for one
+  Moment reconnected_at = 0;     // servers from before are not lent
+};
+
 // Servers of one database entry under one identity.
 struct Pool {
   Database* database = nullptr;
@@ -229,26 +297,18 @@ struct Pool {
   int servers = 0;               // in all four lists
   int connecting = 0;            // of these, in `arriving`
   int clients = 0;
-  std::vector<std::pair<std::string, std::string>> welcome;  // ParameterStatus of the newest server
-  Parameters defaults;           // the tracked ones among them
-  std::string told;              // made of it for the last client; good for all with the same parameters
-  Parameters told_to;            // those; null: none
-  bool welcomed = false;
-  uint32_t welcome_version = 0;  // grows when a server says something else than those before
+  Welcome welcome;
   std::optional<Failure> failure;  // of the last attempt to connect, when it failed
   std::vector<LoggedFailure> logged_failures;  // of the last seconds
   std::optional<KnownKeys> keys;  // with which the last login worked
   PoolShare* share = nullptr;    // null: there is only one worker
-  bool shown_idle = false, shown_waiting = false;  // what the share says of us
-  Moment shown_oldest = 0;
+  Published shown;
   bool asked = false;            // another worker, for a server; it has not answered
   int pinned = 0;                // servers that a client keeps, of this worker
   uint32_t losses = 0;           // grows when a server of a cluster ends by itself
   bool paused = false;
   bool serving = false;          // serve_queue() is at work
-  Moment lifetime_ended_at = 0;
-  Moment makes_way_until = 0;    // no server is opened before somebody asks for one
-  Moment reconnected_at = 0;     // servers from before are not lent
+  PoolTimes times;
   Stats stats;
 };
 

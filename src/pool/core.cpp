@@ -177,10 +177,10 @@ void Core::close_client(Client& client, const Farewell& farewell) {
   if (client.pool != nullptr) publish(*client.pool);
   Server* server = client.server;
   const bool asked = server != nullptr && server->chore == Chore::session;
-  const bool owes = server != nullptr && !asked && (server->hidden != 0 || !server->requests.clean() || server->status != 'I' || server->copying ||
+  const bool owes = server != nullptr && !asked && (server->ours.hidden != 0 || !server->requests.clean() || server->status != 'I' || server->copying ||
                                           server->chore != Chore::none || server->pass != 0 || client.pass != 0);
   if (client.pins != 0) {
-    if (server != nullptr) server->unclean = true;
+    if (server != nullptr) server->left.unclean = true;
     if (server != nullptr && (client.pins & trace::library) != 0) server->close_when_free = true;
     pin(client, 0);
   }
@@ -194,8 +194,8 @@ void Core::close_client(Client& client, const Farewell& farewell) {
   client.all.unlink();
   if (server == nullptr) return;
   server->client = nullptr;
-  server->cut_off = client.pass != 0;
-  if (client.session) server->reset_due = true;
+  server->parting.cut_off = client.pass != 0;
+  if (client.session) server->left.reset_due = true;
   if (asked) {
     move(*server, ServerState::busy, server->pool->busy);  // it is let go when it has answered
   } else if (owes || client.replication) {
@@ -209,7 +209,7 @@ void Core::close_client(Client& client, const Farewell& farewell) {
 void Core::close_server(Server& server, std::string_view why) {
   if (server.dead) return;
   Pool& pool = *server.pool;
-  if (!server.failed_as_before) {
+  if (!server.arrival.failed_as_before) {
     log_arrivals_of(server);
     host_.log(LogLevel::info, &server, "closing because: " + std::string(why));
   }
@@ -221,9 +221,9 @@ void Core::close_server(Server& server, std::string_view why) {
   ledger_.give_server(pool);
   Client* client = server.client;
   server.client = nullptr;
-  if (client != nullptr && client->pass != 0) server.cut_off = true;
+  if (client != nullptr && client->pass != 0) server.parting.cut_off = true;
   // Behind half a message it would be taken for more of that: a Query that lacks two bytes would be carried out.
-  if (server.state != ServerState::connecting && server.state != ServerState::login && !server.cut_off) {
+  if (server.state != ServerState::connecting && server.state != ServerState::login && !server.parting.cut_off) {
     std::string bye;
     wire::append_terminate(bye);
     const Slice slice{bye.data(), bye.size()};
@@ -243,8 +243,8 @@ void Core::close_server(Server& server, std::string_view why) {
 
 // What the client of a server that has died is told: nothing that is not certain, and nothing twice.
 Farewell Core::farewell_of(const Server& server) const {
-  if (server.said_goodbye) return {};  // in the server's own words
-  if (server.may_commit && settings_.rules.doubt_is_said) {
+  if (server.parting.said_goodbye) return {};  // in the server's own words
+  if (server.endings.may_commit && settings_.rules.doubt_is_said) {
     return {.sqlstate = "08007", .text = "server connection lost: whether the transaction was committed is not known"};
   }
   if (server.status != 'I' || !server.requests.empty()) {
@@ -293,7 +293,7 @@ Pool& Core::pool_for(Database& database, const std::string& server_user, const U
   pool->mode = settings_.pool_mode;
   if (database.pool_mode) pool->mode = *database.pool_mode;
   if (user != nullptr && user->pool_mode) pool->mode = *user->pool_mode;
-  pool->defaults = parameters_.empty();
+  pool->welcome.defaults = parameters_.empty();
   pool->share = ledger_.share(*pool);
   pool->paused = paused_databases_.contains(database.name);
   pools_.push_back(std::move(pool));

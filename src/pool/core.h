@@ -391,8 +391,8 @@ class Core {
   // between_workers.cpp
   void publish(Pool& pool) {
     if (pool.share == nullptr) return;
-    const bool waits = !pool.waiting.empty() || !pool.newcomers.empty() || pool.shown_waiting;
-    if (waits || pool.shown_idle != (!pool.idle.empty() && may_lend(pool))) publish_change(pool);
+    const bool waits = !pool.waiting.empty() || !pool.newcomers.empty() || pool.shown.waiting;
+    if (waits || pool.shown.idle != (!pool.idle.empty() && may_lend(pool))) publish_change(pool);
   }
   void publish_change(Pool& pool);
   bool hand_over(Pool& pool);

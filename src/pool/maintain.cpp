@@ -37,7 +37,7 @@ void Core::tick_pool(Pool& pool) {
   publish(pool);
   open_servers(pool);
   const int least = min_size(pool);
-  if (pool.servers < least && now_ >= pool.makes_way_until && pool.connecting == 0 && may_lend(pool) && !too_early(pool) &&
+  if (pool.servers < least && now_ >= pool.times.makes_way_until && pool.connecting == 0 && may_lend(pool) && !too_early(pool) &&
       (pool.clients > 0 || pool.database->forced_user)) {
     launch(pool, least, Evict::no);
   }
@@ -107,9 +107,9 @@ void Core::tick_servers(Pool& pool) {
     } else if (over(server.since, now_, settings_.server_idle_timeout) && pool.servers - static_cast<int>(ending.size()) > min_size(pool)) {
       server.close_reason = "server idle timeout";
       ending.push_back(&server);
-    } else if (over(server.connected_at, now_, lifetime) && ended == 0 && now_ - pool.lifetime_ended_at >= spread.count()) {
+    } else if (over(server.connected_at, now_, lifetime) && ended == 0 && now_ - pool.times.lifetime_ended_at >= spread.count()) {
       server.close_reason = "server lifetime over";
-      pool.lifetime_ended_at = now_;
+      pool.times.lifetime_ended_at = now_;
       ++ended;
       ending.push_back(&server);
     } else if (too_many > 0) {

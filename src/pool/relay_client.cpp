@@ -39,8 +39,8 @@ bool names_statement(char type, std::string_view message) {
 // A statement is on its way that is in a transaction block, as far as is known.
 void Core::note_ending(Server& server, Ending ending) {
   // Behind the end of the block a statement commits by itself; in a failed one nothing does.
-  if (server.block_ends || (ending == Ending::commit && server.status != 'E')) server.may_commit = true;
-  if (ending != Ending::none) server.block_ends = true;
+  if (server.endings.block_ends || (ending == Ending::commit && server.status != 'E')) server.endings.may_commit = true;
+  if (ending != Ending::none) server.endings.block_ends = true;
 }
 
 // A Parse that goes on under the client's own name; of named ones only the worst is known.
@@ -54,32 +54,32 @@ void Core::note_parse(Server& server, std::string_view message) {
 
 void Core::note_parse(Server& server, bool unnamed, Ending ending) {
   if (server.requests.skipping()) return;
-  if (unnamed) server.unnamed_statement = ending;
-  else server.named_statements = std::max(server.named_statements, ending);
+  if (unnamed) server.endings.unnamed_statement = ending;
+  else server.endings.named_statements = std::max(server.endings.named_statements, ending);
 }
 
 void Core::note_bind(Server& server, bool unnamed_portal, Ending ending) {
-  if (unnamed_portal) server.unnamed_portal = ending;
-  else server.named_portals = std::max(server.named_portals, ending);
+  if (unnamed_portal) server.endings.unnamed_portal = ending;
+  else server.endings.named_portals = std::max(server.endings.named_portals, ending);
 }
 
 void Core::note_bind(Server& server, std::string_view message) {
   message.remove_prefix(std::min(message.size(), wire::kHeadSize));
   const size_t portal = message.find('\0');
   const bool seen = portal != std::string_view::npos && portal + 1 < message.size();
-  const Ending known = seen && message[portal + 1] == '\0' ? server.unnamed_statement : server.named_statements;
+  const Ending known = seen && message[portal + 1] == '\0' ? server.endings.unnamed_statement : server.endings.named_statements;
   note_bind(server, portal == 0, seen ? known : Ending::commit);
 }
 
 Ending Core::ending_of_execute(const Server& server, std::string_view message) {
   if (message.size() <= wire::kHeadSize) return Ending::commit;
-  return message[wire::kHeadSize] == '\0' ? server.unnamed_portal : server.named_portals;
+  return message[wire::kHeadSize] == '\0' ? server.endings.unnamed_portal : server.endings.named_portals;
 }
 
 // Which names hold, and which statements the server has, is not known: DISCARD has not been answered, or a Parse before the
 // last Sync, which may be skipped although what follows is not.
 bool Core::names_in_doubt(const Server& server) const {
-  return server.looks || server.requests.unsure() || (server.forgets && !server.requests.empty());
+  return server.naming.looks || server.requests.unsure() || (server.naming.forgets && !server.requests.empty());
 }
 
 // True: what is under way has to be answered first.
@@ -87,9 +87,9 @@ bool Core::waits_for_names(Client& client) {
   Server& server = *client.server;
   flush_to_server(server);
   emit_fakes(client);  // these are answered
-  server.stalled = names_in_doubt(server);
-  if (server.stalled) want_input(client, false);
-  return server.stalled;
+  server.naming.stalled = names_in_doubt(server);
+  if (server.naming.stalled) want_input(client, false);
+  return server.naming.stalled;
 }
 
 void Core::flush_to_server(Server& server) {
@@ -112,15 +112,15 @@ bool Core::begin_requests(Client& client, const Walk& walk, bool starts_here) {
   Server& server = *client.server;
   if ((client.session || client.pins != 0) && starts_here && session_waits(client, {walk.at, walk.have()})) return false;
   client.request_at = now_;
-  server.may_commit = server.status == 'I';  // outside of a block everything commits
-  server.block_ends = false;
+  server.endings.may_commit = server.status == 'I';  // outside of a block everything commits
+  server.endings.block_ends = false;
   if (server.status == 'I') client.transaction_at = now_;
-  if (!server.preface.empty() && server.hidden == 0) [[unlikely]] {
-    batch_.pass(server.preface);
-    ++server.hidden;
+  if (!server.ours.preface.empty() && server.ours.hidden == 0) [[unlikely]] {
+    batch_.pass(server.ours.preface);
+    ++server.ours.hidden;
   }
   // Who has asked once begins without another client's values, for no text tells whether an INSERT draws its own.
-  if (client.asks_sequences && server.stranger && starts_here && client.pass == 0 && server.requests.clean()) [[unlikely]] discard_sequences(server);
+  if (client.texts.asks_sequences && server.left.stranger && starts_here && client.pass == 0 && server.requests.clean()) [[unlikely]] discard_sequences(server);
   return true;
 }
 
@@ -138,7 +138,7 @@ size_t Core::forward_requests(Client& client, std::string_view in) {
   if (client.pass != 0) {
     const size_t more = std::min<size_t>(client.pass, in.size());
     client.pass -= static_cast<uint32_t>(more);
-    if (!client.seam.empty()) note_part(client, in.substr(0, more));
+    if (!client.texts.seam.empty()) note_part(client, in.substr(0, more));
     walk.at += more;
   }
   if (client.server->requests.empty() && !begin_requests(client, walk, walk.at == in.data())) return 0;
@@ -176,15 +176,15 @@ Core::Step Core::take_request(Client& client, Walk& walk) {
     case wire::frontend::query: return take_query(client, walk);
     case wire::frontend::sync:
       requests.push(Request::sync);
-      server.fresh_unnamed = false;
+      server.naming.fresh_unnamed = false;
       return Step::passed;
     case wire::frontend::function_call:
       requests.push(Request::function_call);
-      if (!server.may_commit) note_ending(server, Ending::none);
+      if (!server.endings.may_commit) note_ending(server, Ending::none);
       return Step::passed;
     case wire::frontend::execute:
       requests.push(Request::execute);
-      if (!server.may_commit) note_ending(server, ending_of_execute(server, walk.seen()));
+      if (!server.endings.may_commit) note_ending(server, ending_of_execute(server, walk.seen()));
       return Step::passed;
     case wire::frontend::copy_done:
     case wire::frontend::copy_fail: requests.copy_ended_by_client(); return Step::passed;
@@ -210,11 +210,11 @@ Core::Step Core::take_query(Client& client, Walk& walk) {
   }
   const std::string_view message = walk.seen(), text = text_of(message);
   Step step = Step::passed;
-  if (!client.unnamed.empty()) std::string().swap(client.unnamed);  // a Query ends it
+  if (!client.texts.unnamed.empty()) std::string().swap(client.texts.unnamed);  // a Query ends it
   if (client.rewrite && forgets_statements(message)) {
     pass_before(walk);
     if (names_in_doubt(server) && waits_for_names(client)) return Step::incomplete;
-    server.forgets = true;
+    server.naming.forgets = true;
     if (const std::string_view other = whole ? deallocate(client, text) : ""; !other.empty()) {
       append_query_of(other);
       step = Step::taken;
@@ -226,7 +226,7 @@ Core::Step Core::take_query(Client& client, Walk& walk) {
   }
   note_use(server, text);
   server.requests.push(Request::query);
-  if (!server.may_commit) note_ending(server, ending_of_query(message, !whole));
+  if (!server.endings.may_commit) note_ending(server, ending_of_query(message, !whole));
   return step;
 }
 
@@ -234,13 +234,13 @@ Core::Step Core::take_query(Client& client, Walk& walk) {
 bool Core::suspect_query(Client& client, Traces traces) {
   Server& server = *client.server;
   if ((traces.kinds & trace::sequence) != 0) {
-    client.asks_sequences = true;
-    if (server.stranger && !server.requests.empty()) {
+    client.texts.asks_sequences = true;
+    if (server.left.stranger && !server.requests.empty()) {
       append_flush();
-      server.forgets = true;
+      server.naming.forgets = true;
       if (waits_for_names(client)) return false;
     }
-    if (server.stranger) discard_sequences(server);
+    if (server.left.stranger) discard_sequences(server);
   }
   suspect(client, std::move(traces));
   return true;
@@ -253,9 +253,9 @@ void Core::pass_named(Client& client, Walk& walk) {
   switch (*walk.at) {
     case wire::frontend::bind:
       note_bind(server, message);
-      if (client.unnamed_traces) [[unlikely]] {
+      if (client.texts.unnamed_traces) [[unlikely]] {
         const auto parsed = wire::parse_bind(message.substr(wire::kHeadSize));
-        suspect_bound(client, *client.unnamed_traces, parsed ? parsed->rest : "");
+        suspect_bound(client, *client.texts.unnamed_traces, parsed ? parsed->rest : "");
       }
       server.requests.push(Request::bind);
       return;
@@ -274,7 +274,7 @@ Core::Step Core::rewrite_named(Client& client, Walk& walk) {
   const std::string_view message = walk.seen();
   const char type = *walk.at;
   pass_before(walk);
-  server.stalled = false;
+  server.naming.stalled = false;
   Step step = Step::incomplete;
   if (names_in_doubt(server) && names_statement(type, message) && waits_for_names(client)) {
     // It is read again when they are known.

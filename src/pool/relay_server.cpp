@@ -49,8 +49,8 @@ void Core::server_input(Server& server, std::string_view bytes) {
   } else if (server.chore != Chore::none) {
     done = chore_responses(server, bytes);
   } else if (server.client != nullptr) {
-    if (server.hidden != 0) [[unlikely]] done = hidden_responses(server, bytes);
-    if (!server.dead && server.hidden == 0) done += forward_responses(server, bytes.substr(done));
+    if (server.ours.hidden != 0) [[unlikely]] done = hidden_responses(server, bytes);
+    if (!server.dead && server.ours.hidden == 0) done += forward_responses(server, bytes.substr(done));
   } else {
     done = idle_responses(server, bytes);
   }
@@ -83,7 +83,7 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
   if (walk.size != 6 || !requests.ready()) return give_up(server, walk, "server was ready without having been asked");
   server.status = walk.at[5];
   server.copying = false;
-  if (server.undone && restore_wishes(server)) [[unlikely]] return Response::hidden;
+  if (server.left.undone && restore_wishes(server)) [[unlikely]] return Response::hidden;
   // Between transactions the server goes back; in session mode, and with a replication connection, never.
   const bool lent_by_transaction = !client.session && !client.replication;
   Stats& stats = server.pool->stats;
@@ -99,9 +99,9 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
     return Response::lost;
   }
   if (requests.empty()) {
-    server.may_commit = false;
-    server.forgets = false;
-    server.deallocated.clear();
+    server.endings.may_commit = false;
+    server.naming.forgets = false;
+    server.naming.deallocated.clear();
     server.cancel_again = false;
   }
   if (server.status != 'I') {
@@ -123,9 +123,9 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
   const bool expected = failed.duplicate.has_value() || failed.outdated;
   undo(server, failed.undone);
   if (walk.whole()) on_error(server, body, expected);
-  server.looks = false;
-  if (std::exchange(server.discards, false)) server.stranger = true;
-  if ((server.traces.kinds & trace::setting) != 0) server.traces.kinds |= trace::listed;
+  server.naming.looks = false;
+  if (std::exchange(server.ours.discards, false)) server.left.stranger = true;
+  if ((server.left.traces.kinds & trace::setting) != 0) server.left.traces.kinds |= trace::listed;
   if (!expected || !walk.whole()) return Response::shown;
   pass_before(walk);
   if (failed.outdated) has_changed(*server.client, body);
@@ -202,7 +202,7 @@ size_t Core::forward_responses(Server& server, std::string_view in) {
       pass_before(walk);
       walk.run = walk.at += walk.size;
       if (batch_.full()) send_batch(client);
-      if (server.restoring) break;  // the rest is read with its answer
+      if (server.ours.restoring) break;  // the rest is read with its answer
     } else {
       const size_t taken = walk.seen().size();
       server.pass = static_cast<uint32_t>(walk.size - taken);
@@ -214,8 +214,8 @@ size_t Core::forward_responses(Server& server, std::string_view in) {
   send_batch(client);
   const auto done = static_cast<size_t>(walk.at - in.data());
   if (response == Response::last) return done + end_transaction(server, in.substr(done));
-  if (response != Response::incomplete && server.stalled && !names_in_doubt(server)) {
-    server.stalled = false;
+  if (response != Response::incomplete && server.naming.stalled && !names_in_doubt(server)) {
+    server.naming.stalled = false;
     resume(client);
   }
   return server.dead ? in.size() : done;
@@ -232,7 +232,7 @@ size_t Core::end_transaction(Server& server, std::string_view rest) {
     session_stays(server);
     return server.dead || rest.empty() ? rest.size() : chore_responses(server, rest);
   }
-  const bool woken = server.stalled && !names_in_doubt(server);
+  const bool woken = server.naming.stalled && !names_in_doubt(server);
   // Whatever follows is said to nobody.
   unlink(server);
   const size_t done = rest.empty() ? 0 : idle_responses(server, rest);
@@ -285,9 +285,9 @@ size_t Core::idle_responses(Server& server, std::string_view in) {
 void Core::on_error(Server& server, std::string_view body, bool expected) {
   auto fields = wire::parse_error_response(body);
   if (!fields) return;
-  server.unnamed_statement = server.unnamed_portal = Ending::commit;  // which ones are there now is not known
+  server.endings.unnamed_statement = server.endings.unnamed_portal = Ending::commit;  // which ones are there now is not known
   if (fields->severity == "FATAL" || fields->severity == "PANIC") {
-    server.said_goodbye = true;
+    server.parting.said_goodbye = true;
     note_loss(*server.pool);  // its client may be back before the connection's end is here
   }
   // A primary that turns out to be read-only is none: it is not lent again.
@@ -333,14 +333,14 @@ void Core::already_exists(Client& client, std::string_view name, std::string_vie
 // Its columns come next.
 void Core::note_parsed(Server& server) {
   const Undo& parse = *server.requests.next_parse();
-  server.parsed = parse.statement;
-  server.parsed_name = parse.client_name;
+  server.naming.parsed = parse.statement;
+  server.naming.parsed_name = parse.client_name;
 }
 
 // What a statement gives now that it has been prepared anew.
 void Core::on_columns(Server& server, std::string_view columns) {
-  const StatementRef statement = std::exchange(server.parsed, nullptr);
-  server.looks = false;
+  const StatementRef statement = std::exchange(server.naming.parsed, nullptr);
+  server.naming.looks = false;
   if (statement == nullptr) return;
   const size_t shape = std::hash<std::string_view>{}(columns) | 1;
   if (statement->shape == 0) statement->shape = shape;
@@ -353,8 +353,8 @@ void Core::on_columns(Server& server, std::string_view columns) {
   server.close_when_free = true;
   server.close_reason = "a prepared statement has other columns now";
   ClientStatements* names = server.client->statements.get();
-  const StatementRef* known = names != nullptr && !server.parsed_name.empty() ? names->find(server.parsed_name) : nullptr;
-  if (known != nullptr && *known == statement) names->set(server.parsed_name, renewed);  // it has just parsed it
+  const StatementRef* known = names != nullptr && !server.naming.parsed_name.empty() ? names->find(server.naming.parsed_name) : nullptr;
+  if (known != nullptr && *known == statement) names->set(server.naming.parsed_name, renewed);  // it has just parsed it
 }
 
 // What PostgreSQL says to who goes on using such a statement on a connection of its own; in a failed transaction what it says of that.
@@ -379,13 +379,13 @@ void Core::has_changed(Client& client, std::string_view body) {
 
 void Core::on_complete_tag(Server& server, std::string_view body) {
   if (!body.starts_with('D') && !body.starts_with('R')) return;
-  if (body.starts_with("RESET") || body.starts_with("DISCARD ALL")) server.undone = true;  // in session mode no text is read
-  if (body.starts_with("DISCARD SEQUENCES")) server.discards = false;
+  if (body.starts_with("RESET") || body.starts_with("DISCARD ALL")) server.left.undone = true;  // in session mode no text is read
+  if (body.starts_with("DISCARD SEQUENCES")) server.ours.discards = false;
   // "DEALLOCATE ALL" and "DISCARD ALL", NUL included.
   static constexpr std::string_view deallocate("DEALLOCATE ALL", 15), discard("DISCARD ALL", 12);
   static constexpr std::string_view one("DEALLOCATE", 11);
-  if (body == one && !server.deallocated.empty() && server.client != nullptr) {
-    server.client->statements->remove(std::exchange(server.deallocated, {}));
+  if (body == one && !server.naming.deallocated.empty() && server.client != nullptr) {
+    server.client->statements->remove(std::exchange(server.naming.deallocated, {}));
     return;
   }
   if (body != deallocate && body != discard) return;
@@ -411,7 +411,7 @@ void Core::on_parameter(Server& server, std::string_view body) {
   auto index = parameters_.index_of(parsed->name);
   if (!index) return on_untracked(server, parsed->name, parsed->value);
   server.parameters = parameters_.with(server.parameters, *index, parsed->value);
-  if (server.client != nullptr && server.chore == Chore::none && (server.hidden == 0 || server.restoring)) {
+  if (server.client != nullptr && server.chore == Chore::none && (server.ours.hidden == 0 || server.ours.restoring)) {
     server.client->parameters = parameters_.with(server.client->parameters, *index, parsed->value);
   }
 }
@@ -435,7 +435,7 @@ size_t Core::chore_responses(Server& server, std::string_view in) {
     }
     if (in.size() - done < size) {
       if (size <= kMaxSeen) return done;
-      if (server.chore == Chore::session) server.answer->failed = true;  // a value that is not seen is still there
+      if (server.chore == Chore::session) server.left.answer->failed = true;  // a value that is not seen is still there
       server.pass = static_cast<uint32_t>(size - (in.size() - done));
       return in.size();
     }
@@ -447,13 +447,13 @@ size_t Core::chore_responses(Server& server, std::string_view in) {
     if (type == wire::backend::notification_response && server.client != nullptr) send(*server.client, in.substr(done - size, size));
     if (server.chore == Chore::session && type == wire::backend::data_row) on_session_row(server, body);
     if (type == wire::backend::data_row && server.chore == Chore::verify) {
-      server.row.clear();
+      server.arrival.row.clear();
       if (auto values = wire::parse_data_row(body)) {
-        for (const auto& value : *values) server.row.emplace_back(value ? std::optional<std::string>(*value) : std::nullopt);
+        for (const auto& value : *values) server.arrival.row.emplace_back(value ? std::optional<std::string>(*value) : std::nullopt);
       }
     }
     if (type == wire::backend::error_response && server.chore == Chore::session) {
-      server.answer->failed = true;  // it is asked again after the next transaction
+      server.left.answer->failed = true;  // it is asked again after the next transaction
     } else if (type == wire::backend::error_response) {
       chore_failed(server, body);
       return in.size();

@@ -75,7 +75,7 @@ void Core::make_sure_of(Server& server, const StatementRef& statement) {
 
 // Where a client's statements look for their tables.
 std::string Core::scope_of(const Client& client) const {
-  const uint32_t seen = client.server->traces.kinds | client.pins;
+  const uint32_t seen = client.server->left.traces.kinds | client.pins;
   if ((seen & (trace::path | trace::settings | trace::resets | trace::temporary)) != 0) return "client " + std::to_string(client.id);
   // Pools share no servers, but they would share what is known of a statement's columns.
   std::string scope = refreshes(*client.server) ? client.pool->database->name + '\0' + client.pool->user : std::string();
@@ -94,7 +94,7 @@ Core::Step Core::ready_to_use(Server& server, const StatementRef& statement) {
   make_sure_of(server, statement);
   if (!refreshes(server) || statement->shape == 0) return Step::passed;
   append_flush();
-  server.looks = server.stalled = true;
+  server.naming.looks = server.naming.stalled = true;
   want_input(*server.client, false);
   return Step::incomplete;
 }
@@ -145,8 +145,8 @@ std::string_view Core::deallocate(Client& client, std::string_view sql) {
   std::string name = client.statements ? deallocated_name(sql) : std::string();
   if (name.empty() || client.statements->find(name) == nullptr) return {};
   Server& server = *client.server;
-  server.forgets = true;
-  server.deallocated = std::move(name);
+  server.naming.forgets = true;
+  server.naming.deallocated = std::move(name);
   append_named(batch_, wire::frontend::close, "S", kNobody, 0);
   server.requests.push({Request::close, Show::hide, {}, {}});
   append_named(batch_, wire::frontend::parse, "", kNobody, 3);
@@ -158,21 +158,21 @@ std::string_view Core::deallocate(Client& client, std::string_view sql) {
 // A client's unnamed statement may have been left on another server, and what is here may be somebody else's.
 void Core::restore_unnamed(Client& client) {
   Server& server = *client.server;
-  if (server.own_unnamed || client.tracking == Tracking::off || server.requests.skipping()) return;
-  server.own_unnamed = true;
-  note_use(server, std::string_view(client.unnamed).substr(0, client.unnamed.find('\0')));
-  const bool known = !client.unnamed.empty();
+  if (server.naming.own_unnamed || client.tracking == Tracking::off || server.requests.skipping()) return;
+  server.naming.own_unnamed = true;
+  note_use(server, std::string_view(client.texts.unnamed).substr(0, client.texts.unnamed.find('\0')));
+  const bool known = !client.texts.unnamed.empty();
   const size_t size = known ? 1 : 2;
   char* at = batch_.own(wire::kHeadSize + size);
   at[0] = known ? wire::frontend::parse : wire::frontend::close;
-  wire::store_u32(at + 1, static_cast<uint32_t>(wire::kMinLength + size + client.unnamed.size()));
+  wire::store_u32(at + 1, static_cast<uint32_t>(wire::kMinLength + size + client.texts.unnamed.size()));
   at[wire::kHeadSize] = 'S';
   at[wire::kHeadSize + size - 1] = '\0';
   // The next message may replace the text, so the batch must not go on pointing at it.
-  if (client.unnamed.size() <= Batch::kMaxOwn / 2) {
-    batch_.own(client.unnamed);
+  if (client.texts.unnamed.size() <= Batch::kMaxOwn / 2) {
+    batch_.own(client.texts.unnamed);
   } else {
-    batch_.pass(client.unnamed);
+    batch_.pass(client.texts.unnamed);
     flush_to_server(server);
   }
   server.requests.push({known ? Request::parse : Request::close, Show::hide, {}, {}});
@@ -181,22 +181,22 @@ void Core::restore_unnamed(Client& client) {
 // Kept only by who does not bind it at once, or may lose it to our question: for all others it is done with.
 void Core::keep_unnamed(Client& client, std::string_view message, size_t whole, char next) {
   if (client.server->requests.skipping()) return;
-  const bool lasts = client.pins != 0 || client.unnamed_traces;
-  client.server->own_unnamed = true;
-  client.server->fresh_unnamed = !lasts;
+  const bool lasts = client.pins != 0 || client.texts.unnamed_traces;
+  client.server->naming.own_unnamed = true;
+  client.server->naming.fresh_unnamed = !lasts;
   const bool kept = (lasts || next != wire::frontend::bind) && whole <= kCollect && client.tracking != Tracking::off;
-  if (kept) client.unnamed = message.substr(wire::kHeadSize + 1);
-  else if (!client.unnamed.empty()) std::string().swap(client.unnamed);
+  if (kept) client.texts.unnamed = message.substr(wire::kHeadSize + 1);
+  else if (!client.texts.unnamed.empty()) std::string().swap(client.texts.unnamed);
 }
 
 // An unnamed one, which may be cut, or a broken one: PostgreSQL says what is wrong with it.
 Core::Step Core::pass_parse(Client& client, std::string_view message, size_t whole) {
   Server& server = *client.server;
   note_parse(server, message);
-  if (!server.requests.skipping()) client.unnamed_traces.reset();
+  if (!server.requests.skipping()) client.texts.unnamed_traces.reset();
   if (client.tracking != Tracking::off && leaves_traces(client, text_of(message), message.size() < whole)) {
     Traces traces = traces_of(text_of(message), message.size() < whole);
-    if (traces.kinds != 0 && !server.requests.skipping()) client.unnamed_traces = std::make_unique<Traces>(traces);
+    if (traces.kinds != 0 && !server.requests.skipping()) client.texts.unnamed_traces = std::make_unique<Traces>(traces);
     forget_sequences(server, traces);
     suspect(client, std::move(traces));
   }
@@ -245,12 +245,12 @@ Core::Step Core::rewrite_parse(Client& client, std::string_view message, size_t 
 // Its Parse may have been in an earlier transaction, which has left nothing yet.
 Core::Step Core::bind_unnamed(Client& client, std::string_view values) {
   Server& server = *client.server;
-  if (client.unnamed_traces) [[unlikely]] {
-    forget_sequences(server, *client.unnamed_traces);
-    suspect_bound(client, *client.unnamed_traces, values);
+  if (client.texts.unnamed_traces) [[unlikely]] {
+    forget_sequences(server, *client.texts.unnamed_traces);
+    suspect_bound(client, *client.texts.unnamed_traces, values);
   }
   restore_unnamed(client);
-  if (server.fresh_unnamed && !client.unnamed.empty()) std::string().swap(client.unnamed);
+  if (server.naming.fresh_unnamed && !client.texts.unnamed.empty()) std::string().swap(client.texts.unnamed);
   server.requests.push(Request::bind);
   return Step::passed;
 }
@@ -267,10 +267,10 @@ Core::Step Core::rewrite_bind(Client& client, std::string_view message, size_t w
   const StatementRef* statement = parsed->statement.empty() || !client.statements || server.requests.skipping()
                                       ? nullptr : client.statements->find(parsed->statement);
   note_bind(server, parsed->portal.empty(), statement != nullptr            ? (*statement)->ending
-                                            : parsed->statement.empty() ? server.unnamed_statement
-                                                                        : server.named_statements);
+                                            : parsed->statement.empty() ? server.endings.unnamed_statement
+                                                                        : server.endings.named_statements);
   if (message.size() < whole && whole <= kCollect) {  // a setting's name may be among its values
-    const Traces* traces = statement != nullptr ? &(*statement)->traces : client.unnamed_traces.get();
+    const Traces* traces = statement != nullptr ? &(*statement)->traces : client.texts.unnamed_traces.get();
     if (traces != nullptr && (traces->kinds & trace::settings) != 0) return Step::incomplete;
   }
   if (parsed->statement.empty()) return bind_unnamed(client, parsed->rest);
@@ -283,7 +283,7 @@ Core::Step Core::rewrite_bind(Client& client, std::string_view message, size_t w
   if (use == Step::incomplete) return use;
   ++server.pool->stats.binds;
   if ((*statement)->traces.kinds != 0 && client.tracking != Tracking::off) suspect_bound(client, (*statement)->traces, parsed->rest);
-  if ((*statement)->draws) server.stranger = false;
+  if ((*statement)->draws) server.left.stranger = false;
   const size_t names = parsed->portal.size() + 1 + parsed->statement.size() + 1;
   const size_t new_length = whole - 1 - names + parsed->portal.size() + 1 + kServerNameSize + 1;
   if (new_length > settings_.max_packet_size) return Step::lost;
@@ -316,7 +316,7 @@ Core::Step Core::rewrite_target(Client& client, std::string_view message) {
   }
   if (found == nullptr) {
     if (parsed && parsed->kind == 'S' && parsed->name.empty() && !server.requests.skipping()) {
-      if (close) client.unnamed.clear();
+      if (close) client.texts.unnamed.clear();
       else restore_unnamed(client);
     }
     if (close) server.requests.push({Request::close, Show::forward, {}, {}});

@@ -18,7 +18,7 @@ inline std::string_view text_of(std::string_view message) {
 
 // From here on the last value of a sequence may be the client's own.
 inline void note_use(Server& server, std::string_view sql) {
-  if (server.stranger && may_draw(sql)) server.stranger = false;
+  if (server.left.stranger && may_draw(sql)) server.left.stranger = false;
 }
 
 }  // namespace pgdba::pool

@@ -36,7 +36,7 @@ void Core::replication_accepted(Server& server) {
   Pool& pool = *server.pool;
   log_arrivals_of(server);
   client.parameters = server.parameters;
-  client.welcome_version = pool.welcome_version;
+  client.greeting.version = pool.welcome.version;
   std::string bytes;
   for (const auto& [name, value] : server.login->welcome) wire::append_parameter_status(bytes, name, value);
   server.login.reset();

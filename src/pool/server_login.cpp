@@ -231,7 +231,7 @@ void Core::accepted(Server& server) {
 // What connect_query has set there is where the sessions of its clients begin.
 void Core::connect_query_done(Server& server) {
   if (tracking_of(*server.pool) == Tracking::off) return new_server(server);
-  server.traces.add(traces_of(server.pool->database->connect_query));  // has names that PostgreSQL does not list
+  server.left.traces.add(traces_of(server.pool->database->connect_query));  // has names that PostgreSQL does not list
   ask_session(server, trace::settings);
 }
 
@@ -249,7 +249,7 @@ void Core::login_failed(Server& server, Failure failure) {
   if (server.dead) return;
   Pool& pool = *server.pool;
   if (!failure.from_server) log_arrival(server, LogLevel::warning, failure.text);  // else it has been said
-  server.failed_as_before = is_logged(pool, server.address + " " + failure.text);
+  server.arrival.failed_as_before = is_logged(pool, server.address + " " + failure.text);
   const std::string why = failure.from_server ? server.close_reason : failure.text;
   // In a cluster it may be the server that is wrong, not the user: the next one decides.
   const bool refused = failure.from_server && failure.sqlstate != kStartingUp && !moving(pool, failure);

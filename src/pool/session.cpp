@@ -79,24 +79,24 @@ std::string pins_text(uint32_t pins) {
 // A Query or a Parse is about to go. `sql` may be only the first part of it. True: suspect() is to be told.
 bool Core::leaves_traces(Client& client, std::string_view sql, bool cut) {
   if (may_leave_traces(sql)) return true;
-  if (cut) client.seam = sql.substr(sql.size() - std::min(sql.size(), kSeam));
+  if (cut) client.texts.seam = sql.substr(sql.size() - std::min(sql.size(), kSeam));
   return false;
 }
 
 // More of a text that was cut.
 void Core::note_part(Client& client, std::string_view part) {
-  const std::string seam = client.seam + std::string(part.substr(0, kSeam));
+  const std::string seam = client.texts.seam + std::string(part.substr(0, kSeam));
   if (part_may_leave_traces(seam) || part_may_leave_traces(part)) suspect(client, Traces::unseen());
-  if (client.pass == 0) client.seam.clear();
-  else if (part.size() >= kSeam) client.seam = part.substr(part.size() - kSeam);
-  else client.seam = seam.substr(seam.size() - std::min(seam.size(), kSeam));
+  if (client.pass == 0) client.texts.seam.clear();
+  else if (part.size() >= kSeam) client.texts.seam = part.substr(part.size() - kSeam);
+  else client.texts.seam = seam.substr(seam.size() - std::min(seam.size(), kSeam));
 }
 
 // What a text on its way may leave is asked for when its transaction has ended.
 void Core::suspect(Client& client, Traces traces) {
   Server& server = *client.server;
   // Whatever else has run a prepared statement, it is known before DEALLOCATE lets the server go.
-  if (client.prepared_traces && (traces.kinds & (trace::executes | trace::releases)) != 0) traces.add(*client.prepared_traces);
+  if (client.texts.prepared_traces && (traces.kinds & (trace::executes | trace::releases)) != 0) traces.add(*client.texts.prepared_traces);
   if ((traces.kinds & trace::settings) != 0) traces.settings.insert(traces.settings.end(), traces.guesses.begin(), traces.guesses.end());
   if (std::any_of(traces.settings.begin(), traces.settings.end(), moves_names)) traces.kinds |= trace::path;
   // Servers report these by themselves.
@@ -109,17 +109,17 @@ void Core::suspect(Client& client, Traces traces) {
     if (!never_refused(name) && !is_identity(name)) traces.kinds |= trace::listed;
   }
   if ((traces.kinds & trace::prepared) != 0) {
-    if (!client.prepared_traces) client.prepared_traces = std::make_unique<Traces>();
-    client.prepared_traces->add(traces);
-    client.prepared_traces->kinds &= ~(trace::prepared | trace::sequence);
+    if (!client.texts.prepared_traces) client.texts.prepared_traces = std::make_unique<Traces>();
+    client.texts.prepared_traces->add(traces);
+    client.texts.prepared_traces->kinds &= ~(trace::prepared | trace::sequence);
   }
-  if ((traces.kinds & trace::resets) != 0) server.undone = true;
+  if ((traces.kinds & trace::resets) != 0) server.left.undone = true;
   if (!settings_.give_way) traces.databases.clear();
   for (const std::string& database : traces.databases) {
     make_way(database);
     host_.make_way_elsewhere(database);
   }
-  server.traces.add(traces);
+  server.left.traces.add(traces);
 }
 
 // The same for a Bind, whose values may hold the name of a setting.
@@ -135,9 +135,9 @@ void Core::suspect_bound(Client& client, Traces traces, std::string_view values)
 // goes first, also in front of what is prepared for the statement. For a Parse or a Bind.
 void Core::forget_sequences(Server& server, const Traces& traces) {
   if ((traces.kinds & trace::sequence) == 0) return;
-  server.client->asks_sequences = true;
+  server.client->texts.asks_sequences = true;
   Requests& requests = server.requests;
-  if (!server.stranger || requests.skipping()) return;
+  if (!server.left.stranger || requests.skipping()) return;
   if (requests.clean()) return discard_sequences(server);
   // A Query would end what the client has begun, and its unnamed statement.
   constexpr std::string_view name = "PGDBA_sequences";
@@ -152,21 +152,21 @@ void Core::forget_sequences(Server& server, const Traces& traces) {
   requests.push_hidden(Request::execute);
   batch_.pass(messages);
   flush_to_server(server);  // `messages` lives no longer
-  server.stranger = false;
-  server.discards = true;
+  server.left.stranger = false;
+  server.ours.discards = true;
 }
 
 // While the server owes nothing. In a failed transaction it would be refused, as the client's statement is.
 void Core::discard_sequences(Server& server) {
   if (server.status == 'E' || server.pass != 0 || server.requests.skipping()) return;
-  server.stranger = server.own_unnamed = false;
+  server.left.stranger = server.naming.own_unnamed = false;
   append_query_of("DISCARD SEQUENCES");
-  ++server.hidden;
+  ++server.ours.hidden;
 }
 
 // With pg_temp in search_path a table may be temporary without saying so; where it comes first, even that of a SELECT INTO.
 bool Core::may_be_temporary(const Server& server) const {
-  const uint32_t seen = server.traces.kinds;
+  const uint32_t seen = server.left.traces.kinds;
   const bool creates = (seen & trace::creates) != 0;
   if (creates && (seen & (trace::path | trace::settings)) != 0) return true;
   const std::string* path = own_value(*server.client->parameters, "search_path");
@@ -178,7 +178,7 @@ bool Core::may_be_temporary(const Server& server) const {
 uint32_t Core::unknown_of(const Server& server) const {
   const Client& client = *server.client;
   if (client.tracking == Tracking::off) return 0;
-  const uint32_t seen = server.traces.kinds;
+  const uint32_t seen = server.left.traces.kinds;
   if (client.tracking == Tracking::server) return trace::settings | (kPins & ~trace::library) | (seen & trace::library);
   uint32_t unknown = seen & (kPins | trace::setting | trace::settings);
   if ((seen & trace::resets) != 0 && !client.parameters->own.empty()) unknown |= trace::settings;
@@ -196,7 +196,7 @@ bool Core::session_stays(Server& server) {
     ask_session(server, unknown);
     return true;
   }
-  server.traces = {};
+  server.left.traces = {};
   return server.client->pins != 0;
 }
 
@@ -206,15 +206,15 @@ std::set<std::string> Core::unlisted_settings(const Server& server) const {
   const auto take = [&](const std::string& name) {
     if (name.find('.') != std::string::npos) names.insert(name);
   };
-  for (const std::string& name : server.traces.settings) take(name);
+  for (const std::string& name : server.left.traces.settings) take(name);
   for (const std::string& name : parameters_.names()) take(name);
   for (const Setting& setting : server.parameters->own) take(setting.name);
   return names;
 }
 
 void Core::ask_session(Server& server, uint32_t unknown) {
-  server.answer = std::make_unique<SessionAnswer>();
-  SessionAnswer& answer = *server.answer;
+  server.left.answer = std::make_unique<SessionAnswer>();
+  SessionAnswer& answer = *server.left.answer;
   answer.asked = unknown;
   answer.found = unknown & trace::library;
   std::string sql;
@@ -226,26 +226,26 @@ void Core::ask_session(Server& server, uint32_t unknown) {
     append_value(sql, "name");
     sql += " END FROM pg_catalog.pg_settings WHERE source OPERATOR(pg_catalog.=) 'session' OR name OPERATOR(pg_catalog.~~) '%.%'";
     Client* client = server.client;
-    const bool more = client != nullptr && (((server.traces.kinds | client->pins) & trace::settings) != 0 || client->tracking == Tracking::server);
+    const bool more = client != nullptr && (((server.left.traces.kinds | client->pins) & trace::settings) != 0 || client->tracking == Tracking::server);
     const std::string* before = find_setting(server.parameters->own, kUnlisted);
     // Another value each time, or the client would find its own older settings on a server that it had before.
-    if (more) answer.own.push_back({std::string(kUnlisted), std::to_string(client->id) + '.' + std::to_string(++client->unlisted)});
+    if (more) answer.own.push_back({std::string(kUnlisted), std::to_string(client->id) + '.' + std::to_string(++client->texts.unlisted)});
     else if (before != nullptr) answer.own.push_back({std::string(kUnlisted), *before});
   } else {
     answer.own = server.parameters->own;
-    for (const std::string& name : server.traces.settings) next(), append_one_setting(sql, name);
+    for (const std::string& name : server.left.traces.settings) next(), append_one_setting(sql, name);
   }
   for (const Question& question : kQuestions) {
     if ((unknown & question.kind) != 0) next(), sql += question.sql;
   }
-  server.traces = {};
-  server.own_unnamed = false;  // a Query ends it
+  server.left.traces = {};
+  server.naming.own_unnamed = false;  // a Query ends it
   want_input(server, true);  // also when its client reads slowly
   start_chore(server, Chore::session, sql);
 }
 
 void Core::on_session_row(Server& server, std::string_view body) {
-  SessionAnswer& answer = *server.answer;
+  SessionAnswer& answer = *server.left.answer;
   const auto row = wire::parse_data_row(body);
   if (!row || row->size() != 3 || !(*row)[0] || (*row)[0]->size() != 1) {
     answer.failed = true;
@@ -272,19 +272,19 @@ void Core::on_session_row(Server& server, std::string_view body) {
 
 // The server has answered. Its client may have left meanwhile.
 void Core::session_known(Server& server) {
-  const std::unique_ptr<SessionAnswer> answer = std::move(server.answer);
+  const std::unique_ptr<SessionAnswer> answer = std::move(server.left.answer);
   Client* client = server.client;
   uint32_t pins = client == nullptr ? 0 : client->pins & ~answer->asked;
   pins |= answer->failed ? (answer->asked & kPins) | trace::settings : answer->found;
   if (!answer->failed) server.parameters = parameters_.with_own(server.parameters, answer->own);
   if (client == nullptr) {
     if (server.login) return new_server(server);
-    server.unclean = server.unclean || pins != 0 || answer->failed;
+    server.left.unclean = server.left.unclean || pins != 0 || answer->failed;
     if ((pins & trace::library) != 0) server.close_when_free = true;  // no DISCARD unloads it
     return let_go(server);
   }
   if (!answer->failed) client->parameters = parameters_.with_own(client->parameters, answer->own);
-  if ((pins & trace::prepared) == 0) client->prepared_traces.reset();
+  if ((pins & trace::prepared) == 0) client->texts.prepared_traces.reset();
   if (pins != 0) return pin(*client, pins);
   pin(*client, 0);
   release(server);
@@ -335,13 +335,13 @@ bool Core::fit_settings(Server& server, Client& client) {
   std::string sql = parameters_.set_query(server.parameters, client.parameters);
   if (sql.empty()) return false;
   if (host_.logs_debug()) [[unlikely]] log_wishes(server, client);
-  if (client.unproved || ParameterSpace::may_fail(*server.parameters, *client.parameters)) {
+  if (client.greeting.unproved || ParameterSpace::may_fail(*server.parameters, *client.parameters)) {
     want_input(client, false);
     start_chore(server, Chore::parameters, sql);
     return true;
   }
-  server.preface.clear();
-  wire::append_query(server.preface, sql);
+  server.ours.preface.clear();
+  wire::append_query(server.ours.preface, sql);
   return false;
 }
 
@@ -370,10 +370,10 @@ void Core::settings_fit(Server& server) {
   if (host_.logs_debug()) [[unlikely]] log_spellings(server, client);
   server.parameters = parameters_.with_own(server.parameters, client.parameters->own);
   client.parameters = parameters_.overlay(client.parameters, server.parameters);
-  if (!std::exchange(client.unproved, false) || !client.wishes) return;
+  if (!std::exchange(client.greeting.unproved, false) || !client.greeting.wishes) return;
   // In the server's spelling, so that a comparison tells whether a RESET has changed them.
   for (size_t i = 0; i < parameters_.names().size(); ++i) {
-    if (client.wishes->values[i] && client.parameters->values[i]) client.wishes = parameters_.with(client.wishes, i, *client.parameters->values[i]);
+    if (client.greeting.wishes->values[i] && client.parameters->values[i]) client.greeting.wishes = parameters_.with(client.greeting.wishes, i, *client.parameters->values[i]);
   }
 }
 
@@ -382,16 +382,16 @@ void Core::settings_fit(Server& server) {
 bool Core::restore_wishes(Server& server) {
   const Client& client = *server.client;
   if (server.status == 'E' || !server.requests.clean() || client.pass != 0) return false;
-  server.undone = false;
-  const std::string sql = client.wishes ? parameters_.restore_query(*client.wishes, *client.parameters) : std::string();
+  server.left.undone = false;
+  const std::string sql = client.greeting.wishes ? parameters_.restore_query(*client.greeting.wishes, *client.parameters) : std::string();
   if (sql.empty()) return false;
   std::string message;
   wire::append_query(message, sql);
   send(server, message);
   server.requests.push(Request::query);
-  server.own_unnamed = false;
-  server.restoring = true;
-  ++server.hidden;
+  server.naming.own_unnamed = false;
+  server.ours.restoring = true;
+  ++server.ours.hidden;
   return true;
 }
 
@@ -399,28 +399,28 @@ bool Core::restore_wishes(Server& server) {
 size_t Core::hidden_responses(Server& server, std::string_view in) {
   size_t done = 0;
   wire::Message message;
-  while (server.hidden != 0) {
+  while (server.ours.hidden != 0) {
     const wire::Scan scan = wire::read_message(in.substr(done), message);
     if (scan == wire::Scan::incomplete) return done;
     if (scan == wire::Scan::invalid) {
       close_server(server, "server sent something that is no message");
       return in.size();
     }
-    if (server.restoring && message.type == wire::backend::ready_for_query) {
-      server.restoring = false;
-      --server.hidden;
+    if (server.ours.restoring && message.type == wire::backend::ready_for_query) {
+      server.ours.restoring = false;
+      --server.ours.hidden;
       if (server.requests.size() > 1) send_late_cancels(server);
       return done;
     }
     const bool news = message.type == wire::backend::parameter_status || message.type == wire::backend::error_response;
-    if ((server.restoring && news) || message.type == wire::backend::notification_response) send(*server.client, in.substr(done, message.size()));
+    if ((server.ours.restoring && news) || message.type == wire::backend::notification_response) send(*server.client, in.substr(done, message.size()));
     done += message.size();
     if (message.type == wire::backend::parameter_status) on_parameter(server, message.body);
-    if (message.type == wire::backend::error_response && !server.restoring) {
+    if (message.type == wire::backend::error_response && !server.ours.restoring) {
       const auto fields = wire::parse_error_response(message.body);
-      server.refusal = fields ? fields->message : "an error without words";
+      server.ours.refusal = fields ? fields->message : "an error without words";
     }
-    if (message.type == wire::backend::ready_for_query && --server.hidden == 0 && !preface_answered(server)) return in.size();
+    if (message.type == wire::backend::ready_for_query && --server.ours.hidden == 0 && !preface_answered(server)) return in.size();
   }
   return done;
 }
@@ -428,15 +428,15 @@ size_t Core::hidden_responses(Server& server, std::string_view in) {
 // False: the client has gone, and its server.
 bool Core::preface_answered(Server& server) {
   Client& client = *server.client;
-  if (!server.refusal.empty()) {
+  if (!server.ours.refusal.empty()) {
     // Its statement is on its way, and may have been carried out without its settings.
-    const std::string text = "the settings of this session could not be restored (" + std::exchange(server.refusal, {}) +
+    const std::string text = "the settings of this session could not be restored (" + std::exchange(server.ours.refusal, {}) +
                              "): whether the statement was carried out is not known";
     close_client(client, {.sqlstate = "08007", .text = text});
     return false;
   }
-  if (!server.preface.empty()) settings_fit(server);
-  server.preface.clear();
+  if (!server.ours.preface.empty()) settings_fit(server);
+  server.ours.preface.clear();
   send_late_cancels(server);
   return true;
 }

@@ -56,7 +56,7 @@ void Core::admit(Client& client, Pool& pool) {
   if (client.session) client.tracking = Tracking::off;  // all that it has stays where it is
   client.queue.unlink();
   std::string answer = std::move(client.login->answer);
-  const bool at_once = !client.replication && pool.welcomed;
+  const bool at_once = !client.replication && pool.welcome.known;
   if (!at_once) send(client, answer);
   if (client.replication) return admit_replication(client, pool);
   client.login.reset();
@@ -86,26 +86,26 @@ void Core::welcome_newcomers(Pool& pool) {
 // `bytes`: what has to be said before.
 void Core::welcome_client(Client& client, std::string bytes) {
   Pool& pool = *client.pool;
-  if (tracking_of(pool) != Tracking::off) client.wishes = parameters_.unreported_as_own(pool.defaults, client.wishes);
-  client.parameters = parameters_.overlay_known(pool.defaults, client.wishes);
-  client.unproved = client.parameters != pool.defaults;
-  client.welcome_version = pool.welcome_version;
-  if (pool.told_to != client.parameters) {  // most clients of a pool say the same at login
-    pool.told_to = client.parameters;
-    pool.told.clear();
-    for (const auto& [name, value] : pool.welcome) {
+  if (tracking_of(pool) != Tracking::off) client.greeting.wishes = parameters_.unreported_as_own(pool.welcome.defaults, client.greeting.wishes);
+  client.parameters = parameters_.overlay_known(pool.welcome.defaults, client.greeting.wishes);
+  client.greeting.unproved = client.parameters != pool.welcome.defaults;
+  client.greeting.version = pool.welcome.version;
+  if (pool.welcome.told_to != client.parameters) {  // most clients of a pool say the same at login
+    pool.welcome.told_to = client.parameters;
+    pool.welcome.told.clear();
+    for (const auto& [name, value] : pool.welcome.reported) {
       const std::string* own = own_value(*client.parameters, name);
-      wire::append_parameter_status(pool.told, name, own != nullptr ? *own : value);
+      wire::append_parameter_status(pool.welcome.told, name, own != nullptr ? *own : value);
     }
   }
-  bytes += pool.told;
+  bytes += pool.welcome.told;
   client.state = ClientState::idle;
   say_welcome(client, std::move(bytes));
 }
 
 // The end of every login; `bytes` is what comes before.
 void Core::say_welcome(Client& client, std::string bytes) {
-  if (client.replication || client.pool == nullptr || tracking_of(*client.pool) == Tracking::off) client.wishes.reset();
+  if (client.replication || client.pool == nullptr || tracking_of(*client.pool) == Tracking::off) client.greeting.wishes.reset();
   client.cancel_key = new_cancel_key();
   keys_[client.cancel_key] = &client;
   std::string secret(4, '\0');
@@ -129,25 +129,25 @@ void Core::say_welcome(Client& client, std::string bytes) {
 void Core::new_welcome(Server& server) {
   Pool& pool = *server.pool;
   auto& told = server.login->welcome;
-  const bool changed = pool.welcomed && std::any_of(told.begin(), told.end(), [&](const auto& entry) {
-                         const std::string* before = value_of(pool.welcome, entry.first);
+  const bool changed = pool.welcome.known && std::any_of(told.begin(), told.end(), [&](const auto& entry) {
+                         const std::string* before = value_of(pool.welcome.reported, entry.first);
                          return !parameters_.index_of(entry.first) && (before == nullptr || *before != entry.second);
                        });
-  if (changed) ++pool.welcome_version;
-  pool.welcome = std::move(told);
-  pool.told_to.reset();
-  pool.defaults = server.parameters;
-  pool.welcomed = true;
+  if (changed) ++pool.welcome.version;
+  pool.welcome.reported = std::move(told);
+  pool.welcome.told_to.reset();
+  pool.welcome.defaults = server.parameters;
+  pool.welcome.known = true;
 }
 
 // Before the client's next answer. All that is not tracked, since what it has been told may be older than the last
 // change.
 void Core::refresh_welcome(Client& client) {
   const Pool& pool = *client.pool;
-  client.welcome_version = pool.welcome_version;
+  client.greeting.version = pool.welcome.version;
   if (client.own || client.replication) return;
   std::string bytes;
-  for (const auto& [name, value] : pool.welcome) {
+  for (const auto& [name, value] : pool.welcome.reported) {
     if (!parameters_.index_of(name) && own_value(*client.parameters, name) == nullptr) wire::append_parameter_status(bytes, name, value);
   }
   if (!bytes.empty()) send(client, bytes);
@@ -164,11 +164,11 @@ void Core::on_untracked(Server& server, std::string_view name, std::string_view 
     host_.suspect_leader();
     return;
   }
-  for (auto& [known, old] : pool.welcome) {
+  for (auto& [known, old] : pool.welcome.reported) {
     if (known != name || old == value) continue;
     old = value;
-    pool.told_to.reset();
-    ++pool.welcome_version;
+    pool.welcome.told_to.reset();
+    ++pool.welcome.version;
   }
 }
 
