@@ -179,11 +179,12 @@ void Core::close_client(Client& client, const Farewell& farewell) {
   const bool asked = server != nullptr && server->chore == Chore::session;
   const bool owes = server != nullptr && !asked && (server->ours.hidden != 0 || !server->requests.clean() || server->status != 'I' || server->copying ||
                                           server->chore != Chore::none || server->pass != 0 || client.pass != 0);
-  if (client.pins != 0) {
-    if (server != nullptr) server->left.unclean = true;
-    if (server != nullptr && (client.pins & trace::library) != 0) server->close_when_free = true;
-    pin(client, 0);
+  // Where its last answer was one that we made up, the server has not been asked yet.
+  if (const uint32_t left = server == nullptr ? 0 : client.pins | (asked || owes ? 0 : unknown_of(*server)); left != 0) {
+    server->left.unclean = true;
+    if ((left & trace::library) != 0) server->close_when_free = true;
   }
+  if (client.pins != 0) pin(client, 0);
   if (client.pool != nullptr) --client.pool->clients;
   if (client.counted) directory_.forget_client(client, *client.pool->database);
   if (client.cancel_key != 0) keys_.erase(client.cancel_key);

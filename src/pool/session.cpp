@@ -142,8 +142,10 @@ void Core::forget_sequences(Server& server, const Traces& traces) {
   // A Query would end what the client has begun, and its unnamed statement.
   constexpr std::string_view name = "PGDBA_sequences";
   std::string messages;
-  wire::append_close(messages, 'S', name);
-  requests.push({Request::close, Show::hide, {}, {}});
+  for (const char kind : {'P', 'S'}) {
+    wire::append_close(messages, kind, name);
+    requests.push({Request::close, Show::hide, {}, {}});
+  }
   wire::append_parse(messages, name, "DISCARD SEQUENCES", {});
   requests.push({Request::parse, Show::hide, {}, {}});
   wire::append_bind(messages, name, name, {});
@@ -158,6 +160,7 @@ void Core::forget_sequences(Server& server, const Traces& traces) {
 
 // While the server owes nothing. In a failed transaction it would be refused, as the client's statement is.
 void Core::discard_sequences(Server& server) {
+  if (server.status == 'E') server.ours.discards = true;  // as one that has failed
   if (server.status == 'E' || server.pass != 0 || server.requests.skipping()) return;
   server.left.stranger = server.naming.own_unnamed = false;
   append_query_of("DISCARD SEQUENCES");
@@ -371,9 +374,10 @@ void Core::settings_fit(Server& server) {
   server.parameters = parameters_.with_own(server.parameters, client.parameters->own);
   client.parameters = parameters_.overlay(client.parameters, server.parameters);
   if (!std::exchange(client.greeting.unproved, false) || !client.greeting.wishes) return;
+  Parameters& wishes = client.greeting.wishes;
   // In the server's spelling, so that a comparison tells whether a RESET has changed them.
   for (size_t i = 0; i < parameters_.names().size(); ++i) {
-    if (client.greeting.wishes->values[i] && client.parameters->values[i]) client.greeting.wishes = parameters_.with(client.greeting.wishes, i, *client.parameters->values[i]);
+    if (wishes->values[i] && client.parameters->values[i]) wishes = parameters_.with(wishes, i, *client.parameters->values[i]);
   }
 }
 
