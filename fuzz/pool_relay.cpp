@@ -5,6 +5,7 @@
 // (fake_postgres.h).
 #include <algorithm>
 #include <array>
+#include <deque>
 #include <memory>
 
 #include "pool/core.h"
@@ -25,6 +26,13 @@ struct Side {
   std::string unsent;
   bool over = false;  // lost, or told so: from now on it hears less than the shadow says
   int count = 0;
+  // What its startup packet has set is back when a RESET has been answered, so it sends nothing behind one until then.
+  struct Pause {
+    size_t sent, heard;
+  };
+  std::deque<Pause> pauses;
+  size_t sent = 0;
+  bool has_options = false;
 };
 
 struct RelayWorld {
@@ -45,7 +53,9 @@ struct RelayWorld {
       side.peer = &host.add(i == 0 ? "a" : "b");
       side.peer->conn = &core->accept(side.peer);
       std::string packet;
-      wire::append_startup(packet, 0, {{"user", "u"}, {"database", "db"}});
+      side.has_options = (choice & 64 << i) != 0;
+      if (side.has_options) side.shadow.begin_with_path(side.peer->name);
+      wire::append_startup(packet, 0, {{"user", "u"}, {"database", "db"}, {"options", side.has_options ? "-c path=" + side.peer->name : ""}});
       core->client_input(static_cast<Client&>(*side.peer->conn), packet);
     }
     connect_all();
@@ -72,12 +82,12 @@ struct RelayWorld {
   }
 
   void say(Side& side, uint8_t what, uint8_t how) {
-    if (side.over || side.peer->conn == nullptr || side.shadow.closed()) return;
     const std::string tag = side.peer->name + std::to_string(++side.count);
     const std::string name = (how & 3) == 0 ? "" : "s" + std::to_string(how & 3);
     static constexpr std::string_view texts[] = {"one",  "two",     "three",      "begin",      "commit",              "rollback",    "bad",
                                                  "copy", "set CET", "unparsable", "set path a", "create temp table t", "drop table t", "reset path"};
-    const std::string text(texts[(how >> 2) % std::size(texts)]);
+    std::string text(texts[(how >> 2) % std::size(texts)]);
+    if (side.has_options && text == "reset path") text = "one";
     std::string bytes;
     switch (what % 20) {
       case 0: wire::append_query(bytes, tag); break;
@@ -110,6 +120,37 @@ struct RelayWorld {
         else
           wire::append_copy_fail(bytes, "why");
     }
+    put(side, bytes);
+  }
+
+  // About its session: as a Query, or as a statement that it may bind whenever it likes.
+  static void say_own(Side& side, uint8_t what, int how) {
+    const std::string tag = side.peer->name + std::to_string(++side.count);
+    const std::string config = "select set_config('app.x','" + tag + "',false)", lock = "select pg_advisory_lock(1)";
+    const std::string texts[] = {"set role clerk", "set role " + tag, "reset role", config, "reset app.x", "reset path", "reset all",
+                                 "begin", "savepoint s", "rollback to s", "commit", lock, "select pg_advisory_unlock_all()",
+                                 "listen n", "unlisten *", "declare c cursor with hold", "close c",
+                                 "prepare p as " + config, "prepare p as " + lock, "execute p", "discard temp", "discard all"};
+    const std::string& text = texts[what % std::size(texts)];
+    const bool pauses = side.has_options && (text.starts_with("reset") || text == "discard all");
+    std::string bytes;
+    if (how < 5 || pauses || text == "discard all") {
+      wire::append_query(bytes, text);
+    } else if (how == 5) {
+      wire::append_parse(bytes, "s1", text, {});
+    } else if (!side.shadow.in_copy()) {  // the unnamed one, bound at once or in the next transaction
+      wire::append_sync(bytes);
+      wire::append_parse(bytes, "", text, {});
+      if (how == 6) wire::append_sync(bytes);
+      wire::append_bind(bytes, "", "", {});
+      wire::append_execute(bytes, "");
+    }
+    put(side, bytes);
+    if (pauses) side.pauses.push_back({side.sent + side.unsent.size(), side.shadow.out().size()});
+  }
+
+  static void put(Side& side, const std::string& bytes) {
+    if (side.over || side.peer->conn == nullptr || side.shadow.closed()) return;
     // Other messages end the connection in PostgreSQL; the pooler, which may have kept them for itself, lets it wait.
     if (side.shadow.in_copy() && std::string_view("dcfSH").find(bytes[0]) == std::string_view::npos) return;
     // Whether a Sync in place of the end of a COPY is answered depends on when the COPY fails; the pooler may close the server
@@ -122,7 +163,10 @@ struct RelayWorld {
 
   void send(Side& side, size_t most) {
     if (side.peer->conn == nullptr || (honest && !side.peer->wanted)) return;
+    while (!side.pauses.empty() && side.peer->out.size() >= side.pauses.front().heard) side.pauses.pop_front();
+    if (!side.pauses.empty()) most = std::min(most, side.pauses.front().sent - side.sent);
     const std::string piece = side.unsent.substr(0, most);
+    side.sent += piece.size();
     side.unsent.erase(0, piece.size());
     moved_bytes += piece.size();
     if (!piece.empty()) core->client_input(static_cast<Client&>(*side.peer->conn), piece);
@@ -216,7 +260,7 @@ struct RelayWorld {
         if (Peer* peer = server_at(command & 1); peer != nullptr && argument < 16)
           core->server_lost(static_cast<Server&>(*peer->conn), "gone");
         break;
-      default: break;
+      default: say_own(side, argument, command >> 5);
     }
     core->tidy();
     compare();
@@ -247,7 +291,9 @@ struct RelayWorld {
       say(side, 19, 0);
       say(side, 13, 0);
       say(side, 2, 5 << 2);
-      say(side, 17, 0);
+      std::string bytes;
+      for (const char* text : {"discard temp", "select pg_advisory_unlock_all()", "unlisten *", "close c", "deallocate all"}) wire::append_query(bytes, text);
+      put(side, bytes);
     }
     settle();
     for (Side& side : clients) {
@@ -259,7 +305,7 @@ struct RelayWorld {
       for (Server& server : pool->idle) {
         const FakePostgres& postgres = *servers[&FakeHost::of(server)];
         CHECK(server.requests.clean() && server.status == 'I' && postgres.at_rest());
-        CHECK(server.parameters->values[2] == postgres.zone() && !postgres.has_table());
+        CHECK(server.parameters->values[2] == postgres.zone() && !postgres.has_things());
       }
     }
     CHECK(host.closed_twice == 0 && host.sent_to_closed == 0);

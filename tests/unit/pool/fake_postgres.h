@@ -1,13 +1,15 @@
 // A server that answers as PostgreSQL would, for random traffic: it knows prepared statements, transactions, errors
 // until Sync, COPY, and what a session has of its own. What a statement's text says decides: "bad…" fails, "begin", "commit",
-// "rollback", "copy", "deallocate", "set ZONE", "set path X", "reset path", "create temp table", "drop table", "discard all", and
-// anything else is answered by one row that holds the text, the zone, the path and whether there is a temporary table, so that one
-// sees whose answer it is. Settings and tables of a transaction that is rolled back go with it.
+// "rollback", "copy", "deallocate", "set ZONE", those of run_own() and run_prepared(), and anything else is answered by one row
+// that holds the text and all that the session has, so that one sees whose answer it is. What a transaction or savepoint has
+// made goes with its rollback, but for locks and PREPARE.
 //
 // Header only: the fuzzer uses it, too. Whatever it is sent must be well-formed; broken() says what was not.
 #pragma once
 
 #include <map>
+#include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 
@@ -42,11 +44,26 @@ class FakePostgres {
     return in_.empty() && status_ == 'I' && !implicit_ && !skipping_ && copy_ == Copy::none;
   }
   [[nodiscard]] const std::string& zone() const { return session_.zone; }
-  // Nothing that the next client could find.
-  [[nodiscard]] bool has_table() const { return session_.table; }
+  // Something that the next client could find, and that no SET takes away.
+  [[nodiscard]] bool has_things() const { return !things().empty(); }
+  // As by the options of a startup packet.
+  void begin_with_path(const std::string& path) { session_.settings = startup_ = {{"path", path}}; }
 
  private:
   enum class Copy { none, simple, extended };
+  struct Own {
+    std::string zone = "UTC";
+    std::map<std::string, std::string> settings;  // "role" among them
+    std::set<char> things;                        // by the letters of the pooler's question
+  };
+
+  [[nodiscard]] std::string things() const {
+    return std::string(session_.things.begin(), session_.things.end()) + (lock_ ? "l" : "") + (prepared_.empty() ? "" : "p");
+  }
+  static std::string between(std::string_view text, std::string_view before, char end) {
+    text.remove_prefix(text.find(before) + before.size());
+    return std::string(text.substr(0, text.find(end)));
+  }
 
   void take(char type, std::string_view body) {
     if (copy_ != Copy::none) return in_copy(type, body);
@@ -153,8 +170,11 @@ class FakePostgres {
     implicit_ = true;
     statements_.erase("");
     if (text.starts_with("SELECT 's'") || text.starts_with("(SELECT '")) return asked(text);
-    for (const std::string_view ours : {"SET \"path\"=E'", "RESET \"path\";", "SET TimeZone=E'", "RESET ALL;"}) {
-      if (text.starts_with(ours)) return put_right(text);
+    if (text.ends_with(';')) return put_right(text);
+    if (text.starts_with("SELECT pg_catalog.set_config(n,v")) {  // what a RESET has taken of a startup packet's
+      session_.settings.emplace("path", between(text, "E'path',E'", '\''));
+      wire::append_command_complete(out_, "SELECT 1");
+      return ready();
     }
     if (run(std::string(text), Copy::simple)) ready();
   }
@@ -166,12 +186,16 @@ class FakePostgres {
       wire::append_data_row(out_, values);
     };
     const bool all = text.find("pg_settings") != std::string_view::npos;
-    if (all || text.find("E'path'") != std::string_view::npos) {
+    for (const std::string name : {"path", "role", "app.x"}) {
+      if (!(all && name == "path") && text.find("E'" + name + "'") == std::string_view::npos) continue;  // only that one is listed
+      const auto found = session_.settings.find(name);
       std::string digits;
-      for (const char c : session_.path) digits += {"0123456789abcdef"[c >> 4 & 15], "0123456789abcdef"[c & 15]};
-      if (!session_.path.empty() || !all) row("s", "path", session_.path.empty() ? wire::Value() : digits);
+      for (const char c : found == session_.settings.end() ? "" : found->second) digits += {"0123456789abcdef"[c >> 4 & 15], "0123456789abcdef"[c & 15]};
+      row("s", name, digits.empty() ? wire::Value() : digits);
     }
-    if (text.find("SELECT 't'") != std::string_view::npos && session_.table) row("t", {}, {});
+    for (const char thing : things()) {
+      if (text.find(std::string("SELECT '") + thing) != std::string_view::npos) row({&thing, 1}, {}, {});
+    }
     wire::append_command_complete(out_, "SELECT 1");
     ready();
   }
@@ -180,51 +204,74 @@ class FakePostgres {
   void put_right(std::string_view text) {
     for (size_t end = text.find(';'); end != std::string_view::npos; text.remove_prefix(end + 1), end = text.find(';')) {
       const std::string_view one = text.substr(0, end);
-      const size_t value = one.find("=E'");
-      const std::string to(value == std::string_view::npos ? "" : one.substr(value + 3, one.size() - value - 4));
-      if (one == "RESET ALL") {
-        if (session_.zone != "UTC") wire::append_parameter_status(out_, "TimeZone", "UTC");
-        session_.zone = "UTC";
-        session_.path.clear();
-      } else if (one.find("\"path\"") != std::string_view::npos) {
-        session_.path = to;
-      } else {
-        session_.zone = to;
-        wire::append_parameter_status(out_, "TimeZone", to);
-      }
+      std::string name = between(one, " ", '=');
+      std::erase(name, '"');
+      if (one == "RESET ALL") reset_all();
+      else if (one == "RESET ROLE" || one == "SET SESSION AUTHORIZATION DEFAULT") session_.settings.erase("role");
+      else if (one.starts_with("RESET ")) session_.settings.erase(name);
+      else if (name == "TimeZone") set_zone(between(one, "=E'", '\''));
+      else session_.settings[name] = between(one, "=E'", '\'');
       wire::append_command_complete(out_, "SET");
     }
     ready();
   }
 
-  // Statements about the session. True: it was one.
-  bool run_own(const std::string& text) {
-    if (text.starts_with("set path ")) {
-      session_.path = text.substr(9);
-      wire::append_command_complete(out_, "SET");
-    } else if (text == "reset path") {
-      session_.path.clear();
-      wire::append_command_complete(out_, "RESET");
-    } else if (text == "create temp table t") {
-      session_.table = true;
-      wire::append_command_complete(out_, "CREATE TABLE");
-    } else if (text == "drop table t") {
-      session_.table = false;
-      wire::append_command_complete(out_, "DROP TABLE");
-    } else if (text == "discard all" || text == "DISCARD ALL") {
-      if (session_.zone != "UTC") wire::append_parameter_status(out_, "TimeZone", "UTC");
-      session_ = {};
-      statements_.clear();
-      wire::append_command_complete(out_, "DISCARD ALL");
-    } else {
-      return false;
+  void set_zone(const std::string& zone) {
+    if (zone != session_.zone) wire::append_parameter_status(out_, "TimeZone", zone);
+    session_.zone = zone;
+  }
+  void go_back_to(const Own& own) {
+    set_zone(own.zone);
+    session_ = own;
+  }
+  void reset(const std::string& name) {
+    session_.settings.erase(name);
+    if (startup_.contains(name)) session_.settings[name] = startup_[name];
+  }
+  void reset_all() {
+    set_zone("UTC");
+    reset("path");
+    reset("app.x");
+  }
+
+  // Statements about the session. Gives the tag; empty: it was none.
+  std::string_view run_own(const std::string& text) {
+    static const std::map<std::string, char> makes{{"create temp table t", 't'}, {"listen n", 'n'}, {"declare c cursor with hold", 'c'}};
+    static const std::map<std::string, char> ends{{"drop table t", 't'}, {"discard temp", 't'}, {"unlisten *", 'n'}, {"close c", 'c'}};
+    if (text.starts_with("set path ") || text.starts_with("set role ")) session_.settings[text.substr(4, 4)] = text.substr(9);
+    else if (text.starts_with("select set_config('")) session_.settings[between(text, "('", '\'')] = between(text, ",'", '\'');
+    else if (text == "reset all") reset_all();
+    else if (text.starts_with("reset ")) reset(text.substr(6));
+    else if (makes.contains(text)) session_.things.insert(makes.at(text));
+    else if (ends.contains(text)) session_.things.erase(ends.at(text));
+    else if (text.starts_with("select pg_advisory_")) lock_ = text == "select pg_advisory_lock(1)";
+    else return run_prepared(text);
+    return text.starts_with("reset ") ? "RESET" : "DONE";
+  }
+
+  std::string_view run_prepared(const std::string& text) {
+    if (text.starts_with("prepare p as ")) {
+      prepared_ = text.substr(13);
+      return "PREPARE";
     }
-    return true;
+    if (text == "execute p") return run_own(prepared_);
+    if ((text != "discard all" && text != "DISCARD ALL") || status_ != 'I') return {};
+    go_back_to({"UTC", startup_, {}});
+    lock_ = false;
+    prepared_.clear();
+    statements_.clear();
+    return "DISCARD ALL";
   }
 
   // False: goes on with a COPY.
   bool run(const std::string& text, Copy how) {
     const bool simple = how == Copy::simple;
+    if (text == "rollback to s" && savepoint_) {
+      go_back_to(*savepoint_);
+      status_ = 'T';
+      wire::append_command_complete(out_, "ROLLBACK");
+      return true;
+    }
     if (status_ == 'E' && text != "rollback" && text != "commit") {
       error("25P02", "current transaction is aborted", !simple);
       return true;
@@ -235,11 +282,12 @@ class FakePostgres {
       status_ = 'T';
       before_ = session_;
       wire::append_command_complete(out_, "BEGIN");
+    } else if (text == "savepoint s" && status_ == 'T') {
+      savepoint_ = session_;
+      wire::append_command_complete(out_, "SAVEPOINT");
     } else if (text == "commit" || text == "rollback") {
-      if (status_ == 'E' || (status_ == 'T' && text == "rollback")) {
-        if (before_.zone != session_.zone) wire::append_parameter_status(out_, "TimeZone", before_.zone);
-        session_ = before_;
-      }
+      if (status_ == 'E' || (status_ == 'T' && text == "rollback")) go_back_to(before_);
+      savepoint_.reset();
       status_ = 'I';
       wire::append_command_complete(out_, "COMMIT");
     } else if (text == "copy") {
@@ -247,20 +295,22 @@ class FakePostgres {
       copy_ = how;
       return false;
     } else if (text == "deallocate all") {
+      prepared_.clear();
       statements_.clear();
       wire::append_command_complete(out_, "DEALLOCATE ALL");
     } else if (text.starts_with("deallocate ") || text.starts_with("DEALLOCATE \"")) {
       const std::string name = text[0] == 'd' ? text.substr(11) : text.substr(12, text.size() - 13);
       if (statements_.erase(name) == 0) error("26000", "prepared statement \"" + name + "\" does not exist", !simple);
       else wire::append_command_complete(out_, "DEALLOCATE");
-    } else if (run_own(text)) {
-      return true;
+    } else if (const std::string_view tag = run_own(text); !tag.empty()) {
+      wire::append_command_complete(out_, tag);
     } else if (text.starts_with("set ")) {
       session_.zone = text.substr(4);
       wire::append_parameter_status(out_, "TimeZone", session_.zone);
       wire::append_command_complete(out_, "SET");
     } else {
-      const std::string row = text + "@" + session_.zone + "/" + session_.path + (session_.table ? "/t" : "");
+      std::string row = text + "@" + session_.zone + "/" + things();
+      for (const auto& [name, setting] : session_.settings) row += "/" + name + "=" + setting;
       const wire::Value value = row;
       wire::append_data_row(out_, {&value, 1});
       wire::append_command_complete(out_, "SELECT 1");
@@ -282,10 +332,10 @@ class FakePostgres {
 
   std::string in_, out_, broken_;
   std::map<std::string, std::string> statements_, portals_;
-  struct Own {
-    std::string zone = "UTC", path;
-    bool table = false;
-  };
+  std::map<std::string, std::string> startup_;
+  std::string prepared_;  // the text of p
+  bool lock_ = false;
+  std::optional<Own> savepoint_;
   Own session_, before_;  // now, and at the beginning of the transaction
   char status_ = 'I';
   bool implicit_ = false;  // what only a Sync or a Query ends
