@@ -34,7 +34,7 @@ grant all on schema "we ird,Schema {0}" to "clerk {0}";
 """
 # Servers take turns, so that no transaction finds its client's last one by chance. Where both copies keep theirs for a while, a third is for the rest.
 SETTINGS = {"pool_mode": "transaction", "default_pool_size": 2, "min_pool_size": 2, "reserve_pool_size": 1, "reserve_pool_timeout": 0.1,
-            "max_pinned_servers": 2, "server_round_robin": 1, "ignore_startup_parameters": "extra_float_digits"}
+            "max_pinned_servers": 2, "server_round_robin": 1}
 
 
 def need(program, packages):
@@ -70,7 +70,8 @@ def golang(folder, file):
 @functools.cache
 def node_packages(folder):
     """Installs them; returns what npm has against it."""
-    command = ["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--fetch-retries", "1", "--fetch-retry-maxtimeout", "5000", "--prefix", folder]
+    command = ["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--fetch-retries", "1",
+               "--fetch-retry-mintimeout", "1000", "--fetch-retry-maxtimeout", "5000", "--prefix", folder]
     ran = subprocess.run([*command, *NODE_PACKAGES], capture_output=True, text=True)
     return ran.returncode and ran.stderr.splitlines()[:2]
 

@@ -65,6 +65,14 @@ PARTS = {
     p threads.map(&:value)
     p Order.count
   end,
+  copy: lambda do |db|
+    raw = db.raw_connection
+    raw.copy_data("copy orders_#{NUMBER} (note) from stdin") { 1000.times { |i| raw.put_copy_data("copied #{i}\n") } }
+    raw.copy_data("copy (select note from orders_#{NUMBER} where note like 'copied 99_' order by id) to stdout") do
+      while (row = raw.get_copy_data) do p row end
+    end
+    p Order.where("note like 'copied %'").delete_all
+  end,
   cancel: lambda do |db|
     attempt { db.transaction { db.execute("set local statement_timeout to '200ms'") && db.execute('select pg_sleep(2)') } }
     p db.select_value("select 'goes on' from pg_sleep(0.3)"), db.active?

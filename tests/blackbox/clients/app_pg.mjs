@@ -57,6 +57,21 @@ const parts = {
     print(sum)
   },
 
+  // By the hooks that pg-copy-streams uses.
+  async copy(db) {
+    const copy = (text, hooks) => new Promise((resolve, reject) =>
+      db.query(Object.assign(new pg.Query(text), hooks)).on('error', reject).on('end', result => resolve(result.rowCount)))
+    print(await copy(`copy ${orders} (note) from stdin`, {
+      handleCopyInResponse(connection) {
+        for (let i = 0; i < 1000; i++) connection.sendCopyFromChunk(Buffer.from(`copied ${i}\n`))
+        connection.endCopyFrom()
+      }
+    }))
+    print(await copy(`copy (select note from ${orders} where note like 'copied 99_' order by id) to stdout`, {
+      handleCopyData: message => print(message.chunk.toString().trim())
+    }))
+  },
+
   async cancel(db) {
     const query = new pg.Query('select pg_sleep(20)')
     const ended = new Promise(resolve => query.on('error', resolve).on('end', resolve))
