@@ -302,6 +302,27 @@ def test_who_looks_at_the_console_is_counted_and_limited(bench):
     wait_until("they are gone", 5, lambda: clients()["watcher"] == 0)
 
 
+def test_the_console_counts_its_clients_as_a_database(bench):
+    def clients(cursor):
+        cursor.execute("SHOW DATABASES")
+        at = [column.name for column in cursor.description].index("current_client_connections")
+        return next(row[at] for row in cursor.fetchall() if row[0] == "pgbouncer")
+
+    with contextlib.closing(bench.console()) as boss, boss.cursor() as cursor:
+        wait_until("earlier ones are gone", 5, lambda: clients(cursor) == 1)
+        with contextlib.closing(bench.console("watcher")):
+            assert clients(cursor) == 2
+
+
+def test_ids_go_up_by_one(bench):
+    """They went up by 64, with the worker's number in their low bits."""
+    with contextlib.ExitStack() as stack:
+        for _ in range(4):
+            stack.enter_context(contextlib.closing(bench.console()))
+        ids = sorted(row["id"] for row in bench.ask("SHOW CLIENTS"))[-5:-1]  # the last one is of who asks
+    assert ids == list(range(ids[0], ids[0] + 4))
+
+
 def test_extended_protocol(bench):
     with psycopg.connect(bench.dsn(), autocommit=True) as connection:
         for binary in (False, True):

@@ -118,6 +118,28 @@ TEST(PoolSession, is_the_clients_own) {
        b: Q(select 2)
        > 1: Q(RESET "search_path";) Q(select 2)
       )x"},
+      {"who leaves right after LOAD takes the server along", R"x(
+       a: Q(load 'x'; listen y)
+       > 1: Q(load 'x'; listen y)
+       1: C(LOAD) C(LISTEN) Z(I)
+       > 1: ask(channel)
+       > a: C(LOAD) C(LISTEN) Z(I)
+       a! gone
+       > a! closed
+       1: has(n) C(SELECT 1) Z(I)
+       > 1: X
+       > 1! closed
+      )x"},
+      {"what ends with its transaction is no setting of the session", R"x(
+       a: Q(set transaction_read_only = on)
+       > 1: Q(set transaction_read_only = on)
+       1: C(SET) Z(I)
+       > 1: ask(settings)
+       > a: C(SET) Z(I)
+       1: own(transaction_read_only,off) C(SELECT 1) Z(I)
+       b: Q(select 2)
+       > 1: Q(select 2)
+      )x"},
       {"lastval() of somebody else is unknown", R"x(
        a: Q(select lastval())
        > 1: Q(DISCARD SEQUENCES) Q(select lastval())
