@@ -324,7 +324,7 @@ bool updates_plainly(std::string_view sql) {
   while (at < sql.size() && (is_space(sql[at]) || sql[at] == '"')) ++at;
   if (at + 1 >= sql.size() || !is_letter(sql[at])) return false;
   const char first = small(sql[at]), second = small(sql[at + 1]);
-  return !(first == 'p' && second == 'g') && !(first == 'o' && second == 'n');  // nor ONLY
+  return (first != 'p' || second != 'g') && (first != 'o' || second != 'n');  // nor ONLY
 }
 
 // By their first letters: the statements that leave nothing unless a word further on does.
@@ -393,7 +393,7 @@ bool may_draw(std::string_view sql) {
     if (is_space(sql[at]) || sql[at] == ';') continue;
     // SELECT, SET, SHOW, START, SAVEPOINT; BEGIN; ROLLBACK, RELEASE, RESET.
     const char first = small(sql[at]);
-    if (first != 's' && first != 'b' && first != 'r' && !(first == 'c' && iequals(sql.substr(at, 3), "com"))) return true;
+    if (first != 's' && first != 'b' && first != 'r' && (first != 'c' || !iequals(sql.substr(at, 3), "com"))) return true;
     at = std::min(sql.find(';', at), sql.size());
   }
   return sql.find('(') != std::string_view::npos;
