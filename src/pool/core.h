@@ -7,6 +7,7 @@
 // transaction; no byte of a client is lost, doubled or given to another one; what has been sent to a server is never sent
 // again to another one; a server of an older term than the newest known is never lent. While a server that no cluster moves has let
 // nobody in, one connection at a time knocks there; who waits hears of its refusal unless another server will be free.
+// Once a pool that follows a cluster has lost a server, each of its others answers the check query before it is lent again.
 //
 // The caller sets now() at the start of each round, hands over events, and ends the round with tidy(), which frees what
 // died in it. tick() about three times a second carries out limits in time.
@@ -243,6 +244,8 @@ class Core {
   // server_login.cpp
   size_t server_login_input(Server& server, std::string_view in);
   void on_authentication(Server& server, std::string_view body);
+  void no_password(Server& server, const std::string& method, const std::string& why);
+  void find_keys(Server& server, const wire::ScramChallenge& challenge);
   void answer_challenge(Server& server, const wire::ScramKeys& keys);
   void logged_in(Server& server);
   void accepted(Server& server);
@@ -255,7 +258,7 @@ class Core {
   // relay_client.cpp: requests of a client that has a server.
   size_t forward_requests(Client& client, std::string_view in);
   enum class Step : uint8_t { passed, taken, incomplete, lost };
-  // Over what a client has sent: a message at `at`, of `size` bytes as a whole; what is before it and not before `run` still has to leave.
+  // Over what has been received: a message at `at`, of `size` bytes as a whole; what is before it and not before `run` still has to leave.
   struct Walk {
     const char* run;
     const char* at;
@@ -268,7 +271,9 @@ class Core {
   bool begin_requests(Client& client, const Walk& walk, bool starts_here);
   Step take_request(Client& client, Walk& walk);
   Step take_query(Client& client, Walk& walk);
-  void pass_named(Client& client, const Walk& walk);
+  void pass_named(Client& client, Walk& walk);
+  bool suspect_query(Client& client, Traces traces);
+  void append_flush();
   Step rewrite_named(Client& client, Walk& walk);
   void pass_before(Walk& walk);
   void part_with(Client& client, const Walk& walk, const Farewell& farewell);
@@ -282,14 +287,16 @@ class Core {
   void append_parse_of(std::string_view sql);
   void close_statement(Server& server, const StatementId& id);
   void make_sure_of(Server& server, const StatementRef& statement);
-  static std::string scope_of(const Client& client);
+  [[nodiscard]] std::string scope_of(const Client& client) const;
+  [[nodiscard]] bool refreshes(const Server& server) const { return settings_.refresh_statements && server.client->tracking != Tracking::off; }
   Step ready_to_use(Server& server, const StatementRef& statement);
   void prepare(Server& server, const StatementRef& statement);
   void describe_hidden(Server& server, const StatementRef& statement);
   void prepare_for(Client& client, std::string name, const StatementRef& statement);
   std::string_view deallocate(Client& client, std::string_view sql);
   void restore_unnamed(Client& client);
-  static void keep_unnamed(Client& client, std::string_view message, char next);
+  static void keep_unnamed(Client& client, std::string_view message, size_t whole, char next);
+  Step bind_unnamed(Client& client, std::string_view values);
   void emit_fakes(Client& client);
   void flush_to_server(Server& server);
   void flush_to_client(Client& client);
@@ -302,6 +309,13 @@ class Core {
 
   // relay_server.cpp: answers.
   size_t forward_responses(Server& server, std::string_view in);
+  enum class Response : uint8_t { shown, hidden, last, incomplete, lost };  // `last`: shown, and the server owes nothing more
+  Response take_response(Server& server, Walk& walk);
+  Response take_ready(Server& server, Walk& walk);
+  Response take_error(Server& server, Walk& walk);
+  Response give_up(Server& server, Walk& walk, std::string_view why);
+  void emit_due(Server& server, Walk& walk);
+  size_t end_transaction(Server& server, std::string_view rest);
   size_t idle_responses(Server& server, std::string_view in);
   size_t chore_responses(Server& server, std::string_view in);
   void send_batch(Client& client);
@@ -315,10 +329,14 @@ class Core {
   void has_changed(Client& client, std::string_view body);
 
   // session.cpp: what a client has of its own in a server.
+  [[nodiscard]] Tracking tracking_of(const Pool& pool) const { return pool.database->session_tracking.value_or(settings_.session_tracking); }
   static bool leaves_traces(Client& client, std::string_view sql, bool cut);
   void note_part(Client& client, std::string_view part);
   void suspect(Client& client, Traces traces);
+  void suspect_bound(Client& client, Traces traces, std::string_view values);
   void forget_sequences(Server& server, const Traces& traces);
+  void discard_sequences(Server& server);
+  [[nodiscard]] bool may_be_temporary(const Server& server) const;
   [[nodiscard]] uint32_t unknown_of(const Server& server) const;
   bool session_stays(Server& server);
   [[nodiscard]] std::set<std::string> unlisted_settings(const Server& server) const;
@@ -330,6 +348,7 @@ class Core {
   void refuse_session(Client& client);
   bool fit_settings(Server& server, Client& client);
   void settings_fit(Server& server);
+  bool restore_wishes(Server& server);
   void log_wishes(const Server& server, const Client& client);
   void log_spellings(const Server& server, const Client& client);
   size_t hidden_responses(Server& server, std::string_view in);
@@ -339,6 +358,8 @@ class Core {
   void request_server(Client& client);
   bool may_lend(const Pool& pool) const { return !pool.paused && !paused_ && !held(pool); }
   bool lend(Pool& pool, Client& client);
+  static void note_loss(Pool& pool);
+  static uint32_t losses_of(const Pool& pool) { return pool.share != nullptr ? pool.share->losses.load() : pool.losses; }
   void link(Server& server, Client& client);
   void unlink(Server& server);
   void resume(Client& client);
@@ -371,8 +392,8 @@ class Core {
   // between_workers.cpp
   void publish(Pool& pool) {
     if (pool.share == nullptr) return;
-    const bool waits = !pool.waiting.empty() || !pool.newcomers.empty() || pool.shown_waiting;
-    if (waits || pool.shown_idle != (!pool.idle.empty() && may_lend(pool))) publish_change(pool);
+    const bool waits = !pool.waiting.empty() || !pool.newcomers.empty() || pool.shown.waiting;
+    if (waits || pool.shown.idle != (!pool.idle.empty() && may_lend(pool))) publish_change(pool);
   }
   void publish_change(Pool& pool);
   bool hand_over(Pool& pool);
