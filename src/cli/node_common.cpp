@@ -62,6 +62,9 @@ net::PgTarget superuser_at(const node::NodeFile& node, const std::string& host, 
   out.application_name = "pgdba_node";
   out.sslmode = "verify-ca";
   out.sslrootcert = node.authority_certificate();
+  // Else libpq looks for one in root's home, which is closed to the cluster's user, and gives up.
+  out.sslcert = node.certificate();
+  out.sslkey = node.key();
   return out;
 }
 

@@ -25,6 +25,7 @@ class Server(Apart):
         self.name = f"db{number}"
         self.address = f"10.77.0.{number}"
         super().__init__()
+        os.chmod(self.home, 0o700)  # as /root is
 
     def boot(self):
         super().boot()
@@ -33,6 +34,11 @@ class Server(Apart):
         os.chmod(os.path.join(self.base, "etc"), 0o755)
         self.command("mount", "-t", "overlay", "overlay", "-o", f"lowerdir=/etc,upperdir={self.base}/etc,workdir={self.base}/work", "/etc")
         self.command("hostname", self.name)
+        self.connect()
+
+    def connect(self):
+        # The network of the boot before lives on, with its cable, while a closed socket waits for an answer.
+        self.switch.command("ip", "link", "delete", self.name, code=None)
         self.switch.link("add", self.name, "type", "veth", "peer", "name", "eth0", "netns", self.first)
         self.switch.link("set", self.name, "master", "lan", "up")
         self.command("sh", "-ec", f"ip address add {self.address}/24 dev eth0; ip link set eth0 up")
