@@ -218,7 +218,8 @@ std::string etcd_text(const NodeFile& node, const EtcdStart& start) {
 
 std::vector<Service> services(const NodeFile& node) {
   std::vector<Service> out;
-  if (node.self.etcd) out.push_back({"etcd", "etcd", {node.etcd_program, "--config-file=" + node.etcd_yaml()}});
+  // etcd says that it is ready only with a majority, for which the boot of a server must not wait.
+  if (node.self.etcd) out.push_back({"etcd", "etcd", {node.etcd_program, "--config-file=" + node.etcd_yaml()}, false});
   out.push_back({"agent", "PostgreSQL and its HA agent", {"self", "agent", node.yaml()}, true, true});
   out.push_back({"pooler", "connection pooler", {"self", "pooler", node.pooler_ini()}});
   out.push_back({"keeper", "lets servers join, keeps addresses", {"self", "keeper", node.cluster}});
@@ -233,13 +234,19 @@ std::string unit_text(const NodeFile& node, const Service& service, const std::s
   // The agent's SIGTERM hands over and stops PostgreSQL, which may have much to write. SIGKILL takes the agent alone: what
   // it has started goes on, and the next agent adopts it.
   std::string own = service.keeps_children ? "KillMode=process\nTimeoutStopSec=10min\nOOMScoreAdjust=-900\n" : "TimeoutStopSec=90\nOOMScoreAdjust=-500\n";
+  // systemd deletes a private /tmp when the main process ends, also under a PostgreSQL that goes on.
+  if (!service.keeps_children) own += "PrivateTmp=yes\n";
+  // On SIGTERM the pooler would wait for idle clients, which an application's own pool never closes; on SIGINT only for transactions.
+  if (service.name == "pooler") own += "KillSignal=SIGINT\n";
   // PostgreSQL has tablespaces, archives and perhaps its data on other disks.
   const char* system = service.keeps_children ? "full" : "strict";
+  // At a shutdown etcd goes last: the agent needs it to hand over.
+  const std::string after = node.self.etcd && service.name != "etcd" ? " " + unit_name(node, services(node).front()) : "";
   return fmt::format(
       R"(# {0}
 [Unit]
 Description=pgdba cluster {1}: {2}
-After=network-online.target
+After=network-online.target{10}
 Wants=network-online.target
 StartLimitIntervalSec=0
 
@@ -257,7 +264,6 @@ UMask=0077
 NoNewPrivileges=yes
 CapabilityBoundingSet=
 PrivateDevices=yes
-PrivateTmp=yes
 ProtectSystem={9}
 ReadWritePaths={7} {8}
 ProtectHome=yes
@@ -277,7 +283,8 @@ SystemCallArchitectures=native
 [Install]
 WantedBy=multi-user.target
 )",
-      kWritten, node.cluster, service.about, service.notifies ? "notify" : "exec", user, join(argv, " "), own, node.folder(), node.state(), system);
+      kWritten, node.cluster, service.about, service.notifies ? "notify" : "exec", user, join(argv, " "), own, node.folder(), node.state(), system,
+      after);
 }
 
 local::Spec supervised_spec(const NodeFile& node, const Service& service) {

@@ -28,7 +28,7 @@ struct Service {
   std::string name;   // "etcd", "agent", "pooler", "keeper"
   std::string about;  // for people
   std::vector<std::string> argv;
-  bool notifies = true;   // says READY=1
+  bool notifies = true;   // systemd waits for its READY=1
   bool keeps_children = false;  // its end is not that of what it has started
 };
 std::vector<Service> services(const NodeFile& node);  // in the order in which they start
