@@ -8,7 +8,7 @@ import time
 import pytest
 
 from harness.nodes import FOLDER, Writer, create, end_of, install, join, listed, sign, three, votes, write
-from harness.waiting import wait_until
+from harness.waiting import stays, wait_until
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900), pytest.mark.skipif(os.geteuid() != 0, reason="namespaces need root")]
@@ -191,3 +191,66 @@ def test_haproxy_leads_to_where_one_can_write(servers):
     assert through(client, "127.0.0.1", 5001, "select pg_is_in_recovery()").out.strip() == "t"
     db1.power_off()
     wait_until("a write on another server", 60, lambda: through(client, "127.0.0.1", 5000, "insert into t values (1)").code == 0)
+
+
+@pytest.mark.skipif(not shutil.which("keepalived"), reason="no keepalived here")
+def test_keepalived_has_the_address_where_one_can_write(servers):
+    _, *living = three(servers)
+    (client,) = servers(1)
+    let_in(client, living[0])
+    shared = "10.77.0.100"
+
+    def holders():
+        return [server for server in living if f" {shared}/" in server.command("ip", "address").out]
+
+    def writes():
+        return through(client, shared, 6432, "insert into t values (1)").code == 0 and len(holders()) == 1
+
+    for server in living:
+        server.command("sh", "-c", f"cat > /etc/keepalived/keepalived.conf <<'END'\n{example('keepalived')}\nEND")
+        server.command("keepalived", "--vrrp")
+    wait_until("a write", 60, writes)
+    (first,) = holders()
+    first.pgdba("cluster", "switchover", "--yes", seconds=90)
+    stays("the address stays in a switchover", 10, lambda: holders() == [first] and writes(), every=0.5)
+
+    # Its keepalived is well, so only the check can tell.
+    pooler = first.command("pgrep", "-f", f"pooler {FOLDER}/pooler.ini").out.split()
+    first.command("kill", "-STOP", *pooler)
+    wait_until("the address leaves a pooler that hangs", 60, lambda: first not in holders() and writes())
+    first.command("kill", "-CONT", *pooler)
+
+    (second,) = holders()
+    second.power_off()
+    living.remove(second)
+    wait_until("a write on another server", 90, writes)
+
+
+def test_a_server_was_away_for_a_day(servers):
+    """What a day does, without waiting for it: its slot, its WAL and etcd's history are gone; primary and settings are others."""
+    _, db1, db2, db3 = three(servers)
+    db1.pgdba("cluster", "config", "set", "member_slots_ttl=0", "postgresql.parameters.wal_keep_size=16MB", "--yes")
+    needed = db1.psql("select pg_walfile_name(pg_current_wal_lsn())").out.strip()
+    db1.power_off()
+    write(db2)
+    db2.pgdba("cluster", "config", "set", "postgresql.parameters.work_mem=77MB", "--yes")
+
+    def wal_is_gone():
+        for sql in ("insert into t values (1)", "select pg_switch_wal()", "checkpoint"):
+            db2.psql(sql)
+        return db2.psql(f"select count(*) from pg_ls_waldir() where length(name) = 24 and substr(name, 9) <= '{needed[8:]}'").out.strip() == "0"
+
+    wait_until("its WAL is gone", 90, wal_is_gone, every=2)
+    etcdctl = ["etcdctl", "--endpoints=https://127.0.0.1:2379", f"--cacert={FOLDER}/ca.crt", f"--cert={FOLDER}/server.crt", f"--key={FOLDER}/server.key"]
+    db2.command(*etcdctl, "compact", "--physical", db2.command(*etcdctl, "get", "/", "-w", "json").json()["header"]["revision"])
+
+    with Writer(db2) as writer:
+        db1.boot()
+        db1.pgdba("node", "start", "--timeout", 60, seconds=90)
+        wait_until("db1 follows", 120, lambda: listed(db2)["db1"]["postgresql"] == "streaming", every=0.5)
+    assert writer.written and not writer.errors, writer.errors
+    rows = db2.psql("select count(*) from t").out
+    wait_until("db1 can lead", 60, lambda: db2.pgdba("cluster", "switchover", "--candidate", "db1", "--yes"), every=1)
+    db3.power_off()
+    assert db1.psql("select count(*) from t").out == rows and db1.psql("show work_mem").out.strip() == "77MB"
+    write(db1)
