@@ -50,7 +50,7 @@ void ClientDirectory::note_real(const std::string& name, bool real) {
   entry.conf = found.conf;
   if (found.conf != nullptr) entry.database = make_database(found, name);
   for (const auto& pool : worker_->core().pools()) {
-    if (pool->database == &entry.database) pool->welcomed = false;  // what a standby has said at login is wrong for a primary
+    if (pool->database == &entry.database) pool->welcome.known = false;  // what a standby has said at login is wrong for a primary
   }
   settle_servers(entry);
 }
