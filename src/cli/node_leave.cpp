@@ -99,9 +99,9 @@ Outcome<void> forget(Context& context, node::EtcdMembers& etcd, dcs::Store& stor
                            [&] { return net::run_blocking(context.loop, etcd.remove(*places.leaving, soon()), soon()); });
     if (!gone) return gone;
   }
-  auto gone = net::run_blocking(context.loop, node::remove_server(store, node.cluster, leaving.name, soon()), soon());
-  if (!gone) return tl::unexpected(as_failure(std::move(gone.error()).context("etcd"), "the same command again"));
-  return {};
+  // The member that was just removed may be the one that is asked, or have led the others.
+  return wait_until(context, node, context.loop.after(30s), "etcd to take it off the list",
+                    [&] { return net::run_blocking(context.loop, node::remove_server(store, node.cluster, leaving.name, soon()), soon()); });
 }
 
 bool only_looks(const Context& context, const Server& leaving, const NodeFile& node) {
