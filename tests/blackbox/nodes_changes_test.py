@@ -188,7 +188,8 @@ def test_haproxy_leads_to_where_one_can_write(servers):
     client.command("sh", "-c", f"cat > /etc/haproxy/prod.cfg <<'END'\n{example('haproxy')}\nEND")
     client.command("haproxy", "-D", "-f", "/etc/haproxy/prod.cfg")
     wait_until("a write", 30, lambda: through(client, "127.0.0.1", 5000, "insert into t values (1)").code == 0)
-    assert through(client, "127.0.0.1", 5001, "select pg_is_in_recovery()").out.strip() == "t"
+    # Until its first check HAProxy takes every server for good.
+    wait_until("replicas only", 30, lambda: all(through(client, "127.0.0.1", 5001, "select pg_is_in_recovery()").out.strip() == "t" for _ in range(3)))
     db1.power_off()
     wait_until("a write on another server", 60, lambda: through(client, "127.0.0.1", 5000, "insert into t values (1)").code == 0)
 
