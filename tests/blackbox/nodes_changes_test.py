@@ -70,7 +70,7 @@ def test_five_servers_and_certificates_after_the_first_one_is_gone(servers):
     db1.power_off()
     write(db4)
     living = [db2, db3, db4, db5]
-    short = {server: sign(server if server in (db2, db3) else db2, server.command("cat", f"{FOLDER}/server.crt").out, 90) for server in living}
+    short = {server: sign(db2, server.command("cat", f"{FOLDER}/server.crt").out, 90, owner=server) for server in living}
     with Writer(db4) as writer:
         for server in living:
             install(server, "server.crt", short[server])

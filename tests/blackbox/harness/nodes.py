@@ -63,8 +63,10 @@ def shown_end(server, program):
                           "</dev/null 2>/dev/null | openssl x509 -noout -enddate", code=None).out.strip()
 
 
-def sign(signer, certificate, seconds, authority=False):
-    """The same certificate again, by the authority of `signer`: begun an hour ago, good for so many seconds more."""
+def sign(signer, certificate, seconds, authority=False, owner=None):
+    """The same certificate again, by the authority of `signer`: begun an hour ago, good for so many seconds more.
+    `owner` has its key, if that is another server."""
+    own_key = (owner or signer).command("cat", f"{FOLDER}/{'ca' if authority else 'server'}.key").out
     moment = [time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + shift)) for shift in (-3600, seconds)]
     own = "" if authority else "\n".join(["extendedKeyUsage=serverAuth,clientAuth", "subjectAltName=${ENV::NAMES}"])
     usage = "critical,keyCertSign,cRLSign" if authority else "critical,digitalSignature"
@@ -87,13 +89,13 @@ def sign(signer, certificate, seconds, authority=False):
     key = "-selfsign" if authority else ""
     script = f"""
         folder=$(mktemp -d); cd $folder; touch index
-        printf '%s' "$CONFIG" > config; printf '%s' "$CERTIFICATE" > old
+        printf '%s' "$CONFIG" > config; printf '%s' "$CERTIFICATE" > old; printf '%s' "$KEY" > key
         NAMES=$(openssl x509 -in old -noout -ext subjectAltName 2>/dev/null | sed -n '2s/IP Address/IP/g;2s/ //gp'); export NAMES
-        openssl x509 -x509toreq -in old -signkey {FOLDER}/{'ca' if authority else 'server'}.key -out request 2>/dev/null
+        openssl x509 -x509toreq -in old -signkey key -out request 2>/dev/null
         openssl ca -batch -notext -config config -cert {FOLDER}/ca.crt -keyfile {FOLDER}/ca.key {key} -in request -out new \\
             -startdate {moment[0]} -enddate {moment[1]}
         cat new; rm -r $folder"""
-    return signer.command("env", f"CONFIG={config}", f"CERTIFICATE={certificate}", "sh", "-ec", script).out
+    return signer.command("env", f"CONFIG={config}", f"CERTIFICATE={certificate}", f"KEY={own_key}", "sh", "-ec", script).out
 
 
 def install(server, name, text):
