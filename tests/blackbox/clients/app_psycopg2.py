@@ -152,6 +152,8 @@ for part in (settings, session, transactions, copy, cancel, listen, temporary_ta
     try:
         part(first, second)
     except psycopg2.Error as failure:
-        print("failed:", failure.pgcode, failure)
+        # The rollback at the end of `with` fails on a connection that has ended, and hides why it has.
+        cause = failure.__context__ if isinstance(failure.__context__, psycopg2.Error) else failure
+        print("failed:", cause.pgcode, cause)
     first.close()
     second.close()
