@@ -61,7 +61,8 @@ bool Core::Impl::hand_over() {
     s.handover = true;
     s.hold_ms = 1500;
     s.shutdown_lsn = pg().wal_end->lsn;
-    s.reason = fmt::format("failover: PostgreSQL of {} ended unexpectedly", self.name);
+    s.reason = pg().exit_unexpected ? fmt::format("failover: PostgreSQL of {} ended unexpectedly", self.name)
+                                    : fmt::format("failover: {} stopped its PostgreSQL, because etcd or the server did not answer", self.name);
     emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, lease.lock_mod()},
               Compare{Key{KeyKind::switchover, {}}, Compare::What::mod, c().switchover ? c().switchover->mod : 0}},
              {Write{Key{KeyKind::switchover, {}}, s, 0}},
