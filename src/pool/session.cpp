@@ -114,6 +114,7 @@ void Core::suspect(Client& client, Traces traces) {
     client.texts.prepared_traces->kinds &= ~(trace::prepared | trace::sequence);
   }
   if ((traces.kinds & trace::resets) != 0) server.left.undone = true;
+  if ((traces.kinds & trace::anything) == trace::anything) traces.reset_names.emplace_back("all");
   if (!settings_.give_way) traces.databases.clear();
   for (const std::string& database : traces.databases) {
     make_way(database);
@@ -386,8 +387,20 @@ void Core::settings_fit(Server& server) {
 bool Core::restore_wishes(Server& server) {
   const Client& client = *server.client;
   if (server.status == 'E' || !server.requests.clean() || client.pass != 0) return false;
+  // Our query would take the transaction's snapshot. Where no text tells what was reset, it waits for the transaction's end.
+  if (server.left.traces.reset_names.empty() && server.status != 'I') return false;
   server.left.undone = false;
-  const std::string sql = client.greeting.wishes ? parameters_.restore_query(*client.greeting.wishes, *client.parameters) : std::string();
+  const std::vector<std::string> names = std::exchange(server.left.traces.reset_names, {});
+  if (!client.greeting.wishes) return false;
+  const auto named = [&](std::string_view name) {
+    return names.empty() || std::ranges::any_of(names, [&](const std::string& each) { return each == "all" || iequals(each, name); });
+  };
+  ParameterSet wishes = *client.greeting.wishes;
+  std::erase_if(wishes.own, [&](const Setting& setting) { return !named(setting.name); });
+  for (size_t i = 0; i < parameters_.names().size(); ++i) {
+    if (!named(parameters_.names()[i])) wishes.values[i].reset();
+  }
+  const std::string sql = parameters_.restore_query(wishes, *client.parameters);
   if (sql.empty()) return false;
   std::string message;
   wire::append_query(message, sql);

@@ -147,11 +147,11 @@ class Reading {
     in_declare_ = is("declare");
     in_update_ = false;
     if (is("set")) set();
-    else if (is("reset")) found_.kinds |= trace::resets;
+    else if (is("reset")) reset();
     else if (is("listen")) found_.kinds |= trace::channel;
     else if (is("load")) found_.kinds |= trace::library;
     else if (is("prepare")) found_.kinds |= lexer_.peek().is("transaction") ? 0U : trace::prepared;
-    else if (is("discard")) found_.kinds |= trace::resets | trace::releases;
+    else if (is("discard")) found_.kinds |= trace::releases, goes_back(lower(lexer_.peek().text));
     else if (is("unlisten") || is("close") || is("deallocate")) found_.kinds |= trace::releases;
     else if (is("do")) block();
     else if (is("drop") || is("alter") || is("create")) definition(word);
@@ -202,7 +202,7 @@ class Reading {
       if (word.empty()) continue;
       if (word.find("advisory") != std::string_view::npos) found_.kinds |= trace::lock;
       if (word.ends_with("lastval") || word.ends_with("currval")) found_.kinds |= trace::sequence;
-      if (word == "reset") found_.kinds |= trace::resets;
+      if (word == "reset") goes_back("all");
       if (word == "load" && text.substr(end).starts_with(" '")) found_.kinds |= trace::library;
       if (before == "set" || before == "session" || (at > 0 && text[at - 1] == '\'')) found_.guess(word);
       before = word;
@@ -234,6 +234,18 @@ class Reading {
     return whole;
   }
 
+  void goes_back(std::string setting) {
+    found_.kinds |= trace::resets;
+    if (setting == "session_authorization") found_.reset_names.emplace_back("role");
+    found_.reset_names.push_back(std::move(setting));
+  }
+
+  void reset() {
+    Lexer ahead = lexer_;
+    const Token token = ahead.next();
+    goes_back(token.is("session") && ahead.peek().is("authorization") ? "session_authorization" : setting_of(token, ahead));
+  }
+
   void set() {
     Lexer ahead = lexer_;
     Token token = ahead.next();
@@ -249,7 +261,7 @@ class Reading {
     Token value = ahead.next();
     if (value.is("to") || value.is('=') || value.is("zone")) value = ahead.next();
     // "SET x TO DEFAULT" is a RESET.
-    if (value.is("default") || (setting == "timezone" && value.is("local"))) found_.kinds |= trace::resets;
+    if (value.is("default") || (setting == "timezone" && value.is("local"))) goes_back(std::move(setting));
     else name(std::move(setting));
   }
 
@@ -295,13 +307,14 @@ class Reading {
     const Token setting = ahead.next();
     const bool named = setting.kind == Token::Kind::literal && ahead.peek().is(',');
     int depth = 1;
-    Token last = setting;
+    Token last = setting, before_last;
     for (Token token = ahead.next(); token.kind != Token::Kind::end; token = ahead.next()) {
       if (token.is('(')) ++depth;
       if (token.is(')') && --depth == 0) break;
+      before_last = last;
       last = token;
     }
-    if (last.is("true")) {
+    if (last.is("true") && before_last.is(',')) {  // not the end of an expression
       if (!named || moves_names(lower(setting.text))) found_.kinds |= trace::path;
       return;
     }
@@ -376,6 +389,9 @@ bool is_suspect(std::string_view sql, size_t at) {
 
 void Traces::add(const Traces& more) {
   kinds |= more.kinds;
+  for (const std::string& name : more.reset_names) {
+    if (std::find(reset_names.begin(), reset_names.end(), name) == reset_names.end()) reset_names.push_back(name);
+  }
   for (const std::string& setting : more.settings) {
     if (std::find(settings.begin(), settings.end(), setting) == settings.end()) settings.push_back(setting);
   }

@@ -40,6 +40,7 @@ struct Traces {
   uint32_t kinds = 0;
   std::vector<std::string> settings;  // in small letters: PostgreSQL makes no difference
   std::vector<std::string> databases;
+  std::vector<std::string> reset_names;  // with trace::resets: the settings that go back, or "all"
   std::vector<std::string> guesses;  // where a setting's name is not spelt out: the literals and values that might be it
 
   void add(const Traces& more);
