@@ -2,6 +2,7 @@
 """The pooler beside PgBouncer 1.24.1 on the same PostgreSQL, in one run. See bench/README.md.
 
     bench/pooler.py [--only syscalls,instructions,cpu,kinds,workers,latency,memory,connect] [--repeat 3] [--seconds 5] [--json FILE]
+                    [--kinds WORD,…] [--released PROGRAM]
 
 Needs root (the rival runs in the Debian 13 tree), strace and valgrind. Counts are exact; times are medians with their spread.
 """
@@ -26,6 +27,7 @@ import time
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT / "tests" / "blackbox"))
 from harness import tree  # noqa: E402
+from harness.wire import Wire  # noqa: E402
 
 PG = "/usr/lib/postgresql/15/bin"
 POOL = 16
@@ -56,7 +58,7 @@ class Postgres:
         shutil.chown(self.data, "postgres", "postgres")
         self.run(f"{PG}/initdb", "-D", str(self.data), "-A", "trust", "-U", "postgres", "--no-sync")
         with open(self.data / "postgresql.conf", "a") as conf:
-            conf.write(f"listen_addresses='127.0.0.1'\nport={self.port}\nunix_socket_directories=''\nfsync=off\nmax_connections=200\n")
+            conf.write(f"listen_addresses='127.0.0.1'\nport={self.port}\nunix_socket_directories='{self.data}'\nfsync=off\nmax_connections=200\n")
         self.run(f"{PG}/pg_ctl", "-D", str(self.data), "-l", str(self.data / "log"), "-w", "start")
         self.run(f"{PG}/pgbench", "-i", "-q", "-h", "127.0.0.1", "-p", str(self.port), "-U", "postgres", "postgres")
 
@@ -68,9 +70,9 @@ class Postgres:
 
 
 class Pooler:
-    """One of the two, with the same file."""
+    """One of the systems, all with the same file."""
 
-    def __init__(self, name, folder, postgres, workers=1, valgrind=False, tls=False):
+    def __init__(self, name, folder, postgres, workers=1, valgrind=False, tls=False, unix=False):
         self.name, self.port = name, free_port()
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix=f"{name}-", dir=folder))
         users = self.folder / "users"
@@ -90,7 +92,9 @@ max_client_conn = 20000
 log_connections = 0
 log_disconnections = 0
 log_stats = 0
-{f"workers = {workers}" if workers > 1 and name == "pgdba" else ""}
+stats_users = postgres
+{f"workers = {workers}" if workers > 1 and name != "pgbouncer" else ""}
+{f"server_socket_dirs = {postgres.data}" if unix and name == "pgdba" else ""}
 """)
         certificate, key = self.folder / "certificate", self.folder / "key"
         if tls:
@@ -103,12 +107,8 @@ log_stats = 0
         self.callgrind = self.folder / "callgrind.out"
         wrap = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={self.callgrind}"] if valgrind else []
         who = {}
-        if name == "pgdba":
-            # Not as root, and from where postgres may read it.
-            program = folder / "pgdba"
-            if not program.exists():
-                shutil.copy(os.environ.get("PGDBA_PROGRAM", ROOT / "bin" / "pgdba"), program)
-            command = [*wrap, str(program), "pooler", str(ini)]
+        if name != "pgbouncer":
+            command = [*wrap, str(folder / name), "pooler", str(ini)]
             account = pwd.getpwnam("postgres")
             who = {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": []}
         else:
@@ -135,8 +135,15 @@ log_stats = 0
         return self.process.pid
 
     def cpu(self):
-        fields = pathlib.Path(f"/proc/{self.pid}/stat").read_text().rsplit(")", 1)[1].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        """By the process's own clock (clock_getcpuclockid): /proc counts in steps of 10 ms."""
+        return time.clock_gettime(~self.pid << 3 | 2)
+
+    def counts(self):
+        """Transactions, seconds of CPU and wake-ups so far."""
+        with Wire(self.port, "postgres", "pgbouncer") as console:
+            done = sum(int(row["total_xact_count"]) for row in console.table("show stats"))
+        threads = [path.read_text() for path in pathlib.Path(f"/proc/{self.pid}/task").glob("*/status")]
+        return done, self.cpu(), sum(int(re.search(r"^voluntary_ctxt_switches:\s+(\d+)", text, re.M).group(1)) for text in threads)
 
     def rss(self):
         return int(re.search(r"VmRSS:\s+(\d+)", pathlib.Path(f"/proc/{self.pid}/status").read_text()).group(1)) * 1024
@@ -157,9 +164,9 @@ log_stats = 0
         self.stop()
 
 
-def pgbench(port, mode, clients, *more, **environment):
-    return subprocess.Popen([f"{PG}/pgbench", "-h", "127.0.0.1", "-p", str(port), "-U", "postgres", "-S", "-n", "-M", mode, "-c", str(clients),
-                             "-j", "1", *more, "postgres"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env={**os.environ, **environment})
+def pgbench(port, mode, clients, *more, script=("-S",)):
+    return subprocess.Popen([f"{PG}/pgbench", "-h", "127.0.0.1", "-p", str(port), "-U", "postgres", *script, "-n", "-M", mode, "-c", str(clients),
+                             "-j", "1", *more, "postgres"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
 def transactions(process):
@@ -169,23 +176,6 @@ def transactions(process):
     if not found or (failed and int(failed.group(1))):
         raise SystemExit(f"pgbench failed: {out}")
     return int(found.group(1))
-
-
-def syscalls(pooler, mode, clients):
-    """Per transaction: all calls, over the number of answers sent to clients (half of all sends)."""
-    load = pgbench(pooler.port, mode, clients, "-T", "6")
-    time.sleep(2)
-    out = pooler.folder / "strace"
-    subprocess.run(["timeout", "-s", "INT", "2", "strace", "-c", "-f", "-p", str(pooler.pid), "-o", str(out)], stderr=subprocess.DEVNULL)
-    transactions(load)
-    counts = {}
-    for line in out.read_text().splitlines():
-        fields = line.split()
-        if len(fields) >= 5 and fields[-1] not in ("total", "syscall") and fields[3].isdigit():
-            counts[fields[-1]] = int(fields[3])
-    # Every transaction is received twice and has a send of its own to the client; a rewritten one may be sent in pieces.
-    received = counts.get("recvfrom", 0) + counts.get("read", 0) + counts.get("recvmsg", 0)
-    return counts, received
 
 
 def exact_syscalls(name, folder, postgres, mode, clients, workers=1):
@@ -221,41 +211,58 @@ def instructions(name, folder, postgres, mode, workers=1):
     return (points[1][1] - points[0][1]) / (points[1][0] - points[0][0])
 
 
-def cpu_per_transaction(pooler, mode, clients, seconds, zones=("UTC",)):
-    """Clients of several time zones share the servers: what each has SET has to be put right in most transactions."""
-    loads = [pgbench(pooler.port, mode, clients // len(zones), "-T", str(seconds), PGTZ=zone) for zone in zones]
-    time.sleep(1)  # logins are another row
-    before = pooler.cpu()
-    done = sum(transactions(load) for load in loads)
-    return (pooler.cpu() - before) / done * 1e6
+# pgbench's select, behind one SET for each client with a value of its own. Such a statement takes no parameter.
+def script_with_set(path, clients, statement):
+    own = "".join(f"\\if :client_id = {number}\n{statement.format(1000 + number)};\n\\endif\n" for number in range(clients))
+    path.write_text(f"\\if :fresh\n{own}\\set fresh 0\n\\endif\n\\set aid random(1, 100000)\nSELECT abalance FROM pgbench_accounts WHERE aid = :aid;\n")
+    return ("-D", "fresh=1", "-f", str(path))
 
 
-# What differs from one row of "kinds" to the next.
+def per_transaction(pooler, mode, clients, seconds, script):
+    """Microseconds of CPU and wake-ups, between the last login and the first logout."""
+    idle = pooler.counts()[0]
+    load = pgbench(pooler.port, mode, clients, "-T", str(seconds + clients // 500), script=script)
+    end = time.monotonic() + seconds + clients // 500 - 0.1
+    while pooler.counts()[0] < idle + 1000 and load.poll() is None:
+        time.sleep(0.1)
+    before = pooler.counts()
+    time.sleep(max(0.2, end - time.monotonic()))
+    done, cpu, wakeups = (now - then for now, then in zip(pooler.counts(), before))
+    transactions(load)
+    return cpu / done * 1e6, wakeups / done
+
+
+# What differs from one row of "kinds" to the next. All systems keep a client's application_name; only today's pgdba keeps its work_mem.
 KINDS = {
-    "16 clients": {}, "1,000 clients": {"clients": 1000}, "16 clients, two workers": {"workers": 2}, "16 clients, TLS": {"tls": True},
-    "16 clients, each has SET its time zone": {"zones": ("UTC", "Asia/Tokyo", "Europe/Berlin", "America/Caracas")},
+    "16 clients, plain": {}, "1,000 clients": {"clients": 1000}, "16 clients, two workers": {"workers": 2}, "16 clients, TLS": {"tls": True},
+    "16 clients, pgdba by the Unix socket": {"unix": True},
+    "16 clients, each has SET application_name": {"set": "SET application_name = 'client {}'"},
+    "16 clients, each has SET work_mem": {"set": "SET work_mem = {}"},
 }
 
 
-def kinds(systems, folder, postgres, options, row):
-    for kind, differs in KINDS.items():
-        made = {key: differs[key] for key in ("workers", "tls") if key in differs}
-        zones = differs.get("zones", ("UTC",))
+def kinds(chosen, systems, folder, postgres, options, row):
+    for kind, differs in chosen.items():
+        made = {key: differs[key] for key in ("workers", "tls", "unix") if key in differs}
+        clients = differs.get("clients", 16)
+        script = script_with_set(folder / "script", clients, differs["set"]) if "set" in differs else ("-S",)
         with contextlib.ExitStack() as all_of_them:
             poolers = {system: all_of_them.enter_context(Pooler(system, folder, postgres, **made)) for system in systems}
             for mode in ("simple", "prepared"):
-                found = {system: [] for system in systems}
-                for _ in range(options.repeat):
-                    for system in systems:
-                        found[system].append(cpu_per_transaction(poolers[system], mode, differs.get("clients", 16), options.seconds, zones))
+                # In turns, so that the machine's moods hit all.
+                rounds = [{system: per_transaction(poolers[system], mode, clients, options.seconds, script) for system in systems}
+                          for _ in range(options.repeat)]
                 for system in systems:
-                    row(f"CPU per transaction in µs, {mode}, {kind}", system, spread(found[system]))
+                    row(f"CPU per transaction in µs, {mode}, {kind}", system, spread([each[system][0] for each in rounds]))
+                    if "pgbouncer" in systems:
+                        row(f"CPU, PgBouncer = 1, {mode}, {kind}", system, spread([each[system][0] / each["pgbouncer"][0] for each in rounds], 2))
+                    row(f"wake-ups per transaction, {mode}, {kind}", system, spread([each[system][1] for each in rounds], 2))
 
 
-def latency(pooler, folder, seconds):
+def latency(pooler, folder, seconds, mode):
     """p50 and p99 in microseconds at 2,000 transactions a second."""
     logs = pathlib.Path(tempfile.mkdtemp(prefix="log-", dir=folder))
-    load = subprocess.Popen([f"{PG}/pgbench", "-h", "127.0.0.1", "-p", str(pooler.port), "-U", "postgres", "-S", "-n", "-M", "prepared", "-c", "32",
+    load = subprocess.Popen([f"{PG}/pgbench", "-h", "127.0.0.1", "-p", str(pooler.port), "-U", "postgres", "-S", "-n", "-M", mode, "-c", "32",
                              "-j", "1", "-R", "2000", "-T", str(seconds), "-l", f"--log-prefix={logs}/l", "postgres"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     transactions(load)
     # transaction log: client, number, latency with the schedule's lag, script, seconds, microseconds, lag: the lag is pgbench's own.
@@ -308,25 +315,35 @@ def connect_cost(pooler):
     return (pooler.cpu() - before) / done * 1e6
 
 
-def spread(values):
-    return f"{statistics.median(values):.1f} ({min(values):.1f} to {max(values):.1f})"
+def spread(values, digits=1):
+    return f"{statistics.median(values):.{digits}f} ({min(values):.{digits}f} to {max(values):.{digits}f})"
 
 
-def main():
+def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", default="syscalls,instructions,cpu,kinds,workers,latency,memory,connect")
     parser.add_argument("--repeat", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=5)
     parser.add_argument("--systems", default="pgdba,pgbouncer")
+    parser.add_argument("--kinds", default="", help="only the rows of `kinds` with one of these words in their name")
+    parser.add_argument("--released", metavar="PROGRAM", help="an earlier pgdba, for a column of its own")
     parser.add_argument("--json")
-    options = parser.parse_args()
+    return parser.parse_args()
+
+
+def main():
+    options = arguments()
     only, systems = options.only.split(","), options.systems.split(",")
     if os.geteuid() != 0:
         raise SystemExit("this needs root: PostgreSQL runs as postgres, PgBouncer in the Debian 13 tree")
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     folder = pathlib.Path(tempfile.mkdtemp(prefix="pgdba-pooler-bench-"))
     folder.chmod(0o755)
-    pwd.getpwnam("postgres")
+    # Where postgres may read them.
+    shutil.copy(os.environ.get("PGDBA_PROGRAM", ROOT / "bin" / "pgdba"), folder / "pgdba")
+    if options.released:
+        shutil.copy(options.released, folder / "released")
+        systems.append("released")
     postgres = Postgres(folder)
     results = {}
 
@@ -350,27 +367,22 @@ def main():
                 row(f"two workers: system calls, {mode}, 200 clients", "pgdba", f"{calls:.2f}")
                 row(f"two workers: user instructions, {mode}", "pgdba", f"{instructions('pgdba', folder, postgres, mode, workers=2):.0f}")
         if "kinds" in only:
-            kinds(systems, folder, postgres, options, row)
+            chosen = {kind: differs for kind, differs in KINDS.items() if any(word in kind for word in options.kinds.split(","))}
+            kinds(chosen, systems, folder, postgres, options, row)
+        if "cpu" in only:
+            kinds({"200 clients": {"clients": 200}}, systems, folder, postgres, options, row)
         poolers = {system: Pooler(system, folder, postgres) for system in systems}
         try:
-            if "cpu" in only:
-                for mode in ("simple", "prepared"):
-                    found = {system: [] for system in systems}
-                    for _ in range(options.repeat):  # in turns, so that the machine's moods hit both
-                        for system in systems:
-                            found[system].append(cpu_per_transaction(poolers[system], mode, 200, options.seconds))
-                    for system in systems:
-                        row(f"CPU per transaction in µs, {mode}, 200 clients", system, spread(found[system]))
-            if "latency" in only:
+            for mode in ("simple", "prepared") if "latency" in only else ():
                 found = {system: ([], []) for system in systems}
                 for _ in range(options.repeat):
                     for system in systems:
-                        p50, p99 = latency(poolers[system], folder, options.seconds)
+                        p50, p99 = latency(poolers[system], folder, options.seconds, mode)
                         found[system][0].append(p50)
                         found[system][1].append(p99)
                 for system in systems:
-                    row("latency at 2,000/s, p50 in µs", system, spread(found[system][0]))
-                    row("latency at 2,000/s, p99 in µs", system, spread(found[system][1]))
+                    row(f"latency at 2,000/s, {mode}, p50 in µs", system, spread(found[system][0]))
+                    row(f"latency at 2,000/s, {mode}, p99 in µs", system, spread(found[system][1]))
             if "connect" in only:
                 found = {system: [] for system in systems}
                 for _ in range(options.repeat):
