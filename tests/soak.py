@@ -56,7 +56,7 @@ class Soak:
         self.pooler = Pooler(folder, {"postgres": f"host=127.0.0.1 port={self.postgres.port}"}, '"postgres" ""\n"admin" ""\n', pool_mode="transaction",
                              default_pool_size=POOL, workers=options.workers, max_client_conn=500, max_prepared_statements=20, server_lifetime=45,
                              server_idle_timeout=20, server_login_retry=1, client_login_timeout=5, admin_users="admin", log_connections=0,
-                             log_disconnections=0, log_pooler_errors=0, stats_period=10)
+                             log_disconnections=0, log_pooler_errors=0, stats_period=10, server_socket_dirs="")
         self.lock = threading.Lock()
         self.counts = collections.Counter()  # what was done
         self.excused = collections.Counter()  # SQLSTATEs after terminations
@@ -460,7 +460,7 @@ class Administrator(threading.Thread):
         backends = "select pid from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid()"
         while not self.soak.over:
             self.soak.go_on.wait()
-            action = self.random.choice(["reload", "reload", "pause", "reconnect", "terminate", "terminate one", "show"])
+            action = self.random.choice(["reload", "reload", "pause", "reconnect", "terminate", "terminate one", "show", "one thread", "socket"])
             try:
                 if action == "reload":
                     if self.random.random() < 0.5:
@@ -473,6 +473,10 @@ class Administrator(threading.Thread):
                     self.soak.console("RESUME")
                 elif action == "reconnect":
                     self.soak.console("RECONNECT")
+                elif action == "one thread":  # this and the next last until a reload
+                    self.soak.console("SET workers_share_thread = 1")
+                elif action == "socket":
+                    self.soak.console(f"SET server_socket_dirs = '{self.soak.postgres.folder}'")
                 elif action == "show":
                     for table in ("POOLS", "CLIENTS", "SERVERS", "SOCKETS", "STATS", "TOTALS", "MEM", "LISTS"):
                         self.soak.console(f"SHOW {table}")

@@ -175,6 +175,8 @@ struct PoolerSettings {
   microseconds failover_hold_timeout{};     // how long clients are held while there is no primary
   microseconds switchover_drain_timeout{};  // how long transactions may finish in a planned switchover
   int32_t workers = 0;
+  bool workers_share_thread = false;
+  NameList server_socket_dirs;
   std::optional<Address> http_listen;  // host empty: every address
   // Not PgBouncer's: what a session has, in transaction mode
   SessionTracking session_tracking = SessionTracking::text;

@@ -220,6 +220,7 @@ const std::vector<SettingRow>& rows() {
       row<&S::server_reset_query>("server_reset_query", "DISCARD ALL", Y, E, "SQL that cleans up behind a client in session mode."),
       row<&S::server_reset_query_always>("server_reset_query_always", "0", Y, U, "Runs server_reset_query in the other pool modes, too."),
       row<&S::server_round_robin>("server_round_robin", "0", Y, U, "Servers take turns; else the one used last comes first."),
+      row<&S::server_socket_dirs>("server_socket_dirs", "", Y, U, "Folders with Unix sockets to use for servers on this host."),
       row<&S::server_tls13_ciphers>("server_tls13_ciphers", kUnset, Y, R, "Ciphers towards servers with TLS 1.3."),
       row<&S::server_tls_ca_file>("server_tls_ca_file", "", Y, E, "Authorities whose signature makes a server's certificate valid."),
       row<&S::server_tls_cert_file>("server_tls_cert_file", "", Y, E, "Certificate that servers are shown."),
@@ -254,6 +255,7 @@ const std::vector<SettingRow>& rows() {
       row<&S::user>("user", kUnset, N, E, "Who the process becomes when root starts it."),
       row<&S::verbose>("verbose", kUnset, Y, U, "How much more is logged; 0 is the usual."),
       row<&S::workers, 1, 64>("workers", "1", N, U, "Threads that share the work."),
+      row<&S::workers_share_thread>("workers_share_thread", "1", Y, R, "One thread serves all workers while there is little to do."),
   };
   return kRows;
 }

@@ -25,6 +25,12 @@ void Core::log_arrivals_of(Server& server) {
   for (const ArrivalLine& line : std::exchange(server.arrival.lines, {})) host_.log(line.level, line.names_it ? &server : nullptr, line.text);
 }
 
+// A member rejects everybody for some moments while its role changes. That is worth a warning only when it lasts.
+bool Core::is_at_gate(const Server& server, const Failure& failure) const {
+  if (server.pool->database->route == Route::fixed || !failure.text.starts_with("pg_hba.conf rejects")) return false;
+  return now_ - server.pool->gated_since.try_emplace(server.address, now_).first->second < kLogAgain;
+}
+
 // Whether the log has this failure of the last seconds; from now on it has.
 bool Core::is_logged(Pool& pool, const std::string& failure) const {
   if (pool.database->route == Route::fixed) return false;

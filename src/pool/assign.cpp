@@ -41,6 +41,7 @@ void Core::set_route(Route which, RouteState state) {
     if (newer) {
       pool.failure.reset();  // what failed with the old leader says nothing about the new one
       pool.logged_failures.clear();
+      pool.gated_since.clear();
       std::vector<Server*> old;
       for (ServerList* list : {&pool.idle, &pool.lent, &pool.busy, &pool.arriving}) {
         for (Server& server : *list) {
@@ -138,6 +139,8 @@ void Core::link(Server& server, Client& client) {
   server.client = &client;
   server.check.used = true;
   server.left.stranger = server.left.stranger || server.left.last_client != client.id || client.last_server != server.id;
+  // A view or an operator can draw from a sequence, which no text shows.
+  if (client.tracking == Tracking::server && server.left.last_client != 0) server.left.drawn = true;
   server.left.last_client = client.id;
   client.last_server = server.id;
   server.naming.own_unnamed = server.left.undone = false;
@@ -372,6 +375,7 @@ void Core::chore_done(Server& server) {
     return;
   }
   if (chore == Chore::verify) {
+    if (server.arrival.witness_port != 0) return witness_answered(server);
     if (std::string why = directory_.judge(server, server.arrival.row); !why.empty()) {
       login_failed(server, {.text = std::move(why), .sqlstate = "08006", .at = now_});
       return;

@@ -7,6 +7,7 @@
 
 #include <boost/intrusive/list.hpp>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -175,6 +176,7 @@ struct Leftovers {
   bool reset_due = false;                 // a session has ended there
   bool unclean = false;                   // somebody has left what the next client must not find
   bool stranger = false;                  // what it remembers of sequences is another client's
+  bool drawn = false;                     // by the texts it may remember anything of them
   bool undone = false;                    // a RESET may have taken what its client's startup packet has set
   uint64_t last_client = 0;               // its id
   Traces traces;                          // what the client's statements may have left since it was last known
@@ -186,6 +188,8 @@ struct Arrival {
   std::vector<std::optional<std::string>> row;  // what `verify` has answered
   std::vector<ArrivalLine> lines;               // not logged yet (log_arrival())
   bool failed_as_before = false;                // nothing new about it: the log stays as it is
+  uint32_t witness_pid = 0;                     // of its session over TCP (nearby.cpp)
+  uint16_t witness_port = 0;                    // 0: this is its first connection
 };
 
 // What may still be said when a server's connection ends.
@@ -276,11 +280,13 @@ struct Published {
   Moment oldest = 0;
 };
 
-// When a pool's servers were last closed on purpose.
+// Moments by which a pool opens, closes and cleans its servers.
 struct PoolTimes {
   Moment lifetime_ended_at = 0;
   Moment makes_way_until = 0;    // no server is opened before somebody asks for one
   Moment reconnected_at = 0;     // servers from before are not lent
+  Moment tcp_until = 0;          // a Unix socket has failed
+  Moment sequences_until = 0;    // its clients are expected to call lastval() or currval()
 };
 
 // Servers of one database entry under one identity.
@@ -300,6 +306,7 @@ struct Pool {
   Welcome welcome;
   std::optional<Failure> failure;  // of the last attempt to connect, when it failed
   std::vector<LoggedFailure> logged_failures;  // of the last seconds
+  std::map<std::string, Moment> gated_since;   // by address: pg_hba.conf has rejected each login there
   std::optional<KnownKeys> keys;  // with which the last login worked
   PoolShare* share = nullptr;    // null: there is only one worker
   Published shown;

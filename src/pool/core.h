@@ -61,6 +61,8 @@ struct Farewell {
   std::string_view reason = {};  // for the log, where the peer reads nothing or more
 };
 
+inline constexpr const char* kSwitchover = "a switchover";  // as RouteState::why
+
 // Whether servers of a route may be lent. Fixed routes are always open.
 struct RouteState {
   bool open = true;
@@ -234,7 +236,14 @@ class Core {
 
   // arrivals.cpp: what the log says of servers that are not in yet.
   void log_arrivals_of(Server& server);
+  bool is_at_gate(const Server& server, const Failure& failure) const;
   bool is_logged(Pool& pool, const std::string& failure) const;
+
+  // nearby.cpp: from TCP to the Unix socket.
+  bool go_nearby(Server& server);
+  void ask_for_witness(Server& server);
+  void witness_answered(Server& server);
+  void stay_with_tcp(Server& server, const std::string& why);
 
   // replication.cpp: connections with a server of their own.
   void admit_replication(Client& client, Pool& pool);
@@ -334,6 +343,8 @@ class Core {
   void note_part(Client& client, std::string_view part);
   void suspect(Client& client, Traces traces);
   void suspect_bound(Client& client, Traces traces, std::string_view values);
+  void note_sequence_question(Client& client) const;
+  [[nodiscard]] bool may_ask_sequences(const Client& client) const;
   void forget_sequences(Server& server, const Traces& traces);
   void discard_sequences(Server& server);
   [[nodiscard]] bool may_be_temporary(const Server& server) const;

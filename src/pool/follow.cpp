@@ -73,7 +73,7 @@ RouteState primary_route(const ClusterState& state, const Rules& rules) {
   route.term = state.number;
   route.fresh_until = state.fresh_until;
   route.open = state.known && state.leader_reachable && !switching;
-  if (!route.open) route.why = !state.known ? "the cluster is not known yet" : switching ? "a switchover" : "no leader";
+  if (!route.open) route.why = !state.known ? "the cluster is not known yet" : switching ? kSwitchover : "no leader";
   return route;
 }
 

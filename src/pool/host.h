@@ -45,6 +45,10 @@ class Host {
   virtual void log_first(Client& client) { static_cast<void>(client); }
   // Connects, with TLS as the target says. Core::server_connected() or server_lost() follows.
   virtual void connect(Server& server) = 0;
+  // If this server is on our host, it is connected anew by its Unix socket, as by connect(). The TCP connection stays
+  // open, unread, until end_witness() or close(). Returns our port of that one; 0: nothing has changed.
+  virtual uint16_t connect_nearby(Server& /*server*/) { return 0; }
+  virtual void end_witness(Server& /*server*/) {}
   // Sends CancelRequest with this server's key over a connection of its own; Core::cancel_sent() follows.
   virtual void send_cancel(Server& server) = 0;
   // Slow hashing on a helper thread (SCRAM: 4,096 rounds take milliseconds). Core::derived() follows.

@@ -119,8 +119,11 @@ bool Core::begin_requests(Client& client, const Walk& walk, bool starts_here) {
     batch_.pass(server.ours.preface);
     ++server.ours.hidden;
   }
-  // Who has asked once begins without another client's values, for no text tells whether an INSERT draws its own.
-  if (client.texts.asks_sequences && server.left.stranger && starts_here && client.pass == 0 && server.requests.clean()) [[unlikely]] discard_sequences(server);
+  // Who may ask begins without another client's values, for no text tells whether an INSERT draws its own.
+  if (server.left.stranger && (client.texts.asks_sequences || (server.left.drawn && may_ask_sequences(client))))
+      [[unlikely]] {
+    if (starts_here && client.pass == 0 && server.requests.clean()) discard_sequences(server);
+  }
   return true;
 }
 
@@ -234,7 +237,7 @@ Core::Step Core::take_query(Client& client, Walk& walk) {
 bool Core::suspect_query(Client& client, Traces traces) {
   Server& server = *client.server;
   if ((traces.kinds & trace::sequence) != 0) {
-    client.texts.asks_sequences = true;
+    note_sequence_question(client);
     if (server.left.stranger && !server.requests.empty()) {
       append_flush();
       server.naming.forgets = true;

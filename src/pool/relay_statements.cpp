@@ -283,7 +283,7 @@ Core::Step Core::rewrite_bind(Client& client, std::string_view message, size_t w
   if (use == Step::incomplete) return use;
   ++server.pool->stats.binds;
   if ((*statement)->traces.kinds != 0 && client.tracking != Tracking::off) suspect_bound(client, (*statement)->traces, parsed->rest);
-  if ((*statement)->draws) server.left.stranger = false;
+  if ((*statement)->draws) note_draw(server);
   const size_t names = parsed->portal.size() + 1 + parsed->statement.size() + 1;
   const size_t new_length = whole - 1 - names + parsed->portal.size() + 1 + kServerNameSize + 1;
   if (new_length > settings_.max_packet_size) return Step::lost;

@@ -17,8 +17,13 @@ inline std::string_view text_of(std::string_view message) {
 }
 
 // From here on the last value of a sequence may be the client's own.
+inline void note_draw(Server& server) {
+  server.left.stranger = false;
+  server.left.drawn = true;
+}
+
 inline void note_use(Server& server, std::string_view sql) {
-  if (server.left.stranger && may_draw(sql)) server.left.stranger = false;
+  if ((server.left.stranger || !server.left.drawn) && may_draw(sql)) note_draw(server);
 }
 
 }  // namespace pgdba::pool

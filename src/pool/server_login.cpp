@@ -73,6 +73,8 @@ size_t Core::server_login_input(Server& server, std::string_view in) {
         if (server.replication) {
           log_arrival(server, LogLevel::error, "S: login failed: " + severity + ": " + failure.text, false);
           server.close_reason = kLoginFailed;
+        } else if (is_at_gate(server, failure)) {
+          server.close_reason = "the server lets no clients in yet";
         } else {
           log_arrival(server, LogLevel::warning, "server login failed: " + severity + " " + failure.text, false);
           server.close_reason = failure.text;
@@ -201,6 +203,7 @@ void Core::logged_in(Server& server) {
   --server.pool->connecting;
   server.state = ServerState::busy;
   server.status = 'I';
+  if (server.arrival.witness_port != 0) return ask_for_witness(server);
   const bool physical = server.replication && server.client->physical;  // takes no SQL
   if (server.pool->database->route == Route::primary && settings_.rules.verify_first) {
     for (const auto& [name, value] : server.login->welcome) {
@@ -220,7 +223,9 @@ void Core::logged_in(Server& server) {
 void Core::accepted(Server& server) {
   Pool& pool = *server.pool;
   pool.failure.reset();
+  pool.gated_since.erase(server.address);
   if (server.replication) return replication_accepted(server);
+  if (go_nearby(server)) return;
   if (!pool.database->connect_query.empty()) {
     start_chore(server, Chore::connect_query, pool.database->connect_query);
     return;
@@ -247,6 +252,7 @@ void Core::new_server(Server& server) {
 
 void Core::login_failed(Server& server, Failure failure) {
   if (server.dead) return;
+  if (server.arrival.witness_port != 0) return stay_with_tcp(server, failure.text);
   Pool& pool = *server.pool;
   if (!failure.from_server) log_arrival(server, LogLevel::warning, failure.text);  // else it has been said
   server.arrival.failed_as_before = is_logged(pool, server.address + " " + failure.text);

@@ -21,6 +21,7 @@ namespace pgdba::pool {
 namespace {
 
 constexpr uint32_t kPins = trace::temporary | trace::channel | trace::cursor | trace::lock | trace::prepared | trace::library;
+constexpr Moment kExpectSequences = 3'600'000'000;  // an hour: one call by hand does not cost a pool for ever
 constexpr size_t kSeam = 15;  // as long as the longest word that is looked for
 
 // Each row: what kind it is of, a setting's name, its value. Everything is qualified, for the client's search_path counts. Values
@@ -132,11 +133,26 @@ void Core::suspect_bound(Client& client, Traces traces, std::string_view values)
   suspect(client, std::move(traces));
 }
 
+void Core::note_sequence_question(Client& client) const {
+  client.texts.asks_sequences = true;
+  client.pool->times.sequences_until = now_ + kExpectSequences;
+  if (client.pool->share != nullptr) client.pool->share->sequences_until = now_ + kExpectSequences;
+}
+
+// Of one that has not asked yet. The clients of a pool mostly run the same program, and with a connection for each
+// request every call is a first one. Only where our Query ends nothing of the client's.
+bool Core::may_ask_sequences(const Client& client) const {
+  const Pool& pool = *client.pool;
+  const Moment until = pool.share != nullptr ? pool.share->sequences_until.load() : pool.times.sequences_until;
+  if (now_ >= until && client.tracking != Tracking::server) return false;
+  return client.tracking != Tracking::off && client.server->status == 'I' && !client.server->naming.own_unnamed;
+}
+
 // Who asks for the last value of a sequence hears that nothing is known, instead of what another client's INSERT has got. This
 // goes first, also in front of what is prepared for the statement. For a Parse or a Bind.
 void Core::forget_sequences(Server& server, const Traces& traces) {
   if ((traces.kinds & trace::sequence) == 0) return;
-  server.client->texts.asks_sequences = true;
+  note_sequence_question(*server.client);
   Requests& requests = server.requests;
   if (!server.left.stranger || requests.skipping()) return;
   if (requests.clean()) return discard_sequences(server);
@@ -163,7 +179,7 @@ void Core::forget_sequences(Server& server, const Traces& traces) {
 void Core::discard_sequences(Server& server) {
   if (server.status == 'E') server.ours.discards = true;  // as one that has failed
   if (server.status == 'E' || server.pass != 0 || server.requests.skipping()) return;
-  server.left.stranger = server.naming.own_unnamed = false;
+  server.left.stranger = server.left.drawn = server.naming.own_unnamed = false;
   append_query_of("DISCARD SEQUENCES");
   ++server.ours.hidden;
 }

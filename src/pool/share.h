@@ -26,6 +26,7 @@ struct PoolShare {
   std::atomic<int> servers{0};  // of the pool, on all workers; the ledger's
   std::atomic<int> pinned{0};   // of these, kept by clients that need one for themselves
   std::atomic<uint32_t> losses{0};  // Pool::losses of all workers
+  std::atomic<int64_t> sequences_until{0};  // as in PoolTimes, for all workers
   size_t workers = 1;
 
   // Another worker with an idle server; `self` when there is none.

@@ -45,6 +45,7 @@ class Limits : public pool::Ledger {
   void set_most_logins(int most) { most_logins_ = most; }
   void connected() { ++connections_; }
   void disconnected() { --connections_; }
+  [[nodiscard]] int connections() const { return connections_; }
   [[nodiscard]] bool too_many_logins() const { return connections_ - clients() - consoles_ > most_logins_; }
 
   PeerPools peers;

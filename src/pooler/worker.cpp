@@ -26,19 +26,20 @@ namespace {
 constexpr size_t kBuffer = 65536;
 constexpr int kRounds = 8;                    // reads of one socket in a row, so that a fast one starves nobody
 constexpr int kHandshakes = 1;                // TLS steps in one round: each may take a millisecond from those who are in
-constexpr int64_t kTick = 333'000;            // microseconds
-constexpr int64_t kLinger = 5'000'000;        // for the last bytes of a connection that ends
+constexpr int64_t kLinger = 5'000'000;        // microseconds, for the last bytes of a connection that ends
 constexpr int64_t kAcceptPause = 5'000'000;   // without descriptors
 
 }  // namespace
 
-Worker::Worker(ClientDirectory& directory, Limits& limits, Resolver& resolver, const std::vector<std::unique_ptr<Worker>>& colleagues, size_t number)
+Worker::Worker(ClientDirectory& directory, Limits& limits, Resolver& resolver,
+               const std::vector<std::unique_ptr<Worker>>& colleagues, size_t number)
     : directory_(directory),
       limits_(limits),
       resolver_(resolver),
       colleagues_(colleagues),
       number_(number),
-      epoll_(::epoll_create1(EPOLL_CLOEXEC)),
+      own_epoll_(::epoll_create1(EPOLL_CLOEXEC)),
+      epoll_(own_epoll_),
       wakeup_(::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)),
       core_(*this, directory, limits, directory.settings(), statement_digest, number),
       helpers_(4),
@@ -51,11 +52,16 @@ Worker::~Worker() {
   helpers_.close();
   patient_helpers_.close();
   for (Socket* socket : sockets_) delete socket;
-  ::close(epoll_);
+  ::close(own_epoll_);
 }
 
 void Worker::add(Socket& socket) {
   sockets_.insert(&socket);
+  socket.worker = static_cast<uint8_t>(number_);
+  watch(socket);
+}
+
+void Worker::watch(Socket& socket) {
   epoll_event event{};
   event.events = EPOLLIN | EPOLLRDHUP | EPOLLET;
   // Room to send: to see a connection made; to clients it is of interest only once something did not fit (Socket::await_room).
@@ -109,46 +115,6 @@ void Worker::run_posted() {
     work.swap(posted_);
   }
   for (const auto& each : work) each();
-}
-
-void Worker::run() {
-  std::array<epoll_event, 256> events;
-  int64_t next_tick = net::boot_now_us() + kTick;
-  while (!stopping_) {
-    int64_t now = net::boot_now_us();
-    int64_t wait_us = again_.empty() ? std::max<int64_t>(0, next_tick - now) : 0;
-    if (!held_.empty()) wait_us = std::min<int64_t>(wait_us, 1000);
-    const int count = ::epoll_wait(epoll_, events.data(), static_cast<int>(events.size()), static_cast<int>((wait_us + 999) / 1000));
-    now = net::boot_now_us();
-    core_.set_now(now);
-    handshakes_ = 0;
-    for (int i = 0; i < count; ++i) {
-      auto& socket = *static_cast<Socket*>(events[static_cast<size_t>(i)].data.ptr);
-      if (!socket.dead && !socket.leaving) on_event(socket, events[static_cast<size_t>(i)].events);
-    }
-    if (!again_.empty()) {
-      std::vector<Socket*> again;
-      again.swap(again_);
-      for (Socket* socket : again) {
-        socket->queued = false;
-        if (socket->dead || socket->leaving || socket->closing) continue;
-        if (socket->kind == Kind::listener) accept_clients(*socket);
-        else if (socket->wanted) read(*socket);
-      }
-    }
-    if (now >= next_tick) {
-      next_tick = now + kTick;
-      core_.tick();
-      directory_.tick(now);
-      if (console_ != nullptr) console_->tick(*this);
-      expire();
-    }
-    if (!held_.empty()) let_held_go(false);
-    if (!departures_.empty()) depart();
-    core_.tidy();
-    for (Socket* socket : graves_) delete socket;
-    graves_.clear();
-  }
 }
 
 void Worker::on_event(Socket& socket, uint32_t events) {
@@ -325,6 +291,7 @@ void Worker::want_input(pool::Conn& of, bool wanted) {
 
 void Worker::close(pool::Conn& conn) {
   waiting_.erase(conn.id);
+  if (!conn.is_client) end_witness(static_cast<pool::Server&>(conn));
   if (conn.is_client && console_ != nullptr && static_cast<pool::Client&>(conn).state == pool::ClientState::console) {
     console_->closed(*this, static_cast<pool::Client&>(conn));
   }

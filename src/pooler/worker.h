@@ -1,9 +1,11 @@
 // One thread of the pooler: its sockets, its part of the pooling core, one epoll.
 //
 // Carries out what the core asks (pool/host.h) and reports what happens. Nothing here decides who gets which server.
-// Invariant: the thread never waits but in epoll_wait; names are looked up and passwords hashed by helper threads, whose
-// answers come in through post().
+// Invariant: the thread never waits but in epoll_wait; names are looked up and passwords hashed by helper threads,
+// whose answers come in through post(). "Its thread" is the first worker's while its own rests (crew.h).
 #pragma once
+
+#include <sys/socket.h>
 
 #include <array>
 #include <atomic>
@@ -12,7 +14,6 @@
 #include <mutex>
 #include <optional>
 #include <string>
-#include <sys/socket.h>
 #include <unordered_map>
 #include <unordered_set>
 #include <vector>
@@ -20,6 +21,7 @@
 #include "conf/ip_range.h"
 #include "net/helpers.h"
 #include "pool/core.h"
+#include "pooler/crew.h"
 #include "pooler/loop/socket.h"
 
 namespace pgdba::conf {
@@ -104,6 +106,8 @@ class Worker : public pool::Host {
   void want_input(pool::Conn& of, bool wanted) override;
   void close(pool::Conn& conn) override;
   void connect(pool::Server& server) override;
+  uint16_t connect_nearby(pool::Server& server) override;
+  void end_witness(pool::Server& server) override;
   void send_cancel(pool::Server& server) override;
   void derive_scram_keys(pool::Conn& for_whom, std::string_view password, const wire::ScramChallenge& challenge) override;
   void start_tls(pool::Client& client) override;
@@ -124,6 +128,12 @@ class Worker : public pool::Host {
   [[nodiscard]] bool logs_debug() const override;
 
  private:
+  void end_round(bool ticks);
+  void choose_thread();
+  void take_crew();
+  void dismiss_crew();
+  void move_sockets(int epoll);
+  void watch(Socket& socket);
   void on_event(Socket& socket, uint32_t events);
   void accept_clients(Socket& listener);
   void welcome(int fd, const sockaddr_storage& peer);
@@ -154,7 +164,10 @@ class Worker : public pool::Host {
   const size_t number_;
   Console* console_ = nullptr;
   ProcessControl* process_ = nullptr;
-  int epoll_;
+  Crew crew_;                             // only the first worker's is used
+  std::vector<Worker*> on_thread_{this};  // whose rounds its own thread does
+  const int own_epoll_;
+  int epoll_;  // of the thread that does its rounds
   int wakeup_;
   pool::Core core_;
   net::Helpers helpers_;
@@ -179,6 +192,7 @@ class Worker : public pool::Host {
   std::vector<Departure> departures_;
   std::unordered_set<Socket*> sockets_;
   std::unordered_map<uint64_t, pool::Conn*> waiting_;   // connections that a helper works for
+  std::unordered_map<uint64_t, std::unique_ptr<Socket>> witnesses_;  // by the server's id
   struct Cancel {
     uint64_t id = 0;    // of the server that it is for, or of the client that asked
     int peer = 0;       // the peer's number, if it goes to one

@@ -24,10 +24,10 @@ def postgres():
         yield server
 
 
-@pytest.fixture(scope="module", params=[1, 2], ids=["one worker", "two workers"])
+@pytest.fixture(scope="module", params=[{}, {"workers": 2}, {"workers": 2, "workers_share_thread": 1}], ids=["one worker", "two workers", "on one thread"])
 def pooler(postgres, request):
     with open_folder() as folder:
-        started = Pooler(folder, {"*": f"host=127.0.0.1 port={postgres.port}"}, pool_mode="transaction", default_pool_size=5, workers=request.param,
+        started = Pooler(folder, {"*": f"host=127.0.0.1 port={postgres.port}"}, pool_mode="transaction", default_pool_size=5, **request.param,
                          ignore_startup_parameters="extra_float_digits").start()
         yield started
         assert started.running(), started.logged()

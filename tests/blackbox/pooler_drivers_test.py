@@ -111,7 +111,7 @@ class Programs:
         self.postgres, self.folder, self.password = postgres, folder, password
         self.commands, self.expected = {}, {}
 
-    def run(self, driver, port, meanwhile=lambda: None):
+    def run(self, driver, port, meanwhile=lambda running: None):
         """What the copies print, side by side. `meanwhile` is called while they run: the place for a leader change."""
         if driver not in self.commands:
             make, file = DRIVERS[driver]
@@ -124,9 +124,9 @@ class Programs:
             url = f"jdbc:postgresql://{where}?user=postgres&password={self.password}"
         environment = {**os.environ, "PATH": f"{BIN}:{os.environ['PATH']}", "LC_ALL": "C.UTF-8", "TZ": "UTC", "NODE_NO_WARNINGS": "1"}
         running = [subprocess.Popen([*self.commands[driver], url, number], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, cwd=self.folder,
-                                    env=environment) for number in COPIES]
+                                    env=environment, process_group=0) for number in COPIES]
         try:
-            meanwhile()
+            meanwhile(running)
             return [[*each.communicate(timeout=100)[0].splitlines(), f"exit code {each.returncode}"] for each in running]
         finally:
             for each in running:

@@ -218,7 +218,7 @@ def test_the_shorter_limit_ends_the_wait_for_a_leader(cluster, folder, hold, wai
                 process.send(signal.SIGCONT)
         assert re.search(text, str(told.value)) and known.broken, told.value  # the SQLSTATE, which psycopg loses: unit_pool
         assert waited >= 4, waited
-        assert len(notices) == 1 and "the primary is being moved (" in notices[0] and "waits for it, at most 4 s" in notices[0], notices
+        assert len(notices) == 1 and "no primary is available (" in notices[0] and "waits for it, at most 4 s" in notices[0], notices
         early.close()
     cluster.wait_healthy()
 
@@ -328,26 +328,92 @@ def as_good_with_a_move(name, wanted, got):
     return drivers.as_good(name, wanted, got) or (TIED.search(name) is not None and ended is not None and got[:ended] == wanted[:ended])
 
 
-@pytest.mark.parametrize("driver", [pytest.param(name, marks=[] if name == "psycopg 3" else [pytest.mark.long]) for name in drivers.DRIVERS])
-def test_drivers_do_not_notice_switchovers(cluster, driver):
-    """Two copies of each driver's program print what they print without the pooler, while the primary moves twice."""
+def run_driver(cluster, driver, meanwhile, good, **settings):
+    """Two copies of its program print what they print without the pooler."""
     with open(cluster.endpoints.passfile) as file:
         password = next(line.strip().rsplit(":", 1)[1] for line in file if ":postgres:" in line)
     primary = Primary(cluster)
     with contextlib.suppress(psycopg.errors.DuplicateObject):
         primary.sql(drivers.ROLES)
+    with open_folder() as folder, another_pooler(cluster, folder, **settings) as endpoints, \
+            psycopg.connect(endpoints.conninfo(), dbname="pgbouncer", password=password, autocommit=True, prepare_threshold=None,
+                            row_factory=psycopg.rows.dict_row) as console:
+        programs = drivers.Programs(primary, folder, password)
+        expected = programs.expect(driver)
+        for wanted, got in zip(expected, programs.run(driver, endpoints.ports[0], lambda running: meanwhile(running, console))):
+            different = drivers.differences(wanted, got, good)
+            assert not different, different
 
-    def move():
+
+@pytest.mark.parametrize("driver", [pytest.param(name, marks=[] if name == "psycopg 3" else [pytest.mark.long]) for name in drivers.DRIVERS])
+def test_drivers_do_not_notice_switchovers(cluster, driver):
+    def move(running, console):
         for _ in range(2):
             time.sleep(0.7)
             switch_over(cluster)
 
-    with open_folder() as folder, another_pooler(cluster, folder) as endpoints:
-        programs = drivers.Programs(primary, folder, password)
-        expected = programs.expect(driver)
-        for wanted, got in zip(expected, programs.run(driver, endpoints.ports[0], move)):
-            different = drivers.differences(wanted, got, as_good_with_a_move)
-            assert not different, different
+    run_driver(cluster, driver, move, as_good_with_a_move)
+
+
+@contextlib.contextmanager
+def stopped_between_transactions(running, console):
+    """The programs go on in steps until they have done a dozen transactions, among them their SETs, and none has a server."""
+    def send(number):
+        for each in running:
+            os.killpg(each.pid, number)
+
+    def step():
+        send(signal.SIGCONT)
+        time.sleep(0.003)
+        send(signal.SIGSTOP)
+        if sum(row["total_xact_count"] for row in console.execute("show stats") if row["database"] == "postgres") < 12:
+            return False
+        time.sleep(0.1)  # for what is under way
+        return not any(row["sv_active"] or row["cl_waiting"] for row in console.execute("show pools"))
+
+    try:
+        wait_until("a moment between transactions", 60, step, every=0)
+        assert all(each.poll() is None for each in running)
+        yield
+    finally:
+        send(signal.SIGCONT)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("driver", drivers.DRIVERS)
+def test_drivers_do_not_notice_a_kill_between_their_transactions(cluster, driver):
+    """They go on while nobody leads. A transaction in flight would fail, which no direct run can be compared with."""
+    old = cluster.primary()
+
+    def kill(running, console):
+        with stopped_between_transactions(running, console):
+            # A crash lets sequences jump and may lose what no replica has: neither is the pooler's doing.
+            old.sql("select count(setval(format('%I.%I', schemaname, sequencename), last_value)) from pg_sequences")
+            [end] = old.sql("select pg_current_wal_lsn()")
+            for replica in cluster.replicas():
+                wait_until("a replica has it all", 20, lambda: replica.sql(f"select pg_last_wal_replay_lsn() >= '{end}'") == ("t",))
+            cluster.act("kill", old.name)
+
+    run_driver(cluster, driver, kill, drivers.as_good, query_wait_notify=0, workers=2, workers_share_thread=0)
+    assert cluster.primary() is not old
+    cluster.act("start", old.name)
+    cluster.wait_healthy()
+
+
+def test_unix_sockets_follow_the_primary(cluster, folder):
+    folders = ",".join(node.sql("show unix_socket_directories")[0].replace('"', "") for node in [cluster.primary(), *cluster.replicas()])
+    with another_pooler(cluster, folder, server_socket_dirs=folders) as endpoints, psycopg.connect(endpoints.conninfo(), autocommit=True) as client:
+        where = "select inet_client_addr(), current_setting('port')::int"
+        assert client.execute(where).fetchone() == (None, cluster.primary().port)
+        with Traffic(endpoints, writers=8) as journal:
+            wait_until("writes", 30, lambda: journal.count("ok") > 64)
+            switch_over(cluster)
+            journal.settle()
+        assert journal.errors() == []
+        assert client.execute(where).fetchone() == (None, cluster.primary().port)
+    with open(os.path.join(folder, "second.log")) as log:
+        assert "pg_hba.conf rejects" not in log.read()
+    cluster.wait_healthy()
 
 
 def test_reads_go_to_replicas_and_survive_the_loss_of_one(cluster):

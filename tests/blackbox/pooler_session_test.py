@@ -96,6 +96,8 @@ STORIES = {
     "lastval in a pipeline": story(DRAW, ("b", [parse("", "begin"), bind(""), execute(), parse("", "select lastval()"), *run("")])),
     "lastval in a failed transaction": story(DRAW, *by("b", "begin", "select 1/0", "select lastval()", "rollback", "select lastval()")),
     "lastval of who has asked before": story(("b", "select lastval()"), DRAW, *by("b", "insert into plain values (1)", "select lastval()")),
+    "first lastval where another has asked": story(DRAW, ("a", "select lastval() > 0"), *by("b", "insert into plain values (1)", "select lastval()")),
+    "first lastval where the server is asked": story(DRAW, *by("b", "insert into plain values (1)", "select lastval()"), session_tracking="server"),
     "lastval of one's own": story(DRAW, *by("b", "begin; insert into numbered default values", "select lastval() = max(id) from numbered")),
     "executed setting": story(*by("a", "prepare p as select set_config('work_mem', '1MB', false)", "execute p", "deallocate p"), *both(show("work_mem"))),
     "executed name": story(*by("a", "prepare p as select set_config($1, 'v', false)", "execute p('app.x')", "deallocate p"), *both(show("app.x"))),
@@ -151,6 +153,14 @@ def test_two_clients_hear_what_they_hear_directly(pooler, postgres, name):
     steps, startups, settings = STORIES[name]
     direct = list(told(postgres.port, steps, startups))
     assert list(told(pooler(**settings).port, steps, startups)) == direct
+
+
+def test_a_custom_setting_of_another_client_is_empty_and_not_null(pooler):
+    """A limit that the manual names: PostgreSQL keeps the name for as long as the connection lasts."""
+    with two(pooler()) as (a, b):
+        assert shown(b, "app.x") is None
+        a.execute("set app.x = 1")
+        assert shown(b, "app.x") == ""
 
 
 def test_a_name_that_is_computed_never_has_an_older_value(pooler):

@@ -52,6 +52,7 @@ struct Socket {
   [[nodiscard]] std::string tls_text() const { return tls == nullptr || handshake ? std::string() : tls->text(); }
 
   const Kind kind;
+  uint8_t worker = 0;  // whose it is
   const int fd;
   int epoll = -1;             // where it is registered; -1: not yet
   bool room_awaited = false;  // epoll tells when there is room to send

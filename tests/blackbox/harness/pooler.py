@@ -118,6 +118,8 @@ class Pooler(Server):
 
     def write(self, **changes):
         self.settings |= changes
+        if "workers" in self.settings:  # a test has too few clients to get a thread for each by itself
+            self.settings.setdefault("workers_share_thread", 0)
         lines = [f"{name} = {value}" for name, value in self.settings.items() if value is not None]
         databases = [f"{name} = {text}" for name, text in self.databases.items()]
         self.put(self.file, "\n".join(["[databases]", *databases, "[pgbouncer]", *lines, self.more, ""]))

@@ -614,6 +614,20 @@ TEST_F(PoolArrivals, a_login_that_fails_again_and_again_is_said_once) {
                                                 "closing because: the database system is starting up"}));
 }
 
+// Each ordinary failover left a warning that sent people to their pg_hba.conf.
+TEST_F(PoolArrivals, a_closed_gate_is_a_warning_only_when_it_lasts) {
+  const auto reject = [&](Server& server) {
+    const std::string name = FakeHost::of(server).name;
+    rig.step(name + "! connected");
+    rig.step(name + ": F(28000,pg_hba.conf rejects connection)");
+  };
+  logged();
+  fail_for(4000, reject);
+  EXPECT_EQ(logged(), std::vector<std::string>{"closing because: the server lets no clients in yet"});
+  fail_for(2000, reject);
+  EXPECT_EQ(logged().at(0), "server login failed: FATAL pg_hba.conf rejects connection");
+}
+
 // Who waits for the server finds in the log where it is, whatever was left out before.
 TEST_F(PoolArrivals, a_server_that_gets_in_is_said) {
   refuse_for(500, "connect failed: Connection refused");

@@ -732,7 +732,7 @@ TEST_F(Features, HeldClientsAreTold) {
   const std::string notice = take(client);
   EXPECT_EQ(types(notice), "N");
   EXPECT_EQ(last_error(notice, 'N').text,
-            "the primary is being moved (no leader): the statement waits for it, at most 20 s");
+            "no primary is available (no leader): the statement waits for it, at most 20 s");
   pass(12s);
   EXPECT_FALSE(client.dead);
   pass(2s);
@@ -768,7 +768,8 @@ TEST_F(Features, TheShorterOfTheTwoLimitsEndsTheHold) {
     pass(6s);
     const std::string notice = take(client);
     EXPECT_EQ(types(notice), "N");
-    EXPECT_EQ(last_error(notice, 'N').text, "the primary is being moved (no leader): the statement waits for it" + std::string(row.notice));
+    EXPECT_EQ(last_error(notice, 'N').text,
+              "no primary is available (no leader): the statement waits for it" + std::string(row.notice));
     pass(1s);
     EXPECT_EQ(take(client), "") << "told once";
     pass(2s);

@@ -179,8 +179,8 @@ TEST(PoolSession, is_the_clients_own) {
        1: C(DISCARD SEQUENCES) Z(I) 1 Z(I)
        > a: 1 Z(I)
        b: Q(select nextval('s'))
-       > 1: Q(select nextval('s'))
-       1: D(b1) C(SELECT 1) Z(I)
+       > 1: Q(DISCARD SEQUENCES) Q(select nextval('s'))
+       1: C(DISCARD SEQUENCES) Z(I) D(b1) C(SELECT 1) Z(I)
        > b: D(b1) C(SELECT 1) Z(I)
        a: B(,) E S
        > 1: Q(DISCARD SEQUENCES) P(,select lastval()) B(,) E S
