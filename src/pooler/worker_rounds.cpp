@@ -25,7 +25,7 @@ int64_t process_cpu_us() {
 }  // namespace
 
 void Worker::run() {
-  std::array<epoll_event, 256> events;
+  std::array<epoll_event, 256> events{};
   int64_t next_tick = 0;
   while (!stopping_) {
     int64_t wait_us = std::max<int64_t>(0, next_tick - net::boot_now_us());
