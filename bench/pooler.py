@@ -24,13 +24,15 @@ import sys
 import tempfile
 import time
 
+import psycopg
+
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT / "tests" / "blackbox"))
 from harness import tree  # noqa: E402
-from harness.wire import Wire  # noqa: E402
 
 PG = "/usr/lib/postgresql/15/bin"
 POOL = 16
+TURN = 0.25  # seconds
 GOALS = {
     "syscalls": "≤ 4.2", "instructions simple": "≤ 1,800", "instructions prepared": "≤ 3,000", "cpu simple": "≤ 0.8 × PgBouncer",
     "cpu prepared": "≤ 0.65 × PgBouncer", "workers": "within 10 % of one worker", "latency": "≤ PgBouncer",
@@ -140,8 +142,9 @@ stats_users = postgres
 
     def counts(self):
         """Transactions, seconds of CPU and wake-ups so far."""
-        with Wire(self.port, "postgres", "pgbouncer") as console:
-            done = sum(int(row["total_xact_count"]) for row in console.table("show stats"))
+        with psycopg.connect(host="127.0.0.1", port=self.port, user="postgres", dbname="pgbouncer", autocommit=True,
+                             row_factory=psycopg.rows.dict_row) as console:
+            done = sum(int(row["total_xact_count"]) for row in console.execute("show stats"))
         threads = [path.read_text() for path in pathlib.Path(f"/proc/{self.pid}/task").glob("*/status")]
         return done, self.cpu(), sum(int(re.search(r"^voluntary_ctxt_switches:\s+(\d+)", text, re.M).group(1)) for text in threads)
 
@@ -218,18 +221,32 @@ def script_with_set(path, clients, statement):
     return ("-D", "fresh=1", "-f", str(path))
 
 
-def per_transaction(pooler, mode, clients, seconds, script):
-    """Microseconds of CPU and wake-ups, between the last login and the first logout."""
+@contextlib.contextmanager
+def stopped_load(pooler, mode, clients, script):
+    """A pgbench whose clients are all in and at work, stopped."""
     idle = pooler.counts()[0]
-    load = pgbench(pooler.port, mode, clients, "-T", str(seconds + clients // 500), script=script)
-    end = time.monotonic() + seconds + clients // 500 - 0.1
-    while pooler.counts()[0] < idle + 1000 and load.poll() is None:
-        time.sleep(0.1)
-    before = pooler.counts()
-    time.sleep(max(0.2, end - time.monotonic()))
-    done, cpu, wakeups = (now - then for now, then in zip(pooler.counts(), before))
-    transactions(load)
-    return cpu / done * 1e6, wakeups / done
+    with pgbench(pooler.port, mode, clients, "-T", "3600", script=script) as load:
+        try:
+            while pooler.counts()[0] < idle + 3000 and load.poll() is None:
+                time.sleep(0.1)
+            load.send_signal(signal.SIGSTOP)
+            yield load
+            load.send_signal(signal.SIGALRM)  # its time is up
+            load.send_signal(signal.SIGCONT)
+            transactions(load)
+        finally:
+            load.kill()
+
+
+def one_round(poolers, loads, seconds):
+    """Microseconds of CPU and wake-ups per transaction, by system. They take short turns, so that the machine's moods hit all alike."""
+    before = {system: pooler.counts() for system, pooler in poolers.items()}
+    for load in loads * round(seconds / TURN):
+        load.send_signal(signal.SIGCONT)
+        time.sleep(TURN)
+        load.send_signal(signal.SIGSTOP)
+    spent = {system: [now - then for now, then in zip(pooler.counts(), before[system])] for system, pooler in poolers.items()}
+    return {system: (cpu / done * 1e6, wakeups / done) for system, (done, cpu, wakeups) in spent.items()}
 
 
 # What differs from one row of "kinds" to the next. All systems keep a client's application_name; only today's pgdba keeps its work_mem.
@@ -249,9 +266,9 @@ def kinds(chosen, systems, folder, postgres, options, row):
         with contextlib.ExitStack() as all_of_them:
             poolers = {system: all_of_them.enter_context(Pooler(system, folder, postgres, **made)) for system in systems}
             for mode in ("simple", "prepared"):
-                # In turns, so that the machine's moods hit all.
-                rounds = [{system: per_transaction(poolers[system], mode, clients, options.seconds, script) for system in systems}
-                          for _ in range(options.repeat)]
+                with contextlib.ExitStack() as running:
+                    loads = [running.enter_context(stopped_load(pooler, mode, clients, script)) for pooler in poolers.values()]
+                    rounds = [one_round(poolers, loads, options.seconds) for _ in range(options.repeat)]
                 for system in systems:
                     row(f"CPU per transaction in µs, {mode}, {kind}", system, spread([each[system][0] for each in rounds]))
                     if "pgbouncer" in systems:
@@ -263,7 +280,8 @@ def latency(pooler, folder, seconds, mode):
     """p50 and p99 in microseconds at 2,000 transactions a second."""
     logs = pathlib.Path(tempfile.mkdtemp(prefix="log-", dir=folder))
     load = subprocess.Popen([f"{PG}/pgbench", "-h", "127.0.0.1", "-p", str(pooler.port), "-U", "postgres", "-S", "-n", "-M", mode, "-c", "32",
-                             "-j", "1", "-R", "2000", "-T", str(seconds), "-l", f"--log-prefix={logs}/l", "postgres"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+                             "-j", "1", "-R", "2000", "-T", str(seconds), "-l", f"--log-prefix={logs}/l", "postgres"],
+                            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     transactions(load)
     # transaction log: client, number, latency with the schedule's lag, script, seconds, microseconds, lag: the lag is pgbench's own.
     times = sorted(int(fields[2]) - int(fields[6]) for path in logs.iterdir() for fields in map(str.split, path.read_text().splitlines()))
