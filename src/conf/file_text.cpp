@@ -32,7 +32,7 @@ void append(std::string& out, uint32_t code) {
 
 std::string from_utf16(std::string_view bytes, bool big) {
   std::string out;
-  const auto unit = [&](size_t at) -> uint32_t { return big ? byte(bytes, at) << 8 | byte(bytes, at + 1) : byte(bytes, at + 1) << 8 | byte(bytes, at); };
+  const auto unit = [&](size_t at) { return uint32_t{byte(bytes, big ? at : at + 1)} << 8 | byte(bytes, big ? at + 1 : at); };
   for (size_t at = 0; at + 1 < bytes.size(); at += 2) {
     uint32_t code = unit(at);
     const bool first_half = code >= 0xD800 && code < 0xDC00 && at + 3 < bytes.size();
