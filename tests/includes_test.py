@@ -24,7 +24,7 @@ MAY = {
     "pooler": "pool dcs conf net wire model base",
     "local": "pg dcs conf net wire model base",
     "node": "local pg dcs conf net wire model base",
-    "backup": "local pg net wire model base",
+    "backup": "node local pg net wire model base",
     "cli": "backup doctor node local dcs conf net wire model base",
     "sim": "ha pool wire model base",
 }

@@ -32,10 +32,10 @@ RUN groupadd -r -g 999 postgres && useradd -r -u 999 -g postgres -d /var/lib/pos
  && apt-get update && apt-get install -y --no-install-recommends tini $LIBRARIES postgresql-common \
  && if [ "$(apt-cache policy postgresql-$PG_MAJOR | sed -n 's/.*Candidate: //p')" = "" ]; then \
       apt-get install -y --no-install-recommends ca-certificates && /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y; fi \
- && apt-get install -y --no-install-recommends postgresql-$PG_MAJOR \
+ && apt-get install -y --no-install-recommends postgresql-$PG_MAJOR pgbackrest ca-certificates \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /usr/share/doc /usr/share/man /usr/share/locale \
       /usr/lib/postgresql/*/lib/bitcode /usr/lib/postgresql/*/lib/llvmjit* /usr/lib/*/libLLVM* \
- && install -d -o postgres -g postgres -m 0700 /var/lib/postgresql /run/pgdba && install -d -o postgres -g postgres /run/postgresql
+ && install -d -o postgres -g postgres -m 0700 /var/lib/postgresql /run/pgdba /backup && install -d -o postgres -g postgres /run/postgresql
 COPY --from=binary /pgdba /usr/local/bin/pgdba
 COPY deployments/docker/entrypoint.sh /usr/local/bin/entrypoint
 COPY deployments/docker/healthy.sh /usr/local/bin/healthy

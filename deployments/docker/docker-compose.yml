@@ -137,7 +137,7 @@ services:
     ports:
       - "127.0.0.1:${PG_PRIMARY_PORT:-5432}:5432"
       - "127.0.0.1:${PG_PRIMARY_REST_PORT:-8008}:8008"
-    volumes: [pg-primary-data:/var/lib/postgresql]
+    volumes: [pg-primary-data:/var/lib/postgresql, backup:/backup]
 
   pg-replica-1:
     <<: *node
@@ -147,7 +147,7 @@ services:
     ports:
       - "127.0.0.1:${PG_REPLICA_1_PORT:-5433}:5432"
       - "127.0.0.1:${PG_REPLICA_1_REST_PORT:-8009}:8008"
-    volumes: [pg-replica-1-data:/var/lib/postgresql]
+    volumes: [pg-replica-1-data:/var/lib/postgresql, backup:/backup]
 
   pg-replica-2:
     <<: *node
@@ -157,7 +157,7 @@ services:
     ports:
       - "127.0.0.1:${PG_REPLICA_2_PORT:-5434}:5432"
       - "127.0.0.1:${PG_REPLICA_2_REST_PORT:-8010}:8008"
-    volumes: [pg-replica-2-data:/var/lib/postgresql]
+    volumes: [pg-replica-2-data:/var/lib/postgresql, backup:/backup]
 
   pgbouncer:
     <<: *image
@@ -208,6 +208,7 @@ networks:
     driver: bridge
 
 volumes:
+  backup:
   etcd1-data:
   etcd2-data:
   etcd3-data:

@@ -7,10 +7,12 @@
 
 #include "agent/cluster_record.h"
 #include "agent/own_metrics.h"
+#include "agent/replacement.h"
 #include "agent/status.h"
 #include "agent/ui/film_file.h"
 #include "base/version.h"
 #include "net/log.h"
+#include "pg/processes.h"
 
 namespace pgdba::agent {
 
@@ -62,6 +64,7 @@ Agent::Agent(Parts parts)
       hands_({loop_, store_, watch_, local_, peers_, prefix_, dynamic_}),
       lanes_(hands_, [this] { wake_.notify(); }),
       run_id_(std::move(parts.run_id)),
+      backups_(loop_, *this, local_),
       api_(loop_, *this),
       site_(loop_, *this, api_, film_) {
   hands_.on_exit = [this](int code) { exit_code_ = code; };
@@ -70,6 +73,7 @@ Agent::Agent(Parts parts)
     if (auto waiting = orders_.answers.find(answer.request); waiting != orders_.answers.end()) waiting->second = answer;
     changed_.notify();
   };
+  watch_.follow(kReplacementKey);
 }
 
 Agent::~Agent() = default;
@@ -90,6 +94,7 @@ Task<int> Agent::run() {
     co_await watching.stop();
     co_return 1;
   }
+  if (orders_.replaced && !pg::living_postmaster(local_.settings().layout)) exit_code_ = 0;
   if (exit_code_) {
     co_await watching.stop();
     co_return *exit_code_;
@@ -109,7 +114,8 @@ Task<int> Agent::run() {
   while (local_.reading().measured_at == BootTime{} && !exit_code_) co_await wake_.wait_for(1s);
   render_files();  // the settings may have changed while no agent ran
   net::Job configuring = loop_.start(dynamic_.run(), "dynamic configuration");
-  net::Job looking = loop_.start(watch_surroundings(), "disks and backups");
+  net::Job looking = loop_.start(watch_surroundings(), "disks");
+  net::Job backing_up = loop_.start(backups_.run(), "backups");
 
   while (!exit_code_) {
     step();
@@ -126,6 +132,7 @@ Task<int> Agent::run() {
     }
   }
   server_->close();
+  co_await backing_up.stop();
   co_await looking.stop();
   co_await configuring.stop();
   co_await readings.stop();
@@ -183,6 +190,7 @@ net::HttpServerOptions Agent::server_options() const {
 
 Task<Result<void>> Agent::serve() {
   net::HttpHandler handler = [this](const net::Request& request, const net::PeerAddress& peer) {
+    if (Backups::takes(request)) return backups_.answer(request, peer);
     return ui::Site::takes(request) ? site_.answer(request, peer) : api_.answer(request, peer);
   };
   net::HttpServerOptions options = server_options();
@@ -223,6 +231,12 @@ void Agent::note_cluster() {
   }
   site_.note_members(*view);
   dynamic_.take(*view);
+  backups_.take(*view, watch_.followed());
+  if (!orders_.replaced && is_pending(watch_.followed().value, settings_.name)) {
+    log::info(kLog, "stopping for a restore in place");
+    orders_.replaced = true;
+    orders_.requests.push_back({orders_.next_id++, ha::Request::Kind::shutdown, false});
+  }
   const Duration ttl = dynamic_.in_force().timings.ttl;
   hands_.set_ttl(ttl);
   watch_.want_fresh(ttl / 5);
@@ -339,7 +353,10 @@ wire::NodeStatus Agent::status() const {
   in.warnings = warnings();
   in.situation = log_.state();
   in.config_revision = config_shown_;
+  const wire::JsonValue backups = backups_.standing();
+  if (const std::string problem = backups.text("problem"); !problem.empty()) in.warnings.push_back(problem);
   wire::NodeStatus out = make_status(in);
+  if (out.pgdba && !backups.is_null()) out.pgdba->backup = wire::format_json_value(backups, JsonStyle::compact);
   if (planned_) {
     out.scheduled_restart = record_of(*planned_);
     out.scheduled_restart->postmaster_start_time.clear();
@@ -383,6 +400,7 @@ std::vector<wire::OwnMetric> Agent::metrics() const {
   figures.steps = tally_.steps;
   figures.actions = tally_.actions;
   figures.unarchived = local_.unarchived().waiting;
+  figures.backups = backups_.standing();
   figures.lines_dropped = log::dropped();
   if (server_) {
     figures.http = server_->counters();

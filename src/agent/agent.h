@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "agent/action_log.h"
+#include "agent/backups.h"
 #include "agent/dynamic.h"
 #include "agent/hands.h"
 #include "agent/lanes.h"
@@ -53,6 +54,8 @@ class Agent final : public rest::Node {
   Result<void> prepare();
   // Until the core says so, or cannot_start() is filled. The exit code.
   Task<int> run();
+  // run() has ended for a restore in place (replacement.h).
+  [[nodiscard]] bool is_replaced() const { return orders_.replaced; }
 
   void stop_requested();  // SIGTERM; again: do not wait for clients
   void set_reload(std::function<Result<conf::AgentSettings>()> read) { read_settings_ = std::move(read); }
@@ -106,6 +109,7 @@ class Agent final : public rest::Node {
   Lanes lanes_;
   std::string run_id_;
   std::optional<ha::Core> core_;  // from the moment at which run() knows the configuration
+  Backups backups_;
   rest::Api api_;
   ui::Film film_;
   ui::Site site_;
@@ -122,6 +126,7 @@ class Agent final : public rest::Node {
     std::vector<ha::Request> requests;
     std::map<uint64_t, std::optional<ha::Answer>> answers;  // of those that a REST request waits for
     uint64_t next_id = 1;
+    bool replaced = false;
   } orders_;
   struct Tally {  // is only shown in the metrics
     LeaderTally leaders;

@@ -82,6 +82,10 @@ LocalPg::LocalPg(net::Loop& loop, pg::Settings settings, std::vector<std::string
       new_process_(loop) {}
 
 Result<void> LocalPg::prepare() {
+  // Other data lay here before. Its configuration, rendered again, would make the newcomer a member without a cluster.
+  if (const pg::Layout& here = settings().layout; pg::data_dir_major(here.data_dir) != 0 && !pg::has_record(here) && !pg::exists(here.postmaster_pid())) {
+    if (auto removed = pg::remove_durably(here.ha_conf()); !removed) return removed;
+  }
   if (auto prepared = server_.prepare(); !prepared) return prepared;
   auto adopted = client_.adopt();
   if (!adopted) return tl::unexpected(std::move(adopted.error()).context("while looking for a guardian"));
@@ -118,6 +122,7 @@ Task<void> LocalPg::watch() {
     if (!wanted_) co_await due_.wait_until(reading_.measured_at + every_);
     wanted_ = false;
     reading_ = co_await observer_.observe(loop_.after(kReading));
+    if (reading_.answers && !reading_.answers->streaming_from.empty() && !reading_.novote) methods_tried_ = false;
     judge_newcomer();
     reading_.bootstrap_failed = failed_bootstrap_;
     new_process_.notify();
@@ -409,7 +414,11 @@ Task<Result<bool>> LocalPg::perform(ha::Body body) {
     co_return as_bool(co_await pg::ensure_pooler_auth(server_, loop_.after(kQuick)));
   }
   if (const auto* a = std::get_if<ha::Clone>(&body)) {
-    co_return as_bool(co_await pg::clone(server_, a->conn_url, &progress_, loop_.after(kJob)));
+    std::vector<net::ProcessSpec> methods;
+    if (replica_methods && !methods_tried_) methods = replica_methods(a->conn_url);
+    auto cloned = co_await pg::clone(server_, a->conn_url, &progress_, loop_.after(kJob), std::move(methods));
+    methods_tried_ = methods_tried_ || cloned.has_value();
+    co_return as_bool(std::move(cloned));
   }
   if (const auto* a = std::get_if<ha::Rewind>(&body)) {
     co_return as_bool(co_await pg::rewind(server_, a->conn_url, &progress_, loop_.after(kJob)));

@@ -53,6 +53,9 @@ class LocalPg {
   Task<Result<ha::UpstreamHistory>> fetch_history(std::string from, std::string conn_url, Lsn next, BootTime deadline);
   Task<Result<void>> tend_logical_slots(ha::TendLogicalSlots wanted);
 
+  // What a clone from this source tries before pg_basebackup.
+  std::function<std::vector<net::ProcessSpec>(const std::string& conn_url)> replica_methods;
+
   Task<void> watch();  // readings; until cancelled
   void observe_every(Duration every);
   void observe_now();
@@ -105,6 +108,7 @@ class LocalPg {
   model::LocalPg reading_;
   std::optional<model::FreezeRecord> freeze_record_;
   pg::Progress progress_;
+  bool methods_tried_ = false;  // and the member has not streamed since: the same backup again would lack the same WAL
   std::string failed_bootstrap_;     // why; as it is marked on disk
   std::vector<std::string> warned_;  // of the last rendering: said once, not with each reload
 };

@@ -10,6 +10,7 @@
 #include <random>
 
 #include "agent/agent.h"
+#include "agent/replacement.h"
 #include "agent/startup.h"
 #include "agent/stored_format.h"
 #include "base/version.h"
@@ -38,6 +39,8 @@ constexpr const char* kUsage =
     "\n"
     "SIGTERM hands the leader lock over, stops PostgreSQL and exits; a second one does not wait for clients.\n"
     "SIGHUP reads FILE again.\n";
+
+constexpr int kBeginAnew = -1;  // in place of an exit code
 
 int complain(int code, std::string_view text) {
   fmt::print(stderr, "pgdba agent: {}\n", text);
@@ -112,10 +115,15 @@ Task<void> handle_signals(net::Loop& loop, Agent& agent, bool& stopping) {
 // The agent has nothing to do before etcd answers, so it may as well wait here. Told to stop, it ends by itself.
 Task<void> run_agent(net::Loop& loop, Agent& agent, dcs::Store& store, std::string prefix, const bool& stopping,
                      int& code) {
-  if (auto known = co_await settle_etcd_format(loop, store, std::move(prefix), stopping); known) {
+  if (auto known = co_await settle_etcd_format(loop, store, prefix, stopping); known) {
     code = co_await agent.run();
   } else {
     log::error("agent", "{}", known.error().text);
+  }
+  if (agent.is_replaced() && code == 0) {
+    const Replacing replacing{loop, store, prefix, agent.settings().name, pg_settings(agent.settings()).layout};
+    co_await follow_replacement(replacing, stopping);
+    if (!stopping) code = kBeginAnew;
   }
   loop.stop();
 }
@@ -167,7 +175,7 @@ int run(const std::string& file, conf::AgentSettings settings, std::vector<std::
   // It does its work from here on. Whether PostgreSQL serves is another question, to which a unit's start cannot wait.
   net::notify_systemd("READY=1");
   loop.run();
-  log::info("agent", "ended code={}", code);
+  if (code != kBeginAnew) log::info("agent", "ended code={}", code);
   log::flush();
   return code;
 }
@@ -213,7 +221,10 @@ int agent_main(const std::vector<std::string>& arguments) {
   umask(077);
   // One arena: the helper threads allocate little, and each arena of their own would cost resident memory.
   mallopt(M_ARENA_MAX, 1);
-  return run(file, std::move(reading->settings), std::move(environment));
+  for (;;) {
+    if (const int code = run(file, reading->settings, environment); code != kBeginAnew) return code;
+    if (auto again = read_settings(file, environment); again && again->ok()) reading = std::move(again);
+  }
 }
 
 }  // namespace pgdba::agent

@@ -61,9 +61,22 @@ void add_postgres(const OwnFigures& in, OwnList& out) {
   for (const model::Slot& slot : answers.slots) out.flag(own_metric("pgdba_slot_lost"), slot.lost, slot.name);
 }
 
+void add_backups(const OwnFigures& in, OwnList& out) {
+  const auto add = [&out](const wire::Metric& metric, const wire::JsonValue& figure) {
+    if (const auto number = figure.as_integer()) out.add(metric, *number);
+  };
+  if (in.backups["newest_backup"].is_null()) out.moment(own_metric("pgdba_backup_end_time"), in.surroundings.backup);
+  add(own_metric("pgdba_backup_end_time"), in.backups["newest_backup"]);
+  add(own_metric("pgdba_backup_wal_time"), in.backups["newest_wal"]);
+  add(own_metric("pgdba_backup_gaps"), in.backups["gaps"]);
+  add(own_metric("pgdba_backup_stored_bytes"), in.backups["bytes"]);
+  add(own_metric("pgdba_backup_drill_time"), in.backups["drill"]["at"]);
+  if (const auto passed = in.backups["drill"]["ok"].as_boolean()) out.flag(own_metric("pgdba_backup_drill_ok"), *passed);
+}
+
 void add_machine(const OwnFigures& in, OwnList& out) {
   out.add(own_metric("pgdba_unarchived_files"), in.unarchived);
-  out.moment(own_metric("pgdba_backup_end_time"), in.surroundings.backup);
+  add_backups(in, out);
   for (const Surroundings::Disk& disk : in.surroundings.disks) out.add(own_metric("pgdba_disk_free_bytes"), disk.free, disk.place);
   for (const Surroundings::Disk& disk : in.surroundings.disks) out.add(own_metric("pgdba_disk_size_bytes"), disk.size, disk.place);
   out.moment(own_metric("pgdba_certificate_end_time"), in.tls.certificate);

@@ -11,6 +11,7 @@
 #include "model/cluster.h"
 #include "model/local.h"
 #include "net/http_server.h"
+#include "wire/json_value.h"
 #include "wire/rest_metrics.h"
 
 namespace pgdba::agent {
@@ -27,6 +28,7 @@ struct OwnFigures {
   uint64_t lines_dropped = 0;
   std::optional<net::HttpServer::Counters> http{};
   net::TlsEnds tls{};
+  wire::JsonValue backups{};
 };
 
 std::vector<wire::OwnMetric> own_metrics(const OwnFigures& figures);

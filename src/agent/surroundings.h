@@ -17,7 +17,7 @@ struct Surroundings {
     uint64_t free = 0, size = 0;
   };
   std::vector<Disk> disks;  // each once; the data's first
-  // When somebody has last touched `last_backup` beside the data directory. `pgdba backup` does.
+  // When somebody has last touched `last_backup` beside the data directory, for backups that pgdba does not make.
   std::optional<WallTime> backup;
 };
 

@@ -197,6 +197,9 @@ Result<Moment> parse_moment(std::string_view text, WallTime now) {
   if (text.empty()) return fail(Errc::invalid, "no time was given");
   Moment out;
   if (iequals(text, "latest")) return out;
+  // "20261224-155903F", perhaps with "_20261225-020004I" behind it
+  if (text.size() >= 16 && text[8] == '-' && text[15] == 'F' && text.find_first_not_of("0123456789-_FDI") == std::string_view::npos)
+    return Moment{Moment::Kind::backup, {}, {}, std::string(text)};
   if (text.find('/') != std::string_view::npos && text.find(' ') == std::string_view::npos) {
     if (auto lsn = parse_lsn(text)) {
       out.kind = Moment::Kind::lsn;
@@ -230,12 +233,22 @@ std::string format_here(WallTime time) {
 std::string describe(const Moment& moment) {
   switch (moment.kind) {
     case Moment::Kind::latest: return "the newest that is archived";
+    case Moment::Kind::backup: return "the end of backup " + moment.name;
     case Moment::Kind::lsn: return "LSN " + format_lsn(moment.lsn);
     case Moment::Kind::name: return fmt::format("the restore point '{}'", moment.name);
     case Moment::Kind::time: break;
   }
   const std::string here = format_here(moment.time);
   return here.ends_with("+0000") ? here : fmt::format("{} ({})", here, format_utc(moment.time));
+}
+
+wire::JsonValue json_of(const Moment& moment) {
+  return wire::JsonValue().set("kind", static_cast<int>(moment.kind)).set("time", format_utc(moment.time)).set("lsn", format_lsn(moment.lsn)).set("name", moment.name);
+}
+
+Moment moment_of(const wire::JsonValue& json) {
+  return {static_cast<Moment::Kind>(json.integer("kind")), parse_utc(json.text("time")).value_or(WallTime{}), parse_lsn(json.text("lsn")).value_or(Lsn{}),
+          json.text("name")};
 }
 
 }  // namespace pgdba::backup

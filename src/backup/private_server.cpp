@@ -6,7 +6,6 @@
 
 #include "base/text.h"
 #include "local/files.h"
-#include "local/secrets.h"
 #include "pg/layout.h"
 
 namespace pgdba::backup {
@@ -15,20 +14,15 @@ namespace {
 
 constexpr uint16_t kPort = 5432;  // only a part of its socket's name
 
-net::PgTarget private_target(const std::string& socket_dir) {
+net::PgTarget private_target(const std::string& socket_dir, const std::string& user) {
   net::PgTarget target;
   target.host = socket_dir;
   target.port = kPort;
-  target.user = local::kSuperuser;
+  target.user = user;
+  target.settings = {{"default_transaction_read_only", "off"}, {"statement_timeout", "0"}};
   target.application_name = "pgdba_backup";
   target.sslmode = "disable";
   return target;
-}
-
-Task<Result<net::Rows>> ask_once(net::Loop& loop, net::PgTarget target, std::string sql, BootTime deadline) {
-  net::PgConnection db(loop);
-  if (auto open = co_await db.connect(std::move(target), deadline); !open) co_return tl::unexpected(open.error());
-  co_return co_await db.query(std::move(sql), {}, deadline);
 }
 
 Task<Result<net::ExitStatus>> wait_for(net::Process& process, BootTime deadline) { co_return co_await process.wait(deadline); }
@@ -39,7 +33,8 @@ std::string fatal_lines(const std::string& log) {
   for (const std::string& line : split(log, '\n')) {
     for (std::string_view word : {"FATAL: ", "PANIC: "}) {
       const size_t at = line.find(word);
-      if (at != std::string::npos) out += (out.empty() ? "" : "; ") + std::string(trim(std::string_view(line).substr(at + word.size())));
+      const bool of_our_question = line.find("the database system is") != std::string::npos;
+      if (at != std::string::npos && !of_our_question) out += (out.empty() ? "" : "; ") + std::string(trim(std::string_view(line).substr(at + word.size())));
     }
   }
   return out.empty() ? problem_in(log) : out;
@@ -47,8 +42,8 @@ std::string fatal_lines(const std::string& log) {
 
 }  // namespace
 
-PrivateServer::PrivateServer(Runner& runner, std::string bin_dir, std::string data_dir, std::string socket_dir)
-    : runner_(runner), bin_dir_(std::move(bin_dir)), data_dir_(std::move(data_dir)), socket_dir_(std::move(socket_dir)) {}
+PrivateServer::PrivateServer(Runner& runner, std::string bin_dir, std::string data_dir, std::string socket_dir, std::string superuser)
+    : runner_(runner), bin_dir_(std::move(bin_dir)), data_dir_(std::move(data_dir)), socket_dir_(std::move(socket_dir)), superuser_(std::move(superuser)) {}
 
 PrivateServer::~PrivateServer() {
   if (process_) (void)stop();
@@ -64,7 +59,8 @@ std::vector<std::string> PrivateServer::command() const {
            {"hot_standby", "off"},  // nobody reads before its end, and so its settings may be smaller than its primary's
            {"max_prepared_transactions", "1000"}, {"archive_mode", "off"}, {"recovery_target_action", "promote"}, {"primary_conninfo", ""},
            {"synchronous_standby_names", ""}, {"shared_preload_libraries", ""}, {"ssl", "off"}, {"logging_collector", "off"}, {"log_destination", "stderr"},
-           {"log_statement", "none"}, {"log_min_messages", "warning"}, {"lc_messages", "C"}, {"log_timezone", "UTC"}, {"autovacuum", "off"}}) {
+           {"log_statement", "none"}, {"log_min_messages", "warning"}, {"lc_messages", "C"}, {"log_timezone", "UTC"}, {"timezone", "UTC"},
+           {"autovacuum", "off"}}) {
     out.emplace_back("-c");
     out.push_back(fmt::format("{}={}", name, value));
   }
@@ -100,6 +96,8 @@ Result<void> PrivateServer::wait_ready(BootTime deadline) {
   for (;;) {
     auto rows = ask("SELECT 1", 2s);
     if (rows) return {};
+    // A role or database that the backup lacks will not come.
+    if (rows.error().text.find("\" does not exist") != std::string::npos) return tl::unexpected(rows.error());
     auto ended = net::run_blocking(runner_.loop(), wait_for(*process_, runner_.loop().after(50ms)), runner_.loop().after(2s));
     if (ended) return fail(Errc::invalid, "PostgreSQL could not finish the recovery: " + fatal_lines(process_->output()));
     if (runner_.loop().now() >= deadline) return fail(Errc::timeout, "the recovery took too long: " + rows.error().text);
@@ -107,8 +105,7 @@ Result<void> PrivateServer::wait_ready(BootTime deadline) {
 }
 
 Result<net::Rows> PrivateServer::ask(const std::string& sql, Duration patience) {
-  const BootTime deadline = runner_.loop().after(patience);
-  return net::run_blocking(runner_.loop(), ask_once(runner_.loop(), private_target(socket_dir_), sql, deadline), deadline + 100ms);
+  return runner_.ask(private_target(socket_dir_, superuser_), sql, patience);
 }
 
 Result<void> PrivateServer::stop() {
@@ -129,19 +126,19 @@ Result<void> PrivateServer::stop() {
   return {};
 }
 
-std::string PrivateServer::last_transaction() const {
+std::optional<WallTime> PrivateServer::last_transaction() const {
   if (!process_) return {};
   constexpr std::string_view kWords = "last completed transaction was at log time ";
   const std::string& log = process_->output();
   const size_t at = log.rfind(kWords);
   if (at == std::string::npos) return {};
-  return std::string(trim(std::string_view(log).substr(at + kWords.size(), log.find('\n', at) - at - kWords.size())));
+  return parse_utc(trim(std::string_view(log).substr(at + kWords.size(), log.find('\n', at) - at - kWords.size())));
 }
 
 Result<void> make_ownerless(const std::string& data_dir) {
   const pg::Layout layout = pg::Layout::beside(data_dir);
   for (const std::string& path : {layout.standby_signal(), layout.novote_mark(), layout.initdb_mark(), layout.timelines_file(),
-                                  layout.in_data("patroni.dynamic.json"), layout.hba_conf(), layout.in_data("pg_hba.base.conf"), layout.ident_conf()}) {
+                                  layout.in_data("patroni.dynamic.json"), layout.hba_conf(), layout.in_data("pg_hba.base.conf")}) {
     if (auto removed = local::remove_tree(path); !removed) return removed;
   }
   if (auto base = local::read_file(layout.base_conf())) {

@@ -3,9 +3,10 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 
-#include "backup/repository.h"
+#include "backup/runner.h"
 #include "net/pq.h"
 #include "net/process.h"
 
@@ -14,7 +15,7 @@ namespace pgdba::backup {
 class PrivateServer {
  public:
   // `socket_dir`: short enough for a socket; made, and removed at the end.
-  PrivateServer(Runner& runner, std::string bin_dir, std::string data_dir, std::string socket_dir);
+  PrivateServer(Runner& runner, std::string bin_dir, std::string data_dir, std::string socket_dir, std::string superuser);
   ~PrivateServer();
   PrivateServer(const PrivateServer&) = delete;
   PrivateServer& operator=(const PrivateServer&) = delete;
@@ -24,8 +25,8 @@ class PrivateServer {
   Result<net::Rows> ask(const std::string& sql, Duration patience = 30s);
   Result<void> stop();  // as a shutdown that leaves nothing to recover
 
-  // What the recovery said was the last transaction that it replayed, or in front of which it stopped; empty: there was none.
-  [[nodiscard]] std::string last_transaction() const;
+  // What the recovery said was the last transaction that it replayed; nullopt: there was none.
+  [[nodiscard]] std::optional<WallTime> last_transaction() const;
   [[nodiscard]] const std::string& socket_dir() const { return socket_dir_; }
   [[nodiscard]] std::string program(const std::string& name) const { return bin_dir_ + "/" + name; }
 
@@ -34,7 +35,7 @@ class PrivateServer {
   Result<void> wait_ready(BootTime deadline);
 
   Runner& runner_;
-  std::string bin_dir_, data_dir_, socket_dir_;
+  std::string bin_dir_, data_dir_, socket_dir_, superuser_;
   std::unique_ptr<net::Process> process_;
 };
 

@@ -1,210 +1,152 @@
 #include "backup/repository.h"
 
 #include <fmt/format.h>
-#include <unistd.h>
 
-#include <csignal>
-#include <cstdlib>
-#include <memory>
+#include <algorithm>
+#include <filesystem>
+#include <random>
 
-#include "base/text.h"
 #include "local/files.h"
-#include "local/supervised.h"
-#include "net/process.h"
-#include "pg/layout.h"
 
 namespace pgdba::backup {
 
 namespace {
 
-constexpr Duration kQuestion = 2min;  // a repository may be on a slow disk
+using Options = std::vector<std::pair<std::string_view, std::string>>;
 
-struct Ran {
-  net::ExitStatus status;
-  std::string output;
-};
+constexpr size_t kWordLength = 8;
+constexpr uint64_t kMostWaiting = uint64_t{4} << 30;
 
-// By reference: the caller waits for its end.
-Task<Result<Ran>> run_to_end(net::Loop& loop, net::ProcessSpec& spec, const Runner::Progress& progress, BootTime deadline) {
-  auto process = net::Process::start(loop, std::move(spec));
-  if (!process) co_return tl::unexpected(process.error());
-  for (;;) {
-    auto ended = co_await (*process)->wait(std::min(deadline, loop.after(500ms)));
-    if (ended) {
-      Ran out;
-      out.status = *ended;
-      out.output = (*process)->output();
-      co_return out;
-    }
-    if (ended.error().code != Errc::timeout) co_return tl::unexpected(ended.error());
-    if (progress) progress((*process)->output());
-    if (loop.now() < deadline) continue;
-    (void)(*process)->kill_group(SIGTERM);  // pgBackRest removes its locks then
-    (void)co_await (*process)->wait(loop.after(5s));
-    co_return fail(Errc::timeout, "it took too long");
-  }
+Options place_of(const Repository& repository) {
+  const wire::BackupPlan& plan = repository.plan;
+  if (!plan.in_s3()) return {{"repo1-path", plan.repo}};
+  const std::string rest = plan.repo.substr(plan.repo.find("//") + 2);
+  const size_t slash = rest.find('/');
+  Options out = {{"repo1-type", "s3"},
+                 {"repo1-s3-bucket", rest.substr(0, slash)},
+                 {"repo1-path", slash == std::string::npos ? "/" : rest.substr(slash)},
+                 {"repo1-s3-region", plan.region},
+                 {"repo1-s3-endpoint", plan.endpoint.empty() ? fmt::format("s3.{}.amazonaws.com", plan.region) : plan.endpoint},
+                 // Other stores seldom have a host name for each bucket.
+                 {"repo1-s3-uri-style", plan.endpoint.empty() ? "host" : "path"},
+                 {"repo1-s3-key", repository.keys.s3_key.reveal()},
+                 {"repo1-s3-key-secret", repository.keys.s3_secret.reveal()}};
+  if (!repository.keys.store_ca.empty()) out.emplace_back("repo1-storage-ca-file", repository.work + "/store.crt");
+  return out;
 }
 
-std::string shell_word(std::string_view word) {  // for /bin/sh; no path of a cluster has a quote in it
-  return fmt::format("\"{}\"", word);
-}
-
-std::string command_begin(const Repository& repository) {
-  // The working folder is the data directory of the node that calls.
-  return fmt::format("{} --config={} --stanza={} --pg1-path=\"$PWD\"", shell_word(repository.program), shell_word(repository.settings_file()),
-                     repository.stanza);
+std::string command_begin(const std::string& stanza) {
+  return fmt::format(R"(pgbackrest --config="$PWD.pgdba/backup/pgbackrest.conf" --stanza={} --pg1-path="$PWD")", stanza);
 }
 
 }  // namespace
 
-Result<std::string> find_pgbackrest() {
-  const char* path = std::getenv("PATH");
-  for (const std::string& folder : split(path != nullptr ? path : "/usr/bin", ':')) {
-    const std::string program = folder + "/pgbackrest";
-    if (folder.starts_with('/') && ::eaccess(program.c_str(), X_OK) == 0) return program;
-  }
-  return fail(Errc::not_found, "pgbackrest, which makes and keeps the backups, is not installed");
+wire::JsonValue json_of(const Keys& keys) {
+  wire::JsonValue out;
+  out.set("s3_key", keys.s3_key.reveal()).set("s3_secret", keys.s3_secret.reveal()).set("store_ca", keys.store_ca);
+  return out.set("cipher", keys.cipher.reveal()).set("authority_key", keys.authority_key.reveal()).set("authority", keys.authority);
 }
 
-std::string settings_text(const Repository& repository) {
-  return fmt::format(
-      "# Written by pgdba; `pgdba backup disable` removes it.\n"
-      "[global]\n"
-      "repo1-path={}\n"
-      "repo1-retention-full=4\n"
-      "compress-type=zst\n"
-      "start-fast=y\n"
-      "archive-push-queue-max={}\n"
-      "lock-path={}/lock\n"
-      "log-path={}/log\n"
-      "spool-path={}/spool\n"
-      "log-level-file=off\n"
-      "log-level-console=warn\n",
-      repository.folder, kMostWaiting, repository.work, repository.work, repository.work);
+Keys keys_of(const wire::JsonValue& json) {
+  return {Secret(json.text("s3_key")), Secret(json.text("s3_secret")),     json.text("store_ca"),
+          Secret(json.text("cipher")), Secret(json.text("authority_key")), json.text("authority")};
+}
+
+Result<Repository> read_repository(const std::string& work) {
+  auto copy = local::read_file(plan_file(work)).and_then(wire::parse_json_value);
+  if (!copy) return tl::unexpected(copy.error());
+  const auto plan = wire::parse_backup_plan(*copy);
+  if (!plan) return fail(Errc::invalid, plan_file(work) + " names no repository");
+  auto keys = local::read_file(keys_file(work, plan->keys)).and_then(wire::parse_json_value);
+  if (!keys) return tl::unexpected(keys.error());
+  return Repository{*plan, keys_of(*keys), work};
+}
+
+Result<std::string> settings_text(const Repository& repository, uint64_t disk_bytes) {
+  const wire::BackupPlan& plan = repository.plan;
+  // Beyond this much WAL that cannot be archived pgBackRest gives it up: a gap in the archive instead of a full disk.
+  const uint64_t most_waiting = plan.most_waiting > 0 ? static_cast<uint64_t>(plan.most_waiting) : std::min(kMostWaiting, disk_bytes / 10);
+  Options options = place_of(repository);
+  if (!repository.keys.cipher.empty()) {
+    options.insert(options.end(), {{"repo1-cipher-type", "aes-256-cbc"}, {"repo1-cipher-pass", repository.keys.cipher.reveal()}});
+  }
+  options.insert(options.end(), {{"repo1-retention-full", std::to_string(plan.keep)},
+                                 {"repo1-bundle", "y"},
+                                 {"compress-type", "zst"},
+                                 {"start-fast", "y"},
+                                 {"process-max", "2"},
+                                 {"archive-push-queue-max", std::to_string(most_waiting)},
+                                 {"io-timeout", "10"},  // a silent store shows in `status` soon
+                                 {"lock-path", repository.work + "/lock"},
+                                 {"log-path", repository.work + "/log"},
+                                 {"spool-path", repository.work + "/spool"},
+                                 {"log-level-file", "off"},
+                                 {"log-level-console", "warn"}});
+  std::string out = "# Written by pgdba, and again with each `pgdba backup enable`.\n[global]\n";
+  for (const auto& [name, value] : options) {
+    if (value.empty() || value.find_first_of("\r\n") != std::string::npos) return fail(Errc::invalid, fmt::format("{} is empty or has a line break", name));
+    out += fmt::format("{}={}\n", name, value);
+  }
+  return out + "\n[global:backup]\nio-timeout=60\n\n[global:restore]\nio-timeout=60\n";
 }
 
 Result<void> write_settings(const Repository& repository) {
   if (auto made = local::make_private_folder(repository.work); !made) return made;
-  return local::write_atomic(repository.settings_file(), settings_text(repository));
-}
-
-Result<Repository> read_settings(const local::ClusterFile& cluster) {
-  Repository out{{}, cluster.token, work_folder(cluster), {}};
-  auto values = local::read_key_values(out.settings_file());
-  if (!values) return tl::unexpected(values.error());
-  out.folder = local::value_of(*values, "repo1-path");
-  if (out.folder.empty()) return fail(Errc::invalid, out.settings_file() + " has no repo1-path");
-  auto program = find_pgbackrest();
-  if (!program) return tl::unexpected(std::move(program.error()));
-  out.program = std::move(*program);
-  return out;
-}
-
-std::string archive_command(const Repository& repository) { return command_begin(repository) + " archive-push \"%p\""; }
-std::string restore_command(const Repository& repository) { return command_begin(repository) + " archive-get %f \"%p\""; }
-
-bool is_our_command(std::string_view command, const local::ClusterFile& cluster) {
-  return command.find(work_folder(cluster) + "/pgbackrest.conf") != std::string_view::npos;
-}
-
-Result<std::string> Runner::run(std::vector<std::string> argv, Duration patience, std::vector<std::pair<std::string, std::string>> environment,
-                                Progress progress) {
-  const std::string name = argv.front().substr(argv.front().rfind('/') + 1);
-  net::ProcessSpec spec;
-  spec.argv = std::move(argv);
-  spec.env = {{"LC_ALL", "C.UTF-8"}, {"PGPASSWORD", ""}, {"PGOPTIONS", ""}, {"PGSERVICE", ""}};
-  for (auto& variable : environment) spec.env.push_back(std::move(variable));
-  spec.cwd = "/";
-  spec.capture_bytes = 32 * 1024 * 1024;
-  spec.parent_death_signal = SIGTERM;
-  spec.umask = 077;
-  const local::ActAsCaller caller;  // only the caller can become the cluster's user for good
-  if (identity_.dropped) {
-    auto user = net::find_user(identity_.user);
-    if (!user) return tl::unexpected(user.error());
-    spec.run_as = std::move(*user);
+  std::error_code unknown;  // then the capacity is the largest number
+  auto text = settings_text(repository, std::filesystem::space(repository.work, unknown).capacity);
+  if (!text) return tl::unexpected(text.error());
+  if (!repository.keys.store_ca.empty()) {
+    if (auto written = local::write_atomic(repository.work + "/store.crt", repository.keys.store_ca); !written) return written;
   }
-  const BootTime deadline = loop_.after(patience);
-  auto ran = net::run_blocking(loop_, run_to_end(loop_, spec, progress, deadline), deadline + 10s);
-  if (!ran) return tl::unexpected(std::move(ran.error()).context(name));
-  if (ran->status.success()) return std::move(ran->output);
-  const std::string why = problem_in(ran->output);
-  return fail(Errc::invalid, fmt::format("{}: {}", name, why.empty() ? ran->status.describe() : why));
+  return local::write_atomic(repository.settings_file(), *text);
 }
 
-Result<std::string> Runner::pgbackrest(const Repository& repository, std::vector<std::string> arguments, Duration patience, const Progress& progress) {
-  std::vector<std::string> argv = {repository.program, "--config=" + repository.settings_file()};
-  if (repository.work.empty()) argv = {repository.program, "--config=/dev/null", "--repo1-path=" + repository.folder, "--log-level-file=off"};
+std::string archive_command(const std::string& stanza) {
+  // pgBackRest cannot measure a queue outside of the data directory, where an agent keeps a former primary's WAL (pg/archive.h).
+  return command_begin(stanza) + R"( $(case "%p" in /*) echo --reset-archive-push-queue-max;; esac) archive-push "%p")";
+}
+
+std::string restore_command(const std::string& stanza) {
+  // PostgreSQL ends when this command is not found, so each failure becomes "the archive does not have it".
+  return fmt::format(R"(case "%p" in pg_wal/*) test -e "$PWD.pgdba/backup/behind";; esac && {} archive-get %f "%p" || exit 1)", command_begin(stanza));
+}
+
+bool is_our_command(std::string_view command) { return command.find("/backup/pgbackrest.conf\" --stanza=") != std::string_view::npos; }
+
+std::string random_word() { return fmt::format("{:0{}x}", std::random_device()(), kWordLength); }
+
+std::string new_stanza(const std::string& cluster) {
+  std::string out = cluster;
+  std::ranges::replace_if(out, [](unsigned char c) { return std::isalnum(c) == 0 && c != '-'; }, '_');
+  return out + "-" + random_word();
+}
+
+std::string cluster_of(const std::string& stanza) {
+  const size_t dash = stanza.find_last_not_of("0123456789abcdef");
+  return dash != std::string::npos && stanza[dash] == '-' && dash + 1 + kWordLength == stanza.size() ? stanza.substr(0, dash) : stanza;
+}
+
+Result<std::string> pgbackrest(Runner& runner, const Repository& repository, const std::vector<std::string>& arguments, Duration patience,
+                               const Runner::Progress& progress) {
+  std::vector<std::string> argv = {"pgbackrest", "--config=" + repository.settings_file()};
+  if (!repository.plan.stanza.empty()) argv.push_back("--stanza=" + repository.plan.stanza);
   argv.insert(argv.end(), arguments.begin(), arguments.end());
-  return run(std::move(argv), patience, {{"PGPASSFILE", repository.passfile()}}, progress);
+  auto said = runner.run(std::move(argv), patience, {{"PGPASSFILE", repository.passfile()}}, progress);
+  if (!said && said.error().code == Errc::not_found)
+    return fail(Errc::unavailable, "pgbackrest, which makes and keeps the backups, is not installed: sudo apt-get install pgbackrest");
+  return said;
 }
 
-std::string problem_in(std::string_view output) {
-  std::string out;
-  for (const std::string& line : split(output, '\n')) {
-    const size_t error = line.find("ERROR: ");
-    const size_t hint = line.find("HINT: ");
-    std::string_view text;
-    if (error != std::string::npos) {
-      text = std::string_view(line).substr(error + 7);
-      if (const size_t end = text.find("]: "); text.starts_with('[') && end != std::string_view::npos) text.remove_prefix(end + 3);
-    } else if (hint != std::string::npos && !out.empty()) {
-      text = std::string_view(line).substr(hint + 6);
-    }
-    if (!text.empty()) out += (out.empty() ? "" : "; ") + std::string(trim(text));
-  }
-  if (!out.empty()) return out;
-  std::string_view end = trim(output);
-  if (end.size() > 1000) end.remove_prefix(end.size() - 1000);
-  return std::string(end);
+Result<std::string> ask_pgbackrest(Runner& runner, const Repository& repository, std::vector<std::string> arguments) {
+  arguments.insert(arguments.begin(), {"--log-level-console=off", "--log-level-stderr=error"});
+  return pgbackrest(runner, repository, arguments, kQuestion);
 }
 
-std::optional<std::string> problem_with_version(Runner& runner, const Repository& repository, const std::string& data_dir) {
-  const std::string scratch = repository.work + ".version";
-  if (auto made = local::make_private_folder(scratch); !made) return made.error().text;
-  auto read =
-      runner.run({repository.program, "--config=/dev/null", "--stanza=version", "--repo1-path=" + scratch, "--lock-path=" + scratch + "/lock",
-                  "--log-level-file=off", "--log-level-console=off", "--log-level-stderr=error", "--pg1-path=" + data_dir, "--no-online", "stanza-create"},
-                 kQuestion);
-  (void)local::remove_tree(scratch);
-  if (read) return std::nullopt;
-  return read.error().text;
+Result<void> create_stanza(Runner& runner, const Repository& repository, const std::string& data_dir) {
+  return ask_pgbackrest(runner, repository, {"--pg1-path=" + data_dir, "--no-online", "stanza-create"}).map([](const std::string&) {});
 }
 
-Result<void> note_for_agents(const local::ClusterFile& cluster, const std::string& label) {
-  for (const auto& node : cluster.nodes) {
-    const std::string file = pg::Layout::beside(cluster.data_dir(node.name)).last_backup();
-    if (auto written = local::write_atomic(file, label + "\n"); !written) return written;
-  }
-  return {};
-}
-
-Result<std::vector<Stanza>> ask_info(Runner& runner, const Repository& repository, bool all) {
-  std::vector<std::string> arguments = {"--log-level-console=off", "--log-level-stderr=error", "--output=json", "info"};
-  if (!all) arguments.push_back("--stanza=" + repository.stanza);
-  auto said = runner.pgbackrest(repository, std::move(arguments), kQuestion);
-  if (!said) return tl::unexpected(said.error());
-  return parse_info(*said);
-}
-
-Result<std::vector<Span>> ask_spans(Runner& runner, const Repository& repository, const Stanza& stanza) {
-  const std::string folder = "archive/" + stanza.name;
-  const std::vector<std::string> quiet = {"--log-level-console=off", "--log-level-stderr=error", "--stanza=" + stanza.name};
-  std::vector<std::string> list = quiet;
-  list.insert(list.end(), {"--recurse", "--output=json", "repo-ls", folder + "/" + stanza.archive_id});
-  auto said = runner.pgbackrest(repository, std::move(list), kQuestion);
-  if (!said) return tl::unexpected(said.error());
-  auto archive = parse_archive(*said);
-  if (!archive) return tl::unexpected(archive.error());
-  std::vector<Fork> forks;
-  if (archive->timeline > 1) {
-    std::vector<std::string> get = quiet;
-    get.insert(get.end(), {"repo-get", fmt::format("{}/{}/{:08X}.history", folder, stanza.archive_id, archive->timeline)});
-    auto history = runner.pgbackrest(repository, std::move(get), kQuestion);
-    if (!history) return tl::unexpected(history.error());
-    forks = parse_forks(*history);
-  }
-  return spans(stanza.backups, *archive, forks);
-}
+ScratchFolder::ScratchFolder(std::string folder) : path(std::move(folder)) { (void)local::remove_tree(path); }
+ScratchFolder::~ScratchFolder() { (void)local::remove_tree(path); }
 
 }  // namespace pgdba::backup

@@ -1,77 +1,72 @@
-// A repository of pgBackRest's and how it is used: its settings, the commands that PostgreSQL calls, and pgbackrest itself, run as the
-// cluster's user.
+// A repository of pgBackRest's and how it is used: its keys and settings, the commands that PostgreSQL calls, and pgbackrest itself.
 #pragma once
 
-#include <functional>
-#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "backup/info.h"
-#include "backup/span.h"
+#include "backup/runner.h"
 #include "base/error.h"
-#include "local/cluster_file.h"
-#include "local/identity.h"
-#include "net/loop.h"
+#include "base/secret.h"
+#include "wire/backup_plan.h"
 
 namespace pgdba::backup {
 
+// What must not stand in the dynamic configuration. It is never an argument of a process.
+struct Keys {
+  Secret s3_key, s3_secret;
+  std::string store_ca;  // PEM; empty: the system's
+  Secret cipher;         // empty: nothing is encrypted
+  // The members prove themselves to each other with these when a replica is read for a backup.
+  Secret authority_key;
+  std::string authority;
+};
+wire::JsonValue json_of(const Keys& keys);
+Keys keys_of(const wire::JsonValue& json);
+
 struct Repository {
-  std::string folder;   // what pgBackRest owns
-  std::string stanza;   // the cluster's place in it
-  std::string work;     // of the cluster: settings, locks, password file; empty: only questions are asked
-  std::string program;  // pgbackrest, as an absolute path
+  wire::BackupPlan plan;
+  Keys keys;
+  std::string work;  // a private folder for settings and locks
   [[nodiscard]] std::string settings_file() const { return work + "/pgbackrest.conf"; }
   [[nodiscard]] std::string passfile() const { return work + "/pgpass"; }
 };
 
-// Beyond this much WAL that cannot be archived pgBackRest gives it up: a gap in the archive instead of a full disk.
-inline constexpr std::string_view kMostWaiting = "4GiB";
+// A member's `work` folder keeps every file of keys that it ever had, since old backups may need it, and a copy of the plan.
+inline std::string keys_file(const std::string& work, const std::string& name) { return work + "/keys." + name; }
+inline std::string plan_file(const std::string& work) { return work + "/plan.json"; }
+Result<Repository> read_repository(const std::string& work);
 
-Result<std::string> find_pgbackrest();  // not_found with the line that installs it
-inline std::string work_folder(const local::ClusterFile& cluster) { return cluster.root + "/backup"; }
-
-std::string settings_text(const Repository& repository);
+// invalid: a value cannot stand in that file.
+Result<std::string> settings_text(const Repository& repository, uint64_t disk_bytes);
 Result<void> write_settings(const Repository& repository);
-// As it was set up; not_found: it was not.
-Result<Repository> read_settings(const local::ClusterFile& cluster);
 
-// They hold on every node: PostgreSQL and the agents call them in the data directory.
-std::string archive_command(const Repository& repository);
-std::string restore_command(const Repository& repository);
-bool is_our_command(std::string_view command, const local::ClusterFile& cluster);
+// They hold on every member: PostgreSQL and the agents call them in the data directory.
+std::string archive_command(const std::string& stanza);
+// PostgreSQL asks the archive before each new upstream and waits for the answer, so a silent repository would hold up failovers.
+// It gets an answer only while its agent says that it is behind (agent/backups.h).
+std::string restore_command(const std::string& stanza);
+bool is_our_command(std::string_view command);
 
-// Runs programs as the cluster's user, whoever has called pgdba.
-class Runner {
- public:
-  Runner(net::Loop& loop, local::Identity identity) : loop_(loop), identity_(std::move(identity)) {}
+// "shop-a1b2c3d4", another one each time; and back.
+std::string new_stanza(const std::string& cluster);
+std::string cluster_of(const std::string& stanza);
+std::string random_word();
 
-  // Everything that it printed; invalid with what it said if it failed. `progress` gets the output so far, twice a second.
-  using Progress = std::function<void(const std::string&)>;
-  Result<std::string> run(std::vector<std::string> argv, Duration patience, std::vector<std::pair<std::string, std::string>> environment = {},
-                          Progress progress = {});
-  Result<std::string> pgbackrest(const Repository& repository, std::vector<std::string> arguments, Duration patience, const Progress& progress = {});
+Result<std::string> pgbackrest(Runner& runner, const Repository& repository, const std::vector<std::string>& arguments, Duration patience,
+                               const Runner::Progress& progress = {});
+// For commands whose output is their answer.
+Result<std::string> ask_pgbackrest(Runner& runner, const Repository& repository, std::vector<std::string> arguments);
+// Makes the stanza for this data. One that exists must be of this data.
+Result<void> create_stanza(Runner& runner, const Repository& repository, const std::string& data_dir);
 
-  [[nodiscard]] net::Loop& loop() const { return loop_; }
-  [[nodiscard]] const local::Identity& identity() const { return identity_; }
-
- private:
-  net::Loop& loop_;
-  local::Identity identity_;
+// Is gone with this object, and so is what an earlier one left.
+struct ScratchFolder {
+  explicit ScratchFolder(std::string folder);
+  ~ScratchFolder();
+  ScratchFolder(const ScratchFolder&) = delete;
+  ScratchFolder& operator=(const ScratchFolder&) = delete;
+  std::string path;
 };
-
-// What a failed pgbackrest means to a person: its errors and hints without their numbers, else the end of the output.
-std::string problem_in(std::string_view output);
-
-// nullopt: this pgbackrest reads data of this PostgreSQL; else why not. Asked in a scratch folder, which is removed.
-std::optional<std::string> problem_with_version(Runner& runner, const Repository& repository, const std::string& data_dir);
-
-// Beside each node's data: the agents tell Prometheus when the newest backup was made (pgdba_backup_end_time).
-Result<void> note_for_agents(const local::ClusterFile& cluster, const std::string& label);
-
-// All stanzas of the repository, or the repository's own.
-Result<std::vector<Stanza>> ask_info(Runner& runner, const Repository& repository, bool all);
-Result<std::vector<Span>> ask_spans(Runner& runner, const Repository& repository, const Stanza& stanza);
 
 }  // namespace pgdba::backup

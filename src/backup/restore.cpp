@@ -4,14 +4,16 @@
 
 #include <algorithm>
 
+#include "backup/private_server.h"
 #include "base/text.h"
 #include "local/files.h"
+#include "net/password.h"
 
 namespace pgdba::backup {
 
 namespace {
 
-constexpr Duration kOneRestore = 7 * 24h;
+constexpr const char* kOrigins = "/pgdba.restored_from";  // in the data directory, so that clones have it
 // pgBackRest notes whole seconds: a backup may have ended within the one that it names.
 constexpr Duration kRounding = 1s;
 
@@ -37,6 +39,31 @@ std::string time_for_postgres(WallTime time) {
   return text + "+00";
 }
 
+Result<void> set_passwords(PrivateServer& server, const std::vector<pg::Login>& roles) {
+  for (const pg::Login& role : roles) {
+    auto known = server.ask(fmt::format("SELECT 1 FROM pg_roles WHERE rolname = {}", net::quote_literal(role.user)));
+    if (!known) return tl::unexpected(known.error());
+    if (known->empty() || role.password.empty()) continue;  // the agents make those that are missing
+    auto verifier = net::scram_verifier(role.password, role.user);
+    if (!verifier) return tl::unexpected(verifier.error());
+    auto set = server.ask(fmt::format("ALTER ROLE {} LOGIN PASSWORD {}", net::quote_identifier(role.user), net::quote_literal(*verifier)));
+    if (!set) return tl::unexpected(set.error());
+  }
+  return {};
+}
+
+wire::JsonValue settings_in(const std::string& data_dir) {
+  wire::JsonValue out = wire::JsonValue::object();
+  auto text = local::read_file(data_dir + "/patroni.dynamic.json");
+  auto json = text ? wire::parse_json_value(*text) : fail(Errc::not_found, "");
+  const auto* parameters = json ? (*json)["postgresql"]["parameters"].as_object() : nullptr;
+  if (parameters == nullptr) return out;
+  for (const auto& [name, value] : *parameters) {
+    if (!name.starts_with("archive_") && name != "restore_command") out.set(name, value);
+  }
+  return out;
+}
+
 }  // namespace
 
 std::string describe(const std::vector<Span>& spans) {
@@ -58,6 +85,7 @@ Result<std::string> choose_backup(const Moment& moment, const std::vector<Backup
     }
     return impossible();
   }
+  if (moment.kind == Moment::Kind::backup) return moment.name;
   if (moment.kind == Moment::Kind::lsn) {
     for (auto backup = backups.rbegin(); backup != backups.rend(); ++backup) {
       if (backup->lsn_stop <= moment.lsn.bytes) return backup->label;
@@ -68,7 +96,7 @@ Result<std::string> choose_backup(const Moment& moment, const std::vector<Backup
 }
 
 std::vector<std::string> restore_arguments(const RestoreOrder& order) {
-  std::vector<std::string> out = {"--stanza=" + order.stanza, "--set=" + order.label, "--pg1-path=" + order.data_dir, "--process-max=2",
+  std::vector<std::string> out = {"--set=" + order.label, "--pg1-path=" + order.data_dir,
                                   // Else a tablespace would be restored into the place of the one that the old cluster uses.
                                   "--tablespace-map-all=" + order.data_dir + ".tablespaces",
                                   // Whoever starts it: it must not archive into the place of what it came from.
@@ -80,6 +108,7 @@ std::vector<std::string> restore_arguments(const RestoreOrder& order) {
   };
   switch (order.moment.kind) {
     case Moment::Kind::latest: break;
+    case Moment::Kind::backup: out.insert(out.end(), {"--type=immediate", "--target-action=promote"}); break;
     case Moment::Kind::time: until("time", time_for_postgres(order.moment.time)); break;
     case Moment::Kind::lsn: until("lsn", format_lsn(order.moment.lsn)); break;
     case Moment::Kind::name: until("name", order.moment.name); break;
@@ -90,9 +119,32 @@ std::vector<std::string> restore_arguments(const RestoreOrder& order) {
 
 Result<void> restore_files(Runner& runner, const Repository& repository, const RestoreOrder& order, const Runner::Progress& progress) {
   if (auto made = local::make_private_folder(order.data_dir); !made) return made;
-  auto done = runner.pgbackrest(repository, restore_arguments(order), kOneRestore, progress);
+  auto done = pgbackrest(runner, repository, restore_arguments(order), kLongWork, progress);
   if (!done) return tl::unexpected(done.error());
   return {};
+}
+
+Result<Restored> restore_server(Runner& runner, const Repository& repository, const RestoreOrder& order, const NewHome& home, const Say& say) {
+  if (auto done = restore_files(runner, repository, order, say_percent(say, "restored")); !done) return tl::unexpected(done.error());
+  say(fmt::format("{} is restored; replaying the WAL behind it", order.label));
+  PrivateServer server(runner, home.bin_dir, order.data_dir, home.socket_dir, home.roles.front().user);
+  if (auto started = server.start(kLongWork); !started) {
+    if (started.error().text.find("recovery ended before configured recovery target") == std::string::npos) return tl::unexpected(started.error());
+    return fail(Errc::not_found, fmt::format("the WAL behind {} does not lead to {}", order.label, describe(order.moment)));
+  }
+  Restored out{server.last_transaction(), settings_in(order.data_dir)};
+  auto done = set_passwords(server, home.roles);
+  if (done && !home.more_sql.empty()) done = server.ask(home.more_sql).map([](const net::Rows&) {});
+  if (done) done = server.stop();
+  if (done) done = make_ownerless(order.data_dir);
+  const std::string origins = order.data_dir + kOrigins;
+  if (done) done = local::write_atomic(origins, local::read_file(origins).value_or("") + repository.plan.stanza + "\n");
+  if (!done) return tl::unexpected(done.error());
+  return out;
+}
+
+bool was_restored_from(const std::string& data_dir, const std::string& stanza) {
+  return std::ranges::count(split(local::read_file(data_dir + kOrigins).value_or(""), '\n'), stanza) > 0;
 }
 
 int percent_in(std::string_view output) {

@@ -6,6 +6,8 @@
 
 #include "backup/moment.h"
 #include "backup/repository.h"
+#include "backup/span.h"
+#include "pg/settings.h"
 
 namespace pgdba::backup {
 
@@ -17,7 +19,6 @@ Result<std::string> choose_backup(const Moment& moment, const std::vector<Backup
 std::string describe(const std::vector<Span>& spans);
 
 struct RestoreOrder {
-  std::string stanza;
   std::string label;
   Moment moment;
   std::string data_dir;  // empty or missing
@@ -25,6 +26,21 @@ struct RestoreOrder {
 std::vector<std::string> restore_arguments(const RestoreOrder& order);
 // The files only: PostgreSQL has the WAL still to replay.
 Result<void> restore_files(Runner& runner, const Repository& repository, const RestoreOrder& order, const Runner::Progress& progress);
+
+// What the restored server needs of the cluster that it is going to begin.
+struct NewHome {
+  std::string bin_dir, socket_dir;
+  std::vector<pg::Login> roles;  // the superuser first
+  std::string more_sql{};
+};
+struct Restored {
+  std::optional<WallTime> last_transaction;
+  wire::JsonValue parameters;  // what its cluster had by `cluster config set`, but for its archive
+};
+// From an empty folder to a stopped server that has reached the moment and that nobody owns. not_found: the archive ends before it.
+Result<Restored> restore_server(Runner& runner, const Repository& repository, const RestoreOrder& order, const NewHome& home, const Say& say);
+// This data, or data that it descends from, came out of that stanza. Its WAL would mix with that of the cluster which it came from.
+bool was_restored_from(const std::string& data_dir, const std::string& stanza);
 
 // How much of a backup or restore is done, from pgbackrest's output so far: "… (8KB, 43.21%)". 0: it does not say yet.
 int percent_in(std::string_view output);

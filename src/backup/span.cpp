@@ -14,7 +14,8 @@ namespace pgdba::backup {
 
 namespace {
 
-constexpr uint64_t kSegmentsPerFile = (uint64_t{1} << 32) / kSegmentBytes;  // of the middle part of a name
+constexpr uint64_t kUsualSegment = uint64_t{16} << 20;
+constexpr uint64_t kPerLog = uint64_t{1} << 32;  // bytes that one step in the middle part of a name stands for
 constexpr size_t kNameLength = 24;
 
 std::optional<uint64_t> hex(std::string_view text) {
@@ -29,55 +30,80 @@ struct Segment {
   uint64_t number = 0;
 };
 
-std::optional<Segment> parse_segment(std::string_view name) {
+std::optional<Segment> parse_segment(std::string_view name, uint64_t size = kUsualSegment) {
   if (name.size() != kNameLength) return std::nullopt;
   auto timeline = hex(name.substr(0, 8)), high = hex(name.substr(8, 8)), low = hex(name.substr(16, 8));
   if (!timeline || !high || !low) return std::nullopt;
-  return Segment{static_cast<uint32_t>(*timeline), *high * kSegmentsPerFile + *low};
+  return Segment{static_cast<uint32_t>(*timeline), *high * (kPerLog / size) + *low};
 }
 
-std::string segment_name(uint32_t timeline, uint64_t number) {
-  return fmt::format("{:08X}{:08X}{:08X}", timeline, number / kSegmentsPerFile, number % kSegmentsPerFile);
+std::string segment_name(uint32_t timeline, uint64_t number, uint64_t size) {
+  return fmt::format("{:08X}{:08X}{:08X}", timeline, number / (kPerLog / size), number % (kPerLog / size));
+}
+
+// pgBackRest does not say how large a cluster's segments are, but it names the position and the segment at which each backup ends.
+uint64_t segment_size(const std::vector<Backup>& backups) {
+  const auto fits = [&](uint64_t size) {
+    return std::ranges::all_of(backups, [&](const Backup& backup) {
+      const auto last = parse_segment(backup.wal_stop, size);
+      return last && last->number == (backup.lsn_stop - 1) / size;
+    });
+  };
+  if (fits(kUsualSegment)) return kUsualSegment;
+  for (uint64_t size = uint64_t{1} << 20; size <= uint64_t{1} << 30; size *= 2) {
+    if (fits(size)) return size;
+  }
+  return kUsualSegment;
+}
+
+void note_file(std::string_view path, const wire::JsonValue& file, Archive& out) {
+  const std::string_view name = path.substr(path.rfind('/') + 1);
+  // "<segment>-<checksum>.zst"; a ".partial" is the end of a timeline that was left, and is read from the next one.
+  const bool segment = name.size() > kNameLength && name[kNameLength] == '-' && parse_segment(name.substr(0, kNameLength));
+  const bool history = name.size() == 16 && name.ends_with(".history");
+  if (name.ends_with(".tmp") || (!segment && !history)) return;
+  if (segment) out.segments[std::string(name.substr(0, kNameLength))] = WallTime(std::chrono::seconds(file.integer("time")));
+  out.bytes += static_cast<uint64_t>(file.integer("size"));
+  out.timeline = std::max(out.timeline, static_cast<uint32_t>(hex(name.substr(0, 8)).value_or(0)));
 }
 
 // The way to the newest timeline: a segment in which a timeline was left is in the archive under the next one, as a whole.
 class Way {
  public:
-  Way(const Archive& archive, const std::vector<Fork>& forks) : archive_(archive), forks_(forks) {
+  Way(const Archive& archive, const std::vector<Fork>& forks, uint64_t size) : archive_(archive), forks_(forks), size_(size) {
     for (const auto& [name, at] : archive.segments) {
-      if (auto segment = parse_segment(name); segment && timeline_at(segment->number) == segment->timeline) end_ = std::max(end_, segment->number + 1);
+      if (auto segment = parse_segment(name, size); segment && timeline_at(segment->number) == segment->timeline) end_ = std::max(end_, segment->number + 1);
     }
   }
   [[nodiscard]] uint32_t timeline_at(uint64_t number) const {
     for (const Fork& fork : forks_) {
-      if (number < fork.end / kSegmentBytes) return fork.timeline;
+      if (number < fork.end / size_) return fork.timeline;
     }
     return archive_.timeline;
   }
-  [[nodiscard]] std::string name(uint64_t number) const { return segment_name(timeline_at(number), number); }
+  [[nodiscard]] std::string name(uint64_t number) const { return segment_name(timeline_at(number), number, size_); }
   [[nodiscard]] uint64_t end() const { return end_; }  // behind the last segment that is archived
 
  private:
   const Archive& archive_;
   const std::vector<Fork>& forks_;
+  uint64_t size_;
   uint64_t end_ = 0;
 };
 
 }  // namespace
 
+// File by file: the list of a busy month is larger than any text that parse_json_value() takes.
 Result<Archive> parse_archive(std::string_view json) {
-  auto value = wire::parse_json_value(json);
-  if (!value) return tl::unexpected(std::move(value.error()).context("pgbackrest repo-ls"));
+  json = trim(json);
+  if (!json.starts_with('{') || !json.ends_with('}')) return fail(Errc::invalid, "pgbackrest repo-ls: no list of files");
   Archive out;
-  if (value->as_object() == nullptr) return out;
-  for (const auto& [path, file] : *value->as_object()) {
-    const std::string_view name = std::string_view(path).substr(path.rfind('/') + 1);
-    // "<segment>-<checksum>.zst"; a ".partial" is the end of a timeline that was left, and is read from the next one.
-    if (name.size() > kNameLength && name[kNameLength] == '-' && parse_segment(name.substr(0, kNameLength)))
-      out.segments[std::string(name.substr(0, kNameLength))] = WallTime(std::chrono::seconds(file.integer("time")));
-    const bool history = name.size() == 16 && name.ends_with(".history");
-    if (auto timeline = hex(name.substr(0, 8)); timeline && (history || out.segments.contains(std::string(name.substr(0, kNameLength)))))
-      out.timeline = std::max(out.timeline, static_cast<uint32_t>(*timeline));
+  for (size_t begin = json.find('"'); begin != std::string_view::npos;) {
+    const size_t end = json.find('}', begin);
+    auto entry = wire::parse_json_value(fmt::format("{{{}}}", json.substr(begin, end + 1 - begin)));
+    if (!entry) return tl::unexpected(std::move(entry.error()).context("pgbackrest repo-ls"));
+    for (const auto& [path, file] : *entry->as_object()) note_file(path, file, out);
+    begin = json.find('"', end);
   }
   return out;
 }
@@ -95,11 +121,12 @@ std::vector<Fork> parse_forks(std::string_view text) {
 }
 
 std::vector<Span> spans(const std::vector<Backup>& backups, const Archive& archive, const std::vector<Fork>& forks) {
-  const Way way(archive, forks);
+  const uint64_t size = segment_size(backups);
+  const Way way(archive, forks, size);
   std::vector<Span> out;
   uint64_t behind = 0;  // the first segment that the last span lacks
   for (const Backup& backup : backups) {
-    auto first = parse_segment(backup.wal_start), last = parse_segment(backup.wal_stop);
+    auto first = parse_segment(backup.wal_start, size), last = parse_segment(backup.wal_stop, size);
     if (!first || !last) continue;
     // Made on a timeline that was left before its end: no way leads on from it.
     const bool on_the_way = way.timeline_at(last->number) == last->timeline;

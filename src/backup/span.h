@@ -11,11 +11,10 @@
 
 namespace pgdba::backup {
 
-inline constexpr uint64_t kSegmentBytes = 16 * 1024 * 1024;  // what `pgdba up` makes
-
 // The archive of one cluster, from `pgbackrest repo-ls --recurse --output=json`.
 struct Archive {
   std::map<std::string, WallTime> segments;  // by name, and when each was archived
+  uint64_t bytes = 0;                        // as they are stored
   uint32_t timeline = 1;                     // the newest
 };
 Result<Archive> parse_archive(std::string_view json);

@@ -1,16 +1,28 @@
-// `pgdba backup …` and `pgdba restore`, for clusters that `pgdba up` made as processes. As in commands.h.
+// `pgdba backup …` and `pgdba restore`. As in commands.h.
 #pragma once
 
+#include <optional>
 #include <string>
 
 #include "cli/commands.h"
 
 namespace pgdba::cli {
 
+struct RepositoryOptions {
+  std::string repo;  // a folder or s3://bucket/prefix; empty: the cluster's own
+  std::string endpoint, region, store_ca;
+  std::string stanza;
+};
+
 struct BackupOptions {
   TargetOptions target;
-  std::string repo;   // enable: the folder; list: also of a cluster that is gone
+  RepositoryOptions place;
   bool full = false;  // now: everything again, not only what has changed
+  // Of enable. What is not given stays as it is.
+  std::optional<bool> encrypt, clone;
+  std::optional<int> keep;
+  std::string every, at;
+  int64_t most_waiting = 0;
 };
 Done backup_now(Context& context, const BackupOptions& options);
 Done backup_enable(Context& context, const BackupOptions& options);
@@ -20,13 +32,16 @@ Done backup_drill(Context& context, const BackupOptions& options);
 
 struct RestoreOptions {
   TargetOptions target;
+  RepositoryOptions place;
   std::string to;
-  std::string as;      // the new cluster; empty: NAME-restored
   std::string backup;  // its label; empty: the newest that leads there
-  std::string repo;    // of a cluster that is gone; empty: the cluster's own
+  std::string as;      // the new cluster; empty: NAME-restored
   std::string data_dir;
   int port_offset = -1;  // -1: the first that is free
   double timeout_s = 90;
+  bool in_place = false;
+  std::string confirm;       // the cluster's name, in place of typing it
+  bool discard_old = false;  // of an earlier restore in place
 };
 Done restore(Context& context, const RestoreOptions& options);
 

@@ -1,191 +1,195 @@
-// `pgdba backup enable|disable`: archiving on every node by the cluster's dynamic configuration, and a place in a repository.
+// `pgdba backup enable|disable`: a place in a repository, its keys on every member, and archiving by the dynamic configuration.
 //
-// Everything is checked before anything is changed: pgbackrest and whether it knows this PostgreSQL, the folder, and whether somebody
-// archives already. Each step may be repeated.
+// Every member checks before anything is changed. Each step may be repeated, and `enable` again changes schedule, retention or keys.
 #include <fmt/format.h>
 
 #include <algorithm>
 
-#include "base/text.h"
-#include "cli/action.h"
 #include "cli/backup_parts.h"
+#include "cli/backup_place.h"
 #include "cli/up_plan.h"
 #include "local/files.h"
+#include "local/secrets.h"
+#include "node/certificates.h"
 
 namespace pgdba::cli {
 
 namespace {
 
-constexpr int kArchiveTimeout = 60;  // so much a lost repository of WAL may lack of a quiet cluster
+constexpr int kArchiveTimeout = 60;  // so much the archive may lack of a quiet cluster
 
 // Archives nothing and is glad about it: archive_mode can only be switched off by a restart.
 constexpr const char* kNoArchive = "true";
 
-Outcome<wire::JsonValue> parameters_of(ClusterAction& action) {
-  auto answer = action.send(best_endpoint(action.before), "GET", "/config", "", 5s);
-  if (!answer) return tl::unexpected(answer.error());
-  auto config = answer->status == 200 ? wire::parse_json_value(answer->body) : fail(Errc::unavailable, message_of(*answer));
-  if (!config) return give_up(Exit::failed, config.error().text, action.status_command());
-  return (*config)["postgresql"]["parameters"];
-}
-
-Outcome<void> set_parameters(ClusterAction& action, wire::JsonValue parameters) {
-  wire::JsonValue postgresql, patch;
-  patch.set("postgresql", postgresql.set("parameters", std::move(parameters)));
-  auto answer = action.send(best_endpoint(action.before), "PATCH", "/config", wire::format_json_value(patch, JsonStyle::compact), 10s);
-  if (!answer) return tl::unexpected(answer.error());
-  if (answer->status >= 300) return give_up(Exit::failed, message_of(*answer), "pgdba cluster config show" + action.target.flag());
-  return {};
-}
-
-// A folder that pgBackRest may have: empty, its own, or still to be made.
-Outcome<void> check_folder(const std::string& folder, const local::ClusterFile& cluster) {
-  const auto refuse = [&](const std::string& why) { return give_up(Exit::refused, fmt::format("{} {}", folder, why), "another --repo FOLDER"); };
-  if (auto problem = local::problem_with_root(folder)) return refuse(*problem);
-  if ((folder + "/").starts_with(cluster.root + "/")) return refuse("lies in the cluster's own folder, which `down --purge` deletes");
-  if (!local::exists(folder)) return {};
-  if (!local::is_folder(folder)) return refuse("is not a folder");
-  for (const std::string& name : local::list_folder(folder)) {
-    if (name.starts_with("basebackups_") || name.starts_with("wal_")) return refuse("has backups of WAL-G's, which pgBackRest does not read");
-    if (name != "archive" && name != "backup" && name != "lost+found") return refuse(fmt::format("has other files, such as {}", name));
-  }
-  return {};
-}
-
 struct Setup {
-  std::string name;       // of the cluster
-  std::string flag;       // " --name x"
+  backup::Repository repository;
+  bool takes_over = false;  // a stanza that somebody else has made
+  bool new_key = false;
   bool restarts = false;  // archive_mode is new
-  bool done = false;      // it was like that already
 };
 
-Outcome<void> check_archiving(const wire::JsonValue& parameters, const ClusterAction& action, const std::string& folder) {
-  const local::ClusterFile& cluster = *action.target.local;
-  const std::string command = parameters.text("archive_command");
-  if (backup::is_our_command(command, cluster)) {
-    auto known = backup::read_settings(cluster);
-    if (known && known->folder != folder)
-      return give_up(Exit::refused, fmt::format("backups of {} go to {} already", cluster.name, known->folder), "pgdba backup disable" + action.target.flag());
-    return {};
-  }
-  if (!command.empty() && command != kNoArchive)
-    return give_up(Exit::refused, fmt::format("{} archives already, by archive_command = {}", cluster.name, command),
-                   fmt::format("pgdba cluster config set{} postgresql.parameters.archive_command=null   if that may end", action.target.flag()));
+Outcome<void> make_keys(const BackupOptions& options, Setup& setup) {
+  backup::Keys& keys = setup.repository.keys;
+  const bool is_new = setup.repository.plan.stanza.empty();
+  if (!is_new && options.encrypt && *options.encrypt == keys.cipher.empty())
+    return give_up(Exit::refused, "backups that exist stay encrypted, or not, as they are", "another --repo, after pgdba backup disable");
+  if (options.encrypt == false) keys.cipher = {};
+  setup.new_key = is_new && keys.cipher.empty() && options.encrypt.value_or(setup.repository.plan.in_s3());
+  auto cipher = setup.new_key ? local::generate_secret() : keys.cipher;
+  auto authority = node::make_authority("backups");
+  if (!cipher || !authority) return tl::unexpected(as_failure(cipher ? authority.error() : cipher.error()));
+  keys.cipher = std::move(*cipher);
+  keys.authority_key = authority->key;
+  keys.authority = authority->certificate;
   return {};
 }
 
-Outcome<Setup> set_up(Context& context, const BackupOptions& options) {
-  auto program = backup::find_pgbackrest();
-  if (!program) return give_up(Exit::failed, program.error().text, "sudo apt-get install pgbackrest");
-  const std::string folder = local::real_path(options.repo);
-  auto begun = ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
-  ClusterAction& action = **begun;
-  if (!action.target.local || action.target.in_containers())
-    return give_up(Exit::refused, "`backup enable` works on clusters that `pgdba up` runs as processes of this machine", action.status_command());
-  const local::ClusterFile& cluster = *action.target.local;
-  const auto* leader = leader_of(cluster, action.before);
-  if (leader == nullptr) return give_up(Exit::refused, "nobody leads", action.status_command());
-  if (auto good = check_folder(folder, cluster); !good) return tl::unexpected(good.error());
-  auto parameters = parameters_of(action);
-  if (!parameters) return tl::unexpected(parameters.error());
-  if (auto good = check_archiving(*parameters, action, folder); !good) return tl::unexpected(good.error());
-  auto identity = identity_of(action.target);
-  if (!identity) return tl::unexpected(identity.error());
-  backup::Runner runner(context.loop, *identity);
-  const backup::Repository repository{folder, cluster.token, backup::work_folder(cluster), *program};
-  if (auto problem = backup::problem_with_version(runner, repository, cluster.data_dir(leader->name)))
-    return give_up(Exit::refused, fmt::format("this pgbackrest does not know PostgreSQL {}: {}", cluster.pg_major, *problem),
-                   "a newer pgbackrest, from apt.postgresql.org");
-
-  const std::string mode = parameters->text("archive_mode", "off");
-  Setup out{cluster.name, action.target.flag(), mode != "on" && mode != "always", false};
-  const char* restart = out.restarts ? ", and restart one node after the other, with another leader at the end" : "";
-  if (context.terminal.options().dry_run) {
-    context.terminal.data(fmt::format("would archive {} to {}{}, then make a first backup\n", cluster.name, folder, restart));
-    out.done = true;
-    return out;
-  }
-  if (out.restarts) {
-    auto sure = context.terminal.confirm(fmt::format("Archive {} to {}{}? Clients of the pooler wait a moment.", cluster.name, folder, restart));
-    if (!sure) return tl::unexpected(sure.error());
-  }
-  context.terminal.restart_clock();
-  {
-    const local::ActAsCaller caller;
-    if (auto made = prepare_root(folder, *identity); !made) return tl::unexpected(made.error());
-  }
-  if (auto written = backup::write_settings(repository); !written) return tl::unexpected(as_failure(written.error()));
-  auto place =
-      runner.pgbackrest(repository, {"--stanza=" + repository.stanza, "--pg1-path=" + cluster.data_dir(leader->name), "--no-online", "stanza-create"}, 2min);
-  if (!place) return give_up(Exit::failed, place.error().text, "another --repo FOLDER");
-  wire::JsonValue wanted;
-  wanted.set("archive_mode", out.restarts ? "on" : mode).set("archive_command", backup::archive_command(repository));
-  wanted.set("restore_command", backup::restore_command(repository));
-  if ((*parameters)["archive_timeout"].is_null()) wanted.set("archive_timeout", kArchiveTimeout);
-  if (auto set = set_parameters(action, std::move(wanted)); !set) return tl::unexpected(set.error());
-  context.terminal.phase(fmt::format("{} archives to {}", cluster.name, folder));
+Outcome<Setup> plan_setup(Context& context, const BackupOptions& options, const BackupSite& site) {
+  std::optional<backup::Repository> known;
+  if (site.plan) known = site.repository().value_or(backup::Repository{*site.plan, {}, {}});
+  auto named = name_repository(options.place, &site.action->target, known);
+  if (!named) return tl::unexpected(named.error());
+  Setup out{std::move(*named), !options.place.stanza.empty()};
+  if (auto made = make_keys(options, out); !made) return tl::unexpected(made.error());
+  wire::BackupPlan& plan = out.repository.plan;
+  if (auto read = read_schedule(options, context.loop.wall_now(), plan); !read) return tl::unexpected(read.error());
+  if (plan.stanza.empty()) plan.stanza = backup::new_stanza(site.name());
+  plan.enabled = true;
+  plan.keys = backup::random_word();
+  plan.since = context.loop.wall_now();
+  plan.clone = options.clone.value_or(plan.clone);
+  if (options.most_waiting > 0) plan.most_waiting = options.most_waiting;
+  const wire::JsonValue& mode = site.config["postgresql"]["parameters"]["archive_mode"];
+  // An `enable` that was killed has left restarts to do.
+  const auto waits = [](const MemberSight& member) { return member.status && member.status->pending_restart_reason.contains("archive_mode"); };
+  out.restarts = (mode != "on" && mode != "always" && mode != true) || std::ranges::any_of(site.action->before.members, waits);
   return out;
+}
+
+Outcome<void> check_setup(const BackupSite& site, const Setup& setup) {
+  const wire::BackupPlan& plan = setup.repository.plan;
+  const ClusterAction& action = *site.action;
+  if (!action.before.leader_answers) return give_up(Exit::refused, "nobody leads", action.status_command());
+  for (const MemberSight& member : action.before.members) {
+    if (!member.status) return give_up(Exit::refused, member.name + " does not answer, and every member has to try the repository", action.status_command());
+  }
+  if (action.target.local && (plan.repo + "/").starts_with(action.target.local->root + "/"))
+    return give_up(Exit::refused, plan.repo + " lies in the cluster's own folder, which `down --purge` deletes", "another --repo FOLDER");
+  if (site.plan && site.plan->enabled && (site.plan->repo != plan.repo || site.plan->stanza != plan.stanza))
+    return give_up(Exit::refused, fmt::format("backups of {} go to {} already", site.name(), site.plan->repo), "pgdba backup disable" + site.flag());
+  const std::string command = site.config["postgresql"]["parameters"].text("archive_command", kNoArchive);
+  const bool by_hand = command.find("pgbackrest") != std::string::npos;
+  if (!command.empty() && command != kNoArchive && !backup::is_our_command(command) && !(by_hand && setup.takes_over)) {
+    return give_up(Exit::refused, fmt::format("{} archives already, by archive_command = {}", site.name(), command),
+                   by_hand ? "the same command with --stanza NAME takes that repository over"
+                           : fmt::format("pgdba cluster config set{} postgresql.parameters.archive_command=null   if that may end", site.flag()));
+  }
+  return site.run_on_all(job("examine", setup.repository));
+}
+
+// Retention must not delete what somebody has kept so far, unless that person says so.
+Outcome<void> keep_what_is_there(const BackupSite& site, backup::Repository& repository) {
+  auto catalog = site.run(site.any_member(), job("catalog", repository)).map(backup::catalog_of);
+  if (!catalog) return give_up(Exit::refused, catalog.error().text, "pgdba backup list --repo " + repository.plan.repo);
+  repository.plan.keep = std::max<int64_t>(repository.plan.keep, std::ranges::count(catalog->stanza.backups, "full", &backup::Backup::type) + 1);
+  return {};
+}
+
+// Members with a folder of their own each would leave a part of the archive on each leader.
+Outcome<void> check_one_folder(const BackupSite& site, const std::string& folder) {
+  if (const Target& target = site.action->target; target.local && !target.in_containers() && !local::exists(folder)) {
+    auto made = identity_of(target).and_then([&](const local::Identity& identity) { return prepare_root(folder, identity); });
+    if (!made) return made;
+  }
+  wire::JsonValue mark = job("mark").set("folder", folder).set("word", backup::random_word());
+  if (auto put = site.run(site.any_member(), mark.set("step", "put")); !put) return tl::unexpected(put.error());
+  auto seen = site.run_on_all(mark.set("step", "find"));
+  (void)site.run(site.any_member(), mark.set("step", "remove"));
+  return seen;
+}
+
+Outcome<void> begin_archiving(Terminal& terminal, const BackupSite& site, const Setup& setup) {
+  const wire::BackupPlan& plan = setup.repository.plan;
+  if (auto shared = plan.in_s3() ? Outcome<void>() : check_one_folder(site, plan.repo); !shared) return shared;
+  if (auto made = site.run(site.any_member(), job("create", setup.repository)); !made) return tl::unexpected(made.error());
+  if (setup.new_key) {
+    terminal.say(fmt::format("The backups are encrypted. Their key is shown this once; keep it away from these machines, since nothing can be restored "
+                             "without it when they are gone:\n\n  PGDBA_BACKUP_KEY={}\n", setup.repository.keys.cipher.reveal()));
+  }
+  if (auto kept = site.run_on_all(job("settle", setup.repository)); !kept) return kept;
+  const wire::JsonValue& before = site.config["postgresql"]["parameters"];
+  wire::JsonValue parameters;
+  if (before["archive_mode"] != "always") parameters.set("archive_mode", "on");
+  if (before["archive_timeout"].is_null()) parameters.set("archive_timeout", kArchiveTimeout);
+  if (auto set = site.patch_config(archiving_patch(plan, std::move(parameters))); !set) return set;
+  terminal.phase(fmt::format("{} archives to {}; {}, and {} full ones are kept", site.name(), plan.repo, describe_schedule(plan), plan.keep));
+  return {};
+}
+
+Done restart_for_archiving(Context& context, const TargetOptions& target) {
+  TerminalOptions agreed = context.terminal.options();
+  agreed.yes = true;  // it was asked for
+  context.terminal = Terminal(agreed);
+  MembersOptions pending;
+  pending.target = target;
+  pending.pending = true;
+  return restart(context, pending);
 }
 
 }  // namespace
 
 Done backup_enable(Context& context, const BackupOptions& options) {
-  auto ready = set_up(context, options);
-  if (!ready) return tl::unexpected(ready.error());
-  if (ready->done) return Exit::done;
-  if (ready->restarts) {
-    // It was asked for above.
-    TerminalOptions agreed = context.terminal.options();
-    agreed.yes = true;
-    context.terminal = Terminal(agreed);
-    MembersOptions pending;
-    pending.target = options.target;
-    pending.pending = true;
-    if (auto restarted = restart(context, pending); !restarted) return restarted;
+  const auto site = BackupSite::find(context, options.target);
+  if (!site) return tl::unexpected(site.error());
+  auto setup = plan_setup(context, options, *site);
+  if (!setup) return tl::unexpected(setup.error());
+  auto good = check_setup(*site, *setup);
+  if (good && setup->takes_over) good = keep_what_is_there(*site, setup->repository);
+  if (!good) return tl::unexpected(good.error());
+  wire::BackupPlan& plan = setup->repository.plan;
+  plan.keep = options.keep.value_or(plan.keep);
+  const std::string what = fmt::format("{} to {}{}", site->name(), plan.repo, setup->restarts ? ", and restart one node after the other, with another leader at the end" : "");
+  if (context.terminal.options().dry_run) {
+    context.terminal.data(fmt::format("would archive {}, then make a backup\n", what));
+    return Exit::done;
+  }
+  if (setup->restarts) good = context.terminal.confirm(fmt::format("Archive {}? Clients of the pooler wait a moment.", what));
+  context.terminal.restart_clock();
+  if (good) good = begin_archiving(context.terminal, *site, *setup);
+  if (!good) return tl::unexpected(good.error());
+  if (setup->restarts) {
+    if (auto restarted = restart_for_archiving(context, options.target); !restarted) return restarted;
   }
   auto made = backup_now(context, options);
   if (made && context.terminal.table())
-    context.terminal.say(fmt::format("From now on: pgdba backup{0}   pgdba backup list{0}   pgdba backup drill{0}", ready->flag));
+    context.terminal.say(fmt::format("From now on: pgdba backup{0}   pgdba backup list{0}   pgdba backup drill{0}", site->flag()));
   return made;
 }
 
 Done backup_disable(Context& context, const BackupOptions& options) {
-  auto begun = ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
-  ClusterAction& action = **begun;
-  if (!action.target.local || action.target.in_containers())
-    return give_up(Exit::refused, "`pgdba backup` has not set up this cluster", action.status_command());
-  const local::ClusterFile& cluster = *action.target.local;
-  auto parameters = parameters_of(action);
-  if (!parameters) return tl::unexpected(parameters.error());
-  auto repository = backup::read_settings(cluster);
-  const bool ours = backup::is_our_command(parameters->text("archive_command"), cluster);
-  if (!ours && !local::exists(backup::work_folder(cluster))) {
-    context.terminal.say(fmt::format("{} has no backups; nothing was changed", cluster.name));
+  const auto site = BackupSite::find(context, options.target);
+  if (!site) return tl::unexpected(site.error());
+  if (!site->plan || !site->plan->enabled) {
+    context.terminal.say(site->no_backups().text + "; nothing was changed");
     return Exit::done;
   }
-  const std::string folder = repository ? repository->folder : "the repository";
+  const std::string what = fmt::format("archiving {} to {}", site->name(), site->plan->repo);
   if (context.terminal.options().dry_run) {
-    context.terminal.data(fmt::format("would stop archiving {} to {}; what is there stays\n", cluster.name, folder));
+    context.terminal.data(fmt::format("would stop {}; what is there stays\n", what));
     return Exit::done;
   }
-  if (ours) {
-    wire::JsonValue wanted;
-    wanted.set("archive_command", kNoArchive).set("restore_command", nullptr);
-    if (parameters->integer("archive_timeout") == kArchiveTimeout) wanted.set("archive_timeout", nullptr);
-    if (auto set = set_parameters(action, std::move(wanted)); !set) return tl::unexpected(set.error());
-    // The settings must outlive the last command that reads them.
-    const auto* leader = leader_of(cluster, action.before);
-    const auto quiet = [&](const Sight&) {
-      auto now = parameters_of(action);
-      return now && now->text("archive_command") == kNoArchive;
-    };
-    if (leader != nullptr) (void)action.wait_until(quiet, context.loop.after(5s));
+  if (auto sure = context.terminal.confirm(fmt::format("Stop {}? Nothing that is written from now on can be restored.", what)); !sure)
+    return tl::unexpected(sure.error());
+  const wire::JsonValue& before = site->config["postgresql"]["parameters"];
+  wire::JsonValue parameters = wire::JsonValue::object();
+  if (backup::is_our_command(before.text("archive_command"))) {
+    parameters.set("archive_command", kNoArchive).set("restore_command", nullptr);
+    if (before.integer("archive_timeout") == kArchiveTimeout) parameters.set("archive_timeout", nullptr);
   }
-  if (auto removed = local::remove_tree(backup::work_folder(cluster)); !removed) return tl::unexpected(as_failure(removed.error()));
-  context.terminal.say(fmt::format("{} archives no more. Its backups stay in {}, and `pgdba restore --repo {} --name {} --to latest` brings them back",
-                                   cluster.name, folder, folder, cluster.name));
+  auto set = site->patch_config(parameters_patch(std::move(parameters)).set(wire::kBackupKey, wire::JsonValue().set("enabled", false)));
+  if (!set) return tl::unexpected(set.error());
+  context.terminal.say(fmt::format("{0} archives no more. Its backups stay in {1} and their keys on the members; `pgdba restore --repo {1} --name {0} --to latest` "
+                                   "brings them back", site->name(), site->plan->repo));
   return Exit::done;
 }
 

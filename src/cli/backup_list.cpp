@@ -1,39 +1,11 @@
 // `pgdba backup list`: from when to when the cluster can be restored, and by which backups.
 #include <fmt/format.h>
 
-#include <algorithm>
-
-#include "base/text.h"
-#include "backup/moment.h"
-#include "cli/backup_parts.h"
-#include "local/files.h"
+#include "cli/backup_origin.h"
 
 namespace pgdba::cli {
 
 namespace {
-
-wire::JsonValue as_json(const std::vector<backup::Span>& spans) {
-  auto out = wire::JsonValue::list();
-  for (const backup::Span& span : spans) {
-    wire::JsonValue item;
-    auto labels = wire::JsonValue::list();
-    for (const std::string& label : span.backups) labels.add(label);
-    item.set("from", format_utc(span.from)).set("to", format_utc(span.to)).set("backups", std::move(labels));
-    item.set("missing", span.missing.empty() ? wire::JsonValue() : wire::JsonValue(span.missing));
-    out.add(std::move(item));
-  }
-  return out;
-}
-
-wire::JsonValue as_json(const std::vector<backup::Backup>& backups) {
-  auto out = wire::JsonValue::list();
-  for (const backup::Backup& backup : backups) {
-    wire::JsonValue item;
-    item.set("label", backup.label).set("type", backup.type).set("start", format_utc(backup.start)).set("stop", format_utc(backup.stop));
-    out.add(item.set("bytes", backup.size).set("stored_bytes", backup.stored).set("damaged", backup.damaged));
-  }
-  return out;
-}
 
 Table table_of(const std::vector<backup::Backup>& backups) {
   Table out({"BACKUP", "TYPE", "MADE", "SIZE", "STORED"});
@@ -59,30 +31,24 @@ std::string ranges(const std::vector<backup::Span>& spans) {
 }  // namespace
 
 Done backup_list(Context& context, const BackupOptions& options) {
-  auto found = find_site(context, options.target, "backup list");
-  if (!found) return tl::unexpected(found.error());
-  BackupSite& site = **found;
-  auto repository = repository_of(site);
-  if (!repository) return tl::unexpected(repository.error());
-  auto stanza = stanza_of(site, *repository);
-  if (!stanza) return tl::unexpected(stanza.error());
-  auto spans = backup::ask_spans(site.runner, *repository, *stanza);
-  if (!spans) return tl::unexpected(as_failure(spans.error()));
+  const auto origin = find_origin(context, options.target, options.place, false);
+  if (!origin) return tl::unexpected(origin.error());
   const Terminal& terminal = context.terminal;
+  const backup::Catalog& catalog = origin->catalog;
+  const std::string& repo = origin->repository.plan.repo;
   if (terminal.structured()) {
-    wire::JsonValue out;
-    out.set("schema_version", 1).set("cluster", site.target.name).set("repository", repository->folder);
-    terminal.show(out.set("restorable", as_json(*spans)).set("backups", as_json(stanza->backups)));
+    terminal.show(json_of(catalog).set("schema_version", 1).set("cluster", origin->name).set("repository", repo));
     return Exit::done;
   }
-  const Table table = table_of(stanza->backups);
+  const Table table = table_of(catalog.stanza.backups);
   if (!terminal.table()) {
     terminal.data(table.tsv());
     return Exit::done;
   }
-  if (stanza->backups.empty())
-    return give_up(Exit::failed, fmt::format("{} has no backup of {} yet", repository->folder, site.target.name), "pgdba backup" + site.target.flag());
-  terminal.data(fmt::format("{} can be restored\n{}\n{}in {}\n", site.target.name, ranges(*spans), table.render(terminal), repository->folder));
+  if (catalog.stanza.backups.empty()) return give_up(Exit::failed, fmt::format("{} has no backup of {} yet", repo, origin->name), "pgdba backup");
+  terminal.data(fmt::format("{} can be restored\n{}\n{}{} with the WAL, in {}, stanza {}\n", origin->name, ranges(catalog.spans), table.render(terminal),
+                            human_bytes(catalog.stored), repo, catalog.stanza.name));
+  if (!catalog.earlier.empty()) terminal.data(fmt::format("other data that had this name, for --stanza: {}\n", fmt::join(catalog.earlier, ", ")));
   return Exit::done;
 }
 

@@ -2,109 +2,136 @@
 
 #include <fmt/format.h>
 
-#include "backup/restore.h"
-#include "cli/write_probe.h"
-#include "local/secrets.h"
-#include "net/pq.h"
+#include <algorithm>
 
 namespace pgdba::cli {
 
 namespace {
 
-constexpr Duration kArchiving = 60s;
+constexpr int kLeaders = 3;  // so many may fail while one job is done
+constexpr Duration kNextLeader = 30s;
+constexpr Duration kQuietTooLong = 10s;
 
-Task<Result<void>> run_sql(net::Loop& loop, net::PgTarget target, std::string sql, BootTime deadline) {
-  net::PgConnection db(loop);
-  if (auto open = co_await db.connect(std::move(target), deadline); !open) co_return open;
-  auto done = co_await db.query(std::move(sql), {}, deadline);
-  if (!done) co_return tl::unexpected(done.error());
-  co_return Result<void>{};
-}
-
-Task<Result<void>> switch_and_wait(net::Loop& loop, net::PgTarget target, std::string sql, BootTime deadline) {
-  net::PgConnection db(loop);
-  if (auto open = co_await db.connect(std::move(target), deadline); !open) co_return open;
-  if (!sql.empty()) {
-    if (auto done = co_await db.query(std::move(sql), {}, deadline); !done) co_return tl::unexpected(done.error());
-  }
-  // A commit behind the moment that is wanted: at it a recovery to a time knows that it has arrived.
-  auto marked = co_await db.query("SELECT pg_logical_emit_message(true, 'pgdba', 'archived until here')", {}, deadline);
-  if (!marked) co_return tl::unexpected(marked.error());
-  auto file = co_await db.query("SELECT pg_walfile_name(pg_switch_wal()) AS name", {}, deadline);
-  if (!file) co_return tl::unexpected(file.error());
-  const std::string name(file->text(0, "name").value_or(""));
-  const std::string waits = fmt::format("SELECT count(*) AS n FROM pg_ls_archive_statusdir() WHERE name = '{}.ready'", name);
-  for (;;) {
-    auto left = co_await db.query(waits, {}, deadline);
-    if (!left) co_return tl::unexpected(left.error());
-    if (left->integer(0, "n") == 0) co_return Result<void>{};
-    if (loop.now() + 100ms >= deadline) co_return fail(Errc::timeout, fmt::format("{} is not archived yet", name));
-    co_await loop.sleep_for(50ms);
-  }
+Outcome<wire::JsonValue> call_jobs(ClusterAction& action, const MemberSight& member, const std::string& id, const wire::JsonValue& order) {
+  const std::string path(wire::kBackupJobs);
+  auto answer = id.empty() ? action.send(member.endpoint, "POST", path, wire::format_json_value(order, JsonStyle::compact), 15s)
+                           : action.send(member.endpoint, "GET", path + "/" + id, "", 15s);
+  if (!answer && answer.error().exit == Exit::refused) return tl::unexpected(answer.error());
+  if (answer && answer->status == 501)
+    return give_up(Exit::refused, member.name + " runs Patroni, or a pgdba that makes no backups", "restart its agent with this version of pgdba");
+  auto json = answer && answer->status == 200 ? wire::parse_json_value(answer->body) : fail(Errc::unavailable, answer ? message_of(*answer) : answer.error().text);
+  if (!json) return give_up(Exit::unreachable, fmt::format("{} was lost: {}", member.name, json.error().text), action.status_command());
+  return std::move(*json);
 }
 
 }  // namespace
 
-Outcome<std::unique_ptr<BackupSite>> find_site(Context& context, const TargetOptions& options, std::string_view command) {
-  auto target = find_managed(context, options, command);
-  if (!target) return tl::unexpected(target.error());
-  if (target->in_containers())
-    return give_up(Exit::refused, fmt::format("`{}` does not know clusters in containers", command), "docs/backup.md says what it does not do");
-  auto identity = identity_of(*target);
-  if (!identity) return tl::unexpected(identity.error());
-  return std::make_unique<BackupSite>(context, std::move(*target), *identity);
+wire::JsonValue job(const char* kind, const backup::Repository& repository) {
+  return job(kind).set("plan", json_of(repository.plan)).set("keys", json_of(repository.keys));
 }
 
-Outcome<backup::Repository> repository_of(const BackupSite& site) {
-  auto repository = backup::read_settings(site.cluster());
-  if (repository) return *repository;
-  if (backup::find_pgbackrest()) {
-    return give_up(Exit::refused, fmt::format("{} has no backups", site.target.name),
-                   fmt::format("pgdba backup enable{} --repo FOLDER", site.target.flag()));
+Outcome<BackupSite> BackupSite::find(Context& context, const TargetOptions& options) {
+  auto begun = ClusterAction::begin(context, options);
+  if (!begun) return tl::unexpected(begun.error());
+  (*begun)->act.reset();  // files that the caller names are the caller's
+  BackupSite site{std::move(*begun), {}, {}};
+  if (auto read = site.read_config(); !read) return tl::unexpected(read.error());
+  return site;
+}
+
+Outcome<BackupSite> BackupSite::find_enabled(Context& context, const TargetOptions& options) {
+  auto site = find(context, options);
+  if (site && (!site->plan || !site->plan->enabled)) return tl::unexpected(site->no_backups());
+  return site;
+}
+
+Failure BackupSite::no_backups() const {
+  if (plan) return {Exit::refused, fmt::format("backups of {} are disabled", name()), "pgdba backup enable" + flag()};
+  return {Exit::refused, fmt::format("{} has no backups", name()), fmt::format("pgdba backup enable{} --repo FOLDER", flag())};
+}
+
+Outcome<wire::JsonValue> BackupSite::run(const MemberSight& member, const wire::JsonValue& order) const {
+  Context& context = action->context;
+  auto report = call_jobs(*action, member, "", order);
+  const std::string id = report ? report->text("id") : "";
+  size_t shown = 0;
+  Duration patience = kQuietTooLong;
+  for (BootTime spoke = context.loop.now(); report && !id.empty() && (*report)["result"].is_null() && (*report)["error"].is_null();) {
+    report = call_jobs(*action, member, id, order);
+    const auto* said = report ? (*report)["said"].as_list() : nullptr;
+    for (; said != nullptr && shown < said->size(); ++shown, spoke = context.loop.now()) {
+      if (const std::string* line = (*said)[shown].as_text()) context.terminal.phase(*line);
+    }
+    if (context.loop.now() < spoke + patience) continue;
+    context.terminal.phase(member.name + " is still at work");
+    patience *= 2;
   }
-  return give_up(Exit::failed, repository.error().text, "sudo apt-get install pgbackrest");
+  if (!report) return report;
+  if ((*report)["error"].is_null()) return (*report)["result"];
+  const Exit exit = report->boolean("lost") ? Exit::unreachable : report->boolean("refused") ? Exit::refused : Exit::failed;
+  return give_up(exit, fmt::format("{}: {}", member.name, report->text("error")));
 }
 
-Outcome<backup::Stanza> stanza_of(BackupSite& site, const backup::Repository& repository) {
-  auto stanzas = backup::ask_info(site.runner, repository, false);
-  if (!stanzas) return tl::unexpected(as_failure(stanzas.error()));
-  if (stanzas->empty() || !stanzas->front().problem.empty()) {
-    return give_up(Exit::failed, fmt::format("{} has no usable backups of {}: {}", repository.folder, site.target.name,
-                                             stanzas->empty() ? "nothing is there" : stanzas->front().problem),
-                   "mount it again if it is on a disk of its own");
+Outcome<void> BackupSite::run_on_all(const wire::JsonValue& order) const {
+  for (const MemberSight& member : action->before.members) {
+    if (!member.status) continue;
+    if (auto done = run(member, order); !done) return tl::unexpected(done.error());
   }
-  return std::move(stanzas->front());
+  return {};
 }
 
-Sight look_at(Context& context, const Target& target) {
-  Rest rest(context.loop, target.credentials, target.tls);
-  return observe(rest, target, 1s);
+Outcome<wire::JsonValue> BackupSite::run_on_leader(const wire::JsonValue& order) const {
+  Context& context = action->context;
+  const auto led = [&] { return action->wait_until([](const Sight& sight) { return sight.leader && sight.leader_answers; }, context.loop.after(kNextLeader)); };
+  auto sight = led();
+  for (int attempt = 1; sight; ++attempt) {
+    const MemberSight leader = *sight->leader_sight();
+    auto done = run(leader, order);
+    if (done || done.error().exit == Exit::refused) return done;
+    sight = led();
+    if (done.error().next.empty()) done.error().next = "pgdba status" + flag();
+    const bool same = sight && sight->leader == leader.name && sight->leader_sight()->timeline == leader.timeline;
+    if (attempt == kLeaders || !sight || (same && done.error().exit != Exit::unreachable)) return done;
+    context.terminal.phase(fmt::format("{} leads now: it begins again there", *sight->leader));
+  }
+  return give_up(Exit::failed, "nobody leads", "pgdba status" + flag());
 }
 
-const local::ClusterFile::Node* leader_of(const local::ClusterFile& cluster, const Sight& sight) {
-  return sight.leader && sight.leader_answers ? cluster.find_node(*sight.leader) : nullptr;
+const MemberSight& BackupSite::any_member() const {
+  const Sight& sight = action->before;
+  const auto found = std::ranges::find(sight.members, best_endpoint(sight), &MemberSight::endpoint);
+  return found != sight.members.end() ? *found : sight.members.front();
 }
 
-Result<void> archive_until_now(net::Loop& loop, const local::ClusterFile& cluster, const local::ClusterFile::Node& leader, std::string sql) {
-  net::forget_libpq_environment();  // PGPASSWORD of whoever calls would beat the passfile
-  const BootTime deadline = loop.after(kArchiving);
-  return net::run_blocking(loop, switch_and_wait(loop, superuser_at(cluster, leader.pg_port), std::move(sql), deadline), deadline + 1s);
+Outcome<void> BackupSite::read_config() {
+  auto answer = action->send(best_endpoint(action->before), "GET", "/config", "", 5s);
+  if (!answer) return tl::unexpected(answer.error());
+  auto json = answer->status == 200 ? wire::parse_json_value(answer->body) : fail(Errc::unavailable, message_of(*answer));
+  if (!json) return give_up(Exit::unreachable, json.error().text, action->status_command());
+  config = std::move(*json);
+  plan = wire::parse_backup_plan(config[wire::kBackupKey]);
+  return {};
 }
 
-Result<void> run_on(net::Loop& loop, const local::ClusterFile& cluster, const local::ClusterFile::Node& leader, std::string sql) {
-  net::forget_libpq_environment();
-  const BootTime deadline = loop.after(10s);
-  return net::run_blocking(loop, run_sql(loop, superuser_at(cluster, leader.pg_port), std::move(sql), deadline), deadline + 1s);
+Outcome<void> BackupSite::patch_config(const wire::JsonValue& patch) const {
+  auto answer = action->send(best_endpoint(action->before), "PATCH", "/config", wire::format_json_value(patch, JsonStyle::compact), 10s);
+  if (!answer) return tl::unexpected(answer.error());
+  if (answer->status >= 300) return give_up(Exit::failed, message_of(*answer), "pgdba cluster config show" + flag());
+  return {};
 }
 
-backup::Runner::Progress show_progress(Terminal& terminal, std::string what) {
-  auto shown = std::make_shared<int>(0);
-  return [&terminal, what = std::move(what), shown](const std::string& output) {
-    const int percent = backup::percent_in(output);
-    if (percent < *shown + 10 || percent >= 100) return;
-    *shown = percent;
-    terminal.phase(fmt::format("{} % {}", percent, what));
-  };
+Outcome<backup::Repository> BackupSite::repository() const {
+  if (!plan) return tl::unexpected(no_backups());
+  return run(any_member(), job("keys")).map([&](const wire::JsonValue& keys) { return backup::Repository{*plan, backup::keys_of(keys), {}}; });
+}
+
+wire::JsonValue parameters_patch(wire::JsonValue parameters) {
+  return wire::JsonValue().set("postgresql", wire::JsonValue().set("parameters", std::move(parameters)));
+}
+
+wire::JsonValue archiving_patch(const wire::BackupPlan& plan, wire::JsonValue parameters) {
+  parameters.set("archive_command", backup::archive_command(plan.stanza)).set("restore_command", backup::restore_command(plan.stanza));
+  return parameters_patch(std::move(parameters)).set(wire::kBackupKey, json_of(plan));
 }
 
 }  // namespace pgdba::cli

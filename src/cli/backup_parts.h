@@ -1,41 +1,48 @@
-// What the commands of `pgdba backup` and `pgdba restore` share: the cluster, its repository, and its leader when it has one.
+// What the commands of `pgdba backup` and `pgdba restore` share. The members do the work (backup/job.h), so it is the same for
+// processes, containers and servers.
 #pragma once
 
 #include <memory>
 #include <optional>
 #include <string>
-#include <vector>
 
-#include "backup/repository.h"
+#include "backup/catalog.h"
+#include "cli/action.h"
 #include "cli/backup_commands.h"
-#include "cli/observe.h"
 
 namespace pgdba::cli {
 
-// A cluster of this machine, running or not. While it lives, files are touched as the cluster's user.
+inline wire::JsonValue job(const char* kind) { return wire::JsonValue().set("job", kind); }
+// The same about a repository that is not, or not yet, the cluster's.
+wire::JsonValue job(const char* kind, const backup::Repository& repository);
+
+// A running cluster.
 struct BackupSite {
-  BackupSite(Context& context, Target found, const local::Identity& identity) : target(std::move(found)), runner(context.loop, identity), act(identity) {}
-  Target target;
-  backup::Runner runner;
-  local::ActAs act;
-  [[nodiscard]] const local::ClusterFile& cluster() const { return *target.local; }
+  static Outcome<BackupSite> find(Context& context, const TargetOptions& options);
+  static Outcome<BackupSite> find_enabled(Context& context, const TargetOptions& options);
+
+  std::unique_ptr<ClusterAction> action;
+  wire::JsonValue config;
+  std::optional<wire::BackupPlan> plan;
+
+  [[nodiscard]] std::string name() const { return action->target.name.empty() ? action->before.scope : action->target.name; }
+  [[nodiscard]] std::string flag() const { return action->target.flag(); }
+  [[nodiscard]] Failure no_backups() const;
+
+  // Shows what the job says, and returns its result. Exit::unreachable: the member or the job was lost on the way.
+  [[nodiscard]] Outcome<wire::JsonValue> run(const MemberSight& member, const wire::JsonValue& order) const;
+  [[nodiscard]] Outcome<void> run_on_all(const wire::JsonValue& order) const;  // that answer
+  // Begins again on the next leader if this one stops leading.
+  [[nodiscard]] Outcome<wire::JsonValue> run_on_leader(const wire::JsonValue& order) const;
+  [[nodiscard]] const MemberSight& any_member() const;  // the leader if it answers
+
+  Outcome<void> read_config();
+  [[nodiscard]] Outcome<void> patch_config(const wire::JsonValue& patch) const;
+  [[nodiscard]] Outcome<backup::Repository> repository() const;  // with its keys
 };
-Outcome<std::unique_ptr<BackupSite>> find_site(Context& context, const TargetOptions& options, std::string_view command);
 
-// Where its backups are, or the command that sets them up.
-Outcome<backup::Repository> repository_of(const BackupSite& site);
-// The cluster's own part of the repository; a problem of it is a failure.
-Outcome<backup::Stanza> stanza_of(BackupSite& site, const backup::Repository& repository);
-
-Sight look_at(Context& context, const Target& target);
-// Where PostgreSQL of the leader is, if it answers.
-const local::ClusterFile::Node* leader_of(const local::ClusterFile& cluster, const Sight& sight);
-
-// Runs `sql` on the leader, commits once more, and waits until the archive has all of that.
-Result<void> archive_until_now(net::Loop& loop, const local::ClusterFile& cluster, const local::ClusterFile::Node& leader, std::string sql);
-Result<void> run_on(net::Loop& loop, const local::ClusterFile& cluster, const local::ClusterFile::Node& leader, std::string sql);
-
-// Prints "43 %" as it goes on, a few times.
-backup::Runner::Progress show_progress(Terminal& terminal, std::string what);
+wire::JsonValue parameters_patch(wire::JsonValue parameters);
+// The plan, and the commands that go with it, beside other parameters.
+wire::JsonValue archiving_patch(const wire::BackupPlan& plan, wire::JsonValue parameters = {});
 
 }  // namespace pgdba::cli

@@ -78,7 +78,7 @@ Done down_docker(Context& context, const DownOptions& options, const Target& tar
   }
   if (options.purge) {
     auto sure = terminal.confirm(
-        fmt::format("This stops cluster {} and deletes all its data in Docker's volumes. Go on?", cluster.name));
+        fmt::format("This stops cluster {} and deletes all its data in Docker's volumes, backups there too. Go on?", cluster.name));
     if (!sure) return tl::unexpected(sure.error());
   }
   auto lock = local::FileLock::take(cluster.root + "/lock", 120s, [&](pid_t pid) {

@@ -1,26 +1,15 @@
-// What `pgdba restore` is going to do: from which backup, to which moment, into which new cluster. Refuses before anything is written.
+// The new cluster that `pgdba restore` is going to make beside the old one. Refuses before anything is written.
 #pragma once
 
-#include <string>
-
-#include "backup/restore.h"
-#include "cli/backup_commands.h"
+#include "cli/backup_origin.h"
 #include "local/cluster_file.h"
-#include "local/identity.h"
 
 namespace pgdba::cli {
 
-struct RestorePlan {
-  std::string from;                // the cluster's name
-  backup::Repository repository;   // its work folder is the new cluster's
-  backup::RestoreOrder order;
-  std::string postgres;            // major version of the data
-  std::string bin_dir;             // of the old cluster, if it is here
-  int nodes = 3;
-  local::ClusterFile cluster;      // the new one
-  local::Identity identity;
-  [[nodiscard]] std::string describe() const;
-};
-Outcome<RestorePlan> plan_restore(Context& context, const RestoreOptions& options);
+// A name and ports that are free.
+Outcome<UpOptions> new_cluster(const Context& context, const RestoreOptions& options, const Origin& origin);
+// As processes of this machine.
+Outcome<local::ClusterFile> plan_restore(Context& context, const RestoreOptions& options, const Origin& origin);
+inline std::string restore_folder(const std::string& root) { return root + "/restore"; }
 
 }  // namespace pgdba::cli

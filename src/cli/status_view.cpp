@@ -9,6 +9,7 @@
 #include "local/compose.h"
 #include "local/etcd_status.h"
 #include "local/leftovers.h"
+#include "wire/backup_plan.h"
 #include "wire/etcd_json.h"
 
 namespace pgdba::cli {
@@ -172,6 +173,23 @@ std::optional<JsonValue> pid_json(const std::optional<pid_t>& pid) {
 // Empty for a member that is silent or runs Patroni.
 std::string situation_of(const MemberSight& member) { return member.status && member.status->pgdba ? member.status->pgdba->situation : std::string(); }
 
+JsonValue backups_of(const Sight& sight) {
+  const MemberSight* leader = sight.leader_sight();
+  const bool says = leader != nullptr && leader->status && leader->status->pgdba;
+  return says ? wire::parse_json_value(leader->status->pgdba->backup).value_or(JsonValue()) : JsonValue();
+}
+
+std::string backups_line(const JsonValue& figures) {
+  if (figures["bytes"].is_null()) return {};
+  const auto age = [now = wire::epoch_seconds(net::wall_now())](const JsonValue& at) {
+    return at.as_integer() ? human_seconds(static_cast<double>(std::max<int64_t>(0, now - *at.as_integer()))) + " ago" : "none";
+  };
+  const JsonValue& drill = figures["drill"];
+  return fmt::format("backup: {}   archived WAL: {}   gaps: {}   stored: {}   drill: {}{}\n", age(figures["newest_backup"]), age(figures["newest_wal"]),
+                     figures.integer("gaps"), human_bytes(static_cast<uint64_t>(figures.integer("bytes"))),
+                     drill.is_null() ? "" : drill.boolean("ok") ? "passed " : "FAILED ", age(drill["at"]));
+}
+
 JsonValue member_json(const Target& target, const MemberSight& member, const MachineSight* machine) {
   JsonValue out;
   out.set("name", member.name);
@@ -312,6 +330,7 @@ JsonValue status_json(const Target& target, const FullSight& full, BootTime now)
   for (const std::string& problem : sight.problems) problems.add(problem);
   for (const std::string& warning : sight.warnings) warnings.add(warning);
   out.set("members", std::move(members)).set("problems", std::move(problems)).set("warnings", std::move(warnings));
+  if (JsonValue figures = backups_of(sight); !figures.is_null()) out.set("backup", std::move(figures));
   if (sight.scheduled_switchover) {
     JsonValue scheduled;
     const auto& wanted = *sight.scheduled_switchover;
@@ -447,6 +466,7 @@ std::string status_text(const Terminal& terminal, const Target& target, const Fu
         out += fmt::format("{}: agent restarted {} times, last {}\n", node.name, node.restarts, node.last_exit);
     }
   }
+  out += backups_line(backups_of(sight));
   if (!full.machine_unknown.empty()) out += fmt::format("the containers cannot be looked at: {}\n", full.machine_unknown);
   for (const std::string& problem : sight.problems) out += terminal.tint(Tint::warn, "! " + problem) + "\n";
   for (const std::string& warning : sight.warnings) out += terminal.tint(Tint::warn, "! " + warning) + "\n";

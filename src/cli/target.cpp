@@ -149,8 +149,10 @@ Outcome<Target> find_target(const Context& context, const TargetOptions& options
   auto known = context.registry.read();
   if (!known) return tl::unexpected(known.error());
   std::string name = options.name;
+  // A server means its own cluster, also while a restored one runs beside it.
+  const auto here = node::clusters_here();
+  if (name.empty() && here.size() == 1 && std::ranges::all_of(*known, &Registered::managed)) name = here.front();
   if (name.empty() && known->size() == 1) name = known->front().name;
-  if (const auto here = node::clusters_here(); name.empty() && known->empty() && here.size() == 1) name = here.front();
   if (name.empty() && known->empty()) {
     if (!local::exists(local::cluster_file_path(local::default_root(kDefaultName)))) {
       return give_up(Exit::usage, "no cluster is known here",
@@ -167,7 +169,7 @@ Outcome<Target> find_target(const Context& context, const TargetOptions& options
   }
   auto found = by_name(context, *known, name);
   if (!found) return found;
-  found->named_explicitly = known->size() > 1;
+  found->named_explicitly = known->size() + here.size() > 1;
   if (!options.cacert.empty()) found->cacert = options.cacert;
   return with_tls(std::move(*found));
 }

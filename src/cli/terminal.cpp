@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
+#include <termios.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -154,12 +155,22 @@ Outcome<void> Terminal::confirm(const std::string& question) const {
     return give_up(Exit::refused, question + " Nobody can be asked here (no terminal), so nothing was changed.",
                    "the same command with --yes");
   }
-  write_all(STDERR_FILENO, question + " [y/N] ");
-  std::string answer;
-  std::getline(std::cin, answer);
-  std::string word = lower(trim(answer));
+  std::string word = lower(ask(question + " [y/N] ").value_or(""));
   if (word == "y" || word == "yes") return {};
   return give_up(Exit::refused, "not confirmed; nothing was changed");
+}
+
+std::optional<std::string> Terminal::ask(const std::string& question, bool hidden) {
+  termios before{};
+  if (::tcgetattr(STDIN_FILENO, &before) != 0) return std::nullopt;
+  termios silent = before;
+  silent.c_lflag = (silent.c_lflag & ~tcflag_t{ECHO}) | ECHONL;
+  if (hidden) ::tcsetattr(STDIN_FILENO, TCSANOW, &silent);
+  write_all(STDERR_FILENO, question);
+  std::string answer;
+  std::getline(std::cin, answer);
+  if (hidden) ::tcsetattr(STDIN_FILENO, TCSANOW, &before);
+  return std::string(trim(answer));
 }
 
 std::string Terminal::tint(Tint tint, std::string_view text, bool on_stderr) const {

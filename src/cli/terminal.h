@@ -48,6 +48,8 @@ class Terminal {
 
   // Asks on the terminal. Without one, and without --yes, nothing hangs: the answer is a refusal that says so.
   Outcome<void> confirm(const std::string& question) const;
+  // A line that the person types; nullopt without a terminal.
+  [[nodiscard]] static std::optional<std::string> ask(const std::string& question, bool hidden = false);
 
   [[nodiscard]] std::string tint(Tint tint, std::string_view text, bool on_stderr = false) const;
   [[nodiscard]] bool colour_out() const { return colour_out_; }

@@ -6,7 +6,8 @@
 #include <set>
 #include <thread>
 
-#include "cli/backup_parts.h"
+#include "backup/runner.h"
+#include "cli/write_probe.h"
 #include "local/monitoring.h"
 #include "local/ports.h"
 #include "local/process.h"
@@ -54,11 +55,12 @@ void tell_pooler(const local::Machine& machine) {
 
 Outcome<void> start_monitoring(Context& context, const local::Machine& machine, const Target& target, const Sight& sight) {
   const local::ClusterFile& cluster = machine.cluster();
-  const auto* leader = leader_of(cluster, sight);
+  const auto* leader = sight.leader && sight.leader_answers ? cluster.find_node(*sight.leader) : nullptr;
   if (leader == nullptr) return give_up(Exit::partly, "nobody leads, so monitoring does not begin", "pgdba up --monitoring" + target.flag());
-  auto sql = role_sql(cluster);
-  auto made = sql ? run_on(context.loop, cluster, *leader, std::move(*sql)) : Result<void>(tl::unexpected(sql.error()));
-  if (made) made = local::write_monitoring_specs(cluster);
+  net::forget_libpq_environment();  // PGPASSWORD of whoever calls would beat the passfile
+  backup::Runner runner(context.loop, local::current_identity());
+  const auto role = role_sql(cluster).and_then([&](const std::string& sql) { return runner.ask(superuser_at(cluster, leader->pg_port), sql, 10s); });
+  const auto made = role.and_then([&](const net::Rows&) { return local::write_monitoring_specs(cluster); });
   if (!made) return tl::unexpected(as_failure(made.error()));
   const uint16_t port = cluster.monitoring->prometheus_port;
   const BootTime deadline = context.loop.after(kPrometheusStarts);

@@ -73,6 +73,13 @@ struct BootstrapSettings {
   Duration delay{};  // pgdba's own: so long this node leaves it to others to make a new cluster
 };
 
+// One of create_replica_methods.
+struct ReplicaMethod {
+  std::string command;                 // for the shell
+  std::vector<std::string> arguments;  // its other keys, as "--name=value"
+  bool no_params = false;
+};
+
 struct PostgresqlSettings {
   std::vector<std::string> listen_addresses;  // as for the GUC: "127.0.0.1", "*"
   uint16_t port = 0;
@@ -89,6 +96,7 @@ struct PostgresqlSettings {
   std::optional<std::vector<std::string>> pg_hba;  // given, also empty: hides the dynamic one
   std::optional<std::vector<std::string>> pg_ident;
   std::vector<std::string> basebackup;  // arguments for pg_basebackup: "--checkpoint=fast"
+  std::vector<ReplicaMethod> replica_methods;  // those in front of basebackup
   std::vector<std::string> rewind_options;
   std::optional<bool> use_pg_rewind;  // nullopt: what the dynamic configuration says
   bool remove_data_directory_on_rewind_failure = false;

@@ -43,7 +43,13 @@ Task<void> ClusterWatch::run() {
       switch (batch->kind) {
         case WatchBatch::Kind::events: {
           bool changed = false;
-          for (const KeyEvent& event : batch->events) changed |= wire::apply_event(view_, prefix_, event);
+          const model::Revision known = view_.revision;
+          for (const KeyEvent& event : batch->events) {
+            changed |= wire::apply_event(view_, prefix_, event);
+            if (event.kv.key != followed_name_ || event.kv.mod <= known) continue;
+            followed_ = event.kind == KeyEvent::Kind::put ? event.kv : KeyValue();
+            changed = true;
+          }
           view_.raft_term = std::max(view_.raft_term, batch->header.raft_term);
           settle_proofs();
           if (changed) changed_();
@@ -122,6 +128,8 @@ void ClusterWatch::take(wire::etcd::Range range, BootTime sent, model::Revision 
     ++epoch_;
   }
   view_ = wire::build_cluster_view(prefix_, range.kvs, about);
+  const auto followed = std::ranges::find(range.kvs, followed_name_, &KeyValue::key);
+  followed_ = followed != range.kvs.end() ? *followed : KeyValue();
   if (!have_) {
     have_ = true;
     first_.notify();

@@ -33,6 +33,10 @@ class ClusterWatch {
   // nullptr until the first reading. The pointer stays; what it points to changes only between two waits.
   [[nodiscard]] const model::ClusterView* view() const { return have_ ? &view_ : nullptr; }
 
+  // One more key below the prefix, which is no part of the view but as current. Before run().
+  void follow(std::string_view name) { followed_name_ = prefix_ + std::string(name); }
+  [[nodiscard]] const KeyValue& followed() const { return followed_; }
+
   // A linearizable reading now; after success as_of >= the time of the call.
   Task<Result<void>> read(BootTime deadline);
 
@@ -65,6 +69,8 @@ class ClusterWatch {
   std::function<void()> changed_;
   Duration freshness_ = 1s;
   model::ClusterView view_;
+  std::string followed_name_;
+  KeyValue followed_;
   bool have_ = false;
   uint64_t epoch_ = 0;
   net::Event first_;             // view_ has been filled

@@ -16,6 +16,7 @@
 #include "base/time.h"
 #include "model/local.h"
 #include "net/task.h"
+#include "net/process.h"
 #include "pg/server.h"
 
 namespace pgdba::pg {
@@ -31,7 +32,9 @@ struct Progress {
 Task<Result<void>> init_db(Server& server, Progress* progress, BootTime deadline);
 // Clone {from, conn_url}: wipes (once the source has answered), pg_basebackup, standby.signal, novote, configuration
 // files (frozen until the next apply). denied: the folder holds something that is no data directory of PostgreSQL.
-Task<Result<void>> clone(Server& server, std::string conn_url, Progress* progress, BootTime deadline);
+// `methods` are programs that fill the empty folder in place of pg_basebackup; the first that succeeds counts. They are passed
+// over where the data has parts elsewhere, since they know nothing of whose folders those are (elsewhere.h).
+Task<Result<void>> clone(Server& server, std::string conn_url, Progress* progress, BootTime deadline, std::vector<net::ProcessSpec> methods = {});
 // Rewind {from, conn_url}: recovery if it was not shut down cleanly (a primary in single-user mode, a standby frozen
 // and with the gate closed), a rehearsal (--dry-run), pg_rewind, then as after a clone. unavailable: the source does
 // not answer, nothing was changed. invalid: pg_rewind says that it cannot be done (WAL missing, …); data usable as

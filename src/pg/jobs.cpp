@@ -320,10 +320,23 @@ Task<Result<void>> run_basebackup(Server& server, HostPort source, std::vector<s
   }
 }
 
-Task<Result<void>> copy_source(Server& server, HostPort source, std::vector<SourceTablespace> tablespaces, Progress* progress, BootTime deadline) {
+Task<Result<void>> copy_source(Server& server, HostPort source, std::vector<SourceTablespace> tablespaces, std::vector<net::ProcessSpec> methods,
+                               Progress* progress, BootTime deadline) {
   const bool has_tablespaces = !tablespaces.empty();
   auto options = co_await take_folders(server, server.settings().basebackup_options, std::move(tablespaces), deadline);
   if (!options) co_return tl::unexpected(options.error());
+  if (has_tablespaces || !given(*options, "--waldir").empty()) methods.clear();
+  for (net::ProcessSpec& method : methods) {
+    show(progress, "restoring a backup");
+    auto ran = co_await run_job(server.loop(), std::move(method), deadline);
+    if (ran && data_dir_major(server.settings().layout.data_dir) != 0) {
+      log::info("pg", "this replica was made from a backup, not from the leader");
+      co_return ran;
+    }
+    log::warning("pg", "a method to make this replica failed, the next one is tried: {}", ran ? "it left no data" : ran.error().text);
+    if (auto wiped = co_await wipe_offloaded(server, "a clone was interrupted", deadline); !wiped) co_return wiped;
+  }
+  show(progress, "pg_basebackup");
   co_return co_await run_basebackup(server, source, std::move(*options), has_tablespaces, progress, deadline);
 }
 
@@ -406,7 +419,7 @@ Task<Result<void>> init_db(Server& server, Progress* progress, BootTime deadline
   co_return co_await finish(server, false, deadline);
 }
 
-Task<Result<void>> clone(Server& server, std::string conn_url, Progress* progress, BootTime deadline) {
+Task<Result<void>> clone(Server& server, std::string conn_url, Progress* progress, BootTime deadline, std::vector<net::ProcessSpec> methods) {
   const Settings& settings = server.settings();
   const Layout& layout = settings.layout;
   auto source = parse_conn_url(conn_url);
@@ -427,9 +440,8 @@ Task<Result<void>> clone(Server& server, std::string conn_url, Progress* progres
       !wiped)
     co_return wiped;
 
-  show(progress, "pg_basebackup");
   auto file_system = std::make_shared<FileSystem>(layout.data_dir);
-  if (auto copied = co_await copy_source(server, *source, std::move(data.tablespaces), progress, deadline); !copied) {
+  if (auto copied = co_await copy_source(server, *source, std::move(data.tablespaces), std::move(methods), progress, deadline); !copied) {
     // The mark is what logs and `status` show of this member from now on.
     std::function<Result<void>()> say = [layout, why = fmt::format("the clone from {}:{} failed: {}", source->host, source->port, error_line(copied.error().text))] {
       return mark_unusable(layout, why);

@@ -1,11 +1,13 @@
 #include "wire/rest_status.h"
 
+#include <boost/json/serialize.hpp>
 #include <algorithm>
 
 #include "base/text.h"
 #include "wire/json_tools.h"
 #include "wire/member_parts.h"
 #include "wire/moment.h"
+#include "wire/json_value.h"
 
 namespace pgdba::wire {
 
@@ -63,6 +65,8 @@ void write_pgdba(JsonWriter& w, const PgdbaStatus& p) {
   if (p.no_data) w.boolean("no_data", true);
   if (p.config_revision != 0) w.integer("config_revision", p.config_revision);
   if (!p.situation.empty()) w.text("situation", p.situation);
+  if (const auto figures = p.backup.empty() ? JsonValue() : parse_json_value(p.backup).value_or(JsonValue()); !figures.is_null())
+    write_json_value(w.key("backup"), figures);
   if (!p.warnings.empty()) {
     w.key("warnings").begin_array();
     for (const std::string& warning : p.warnings) w.text(warning);
@@ -92,6 +96,7 @@ std::optional<PgdbaStatus> pgdba_of(const js::object& parent) {
   p.no_data = true_of(*object, "no_data");
   p.config_revision = integer_of(*object, "config_revision").value_or(0);
   p.situation = text_of(*object, "situation").value_or("");
+  if (const js::object* figures = object_of(*object, "backup")) p.backup = js::serialize(*figures);
   if (const js::array* warnings = array_of(*object, "warnings")) {
     for (const js::value& warning : *warnings) {
       if (warning.is_string()) p.warnings.emplace_back(view(warning.get_string()));

@@ -61,6 +61,7 @@ struct PgdbaStatus {
   int64_t config_revision = 0;              // of the dynamic configuration: what its PostgreSQL makes of that one is seen here
   std::vector<std::string> warnings{};      // sentences that `status` shows
   std::string situation{};                  // what the member does or waits for, as its log has said last
+  std::string backup{};                     // a JSON object with the figures of the cluster's backups; empty: none
   bool operator==(const PgdbaStatus&) const = default;
 };
 

@@ -1,158 +1,217 @@
 """Backups by real pgBackRest: what `pgdba backup` and `pgdba restore` promise, and every command of docs/backup.md."""
+import glob
 import os
+import pathlib
+import pty
 import re
 import shutil
 import subprocess
 
 import pytest
+import yaml
 
-from harness import ports
+from harness.backups import NEEDS_PGBACKREST, Restored, backup, enable, gaps, listed, now, repository, wait_status
 from harness.client import ask
-from harness.journal import Endpoints
+from harness.journal import Journal
 from harness.servers import as_user
 from harness.tree import ROOT
 from harness.waiting import wait_until
 
-pytestmark = pytest.mark.skipif(shutil.which("pgbackrest") is None, reason="no pgbackrest here: tools/setup test")
+pytestmark = NEEDS_PGBACKREST
+WORDS = "select string_agg(word, ', ' order by ctid) from known"
 
 
-def repository(cluster):
-    return os.path.join(cluster.base, "repository")
-
-
-def enable(cluster):
-    return cluster.run("backup", "enable", "--repo", repository(cluster), "--name", cluster.name, "--yes", "-o", "json", seconds=900).json()
-
-
-def now(cluster):
-    """The moment, as the primary's clock has it."""
-    return cluster.primary().sql("select clock_timestamp()")[0]
-
-
-class Restored:
-    """A cluster that `pgdba restore` made beside another one; gone at the end."""
-
-    def __init__(self, cluster, *arguments, name="back"):
-        self.cluster, self.name = cluster, name
-        self.folder = os.path.join(cluster.base, name)
-        self.context = ports.offset()
-        self.offset = self.context.__enter__()
-        self.arguments = arguments
-
-    def __enter__(self):
-        self.result = self.cluster.run("restore", *self.arguments, "--as", self.name, "--data-dir", self.folder,
-                                       "--port-offset", self.offset, "-o", "json", seconds=900)
-        return self
-
-    def __exit__(self, *error):
-        self.cluster.run("down", "--name", self.name, "--purge", "--yes", code=None)
-        self.context.__exit__(None, None, None)
-
-    def sql(self, statement):
-        """Through its own pooler, as the administrator that its own password file knows."""
-        copy = os.path.join(self.cluster.base, "restored.pass")
-        with open(os.path.join(self.folder, "pgpass")) as source, open(os.open(copy, os.O_CREAT | os.O_WRONLY | os.O_TRUNC, 0o600), "w") as target:
-            target.write(source.read())
-        return ask(Endpoints((6432 + self.offset,), user="postgres", passfile=copy).conninfo(name="test"), statement, 10)
+def single(make_cluster, **options):
+    cluster = make_cluster(nodes=1, **options)
+    cluster.up()
+    cluster.primary().sql("create table known as select 'first'::text as word")
+    return cluster
 
 
 def test_refusals_change_nothing(cluster):
     """The first of this file: it wants a cluster without backups."""
     before = cluster.run("cluster", "config", "show", "--name", cluster.name).out
-    bare = {**cluster.environment(), "PATH": "/nowhere"}
-    missing = cluster.run("backup", "enable", "--repo", repository(cluster), "--name", cluster.name, "--yes", environment=bare, code=1)
-    assert "sudo apt-get install pgbackrest" in missing.err
-    inside = cluster.run("backup", "enable", "--repo", os.path.join(cluster.data_dir, "backups"), "--name", cluster.name, "--yes", code=3)
-    assert "which `down --purge` deletes" in inside.err
-    cluster.run("backup", "enable", "--repo", cluster.home, "--name", cluster.name, "--yes", code=3)
-    assert "pgdba backup enable" in cluster.run("backup", "--name", cluster.name, code=3).err
+    os.makedirs(f"{cluster.base}/wal-g/basebackups_005")
+    for options, code, words in [(("--repo", f"{cluster.data_dir}/backups"), 3, "which `down --purge` deletes"),
+                                 (("--repo", cluster.base), 3, "has other files"),
+                                 (("--repo", f"{cluster.base}/wal-g"), 3, "wal-g backup-fetch"),
+                                 (("--repo", "s3://bucket", "--endpoint", "127.0.0.1:1"), 2, "PGDBA_S3_SECRET"),
+                                 (("--repo", repository(cluster), "--every", "often"), 2, "--every takes"),
+                                 ((), 2, "--repo has to name")]:
+        assert words in backup(cluster, "enable", *options, "--yes", code=code).err
+    assert "pgdba backup enable" in backup(cluster, code=3).err
     cluster.run("restore", "--to", "2026-13-01 12:00", "--name", cluster.name, code=2)
-
-    # A PostgreSQL that pgBackRest does not know: its own words about a control file of another version.
-    other = os.path.join(cluster.base, "other")
-    os.makedirs(os.path.join(other, "global"))
-    with open(os.path.join(cluster.nodes["pg-primary"].data, "global", "pg_control"), "rb") as file:
-        control = bytearray(file.read())
-    control[8:12] = (2900).to_bytes(4, "little")
-    with open(os.path.join(other, "global", "pg_control"), "wb") as file:
-        file.write(control)
-    os.makedirs(os.path.join(cluster.base, "bin"))
-    stand_in = os.path.join(cluster.base, "bin", "pgbackrest")
-    with open(stand_in, "w") as file:
-        file.write(f'#!/bin/bash\nexec {shutil.which("pgbackrest")} "${{@/--pg1-path=*/--pg1-path={other}}}"\n')
-    subprocess.run(["chmod", "-R", "a+rX", other, stand_in], check=True)
-    os.chmod(stand_in, 0o755)
-    newer = {**cluster.environment(), "PATH": os.path.dirname(stand_in) + ":" + os.environ["PATH"]}
-    unknown = cluster.run("backup", "enable", "--repo", repository(cluster), "--name", cluster.name, "--yes", environment=newer, code=3)
-    assert "does not know PostgreSQL" in unknown.err and len(unknown.err.splitlines()) <= 2, unknown
-
+    assert "--confirm" in cluster.run("restore", "--to", "latest", "--in-place", "--yes", "--name", cluster.name, code=3).err
+    assert cluster.primary().rest("/pgdba/backup/jobs", "POST", {"job": "keys"}, login=False)[0] == 401
+    assert cluster.primary().rest("/pgdba/backup/jobs/1-1", login=False)[0] == 401
     assert cluster.run("cluster", "config", "show", "--name", cluster.name).out == before
     assert not os.path.exists(repository(cluster))
 
 
 def test_comes_back_as_it_was_between_two_writes_with_a_failover_in_between(cluster):
-    made = enable(cluster)
-    assert made["type"] == "full" and made["bytes"] > 10_000_000 and made["repository"] == repository(cluster)
+    with Journal(cluster.pooled(), writers=1, pause=0.05, patience=30) as journal:
+        made = enable(cluster)
+    assert journal.count("ok") == len(journal.snapshot()) > 0, "enable is no outage"
     first = cluster.primary()
-    first.sql("create table known (word text)")
-    first.sql("insert into known values ('before the failover')")
+    assert made["type"] == "full" and made["bytes"] > 10_000_000 and made["read_from"] != first.name
+    first.sql("create table known as select 'before the failover'::text as word")
     cluster.act("kill", first.name)
-    second = wait_until("another node leads", 30, lambda: [node for node in cluster.primaries() if node is not first])[0]
+    second = cluster.primary()
     second.sql("insert into known values ('wanted')", 20)
-    moment = now(cluster)
+    moment = second.sql("select clock_timestamp() at time zone 'Asia/Kathmandu'")[0]
     second.sql("insert into known values ('too late')")
     cluster.act("start", first.name)
 
-    with Restored(cluster, "--to", moment, "--name", cluster.name) as restored:
-        assert restored.sql("select string_agg(word, ', ' order by ctid) from known")[0] == "before the failover, wanted"
-        assert "as it was at" in restored.result.err.splitlines()[0]
-        # It can write, and archives nothing until somebody says so.
-        restored.sql("insert into known values ('new')")
+    with Restored(cluster, "--to", moment, TZ="Asia/Kathmandu") as restored:
+        assert restored.sql(WORDS)[0] == "before the failover, wanted"
+        assert re.search(r"as it was at .* \+0545 .*its last transaction is of [^\n]* \+0545", restored.result.err, re.S)
         assert restored.sql("show archive_mode")[0] == "off"
+        restored.sql("insert into known values ('new')")
+        cluster.run("kill", "pg-primary", "--name", restored.name)
+        assert restored.sql(WORDS)[0] == "before the failover, wanted, new", "the restored cluster fails over"
     assert cluster.primary().sql("select count(*) from known")[0] == "3", "the old cluster goes on as it was"
+    assert not gaps(cluster) and [one["label"] for one in listed(cluster)["backups"]] == [made["label"]]
 
-    listed = cluster.run("backup", "list", "--name", cluster.name, "-o", "json").json()
-    assert [span["missing"] for span in listed["restorable"]] == [None], "the failover left a gap in the archive"
-    assert [backup["label"] for backup in listed["backups"]] == [made["label"]]
+
+def test_in_place_all_members_follow_also_one_that_was_away(cluster):
+    enable(cluster)
+    stanza = listed(cluster)["stanza"]
+    cluster.wait_healthy().sql("create table orders as select 1 as id")
+    moment = now(cluster)
+    cluster.primary().sql("delete from orders")
+    away = cluster.replicas()[0]
+    cluster.act("kill", away.name)
+    cluster.run("restore", "--to", moment, "--in-place", "--confirm", cluster.name, "--name", cluster.name, seconds=200)
+    ask(cluster.pooled().conninfo(), "insert into orders values (2)", 30)
+    cluster.act("start", away.name)
+    cluster.wait_healthy()
+    for node in cluster.nodes.values():
+        wait_until(f"{node.name} has both rows", 20, lambda: node.sql("select sum(id) from orders")[0] == "3")
+    after = listed(cluster)
+    assert after["other_stanzas"] == [stanza] and len(after["backups"]) == 1, "it archives into a place of its own"
+    assert "pgdba/restore" not in cluster.etcdctl("get", "--prefix", "/service/", "--keys-only")
+    kept = f"{cluster.data_dir}/*/data.pgdba/backup.before/*/data/PG_VERSION"
+    assert len(glob.glob(kept)) == 3
+    cluster.run("restore", "--discard-old", "--yes", "--name", cluster.name)
+    assert not glob.glob(kept)
+
+    backup(cluster, "drill")
+    wait_status(cluster, "drill: passed")
+    metrics = dict(re.findall(r"^pgdba_backup_(\w+){.*} (\d+)$", cluster.primary().rest("/metrics")[1], re.M))
+    assert metrics["gaps"] == "0" and metrics["drill_ok"] == "1" and int(metrics["stored_bytes"]) > 1_000_000
+    assert int(metrics["end_time"]) <= int(metrics["wal_time"]) <= int(metrics["drill_time"])
 
 
 @pytest.mark.long
-def test_repository_outlives_its_cluster(make_cluster):
-    cluster = make_cluster(nodes=1)
-    cluster.up()
+def test_each_kind_of_target_and_the_typed_name(make_cluster):
+    cluster = single(make_cluster)
+    label = enable(cluster)["label"]
+    stanza = listed(cluster)["stanza"]
+    primary = cluster.primary()
+    primary.sql("insert into known values ('second')")
+    lsn = primary.sql("select pg_create_restore_point('unused')")[0]
+    primary.sql("insert into known values ('third')")
+    primary.sql("select pg_create_restore_point('before-import')")
+    primary.sql("insert into known values ('fourth')")
+
+    def restore(target, typed):
+        keyboard, terminal = pty.openpty()
+        os.write(keyboard, typed.encode() + b"\n")
+        done = subprocess.run([cluster.program, "restore", "--to", target, "--stanza", stanza, "--in-place"], stdin=terminal, env=cluster.environment(),
+                              timeout=200)
+        os.close(keyboard)
+        os.close(terminal)
+        return done.returncode, cluster.primary().sql(WORDS)[0]
+
+    assert restore(label, "yes") == (3, "first, second, third, fourth")
+    assert restore("no-such-point", cluster.name) == (1, "first, second, third, fourth")
+    assert not glob.glob(f"{primary.data}.pgdba/backup.staged*")
+    assert restore(label, cluster.name) == (0, "first")
+    assert restore("before-import", cluster.name) == (0, "first, second, third")
+    assert restore(lsn, cluster.name) == (0, "first, second")
+
+
+@pytest.mark.long
+def test_schedule_retention_and_a_repository_that_outlives_its_cluster(make_cluster):
+    cluster = single(make_cluster)
+    backup(cluster, "enable", "--repo", repository(cluster), "--yes", "--every", "5s", "--keep", "1")
+    wait_until("two backups come by themselves", 90, lambda: len(listed(cluster)["backups"]) >= 3, every=2)
     enable(cluster)
-    cluster.primary().sql("create table known as select 42 as a")
-    cluster.run("backup", "drill", "--name", cluster.name, seconds=900)
-    said = cluster.run("backup", "disable", "--name", cluster.name, "--yes").err
-    assert f"--repo {repository(cluster)} --name {cluster.name} --to latest" in said
-    cluster.run("backup", "--name", cluster.name, code=3)
+    newest = backup(cluster, "--full", "-o", "json").json()["label"]
+    assert f"--repo {repository(cluster)} --name {cluster.name} --to latest" in backup(cluster, "disable", "--yes").err
+    backup(cluster, code=3)
+    cluster.down()
+    old = listed(cluster)
+    assert [one["label"] for one in old["backups"]] == [newest]
     cluster.purge()
-    with Restored(cluster, "--repo", repository(cluster), "--name", cluster.name, "--to", "latest") as restored:
-        assert restored.sql("select a from known")[0] == "42"
-        # Under the old name, with the old one's place in the repository still there.
-        again = cluster.run("backup", "enable", "--repo", repository(cluster), "--name", restored.name, "--yes", "-o", "json", seconds=900).json()
-        assert again["type"] == "full"
-        stanzas = os.listdir(os.path.join(repository(cluster), "archive"))
-        assert len(stanzas) == 2, stanzas
+    with Restored(cluster, "--repo", repository(cluster), "--to", "latest") as restored:
+        assert restored.sql(WORDS)[0] == "first"
+        refused = cluster.run("backup", "enable", "--repo", repository(cluster), "--stanza", old["stanza"], "--name", restored.name, "--yes", code=3)
+        assert "must not archive there" in refused.err
 
 
 @pytest.mark.long
-def test_drill_finds_a_broken_file(make_cluster):
-    cluster = make_cluster(nodes=1)
-    cluster.up()
-    cluster.primary().sql("create table known as select repeat('x', 1000) as a from generate_series(1, 2000)")
-    enable(cluster)
-    cluster.run("backup", "drill", "--name", cluster.name, seconds=900)
-    assert not os.path.exists(os.path.join(cluster.data_dir, "backup", "drill"))
-    assert cluster.primary().sql("select to_regclass('pgdba_backup_drill') is null")[0] == "t"
-    files = [os.path.join(folder, name) for folder, _, names in os.walk(os.path.join(repository(cluster), "backup")) for name in names if "/base/" in folder]
-    largest = max(files, key=os.path.getsize)
-    with open(largest, "r+b") as file:
-        file.seek(os.path.getsize(largest) // 2)
-        file.write(b"broken" * 10)
-    failed = cluster.run("backup", "drill", "--name", cluster.name, seconds=900, code=1)
-    assert "cannot be restored" in failed.err, failed
-    assert not os.path.exists(os.path.join(cluster.data_dir, "backup", "drill"))
+def test_a_repository_made_by_hand_is_taken_over(make_cluster):
+    cluster = single(make_cluster, user="nobody" if os.geteuid() == 0 else None)
+    primary = cluster.primary()
+    by_hand = (f"pgbackrest --config=/dev/null --stanza=main --repo1-path={repository(cluster)} --lock-path={cluster.base}/lock --log-level-file=off "
+               f"--pg1-path={primary.data}")
+    cluster.run("cluster", "config", "set", "--yes", "postgresql.parameters.archive_mode=on", f"postgresql.parameters.archive_command={by_hand} archive-push %p")
+    password = pathlib.Path(cluster.endpoints.passfile).read_text().split(":postgres:")[-1].split()[0]
+    socket = primary.sql("show unix_socket_directories")[0].split(",")[0]
+    for command in ("stanza-create", "--start-fast --compress-type=none backup"):
+        subprocess.run(f"{by_hand} --pg1-socket-path={socket} --pg1-port={primary.port} --pg1-user=postgres {command}", shell=True, check=True, cwd="/",
+                       env=cluster.environment(PGPASSWORD=password), **as_user(cluster.user))
+        cluster.run("cluster", "restart", "--pending", "--yes")
+    primary.sql("insert into known values ('by hand')")
+    moment = now(cluster)
+    primary.sql("delete from known")
+    assert "--stanza NAME takes" in backup(cluster, "enable", "--repo", repository(cluster), "--yes", code=3).err
+    backup(cluster, "enable", "--repo", repository(cluster), "--stanza", "mian", "--yes", code=3)
+    assert enable(cluster, "--stanza", "main")["type"] == "incr"
+    assert [len(span["backups"]) for span in listed(cluster)["restorable"]] == [2]
+    with Restored(cluster, "--to", moment) as restored:
+        assert restored.sql(WORDS)[0] == "first, by hand"
+
+
+@pytest.mark.long
+def test_replicas_come_from_the_repository(fresh):
+    enable(fresh, "--clone")
+    fresh.run("cluster", "config", "set", "--yes", "postgresql.parameters.wal_keep_size=0", "postgresql.parameters.log_replication_commands=on")
+    fresh.run("cluster", "switchover", "--yes")
+    leader = fresh.wait_healthy()
+    first = leader.sql("select pg_walfile_name(pg_current_wal_lsn())")[0]
+    leader.sql("create table known as select 'after the backup'::text as word")
+
+    def only_archived():
+        leader.sql("select pg_switch_wal()")
+        leader.sql("checkpoint", 30)
+        return not os.path.exists(f"{leader.data}/pg_wal/{first}")
+
+    def reinit(node):
+        fresh.run("cluster", "reinit", node.name, "--yes", seconds=150)
+        fresh.wait_healthy()
+        assert node.sql(WORDS)[0] == "after the backup"
+        return "BASE_BACKUP" in fresh.run("logs", leader.name, "-n", "5000").out
+
+    wait_until("the leader has removed that WAL", 60, only_archived, every=1)
+    one, other = fresh.replicas()
+    assert not reinit(one)
+
+    # As Patroni's files have it, behind a method that fails.
+    enable(fresh, "--no-clone")
+    path = pathlib.Path(other.agent().arguments[2])
+    settings = yaml.safe_load(path.read_text())
+    restore = f"pgbackrest --config={other.data}.pgdba/backup/pgbackrest.conf --stanza={listed(fresh)['stanza']} --pg1-path={other.data} --delta restore"
+    settings["postgresql"].update(create_replica_methods=["broken", "pgbackrest", "basebackup"],
+                                  broken={"command": "sh -c 'echo \"$@\"; exit 1' sh", "retries": 2},
+                                  pgbackrest={"command": restore, "keep_data": True, "no_params": True})
+    path.write_text(yaml.safe_dump(settings))
+    assert other.rest("/reload", "POST")[0] == 202
+    assert not reinit(other)
+    assert f"--retries=2 --scope={fresh.name} --role=replica --datadir={other.data} " in fresh.run("logs", other.name, "-n", "5000").out
+    shutil.rmtree(f"{repository(fresh)}/backup")
+    assert reinit(other), "the leader is the last way"
 
 
 @pytest.mark.long
@@ -161,13 +220,13 @@ def test_commands_of_the_manual(make_cluster):
     blocks = re.findall(r"^```sh\n(.*?)^```", (ROOT / "docs" / "backup.md").read_text(), re.M | re.S)
     assert len(blocks) >= 4
     # What root restores without --data-dir lies in /var/lib, what others restore in their HOME, which is the test's.
-    cluster = make_cluster(user="nobody" if os.geteuid() == 0 else None)
+    cluster = make_cluster(name="local-ha", user="nobody" if os.geteuid() == 0 else None)
     cluster.up()
     folder = os.path.join(cluster.base, "commands")
     os.makedirs(folder)
     os.symlink(cluster.program, os.path.join(folder, "pgdba"))
     environment = {**cluster.environment(), "PATH": f"{folder}:{os.environ['PATH']}"}
     for number, block in enumerate(blocks):
-        done = subprocess.run(["bash", "-e", "-o", "pipefail", "-c", block], capture_output=True, text=True, timeout=200, cwd="/", stdin=subprocess.DEVNULL,
-                              env=environment, **as_user(cluster.user))
+        done = subprocess.run(["bash", "-e", "-o", "pipefail", "-c", block], capture_output=True, text=True, timeout=200, cwd=cluster.home,
+                              stdin=subprocess.DEVNULL, env=environment, **as_user(cluster.user))
         assert done.returncode == 0, f"block {number + 1}:\n{block}\n{done.stdout}\n{done.stderr}"

@@ -39,9 +39,10 @@ def test_same_containers_ports_and_network(bare, files):
         wanted |= {port: (name, 5432), rest: (name, 8008)}
     assert published == wanted
     assert config["networks"]["pgdba-net"]["name"] == "pgdba-net"
-    assert set(config["volumes"]) == {f"{name}-data" for name in [*ETCDS, *NODES]}
+    shared = ["backup"] if files == OURS else []
+    assert set(config["volumes"]) == {*(f"{name}-data" for name in [*ETCDS, *NODES]), *shared}
     for name in NODES:  # data outlives the container
-        assert [volume["source"] for volume in config["services"][name]["volumes"]] == [f"{name}-data"]
+        assert [volume["source"] for volume in config["services"][name]["volumes"]] == [f"{name}-data", *shared]
 
 
 @EVERY
@@ -59,7 +60,7 @@ def test_a_missing_password_is_one_clear_line(bare, files, name, value):
 
 def test_the_deployments_share_no_volume(bare):
     names = [volume["name"] for files in (OURS, SPILO, PACKAGES) for volume in read(bare(files=files))["volumes"].values()]
-    assert len(names) == len(set(names)) == 18
+    assert len(names) == len(set(names)) == 19
 
 
 def test_spilo_is_what_the_guide_names(bare):
@@ -103,6 +104,7 @@ def test_one_service_builds_an_image_for_all(bare, files):
 def test_every_setting_of_the_example_gets_somewhere(bare):
     """Each name of .env.example, with a value of its own."""
     names = re.findall(r"^#?([A-Z][A-Z0-9_]*)=", (ROOT / "deployments" / "docker" / ".env.example").read_text(), re.M)
+    names = [name for name in names if not name.startswith(("PGDBA_BACKUP_", "PGDBA_S3_"))]  # the command line reads these: up_docker_test.py
     assert len(names) == len(set(names)) > 20
     values = {name: str(10000 + number) if name.endswith("PORT") else f"value-of-{name}" for number, name in enumerate(names)}
     config = bare(files=OURS, settings=values).compose("config").out

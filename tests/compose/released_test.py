@@ -32,4 +32,4 @@ def test_up_opens_the_released_volumes(bare):
     stack.wait_healthy()
     # A health check that asks for what an old volume lacks would show only here.
     wait_until("every container is healthy", 60, lambda: {stack.health(name) for name in (*ETCDS, *NODES, "pgbouncer")} == {"healthy"}, every=0.5)
-    assert docker("volume", "ls", "-q", "--filter", "label=com.docker.compose.project=pgdba").split() == sorted(VOLUMES)
+    assert docker("volume", "ls", "-q", "--filter", "label=com.docker.compose.project=pgdba").split() == sorted([*VOLUMES, "pgdba_backup"])

@@ -242,6 +242,26 @@ def test_faults_by_name(cluster):
     assert pgdba(cluster, "stop pooler --dry-run").out == "would stop pgbouncer\n", "by what it is called among processes, too"
 
 
+@pytest.mark.timeout(480)
+def test_backups_go_to_a_volume_and_come_back_beside_the_cluster(cluster):
+    with open(cluster.work / ".env", "a") as file:
+        file.write("PGDBA_BACKUP_REPO=s3://bucket\nPGDBA_S3_ENDPOINT='127.0.0.1:1'\nPGDBA_S3_KEY=a\nPGDBA_S3_SECRET=b\n")
+    nobody_there = pgdba(cluster, "backup enable --yes", code=None)
+    cluster.write_env()
+    assert nobody_there.code == 1 and "127.0.0.1:1" in nobody_there.err, nobody_there
+    made = pgdba(cluster, "backup enable --yes -o json")
+    assert json.loads(made.out)["read_from"] != json.loads(pgdba(cluster, "status -o json").out)["leader"], made
+    pgdba(cluster, """psql -- -c "create table kept as select 42" -c "select pg_create_restore_point('whole')" -c "drop table kept" """)
+    pgdba(cluster, "backup drill")
+    try:
+        pgdba(cluster, "restore --to whole --as scratch", seconds=300)
+        assert pgdba(cluster, "psql --name scratch -- -Atc 'table kept'").out.strip() == "42"
+    finally:
+        pgdba(cluster, "down --name scratch --purge --yes", code=None)
+    assert len(json.loads(pgdba(cluster, "backup list -o json").out)["backups"]) == 1
+    pgdba(cluster, "backup disable --yes")
+
+
 def test_down_keeps_data_and_purge_leaves_nothing(cluster):
     cluster.sql("create table if not exists kept as select 42 as answer")
     before = cluster.sql("select system_identifier from pg_control_system()")

@@ -153,7 +153,7 @@ TEST_F(Choice, ByLsn) {
 }
 
 TEST(Restore, NeverArchivesAndNeverWritesIntoOldTablespaces) {
-  const auto arguments = restore_arguments({"shop-1", "A", {}, "/new/data"});
+  const auto arguments = restore_arguments({"A", {}, "/new/data"});
   for (const char* needed : {"--archive-mode=off", "--tablespace-map-all=/new/data.tablespaces", "--stanza=shop-1", "--set=A", "--pg1-path=/new/data"})
     EXPECT_NE(std::ranges::find(arguments, needed), arguments.end()) << needed;
 }
@@ -162,7 +162,7 @@ TEST(Restore, TimeGoesToPostgresInUtc) {
   Moment moment;
   moment.kind = Moment::Kind::time;
   moment.time = parse_utc("2026-12-18T14:04:05.25Z").value();
-  const auto arguments = restore_arguments({"shop-1", "A", moment, "/new/data"});
+  const auto arguments = restore_arguments({"A", moment, "/new/data"});
   EXPECT_NE(std::ranges::find(arguments, "--target=2026-12-18 14:04:05.250000+00"), arguments.end());
 }
 

@@ -1,0 +1,73 @@
+// This member's part in the cluster's backups (wire/backup_plan.h): it keeps pgBackRest's settings current, and runs the jobs that
+// `pgdba backup` asks for over REST. The leader also keeps the schedule and watches the repository.
+//
+// Invariant: only jobs touch the repository, and only one member makes a backup: it ends when that member stops leading.
+// Without a plan nothing runs.
+#pragma once
+
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "agent/backup_jobs.h"
+#include "net/http_server.h"
+#include "wire/backup_plan.h"
+
+namespace pgdba::agent {
+
+class Backups {
+ public:
+  Backups(net::Loop& loop, rest::Node& node, LocalPg& local);
+
+  void take(const model::ClusterView& view, const dcs::KeyValue& replacement);
+  Task<void> run();  // until cancelled
+
+  // POST kBackupJobs starts one, GET kBackupJobs/ID waits a moment for its end. Both are for those who may change the
+  // configuration: they can run any command as the database's user anyway.
+  static bool takes(const net::Request& request) { return request.target.starts_with(wire::kBackupJobs); }
+  Task<net::Response> answer(const net::Request& request, const net::PeerAddress& peer);
+
+  // `pgdba.backup` of GET /patroni; null without backups, and on a replica that has no problem with them.
+  [[nodiscard]] wire::JsonValue standing() const;
+
+ private:
+  // A job that the agent starts by itself.
+  struct Duty {
+    std::shared_ptr<BackupJob> job;
+    BootTime next{};
+    std::string problem;  // of its last run
+  };
+  // Starts it when its time has come. Returns its result once, after it has succeeded.
+  Task<std::optional<wire::JsonValue>> tend(Duty& duty, const char* kind, bool wanted, Duration retry);
+  Task<void> lead();
+  Task<void> note_behind();
+  void review_asked();
+  Task<wire::JsonValue> begin(wire::JsonValue order);
+
+  net::Loop& loop_;
+  rest::Node& node_;
+  LocalPg& local_;
+  BackupJobs jobs_;
+  net::Event changed_;
+  std::string config_;
+  std::optional<wire::BackupPlan> plan_;
+  dcs::KeyValue replacement_;
+  Duty settling_, serving_;
+  struct Leading {
+    Duty survey, backup;
+    wire::JsonValue figures;  // of the last survey that succeeded
+  } leading_;
+  struct Asked {
+    std::shared_ptr<BackupJob> job;
+    std::optional<BootTime> ended;
+  };
+  std::map<std::string, Asked> asked_;
+  struct Behind {
+    BootTime fed_at{};  // when PostgreSQL last streamed, or had nobody to stream from
+    std::optional<bool> marked;
+  } behind_;
+};
+
+}  // namespace pgdba::agent

@@ -1,0 +1,136 @@
+#include "agent/replacement.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+#include <set>
+
+#include "net/log.h"
+#include "pg/durable.h"
+#include "pg/install.h"
+#include "pg/processes.h"
+#include "pg/replacement.h"
+#include "wire/config_json.h"
+#include "wire/keys.h"
+
+namespace pgdba::agent {
+
+namespace {
+
+using wire::JsonValue;
+using KeysByName = std::map<std::string, dcs::KeyValue, std::less<>>;
+
+constexpr Duration kEtcdAnswer = 5s;
+
+std::set<std::string> names_in(const JsonValue& list) {
+  std::set<std::string> out;
+  if (list.as_list() == nullptr) return out;
+  for (const JsonValue& name : *list.as_list()) {
+    if (name.as_text() != nullptr) out.insert(*name.as_text());
+  }
+  return out;
+}
+
+JsonValue order_in(const std::string& text) { return wire::parse_json_value(text).value_or(JsonValue()); }
+
+// Only while the order is as it was read.
+Task<Result<void>> write_under(const Replacing& at, const dcs::KeyValue& order, std::vector<dcs::Op> operations) {
+  dcs::Txn txn({dcs::Compare::mod_is(order.key, order.mod)}, std::move(operations));
+  auto written = co_await at.store.txn(std::move(txn), at.loop.after(kEtcdAnswer));
+  if (!written) co_return tl::unexpected(written.error());
+  if (!written->succeeded) co_return fail(Errc::conflict, "another member has changed the order");
+  co_return Result<void>();
+}
+
+Task<Result<void>> delete_old_cluster(const Replacing& at, const KeysByName& keys, const dcs::KeyValue& order) {
+  using wire::KeyKind;
+  for (const auto& [name, key] : keys) {
+    const KeyKind kind = wire::classify_key(name).kind;
+    if (kind == KeyKind::member || kind == KeyKind::leader) co_return fail(Errc::unavailable, fmt::format("waiting until {} has gone", name));
+  }
+  for (const auto& [name, key] : keys) {
+    const KeyKind kind = wire::classify_key(name).kind;
+    // Terms go on: to a pooler a lower one is news of the past.
+    if (kind == KeyKind::unknown || kind == KeyKind::pooler || kind == KeyKind::config || kind == KeyKind::term) continue;
+    std::vector<dcs::Op> removal = {dcs::Op::remove(key.key)};
+    if (auto removed = co_await write_under(at, order, std::move(removal)); !removed) co_return removed;
+  }
+  co_return Result<void>();
+}
+
+// An error says what the member waits for.
+Task<Result<void>> try_to_leave(const Replacing& at) {
+  auto range = co_await at.store.range_prefix(at.prefix, dcs::Read::linearizable, at.loop.after(kEtcdAnswer));
+  if (!range) co_return tl::unexpected(range.error());
+  KeysByName keys;
+  for (const dcs::KeyValue& key : range->kvs) keys[key.key.substr(at.prefix.size())] = key;
+  const dcs::KeyValue key = keys[std::string(kReplacementKey)];
+  JsonValue order = order_in(key.value);
+  std::set<std::string> pending = names_in(order["pending"]);
+  if (pending.erase(at.member) == 0) co_return Result<void>();
+  const std::string source = order.text("source");
+  // Until the source has gone through with it the others keep their data in place: without the order they go on as before.
+  const auto made = keys.find(wire::keys::initialize);
+  if (source != at.member && (pending.contains(source) || made == keys.end() || made->second.value.empty()))
+    co_return fail(Errc::unavailable, fmt::format("waiting until {} has begun the restored cluster", source));
+  std::function<Result<void>()> replace = [layout = at.layout, id = order.text("id"), leads = source == at.member]() -> Result<void> {
+    if (pg::living_postmaster(layout)) return fail(Errc::unavailable, "waiting until PostgreSQL has stopped");
+    auto done = pg::replace_data(layout, id);
+    if (done && leads && pg::data_dir_major(layout.data_dir) == 0) return fail(Errc::not_found, "the restored data is gone; docs/backup.md has the way back");
+    return done;
+  };
+  if (auto replaced = co_await at.loop.offload(replace); !replaced) co_return replaced;
+  std::vector<dcs::Op> operations;
+  if (source == at.member) {
+    if (auto deleted = co_await delete_old_cluster(at, keys, key); !deleted) co_return deleted;
+    operations.push_back(dcs::Op::put(at.prefix + std::string(wire::keys::config), order.text("config")));
+  }
+  order.set("pending", JsonValue::List(pending.begin(), pending.end()));
+  operations.push_back(pending.empty() ? dcs::Op::remove(key.key) : dcs::Op::put(key.key, wire::format_json_value(order, JsonStyle::compact)));
+  co_return co_await write_under(at, key, std::move(operations));
+}
+
+}  // namespace
+
+bool is_pending(const std::string& order, const std::string& member) { return !order.empty() && names_in(order_in(order)["pending"]).contains(member); }
+
+Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout, JsonValue wanted, dcs::KeyValue before) {
+  const model::ClusterView* cluster = node.cluster();
+  const std::string id = wanted.text("id");
+  if (id.find('/') != std::string::npos || !pg::exists(pg::staged_data(layout, id))) co_return fail(Errc::denied, "the restored data is not here any more");
+  if (cluster == nullptr || !cluster->config) co_return fail(Errc::unavailable, "there is no configuration in etcd");
+  if (node.status().pause) co_return fail(Errc::denied, "the cluster is paused, so its agents would not stop PostgreSQL");
+  auto config = wire::patch_config(cluster->config_json, wire::format_json_value(wanted["patch"], JsonStyle::compact));
+  if (!config) co_return tl::unexpected(config.error());
+  std::set<std::string> pending = names_in(wanted["members"]);
+  pending.merge(names_in(order_in(before.value)["pending"]));  // who was away at the last restore has older data still
+  pending.insert(node.settings().name);
+  for (const auto& [name, member] : cluster->members) {
+    if (!member.value.runs_pgdba()) co_return fail(Errc::denied, name + " runs Patroni, which would not follow");
+    pending.insert(name);
+  }
+  JsonValue order;
+  order.set("id", id).set("source", node.settings().name).set("pending", JsonValue::List(pending.begin(), pending.end())).set("config", config->json);
+  const std::string key(kReplacementKey);
+  dcs::Txn txn({dcs::Compare::mod_is(key, before.mod), dcs::Compare::mod_is(std::string(wire::keys::config), cluster->config->mod)},
+               {dcs::Op::put(key, wire::format_json_value(order, JsonStyle::compact))});
+  auto written = co_await node.write(std::move(txn), node.now() + kEtcdAnswer);
+  if (!written) co_return tl::unexpected(written.error());
+  if (!written->succeeded) co_return fail(Errc::denied, "somebody else has changed the configuration, or ordered a restore");
+  co_return Result<void>();
+}
+
+Task<void> follow_replacement(const Replacing& replacing, const bool& stopping) {
+  for (std::string told; !stopping;) {
+    auto left = co_await try_to_leave(replacing);
+    if (left) {
+      log::info("restore", "this member begins anew; data of before a restore is kept in {}", pg::kept_data(replacing.layout));
+      co_return;
+    }
+    if (std::exchange(told, left.error().text) != left.error().text) log::info("restore", "{}", told);
+    co_await replacing.loop.sleep_for(200ms);
+  }
+}
+
+}  // namespace pgdba::agent

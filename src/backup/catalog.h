@@ -1,0 +1,32 @@
+// What a repository has of one cluster, as pgBackRest tells it and as a member passes it on.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "backup/info.h"
+#include "backup/repository.h"
+#include "backup/span.h"
+
+namespace pgdba::backup {
+
+struct Catalog {
+  Stanza stanza;
+  std::vector<Span> spans;
+  std::optional<WallTime> newest_wal;
+  uint64_t stored = 0;  // backups and WAL
+  std::vector<std::string> earlier{};  // other stanzas of a cluster of this name, as a restore in place leaves them
+};
+
+// Of the plan's stanza. Without one: of the cluster named `cluster`, or of the only one; and of several that had this name one after
+// the other, of the one with the newest backup. denied: there is none, or no single one.
+Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::string& cluster = {});
+Result<std::vector<std::string>> list_repository(Runner& runner, Repository repository, const std::string& folder);
+// denied with the way to go if WAL-G has written there.
+Result<void> check_not_wal_g(Runner& runner, const Repository& repository);
+
+wire::JsonValue json_of(const Catalog& catalog);
+Catalog catalog_of(const wire::JsonValue& json);
+
+}  // namespace pgdba::backup

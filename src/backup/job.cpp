@@ -1,0 +1,120 @@
+#include "backup/job.h"
+
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <cstdio>
+#include <cstdlib>
+#include <filesystem>
+#include <map>
+
+#include "backup/main.h"
+#include "base/human.h"
+#include "base/text.h"
+#include "net/log.h"
+
+namespace pgdba::backup {
+
+namespace {
+
+void print_line(const wire::JsonValue& line) {
+  fmt::print("{}\n", wire::format_json_value(line, JsonStyle::compact));
+  (void)std::fflush(stdout);
+}
+
+Answer catalog_job(Job& job) {
+  auto repository = job.repository();
+  if (!repository) return tl::unexpected(repository.error());
+  return ask_catalog(job.runner, *repository).map([](const Catalog& catalog) { return json_of(catalog); });
+}
+
+Answer keys_job(Job& job) {
+  return job.repository().map([](const Repository& repository) { return json_of(repository.keys); });
+}
+
+// A job that was killed leaves its folder, perhaps with a whole database in it.
+void remove_orphans(const pg::Layout& layout) {
+  constexpr std::string_view kPrefix = "backup.job.";
+  for (const std::string& name : local::list_folder(layout.state_dir)) {
+    if (name.starts_with(kPrefix) && !local::exists("/proc/" + name.substr(kPrefix.size()))) (void)local::remove_tree(layout.in_state(name));
+  }
+}
+
+Answer carry_out(const wire::JsonValue& given) {
+  static const std::map<std::string, Answer (*)(Job&)> kJobs = {
+      {"examine", examine_job}, {"mark", mark_job},       {"create", create_job}, {"settle", settle_job},   {"keys", keys_job},   {"catalog", catalog_job},
+      {"backup", backup_job},   {"serve", serve_job},     {"flush", flush_job},   {"survey", survey_job},   {"drill", drill_job}, {"drilled", drilled_job},
+      {"clone", clone_job},     {"movable", movable_job}, {"stage", stage_job},   {"discard", discard_job}};
+  const auto found = kJobs.find(given["order"].text("job"));
+  if (found == kJobs.end()) return fail(Errc::denied, fmt::format("this pgdba knows no job '{}'", given["order"].text("job")));
+  net::Loop loop;
+  Job job(loop, given);
+  remove_orphans(job.layout);
+  return found->second(job);
+}
+
+}  // namespace
+
+Job::Job(net::Loop& loop, const wire::JsonValue& given)
+    : order(given["order"]),
+      member(given["member"]),
+      layout{member.text("data_dir"), member.text("state_dir"), member.text("run_dir")},
+      runner(loop, local::current_identity()),
+      scratch(layout.in_state(fmt::format("backup.job.{}", ::getpid()))) {}
+
+pg::Login Job::login(const char* role) const {
+  pg::Login out{member[role].text("user"), Secret(member[role].text("password")), {}};
+  if (const auto* options = member[role]["options"].as_object()) {
+    for (const auto& option : *options) out.options[option.first] = member[role]["options"].text(option.first);
+  }
+  return out;
+}
+
+pg::HostPort Job::socket() const { return {member.text("socket"), static_cast<uint16_t>(member.integer("port"))}; }
+
+Result<net::Rows> Job::ask(const pg::HostPort& server, std::string sql, Duration patience) {
+  net::PgTarget target = pg::target_for(server, login("superuser"), "postgres", "pgdba_backup");
+  if (server == socket()) target.sslmode = "disable";
+  target.settings = {{"default_transaction_read_only", "off"}, {"statement_timeout", "0"}};
+  return runner.ask(std::move(target), std::move(sql), patience);
+}
+
+Result<Repository> Job::repository() {
+  const bool own = order["plan"].is_null();
+  const auto plan = wire::parse_backup_plan(own ? member["plan"] : order["plan"]);
+  if (!plan) return fail(Errc::denied, "this cluster has no backups");
+  auto keys = order["keys"].is_null() ? find_keys(*this, plan->keys) : keys_of(order["keys"]);
+  if (!keys) return tl::unexpected(keys.error());
+  Repository out{*plan, std::move(*keys), own ? work() : scratch.path};
+  if (auto written = own ? keep_repository(out) : write_settings(out); !written) return tl::unexpected(written.error());
+  return out;
+}
+
+Result<local::FileLock> Job::turn(const std::string& name, Duration patience) const {
+  if (auto made = local::make_private_folder(work()); !made) return tl::unexpected(made.error());
+  auto lock = local::FileLock::take(fmt::format("{}/{}.lock", work(), name), patience, [&](pid_t) { say("waiting for another " + name); });
+  if (!lock) return fail(Errc::denied, fmt::format("another {} is under way", name));
+  return lock;
+}
+
+Result<void> Job::check_room(uint64_t bytes) const {
+  std::error_code unknown;
+  const uint64_t needed = bytes + bytes / 10, available = std::filesystem::space(layout.state_dir, unknown).available;
+  if (available > needed) return {};
+  return fail(Errc::denied, fmt::format("it needs {} in {}, which has {} free", human_bytes(needed), layout.state_dir, human_bytes(available)));
+}
+
+void say(const std::string& line) { print_line(wire::JsonValue().set("say", line)); }
+
+int job_main() {
+  log::set_level(log::Level::error);
+  const char* text = std::getenv("PGDBA_BACKUP_JOB");
+  const Answer given = text != nullptr ? wire::parse_json_value(text) : fail(Errc::denied, "only an agent starts this command: pgdba backup --help");
+  ::unsetenv("PGDBA_BACKUP_JOB");  // it holds passwords
+  const Answer answer = given.and_then(carry_out);
+  wire::JsonValue last;
+  print_line(answer ? last.set("result", *answer) : last.set("error", answer.error().text).set("refused", answer.error().code == Errc::denied));
+  return answer ? 0 : 1;
+}
+
+}  // namespace pgdba::backup

@@ -1,0 +1,67 @@
+// One piece of backup work on one member: the process `pgdba backup-job`, which the member's agent starts (agent/backups.h).
+// It may block for hours on a repository without costing the agent a moment.
+//
+// Its order comes as JSON in the variable PGDBA_BACKUP_JOB. It prints lines of JSON: {"say": …} as it goes on, and at last
+// {"result": …} or {"error": …, "refused": …}. Errc::denied is a refusal: nothing was changed. Any job may be killed and repeated.
+#pragma once
+
+#include <string>
+
+#include "backup/catalog.h"
+#include "backup/repository.h"
+#include "local/files.h"
+#include "pg/conninfo.h"
+#include "pg/layout.h"
+
+namespace pgdba::backup {
+
+struct Job {
+  Job(net::Loop& loop, const wire::JsonValue& given);
+
+  wire::JsonValue order;   // of whoever asked; `plan` and `keys` in it stand for those of the cluster
+  wire::JsonValue member;  // what the agent knows
+  pg::Layout layout;
+  Runner runner;
+  ScratchFolder scratch;
+
+  [[nodiscard]] std::string work() const { return layout.in_state("backup"); }
+  [[nodiscard]] pg::Login login(const char* role) const;  // superuser, replication, rewind
+  [[nodiscard]] pg::HostPort socket() const;
+  Result<net::Rows> ask(const pg::HostPort& server, std::string sql, Duration patience = 30s);
+  // With its settings written: into work() for the cluster's own, else into the scratch folder.
+  Result<Repository> repository();
+  // One job of this name at a time.
+  [[nodiscard]] Result<local::FileLock> turn(const std::string& name, Duration patience) const;
+  [[nodiscard]] Result<void> check_room(uint64_t bytes) const;
+};
+void say(const std::string& line);
+
+using Answer = Result<wire::JsonValue>;
+inline Answer answer_of(const Result<void>& done) { return done.map(wire::JsonValue::object); }
+
+// job_setup.cpp
+Result<Keys> find_keys(Job& job, const std::string& name);  // a member that lacks them reads them from another one
+Result<void> keep_repository(const Repository& repository);
+Answer examine_job(Job& job);  // whether this member can use the repository; changes nothing
+Answer mark_job(Job& job);     // puts, finds or removes a file that shows whether all members see the same folder
+Answer create_job(Job& job);   // the stanza
+Answer settle_job(Job& job);   // this member keeps plan and keys, and archives by them
+
+// job_backup.cpp
+Answer backup_job(Job& job);  // of the leader
+Answer serve_job(Job& job);   // lets the leader read this member for a backup; runs for weeks
+Answer flush_job(Job& job);   // of the leader: the archive has everything until now, and the drill's `word`
+Answer survey_job(Job& job);  // the figures of `status`
+
+// job_drill.cpp
+inline constexpr const char* kDrillTable = "public.pgdba_backup_drill";
+Answer drill_job(Job& job);
+Answer drilled_job(Job& job);  // notes how it ended
+
+// job_restore.cpp
+Answer clone_job(Job& job);    // the newest backup into the empty data directory
+Answer movable_job(Job& job);  // whether the data can be kept aside, with room for the restored one
+Answer stage_job(Job& job);    // a restored server beside the data, for agent/replacement.h
+Answer discard_job(Job& job);  // what was staged; with `kept`, also the data of before
+
+}  // namespace pgdba::backup

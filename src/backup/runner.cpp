@@ -1,0 +1,109 @@
+#include "backup/runner.h"
+
+#include <fmt/format.h>
+
+#include <csignal>
+#include <memory>
+
+#include "backup/restore.h"
+#include "base/text.h"
+#include "net/process.h"
+
+namespace pgdba::backup {
+
+namespace {
+
+struct Ran {
+  net::ExitStatus status;
+  std::string output;
+};
+
+// By reference: the caller waits for its end.
+Task<Result<Ran>> run_to_end(net::Loop& loop, net::ProcessSpec& spec, const Runner::Progress& progress, BootTime deadline) {
+  auto process = net::Process::start(loop, std::move(spec));
+  if (!process) co_return tl::unexpected(process.error());
+  for (;;) {
+    auto ended = co_await (*process)->wait(std::min(deadline, loop.after(500ms)));
+    if (ended) {
+      Ran out;
+      out.status = *ended;
+      out.output = (*process)->output();
+      co_return out;
+    }
+    if (ended.error().code != Errc::timeout) co_return tl::unexpected(ended.error());
+    if (progress) progress((*process)->output());
+    if (loop.now() < deadline) continue;
+    (void)(*process)->kill_group(SIGTERM);  // pgBackRest removes its locks then
+    (void)co_await (*process)->wait(loop.after(5s));
+    co_return fail(Errc::timeout, "it took too long");
+  }
+}
+
+Task<Result<net::Rows>> ask_once(net::Loop& loop, net::PgTarget target, std::string sql, BootTime deadline) {
+  net::PgConnection db(loop);
+  if (auto open = co_await db.connect(std::move(target), deadline); !open) co_return tl::unexpected(open.error());
+  co_return co_await db.query(std::move(sql), {}, deadline);
+}
+
+}  // namespace
+
+Result<std::string> Runner::run(std::vector<std::string> argv, Duration patience, std::vector<std::pair<std::string, std::string>> environment,
+                                const Progress& progress) {
+  const std::string name = argv.front().substr(argv.front().rfind('/') + 1);
+  net::ProcessSpec spec;
+  spec.argv = std::move(argv);
+  spec.env = {{"LC_ALL", "C.UTF-8"}, {"PGPASSWORD", ""}, {"PGOPTIONS", ""}, {"PGSERVICE", ""}};
+  for (auto& variable : environment) spec.env.push_back(std::move(variable));
+  spec.cwd = "/";
+  spec.capture_bytes = size_t{256} << 20;  // the list of two million WAL files
+  spec.parent_death_signal = SIGTERM;
+  spec.umask = 077;
+  const local::ActAsCaller caller;  // only the caller can become the cluster's user for good
+  if (identity_.dropped) {
+    auto user = net::find_user(identity_.user);
+    if (!user) return tl::unexpected(user.error());
+    spec.run_as = std::move(*user);
+  }
+  const BootTime deadline = loop_.after(patience);
+  auto ran = net::run_blocking(loop_, run_to_end(loop_, spec, progress, deadline), deadline + 10s);
+  if (!ran) return tl::unexpected(std::move(ran.error()).context(name));
+  if (ran->status.success()) return std::move(ran->output);
+  const std::string why = problem_in(ran->output);
+  return fail(Errc::invalid, fmt::format("{}: {}", name, why.empty() ? ran->status.describe() : why));
+}
+
+Result<net::Rows> Runner::ask(net::PgTarget server, std::string sql, Duration patience) {
+  const BootTime deadline = loop_.after(patience);
+  return net::run_blocking(loop_, ask_once(loop_, std::move(server), std::move(sql), deadline), deadline + 100ms);
+}
+
+std::string problem_in(std::string_view output) {
+  std::string out;
+  for (const std::string& line : split(output, '\n')) {
+    const size_t error = line.find("ERROR: ");
+    const size_t hint = line.find("HINT: ");
+    std::string_view text;
+    if (error != std::string::npos) {
+      text = std::string_view(line).substr(error + 7);
+      if (const size_t end = text.find("]: "); text.starts_with('[') && end != std::string_view::npos) text.remove_prefix(end + 3);
+    } else if (hint != std::string::npos && !out.empty()) {
+      text = std::string_view(line).substr(hint + 6);
+    }
+    if (out.find(trim(text)) == std::string::npos) out += (out.empty() ? "" : "; ") + std::string(trim(text));
+  }
+  if (!out.empty()) return out;
+  std::string_view end = trim(output);
+  if (end.size() > 1000) end.remove_prefix(end.size() - 1000);
+  return std::string(end);
+}
+
+Runner::Progress say_percent(Say say, std::string what) {
+  return [say = std::move(say), what = std::move(what), shown = 0](const std::string& output) mutable {
+    const int percent = percent_in(output);
+    if (percent < shown + 10 || percent >= 100) return;
+    shown = percent;
+    say(fmt::format("{} % {}", percent, what));
+  };
+}
+
+}  // namespace pgdba::backup

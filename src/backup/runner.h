@@ -1,0 +1,45 @@
+// Runs programs as the cluster's user, whoever has called pgdba, and waits for them.
+#pragma once
+
+#include <functional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/error.h"
+#include "local/identity.h"
+#include "net/loop.h"
+#include "net/pq.h"
+
+namespace pgdba::backup {
+
+inline constexpr Duration kQuestion = 2min;    // a repository may be on a slow disk
+inline constexpr Duration kLongWork = 7 * 24h;  // what reads or writes the whole database
+
+class Runner {
+ public:
+  Runner(net::Loop& loop, local::Identity identity) : loop_(loop), identity_(std::move(identity)) {}
+
+  // Everything that it printed; invalid with what it said if it failed. `progress` gets the output so far, twice a second.
+  using Progress = std::function<void(const std::string&)>;
+  Result<std::string> run(std::vector<std::string> argv, Duration patience, std::vector<std::pair<std::string, std::string>> environment = {},
+                          const Progress& progress = {});
+  Result<net::Rows> ask(net::PgTarget server, std::string sql, Duration patience = 30s);  // on a connection of its own
+
+  [[nodiscard]] net::Loop& loop() const { return loop_; }
+  [[nodiscard]] const local::Identity& identity() const { return identity_; }
+
+ private:
+  net::Loop& loop_;
+  local::Identity identity_;
+};
+
+// What a failed pgbackrest means to a person: its errors and hints without their numbers, else the end of the output.
+std::string problem_in(std::string_view output);
+
+// A line for the person who waits.
+using Say = std::function<void(const std::string&)>;
+// Says "43 % copied" as pgbackrest goes on, a few times.
+Runner::Progress say_percent(Say say, std::string what);
+
+}  // namespace pgdba::backup

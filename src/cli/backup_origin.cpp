@@ -1,0 +1,128 @@
+#include "cli/backup_origin.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "cli/backup_place.h"
+#include "local/files.h"
+#include "node/node_file.h"
+
+namespace pgdba::cli {
+
+namespace {
+
+// What a member on this machine has kept.
+std::optional<backup::Repository> kept_here(const Target& target) {
+  std::vector<std::string> folders;
+  if (target.local) {
+    for (const auto& member : target.local->nodes) folders.push_back(target.local->data_dir(member.name));
+  } else if (const auto server = node::read_node_file(target.name)) {
+    folders.push_back(server->data());
+  }
+  std::optional<backup::Repository> newest;
+  for (const std::string& data_dir : folders) {
+    auto found = backup::read_repository(data_dir + ".pgdba/backup");
+    if (found && (!newest || newest->plan.since < found->plan.since)) newest = std::move(*found);
+  }
+  return newest;
+}
+
+// The cluster's user, else the owner of the folder.
+Outcome<void> choose_reader(Origin& origin) {
+  const bool processes = origin.target && origin.target->local;
+  auto identity = processes ? identity_of(*origin.target) : identity_at(origin.repository.plan.in_s3() ? "" : origin.repository.plan.repo);
+  return identity.map([&](const local::Identity& chosen) { origin.identity = chosen; });
+}
+
+Outcome<Origin> ask_here(Context& context, Origin origin) {
+  wire::BackupPlan& plan = origin.repository.plan;
+  if (!plan.in_s3() && !local::is_folder(plan.repo)) return give_up(Exit::usage, plan.repo + " is not a folder", "ls -ld " + plan.repo);
+  if (auto chosen = choose_reader(origin); !chosen) return tl::unexpected(chosen.error());
+  const local::ActAs act(origin.identity);
+  const backup::ScratchFolder scratch("/tmp/pgdba-backup-" + backup::random_word());
+  origin.repository.work = scratch.path;
+  backup::Runner runner(context.loop, origin.identity);
+  auto catalog = backup::write_settings(origin.repository).and_then([&] { return backup::ask_catalog(runner, origin.repository, origin.name); });
+  if (!catalog) return give_up(catalog.error().code == Errc::denied ? Exit::refused : Exit::failed, catalog.error().text);
+  origin.catalog = std::move(*catalog);
+  plan.stanza = origin.catalog.stanza.name;
+  if (origin.name.empty()) origin.name = backup::cluster_of(plan.stanza);
+  return origin;
+}
+
+}  // namespace
+
+Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& place, bool flush) {
+  const Terminal& terminal = site.action->terminal();
+  Origin out;
+  out.target = site.action->target;
+  auto own = site.repository();
+  if (!own && place.repo.empty()) return tl::unexpected(own.error());
+  const bool plain = place.repo.empty() && place.stanza.empty();
+  auto named = plain ? own : name_repository(place, &*out.target, own ? std::optional(*own) : std::nullopt);
+  if (!named) return tl::unexpected(named.error());
+  out.repository = std::move(*named);
+  const bool its_own = own && own->plan.repo == out.repository.plan.repo && own->plan.stanza == out.repository.plan.stanza;
+  out.grows = its_own && own->plan.enabled && site.action->before.leader_answers;
+  if (flush && out.grows && !terminal.options().dry_run) {
+    const auto archived = site.run_on_leader(job("flush"));
+    if (!archived) terminal.warn("the newest writes may not be archived: " + archived.error().text);
+    out.grows = archived.has_value();
+  }
+  auto catalog = site.run(site.any_member(), job("catalog", out.repository));
+  if (!catalog) return tl::unexpected(catalog.error());
+  out.catalog = backup::catalog_of(*catalog);
+  out.repository.plan.stanza = out.catalog.stanza.name;
+  out.name = its_own ? site.name() : backup::cluster_of(out.catalog.stanza.name);
+  return choose_reader(out).map([&] { return out; });
+}
+
+Outcome<Origin> find_origin(Context& context, const TargetOptions& target, const RepositoryOptions& place, bool flush) {
+  Origin out;
+  out.name = target.name;
+  const auto site = BackupSite::find(context, target);
+  const bool elsewhere = !place.repo.empty() && !(site && site->plan && site->plan->repo == place.repo);
+  if (site && !elsewhere) return origin_for(*site, place, flush);
+  std::optional<backup::Repository> known;
+  if (!elsewhere) {
+    auto stopped = find_target(context, target);
+    if (stopped) known = kept_here(*stopped);
+    if (!known) return tl::unexpected(site.error());
+    out.name = stopped->name;
+    out.target = std::move(*stopped);
+  }
+  auto named = name_repository(place, nullptr, known);
+  if (!named) return tl::unexpected(named.error());
+  out.repository = std::move(*named);
+  return ask_here(context, std::move(out));
+}
+
+Outcome<backup::Moment> read_moment(const RestoreOptions& options, WallTime now) {
+  if (options.to.empty()) return give_up(Exit::usage, "--to is required", "pgdba restore --help");
+  auto moment = backup::parse_moment(options.to, now);
+  if (!moment) return give_up(Exit::usage, "--to: " + moment.error().text, "pgdba restore --help");
+  if (moment->kind == backup::Moment::Kind::time && moment->time > now)
+    return give_up(Exit::usage, fmt::format("--to: {} is still to come", backup::describe(*moment)), "pgdba restore --to latest");
+  return std::move(*moment);
+}
+
+Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::Moment moment, const std::string& label) {
+  const std::vector<backup::Backup>& backups = origin.catalog.stanza.backups;
+  const bool given = !label.empty() && moment.kind != backup::Moment::Kind::backup;
+  const Result<std::string> chosen = given ? label : backup::choose_backup(moment, backups, origin.catalog.spans, origin.grows);
+  if (!chosen) return give_up(Exit::refused, chosen.error().text, "pgdba backup list");
+  if (std::ranges::count(backups, *chosen, &backup::Backup::label) == 0) return give_up(Exit::usage, "there is no backup " + *chosen, "pgdba backup list");
+  return backup::RestoreOrder{*chosen, std::move(moment), {}};
+}
+
+std::string describe(const Origin& origin, const backup::RestoreOrder& order) {
+  std::string out = fmt::format("{} as it was at {}, from backup {}", origin.name, backup::describe(order.moment), order.label);
+  for (const backup::Span& span : origin.catalog.spans) {
+    if (order.moment.kind == backup::Moment::Kind::latest && !span.missing.empty() && std::ranges::count(span.backups, order.label) > 0)
+      out += fmt::format(" (ONLY until {}: the archive lacks {})", backup::format_here(span.to), span.missing);
+  }
+  return out;
+}
+
+}  // namespace pgdba::cli

@@ -1,0 +1,31 @@
+// The backups that `restore` and `backup list` are about: of a cluster that runs, of one that is stopped, or of one that is gone.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "backup/restore.h"
+#include "cli/backup_parts.h"
+
+namespace pgdba::cli {
+
+struct Origin {
+  std::string name;              // of the cluster that they were made of
+  std::optional<Target> target;  // if it is known here
+  local::Identity identity;      // who reads them on this machine
+  backup::Repository repository;
+  backup::Catalog catalog;
+  bool grows = false;  // the cluster has just archived all that it has
+};
+
+// `flush`: a cluster that runs archives its newest WAL first.
+Outcome<Origin> find_origin(Context& context, const TargetOptions& target, const RepositoryOptions& place, bool flush);
+// As the members of this cluster see the repository, which may be another one's.
+Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& place, bool flush);
+
+// The moment of --to, and the backup that leads there.
+Outcome<backup::Moment> read_moment(const RestoreOptions& options, WallTime now);
+Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::Moment moment, const std::string& label);
+std::string describe(const Origin& origin, const backup::RestoreOrder& order);
+
+}  // namespace pgdba::cli

@@ -1,0 +1,25 @@
+// The three ways of `pgdba restore`, and what they share.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "cli/backup_origin.h"
+
+namespace pgdba::cli {
+
+// restore_in_place.cpp
+Done restore_in_place(Context& context, const RestoreOptions& options, const backup::Moment& moment);
+Done discard_old_data(Context& context, const RestoreOptions& options);
+// Returns the parameters that came with the backup. `ask`: the person has to type the cluster's name before its data is replaced.
+Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order, Duration patience, bool ask);
+
+// restore_containers.cpp: a new cluster beside one in containers.
+Done restore_in_containers(Context& context, const RestoreOptions& options, const Origin& origin, const backup::RestoreOrder& order);
+
+// restore.cpp
+void say_last_transaction(Terminal& terminal, const std::optional<WallTime>& time);
+void take_settings(Context& context, const TargetOptions& cluster, const wire::JsonValue& wanted);
+void say_how_to_fetch(const Terminal& terminal, const std::string& cluster);
+
+}  // namespace pgdba::cli

@@ -1,0 +1,70 @@
+#include "pg/replacement.h"
+
+#include <fmt/format.h>
+
+#include <filesystem>
+#include <vector>
+
+#include "pg/durable.h"
+
+namespace pgdba::pg {
+
+namespace {
+
+std::vector<std::string> state_names(const Layout& layout) {
+  std::vector<std::string> out;
+  std::error_code error;
+  for (std::filesystem::directory_iterator at(layout.state_dir, error), end; !error && at != end; at.increment(error)) out.push_back(at->path().filename());
+  return out;
+}
+
+bool outlives_data(const std::string& name) {
+  return name.starts_with("backup") || name.starts_with("postgresql.log") || name == "agent.lock" || name == "run" || name == "format";
+}
+
+Result<void> keep_aside(const Layout& layout, const std::string& kept) {
+  std::error_code error;
+  std::filesystem::create_directories(kept, error);
+  if (error) return fail(Errc::unavailable, fmt::format("cannot make {}: {}", kept, error.message()));
+  if (auto synced = fsync_folder(kept_data(layout)); !synced) return synced;
+  // An agent that starts in between makes an empty data directory again.
+  if (!exists(kept + "/data")) {
+    if (auto moved = rename_durably(layout.data_dir, kept + "/data"); !moved) return moved;
+  }
+  for (const std::string& name : state_names(layout)) {
+    if (outlives_data(name) || exists(fmt::format("{}/{}", kept, name))) continue;
+    if (auto moved = rename_durably(layout.in_state(name), fmt::format("{}/{}", kept, name)); !moved) return moved;
+  }
+  for (const std::string& left : {layout.state_dir, folder_of(layout.data_dir)}) {
+    if (auto synced = fsync_folder(left); !synced) return synced;
+  }
+  return {};
+}
+
+}  // namespace
+
+Result<void> replace_data(const Layout& layout, const std::string& id) {
+  // The mark outlives the kept data: an etcd that comes back from a snapshot may give the same order again.
+  const std::string mark = layout.in_state("backup.replaced." + id);
+  if (!exists(mark)) {
+    if (auto kept = keep_aside(layout, kept_data(layout) + "/" + id); !kept) return kept;
+    if (auto marked = write_durably(mark, ""); !marked) return marked;
+  }
+  return exists(staged_data(layout, id)) ? rename_durably(staged_data(layout, id), layout.data_dir) : Result<void>();
+}
+
+Result<void> discard_staged(const Layout& layout) {
+  for (const std::string& name : state_names(layout)) {
+    if (!layout.in_state(name).starts_with(staged_data(layout, ""))) continue;
+    // Half of it must never stand under its name.
+    const std::string rubbish = layout.in_state("backup.discarded");
+    std::error_code error;
+    std::filesystem::remove_all(rubbish, error);
+    if (auto moved = rename_durably(layout.in_state(name), rubbish); !moved) return moved;
+    std::filesystem::remove_all(rubbish, error);
+    if (error) return fail(Errc::unavailable, fmt::format("cannot remove {}: {}", rubbish, error.message()));
+  }
+  return {};
+}
+
+}  // namespace pgdba::pg

@@ -1,0 +1,22 @@
+// The folders of a restore in place, all in the member's state_dir. Blocking, and only while no PostgreSQL runs on them.
+//
+// Invariant: nothing is deleted. The data of before and what the member remembered about it move by rename, so each step may be
+// repeated after a crash.
+#pragma once
+
+#include <string>
+
+#include "base/error.h"
+#include "pg/layout.h"
+
+namespace pgdba::pg {
+
+inline std::string staged_data(const Layout& layout, const std::string& id) { return layout.in_state("backup.staged." + id); }
+inline std::string kept_data(const Layout& layout) { return layout.in_state("backup.before"); }  // a folder for each restore
+
+// Afterwards the member is a new one: with the data staged under `id` if it has that, else with none.
+Result<void> replace_data(const Layout& layout, const std::string& id);
+// What a restore that nobody confirmed has left.
+Result<void> discard_staged(const Layout& layout);
+
+}  // namespace pgdba::pg

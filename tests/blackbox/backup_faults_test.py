@@ -1,0 +1,243 @@
+"""Backups on bad days: lost leaders, a repository that is full, gone, silent or broken, wrong keys, and servers with disks of their own."""
+import contextlib
+import glob
+import os
+import pathlib
+import re
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+from harness import nodes
+from harness.backups import NEEDS_PGBACKREST, Restored, Store, backup, enable, gaps, now, pgbackrest_at_work, wait_status
+from harness.client import ask
+from harness.cluster import PROGRAM
+from harness.journal import Journal
+from harness.lone import Lone
+from harness.servers import http
+from harness.waiting import wait_until
+
+pytestmark = [NEEDS_PGBACKREST, pytest.mark.long, pytest.mark.timeout(600)]
+AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="mounts and namespaces need root")
+SWITCH = "select pg_logical_emit_message(true, 'test', 'x'), pg_switch_wal()"
+WAITING = "select count(*) from pg_ls_archive_statusdir() where name like '%.ready'"
+
+
+def ends_well(command):
+    said = command.communicate(timeout=200)[1]
+    assert command.returncode == 0, said
+    return said
+
+
+def test_leader_is_lost_in_a_backup_in_archiving_and_in_a_drill(fresh):
+    first = enable(fresh)["label"]
+    fresh.primary().sql("create table ballast as select md5(a::text) from generate_series(1, 500000) a", 60)
+    for command, caught in ((("backup", "--full"), "backup"), ((), "archive-push"), (("backup", "drill"), "restore")):
+        leader = fresh.wait_healthy()
+        leader.sql("insert into ballast select * from ballast limit 100000", 60)
+        running = fresh.popen(*(command or ("psql", "--", *["-c", SWITCH] * 5)))
+        at_work = pgbackrest_at_work(fresh, caught)
+        at_work.send(signal.SIGSTOP)
+        fresh.act("kill", leader.name)
+        at_work.send(signal.SIGCONT)
+        if command:
+            assert ("begins again" if caught == "backup" else "restores") in ends_well(running)
+        else:
+            running.communicate(timeout=60)
+        fresh.primary()
+        fresh.act("start", leader.name)
+    fresh.wait_healthy().sql(SWITCH)
+    wait_until("the archive has no gap", 90, lambda: not gaps(fresh), every=1)
+    with Restored(fresh, "--to", "latest", "--backup", first) as restored:
+        assert restored.sql("select count(*) from ballast")[0] == "800000"
+
+
+def test_a_restore_in_place_survives_the_loss_of_its_command_and_of_all_members(fresh):
+    enable(fresh)
+    fresh.wait_healthy().sql("create table orders as select 1 as id")
+    moment = now(fresh)
+    fresh.primary().sql("drop table orders")
+    running = fresh.popen("restore", "--to", moment, "--in-place", "--confirm", fresh.name)
+    wait_until("a member has moved its data", 100, lambda: glob.glob(f"{fresh.data_dir}/*/data.pgdba/backup.before/*/data"), every=0.001)
+    running.kill()
+    for node in fresh.nodes.values():
+        node.signal_all(signal.SIGKILL)
+    running.communicate()
+    fresh.wait_healthy(120)
+    assert [node.sql("table orders")[0] for node in fresh.nodes.values()] == ["1"] * 3
+    assert len(glob.glob(f"{fresh.data_dir}/*/data.pgdba/backup.before/*/data/PG_VERSION")) == 3
+    backup(fresh)
+
+
+@AS_ROOT
+def test_repository_is_gone_then_full_then_broken(make_cluster, folder):
+    cluster = make_cluster(nodes=1)
+    cluster.up()
+    primary = cluster.primary()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=60m,mode=0777", "pgdba-test", folder], check=True)
+    try:
+        place = f"{folder}/repository"
+        enable(cluster, "--most-waiting", "64MB", repo=place)
+        os.rename(place, f"{folder}/away")
+        primary.sql(SWITCH)
+        wait_status(cluster, "archive_command fails", 10)
+        os.rename(f"{folder}/away", place)
+        backup(cluster, "drill")
+        assert not gaps(cluster)
+
+        with contextlib.suppress(OSError):
+            pathlib.Path(folder, "filler").write_bytes(bytes(60 << 20))
+        primary.sql(SWITCH)
+        wait_status(cluster, "archive_command fails", 10)
+        for _ in range(12):
+            primary.sql(SWITCH)
+        wait_until("no more WAL waits than the limit", 90, lambda: int(primary.sql(WAITING)[0]) <= 4)
+        os.remove(f"{folder}/filler")
+        assert "WAL is missing" in backup(cluster, "drill", code=1).err
+        wait_status(cluster, "is not in the archive")
+        assert "ONLY until" in cluster.run("restore", "--to", "latest", "--dry-run").out
+        label = backup(cluster, "--full", "-o", "json").json()["label"]
+        assert "gap: " in backup(cluster, "list").out
+        backup(cluster, "drill")
+        assert primary.sql("select to_regclass('pgdba_backup_drill') is null")[0] == "t"
+
+        largest = max(glob.glob(f"{place}/backup/*/{label}/bundle/*"), key=os.path.getsize)
+        with open(largest, "r+b") as file:
+            file.seek(os.path.getsize(largest) // 2)
+            file.write(b"broken" * 10)
+        assert "cannot be restored" in backup(cluster, "drill", code=1).err
+        wait_status(cluster, "drill: FAILED")
+        assert "the last drill" in cluster.run("doctor", code=None).out
+        assert not glob.glob(f"{primary.data}.pgdba/backup.job.*/data")
+    finally:
+        subprocess.run(["umount", "-l", folder], check=True)
+
+
+def test_drill_finds_an_index_that_lacks_a_row(make_cluster):
+    cluster = make_cluster(nodes=1)
+    cluster.up()
+    ready = "update pg_index set indisready = {} where indexrelid = 'known_pkey'::regclass"
+    for statement in ("create table known (id int primary key)", ready.format("false"), "insert into known values (1)", ready.format("true")):
+        cluster.primary().sql(statement)
+    enable(cluster)
+    assert "known_pkey" in backup(cluster, "drill", code=1).err
+
+
+def test_s3_is_encrypted_and_its_silence_holds_up_no_failover(fresh, folder):
+    with Store(folder) as store:
+        backup(fresh, "enable", *store.options, "--yes", environment=fresh.environment(**{**store.KEYS, "PGDBA_S3_KEY": "another"}), code=1)
+        done = backup(fresh, "enable", *store.options, "--yes", environment=fresh.environment(**store.KEYS))
+        key = re.search(r"PGDBA_BACKUP_KEY=(\w+)", done.err)[1]
+        stored = glob.glob(f"{store.files}/**/*._S3rver_object", recursive=True)
+        assert len(stored) > 5 and all(pathlib.Path(path).read_bytes().startswith(b"Salted__") for path in stored if "/latest" not in path)
+
+        # A member that has lost the keys gets them from another one.
+        replica = fresh.replicas()[0]
+        fresh.act("stop", replica.name)
+        shutil.rmtree(f"{replica.data}.pgdba/backup")
+        fresh.act("start", replica.name)
+        wait_until("it has them again", 40, lambda: key in pathlib.Path(f"{replica.data}.pgdba/backup/pgbackrest.conf").read_text())
+
+        leader = fresh.wait_healthy()
+        leader.sql("create table known as select 'wanted' as word")
+        os.kill(store.pid, signal.SIGSTOP)
+        with Journal(fresh.pooled(), writers=1, pause=0.05, patience=30) as journal:
+            leader.sql(SWITCH)
+            wait_status(fresh, "archive_command fails", 60)
+            fresh.act("kill", leader.name)
+            ask(fresh.pooled().conninfo(), "insert into known values ('in the silence')", 30)
+        assert journal.longest_gap() < 10, "that is what one question to the store would cost"
+        os.kill(store.pid, signal.SIGCONT)
+        fresh.act("start", leader.name)
+        fresh.wait_healthy()
+        wait_until("the old leader's WAL is archived", 120, lambda: not glob.glob(f"{leader.data}.pgdba/unarchived/archive_status/*.ready"))
+        backup(fresh, "drill")
+
+        shown = [backup(fresh, "enable", "--keep", "2").err, fresh.run("logs", "-n", "9999").out, fresh.etcdctl("get", "--prefix", "/"), str(fresh.status())]
+        assert not [text for text in shown if key in text or "S3RVER" in text]
+        fresh.purge()
+        for wrong in ({}, {"PGDBA_BACKUP_KEY": "not the key"}):
+            assert "PGDBA_BACKUP_KEY must hold" in backup(fresh, "list", *store.options, environment=fresh.environment(**store.KEYS, **wrong), code=3).err
+        with Restored(fresh, *store.options, "--to", "latest", PGDBA_BACKUP_KEY=key, **store.KEYS) as restored:
+            assert restored.sql("select count(*) from known")[0] == "2"
+
+
+@pytest.fixture
+def lone(program, folder):
+    """An agent as people configure it, with segments of 1 MB, and with the folder `bin` as its PATH."""
+    one = Lone(folder)
+    os.mkdir(f"{folder}/bin")
+    for name in os.listdir("/usr/bin"):
+        os.symlink(f"/usr/bin/{name}", f"{folder}/bin/{name}")
+    try:
+        one.configure(initdb=[{"wal-segsize": "1"}])
+        one.agent.environment = {"PATH": f"{folder}/bin"}
+        one.agent.start()
+        wait_until("it leads", 60, lambda: http(f"http://127.0.0.1:{one.rest}/primary")[0] == 200)
+        yield one
+    finally:
+        one.close()
+
+
+def by_url(one, *arguments, code=0):
+    done = subprocess.run([PROGRAM, "backup", *arguments, "--patroni-url", f"127.0.0.1:{one.rest}"], capture_output=True, text=True, env={"HOME": one.folder})
+    assert done.returncode == code, done
+    return done.stdout + done.stderr
+
+
+def test_a_pgbackrest_that_is_missing_or_too_old_is_one_line(lone):
+    place, program = f"{lone.folder}/repository", pathlib.Path(lone.folder, "bin", "pgbackrest")
+    program.unlink()
+    assert "sudo apt-get install pgbackrest" in by_url(lone, "enable", "--repo", place, "--yes", code=1)
+    # The real one, shown a control file of a version that it does not know.
+    control = bytearray(pathlib.Path(lone.data, "global", "pg_control").read_bytes())
+    control[8:12] = (2900).to_bytes(4, "little")
+    os.mkdir(f"{lone.folder}/global")
+    pathlib.Path(lone.folder, "global", "pg_control").write_bytes(control)
+    program.write_text(f'#!/bin/bash\nexec {shutil.which("pgbackrest")} "${{@/--pg1-path=*/--pg1-path={lone.folder}}}"\n')
+    program.chmod(0o755)
+    (line,) = by_url(lone, "enable", "--repo", place, "--yes", code=3).splitlines()
+    assert "does not know PostgreSQL" in line and not os.path.exists(place)
+
+
+def test_a_thousand_wal_files_behind(lone):
+    def sql(statement):
+        return ask(f"host={lone.folder} port={lone.port} user=postgres", statement, 200)
+
+    place = f"{lone.folder}/repository"
+    by_url(lone, "enable", "--repo", place, "--yes", "--most-waiting", "2GB")
+    os.rename(place, f"{place}.away")
+    sql(f"{SWITCH} from generate_series(1, 1000)")
+    assert int(sql(WAITING)[0]) >= 1000
+    os.rename(f"{place}.away", place)
+    sql(SWITCH)
+    wait_until("all is archived", 400, lambda: sql(WAITING)[0] == "0", every=1)
+    assert "gap" not in by_url(lone, "list")
+    by_url(lone, "drill")
+
+
+@AS_ROOT
+def test_three_servers(servers, folder):
+    _, *all_three = nodes.three(servers)
+    db1, db2, db3 = all_three
+    for server in all_three:
+        server.command("install", "-d", "-o", "postgres", "/var/lib/backup")
+    refused = db2.pgdba("backup", "enable", "--repo", "/var/lib/backup", "--yes", code=3)
+    assert "is not the folder that the leader has" in refused.err and db1.command("ls", "/var/lib/backup").out == ""
+
+    shutil.chown(folder, "postgres")
+    made = db2.pgdba("backup", "enable", "--repo", folder, "--yes", "-o", "json", seconds=200)
+    assert made.json()["read_from"] != db1.pgdba("status", "-o", "json").json()["leader"], made
+    nodes.write(db1)
+    moment = db1.psql("select clock_timestamp()").out.strip()
+    db1.psql("delete from t")
+    db3.pgdba("restore", "--to", moment, "--as", "scratch", seconds=200)
+    assert db3.pgdba("psql", "--name", "scratch", "--", "-Atc", "table t").out == "1\n"
+    db3.pgdba("restore", "--to", moment, "--in-place", "--confirm", "prod", seconds=200)
+    db3.pgdba("down", "--name", "scratch", "--purge", "--yes")
+    for server in all_three:
+        nodes.write(server)
+    assert db1.psql("select count(*) from t").out.strip() == "4"
+    db1.pgdba("backup", "drill", seconds=200)

@@ -1,0 +1,103 @@
+"""What the tests of backups share: their commands, a restored cluster, and a real S3 server."""
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from . import ports, processes
+from .client import ask
+from .journal import Endpoints
+from .servers import Server
+from .waiting import wait_until
+
+NEEDS_PGBACKREST = pytest.mark.skipif(shutil.which("pgbackrest") is None, reason="no pgbackrest here: tools/setup test")
+
+
+def repository(cluster):
+    return os.path.join(cluster.base, "repository")
+
+
+def backup(cluster, *arguments, **more):
+    return cluster.run("backup", *arguments, "--name", cluster.name, seconds=200, **more)
+
+
+def enable(cluster, *more, repo=None):
+    return backup(cluster, "enable", "--repo", repo or repository(cluster), "--yes", "-o", "json", "--every=never", *more).json()
+
+
+def listed(cluster):
+    return backup(cluster, "list", "-o", "json").json()
+
+
+def gaps(cluster):
+    return [span["missing"] for span in listed(cluster)["restorable"] if span["missing"]]
+
+
+def now(cluster):
+    """The moment, as the primary's clock has it."""
+    return cluster.primary().sql("select clock_timestamp()")[0]
+
+
+def wait_status(cluster, words, seconds=40):
+    return wait_until(f"status says {words}", seconds, lambda: words in cluster.run("status", "--name", cluster.name, code=None).out, every=0.3)
+
+
+def pgbackrest_at_work(cluster, command):
+    """The process, as soon as one runs this command."""
+    def find():
+        return [one for one in processes.below(cluster.data_dir) if one.arguments[:1] == ("pgbackrest",) and command in one.arguments]
+    return wait_until(f"pgbackrest {command} runs", 60, find, every=0.005)[0]
+
+
+class Restored:
+    """A cluster that `pgdba restore` made beside another one; gone at the end."""
+
+    def __init__(self, cluster, *arguments, **environment):
+        self.cluster, self.name = cluster, "back"
+        self.folder = os.path.join(cluster.base, self.name)
+        self.context = ports.offset()
+        self.offset = self.context.__enter__()
+        self.arguments, self.environment = arguments, cluster.environment(**environment)
+
+    def __enter__(self):
+        try:
+            self.result = self.cluster.run("restore", *self.arguments, "--name", self.cluster.name, "--as", self.name, "--data-dir", self.folder,
+                                           "--port-offset", self.offset, "-o", "json", seconds=200, environment=self.environment)
+        except AssertionError:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *error):
+        self.cluster.run("down", "--name", self.name, "--purge", "--yes", code=None)
+        self.context.__exit__(None, None, None)
+
+    def sql(self, statement):
+        """Through its own pooler, as the administrator that its own password file knows."""
+        copy = shutil.copy(os.path.join(self.folder, "pgpass"), os.path.join(self.cluster.base, "restored.pass"))
+        return ask(Endpoints((6432 + self.offset,), user="postgres", passfile=copy).conninfo(name="test"), statement, 30)
+
+
+class Store(Server):
+    """npm's s3rver, over TLS, with one bucket."""
+
+    KEYS = {"PGDBA_S3_KEY": "S3RVER", "PGDBA_S3_SECRET": "S3RVER"}
+
+    def __init__(self, folder):
+        subprocess.run(["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", folder, "s3rver@3.7.1"], check=True, capture_output=True)
+        key, certificate, self.files = (os.path.join(folder, name) for name in ("key", "certificate", "files"))
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=127.0.0.1", "-keyout", key, "-out", certificate],
+                       check=True, capture_output=True)
+        (self.port,) = ports.free_ports(1)
+        self.options = ("--repo", "s3://bucket/of/ours", "--endpoint", f"https://127.0.0.1:{self.port}", "--store-ca", certificate)
+        super().__init__("s3rver", ["node", f"{folder}/node_modules/.bin/s3rver", "-d", self.files, "-a", "127.0.0.1", "-p", str(self.port), "--silent",
+                                    "--key", key, "--cert", certificate, "--no-vhost-buckets", "--configure-bucket", "bucket"], os.path.join(folder, "log"))
+
+    def __enter__(self):
+        self.start()
+        wait_until("s3rver listens", 60, lambda: not ports.is_free(self.port))
+        return self
+
+    def __exit__(self, *error):
+        self.kill()
