@@ -30,19 +30,6 @@ Probe meaning(const error_code& ec) {
   return Probe::unreachable;
 }
 
-// One bind attempt. EAFNOSUPPORT and the like (no IPv6 here) do not count as taken.
-bool can_bind(const sockaddr* address, socklen_t size, int family) {
-  Fd fd(socket(family, SOCK_STREAM | SOCK_CLOEXEC, 0));
-  if (!fd) return true;
-  int on = 1;
-  if (family == AF_INET6) setsockopt(fd.get(), IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof on);
-  // Servers bind with SO_REUSEADDR, so a connection in TIME_WAIT must not count as a listener either.
-  setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-  if (bind(fd.get(), address, size) != 0) return errno != EADDRINUSE && errno != EACCES;
-  // With SO_REUSEADDR only listening tells whether another listener has the port.
-  return listen(fd.get(), 1) == 0;
-}
-
 }  // namespace
 
 std::string_view to_string(Probe probe) {
@@ -73,25 +60,6 @@ Task<Probe> probe_tcp(Loop& loop, std::string host, uint16_t port, BootTime dead
     if (i == 0 || probe == Probe::timeout || (probe == Probe::refused && worst == Probe::unreachable)) worst = probe;
   }
   co_return worst;
-}
-
-bool port_is_free(const std::string& address, uint16_t port) {
-  sockaddr_in v4{};
-  v4.sin_family = AF_INET;
-  v4.sin_port = htons(port);
-  sockaddr_in6 v6{};
-  v6.sin6_family = AF_INET6;
-  v6.sin6_port = htons(port);
-  auto free4 = [&] { return can_bind(reinterpret_cast<sockaddr*>(&v4), sizeof v4, AF_INET); };
-  auto free6 = [&] { return can_bind(reinterpret_cast<sockaddr*>(&v6), sizeof v6, AF_INET6); };
-  if (address.empty() || address == "*") return free4() && free6();
-  if (address == "localhost") {
-    v4.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    return free4();
-  }
-  if (inet_pton(AF_INET, address.c_str(), &v4.sin_addr) == 1) return free4();
-  if (inet_pton(AF_INET6, address.c_str(), &v6.sin6_addr) == 1) return free6();
-  return free4();  // a name: the strictest guess without asking a name server
 }
 
 }  // namespace pgdba::net

@@ -25,7 +25,4 @@ Task<Probe> probe_tcp(Loop& loop, std::string host, uint16_t port, BootTime dead
 // than half the time is answered from memory.
 Task<Result<std::vector<std::string>>> resolve(Loop& loop, std::string host, BootTime deadline);
 
-// Could a server bind there now? ("" or "*": all addresses.) Binds for a moment without SO_REUSEPORT.
-bool port_is_free(const std::string& address, uint16_t port);
-
 }  // namespace pgdba::net

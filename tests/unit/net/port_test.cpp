@@ -51,14 +51,5 @@ TEST_F(PortTest, tells_a_listener_from_nobody_and_from_silence) {
   EXPECT_LT(boot_now() - before, 500ms);
 }
 
-TEST_F(PortTest, says_whether_a_port_is_free) {
-  listen_on(5);
-  EXPECT_FALSE(port_is_free("127.0.0.1", port));
-  EXPECT_FALSE(port_is_free("*", port));
-  EXPECT_TRUE(port_is_free("127.0.0.2", port));
-  uint16_t free = pick_free_port().value();
-  EXPECT_TRUE(port_is_free("127.0.0.1", free));
-}
-
 }  // namespace
 }  // namespace pgdba::net
