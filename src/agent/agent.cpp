@@ -232,7 +232,8 @@ void Agent::note_cluster() {
   site_.note_members(*view);
   dynamic_.take(*view);
   backups_.take(*view, watch_.followed());
-  if (!orders_.replaced && is_pending(watch_.followed().value, settings_.name)) {
+  if (!orders_.replaced && is_pending(watch_.followed().value, settings_.name) &&
+      !(dynamic_.in_force().pause && pg::living_postmaster(local_.settings().layout))) {
     log::info(kLog, "stopping for a restore in place");
     orders_.replaced = true;
     orders_.requests.push_back({orders_.next_id++, ha::Request::Kind::shutdown, false});

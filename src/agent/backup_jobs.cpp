@@ -46,7 +46,7 @@ net::ProcessSpec BackupJobs::command(const wire::JsonValue& order, const wire::J
   member.set("bin_dir", pg::folder_of(local_.install().program("postgres"))).set("postgres", local_.install().major());
   member.set("host", node_.settings().postgresql.connect_address.host).set("socket", server.host).set("port", int{server.port});
   member.set("superuser", login_json(settings.superuser)).set("replication", login_json(settings.replication));
-  member.set("rewind", login_json(settings.rewind_login()));
+  member.set("rewind", login_json(settings.rewind_login())).set("own_archive", node_.settings().postgresql.parameters.contains("archive_command"));
   net::ProcessSpec spec;
   spec.argv = {"/proc/self/exe", "backup-job"};
   spec.env = {{"PGDBA_BACKUP_JOB", wire::format_json_value(given.set("order", order).set("member", std::move(member)), JsonStyle::compact)}};

@@ -6,9 +6,9 @@
 #include <map>
 #include <set>
 
+#include "agent/cluster_record.h"
 #include "net/log.h"
 #include "pg/durable.h"
-#include "pg/install.h"
 #include "pg/processes.h"
 #include "pg/replacement.h"
 #include "wire/config_json.h"
@@ -47,10 +47,6 @@ Task<Result<void>> delete_old_cluster(const Replacing& at, const KeysByName& key
   using wire::KeyKind;
   for (const auto& [name, key] : keys) {
     const KeyKind kind = wire::classify_key(name).kind;
-    if (kind == KeyKind::member || kind == KeyKind::leader) co_return fail(Errc::unavailable, fmt::format("waiting until {} has gone", name));
-  }
-  for (const auto& [name, key] : keys) {
-    const KeyKind kind = wire::classify_key(name).kind;
     // Terms go on: to a pooler a lower one is news of the past.
     if (kind == KeyKind::unknown || kind == KeyKind::pooler || kind == KeyKind::config || kind == KeyKind::term) continue;
     std::vector<dcs::Op> removal = {dcs::Op::remove(key.key)};
@@ -74,11 +70,14 @@ Task<Result<void>> try_to_leave(const Replacing& at) {
   const auto made = keys.find(wire::keys::initialize);
   if (source != at.member && (pending.contains(source) || made == keys.end() || made->second.value.empty()))
     co_return fail(Errc::unavailable, fmt::format("waiting until {} has begun the restored cluster", source));
+  for (const auto& entry : keys) {
+    const wire::KeyKind kind = wire::classify_key(entry.first).kind;
+    if (source == at.member && (kind == wire::KeyKind::member || kind == wire::KeyKind::leader))
+      co_return fail(Errc::unavailable, fmt::format("waiting until {} has gone", entry.first));
+  }
   std::function<Result<void>()> replace = [layout = at.layout, id = order.text("id"), leads = source == at.member]() -> Result<void> {
     if (pg::living_postmaster(layout)) return fail(Errc::unavailable, "waiting until PostgreSQL has stopped");
-    auto done = pg::replace_data(layout, id);
-    if (done && leads && pg::data_dir_major(layout.data_dir) == 0) return fail(Errc::not_found, "the restored data is gone; docs/backup.md has the way back");
-    return done;
+    return pg::replace_data(layout, id, leads);
   };
   if (auto replaced = co_await at.loop.offload(replace); !replaced) co_return replaced;
   std::vector<dcs::Op> operations;
@@ -100,12 +99,14 @@ Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout,
   const std::string id = wanted.text("id");
   if (id.find('/') != std::string::npos || !pg::exists(pg::staged_data(layout, id))) co_return fail(Errc::denied, "the restored data is not here any more");
   if (cluster == nullptr || !cluster->config) co_return fail(Errc::unavailable, "there is no configuration in etcd");
+  if (!node.settings().tags.may_lead()) co_return fail(Errc::denied, "this member may not lead, so it cannot begin the restored cluster");
   if (node.status().pause) co_return fail(Errc::denied, "the cluster is paused, so its agents would not stop PostgreSQL");
   auto config = wire::patch_config(cluster->config_json, wire::format_json_value(wanted["patch"], JsonStyle::compact));
   if (!config) co_return tl::unexpected(config.error());
   std::set<std::string> pending = names_in(wanted["members"]);
   pending.merge(names_in(order_in(before.value)["pending"]));  // who was away at the last restore has older data still
   pending.insert(node.settings().name);
+  if (const auto record = read_cluster_record(layout); record && *record) pending.insert((*record)->members.begin(), (*record)->members.end());
   for (const auto& [name, member] : cluster->members) {
     if (!member.value.runs_pgdba()) co_return fail(Errc::denied, name + " runs Patroni, which would not follow");
     pending.insert(name);
@@ -122,6 +123,8 @@ Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout,
 }
 
 Task<void> follow_replacement(const Replacing& replacing, const bool& stopping) {
+  // A pause has come in between and left PostgreSQL running. The next core looks after it until the cluster is resumed.
+  if (pg::living_postmaster(replacing.layout)) co_return co_await replacing.loop.sleep_for(1s);
   for (std::string told; !stopping;) {
     auto left = co_await try_to_leave(replacing);
     if (left) {

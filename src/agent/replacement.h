@@ -1,7 +1,7 @@
 // A restore in place: all members give up their data for what one of them has staged (backup/job.h).
 //
 // The order is one key of etcd: {"id", "source", "pending": [members], "config"}. Once it is written the agents need nobody else.
-// Invariant: the core of a pending member does nothing but shut down. A member leaves that list only with its old data kept aside,
+// Invariant: the core of a pending member does nothing but shut down, or in a pause wait. A member leaves that list only with its old data kept aside,
 // so old and restored data never meet, though both have the same system identifier:
 //
 //   the source   when no member and no leader has a lease any more, and it has deleted the old cluster's keys. Its data then begins a

@@ -12,6 +12,7 @@
 #include "base/human.h"
 #include "base/text.h"
 #include "net/log.h"
+#include "pg/own_files.h"
 
 namespace pgdba::backup {
 
@@ -102,6 +103,13 @@ Result<void> Job::check_room(uint64_t bytes) const {
   const uint64_t needed = bytes + bytes / 10, available = std::filesystem::space(layout.state_dir, unknown).available;
   if (available > needed) return {};
   return fail(Errc::denied, fmt::format("it needs {} in {}, which has {} free", human_bytes(needed), layout.state_dir, human_bytes(available)));
+}
+
+Result<void> Job::check_no_own_archive() const {
+  if (member.boolean("own_archive")) return fail(Errc::denied, "its own settings file has an archive_command: move that into `pgdba cluster config`, and reload");
+  if (pg::setting_in(local::read_file(layout.auto_conf()).value_or(""), "archive_command"))
+    return fail(Errc::denied, "ALTER SYSTEM has given it an archive_command: move that into `pgdba cluster config`");
+  return {};
 }
 
 void say(const std::string& line) { print_line(wire::JsonValue().set("say", line)); }

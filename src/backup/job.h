@@ -33,6 +33,7 @@ struct Job {
   // One job of this name at a time.
   [[nodiscard]] Result<local::FileLock> turn(const std::string& name, Duration patience) const;
   [[nodiscard]] Result<void> check_room(uint64_t bytes) const;
+  [[nodiscard]] Result<void> check_no_own_archive() const;  // such a setting would win over the cluster's
 };
 void say(const std::string& line);
 

@@ -52,6 +52,7 @@ Answer movable_job(Job& job) {
   const pg::Layout& layout = job.layout;
   if (const auto elsewhere = pg::folders_elsewhere(layout); !elsewhere.empty())
     return fail(Errc::denied, fmt::format("a part of its data lies in {}, where the restored data would overwrite it", join(elsewhere, ", ")));
+  if (auto good = job.check_no_own_archive(); !good) return answer_of(good);
   struct statx data {};
   const bool known = ::statx(AT_FDCWD, layout.data_dir.c_str(), AT_SYMLINK_NOFOLLOW, STATX_TYPE, &data) == 0;
   const bool fixed = known && (S_ISLNK(data.stx_mode) || (data.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0);

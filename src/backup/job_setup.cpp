@@ -72,7 +72,8 @@ Answer examine_job(Job& job) {
     return fail(Errc::denied, job.layout.data_dir + " is a link, and archive_command finds its settings beside the real folder: name that one as data_dir");
   if (was_restored_from(job.layout.data_dir, plan.stanza))
     return fail(Errc::denied, fmt::format("this cluster was restored from {}, so it must not archive there: leave out --stanza", plan.stanza));
-  auto good = check_version(job);
+  auto good = job.check_no_own_archive();
+  if (good) good = check_version(job);
   if (good && (plan.in_s3() || !local::list_folder(plan.repo).empty())) good = check_not_wal_g(job.runner, *repository);
   if (good && !plan.in_s3()) good = check_folder(job, plan.repo);
   return answer_of(good);

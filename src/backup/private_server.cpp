@@ -60,6 +60,7 @@ std::vector<std::string> PrivateServer::command() const {
            {"max_prepared_transactions", "1000"}, {"archive_mode", "off"}, {"recovery_target_action", "promote"}, {"primary_conninfo", ""},
            {"synchronous_standby_names", ""}, {"shared_preload_libraries", ""}, {"ssl", "off"}, {"logging_collector", "off"}, {"log_destination", "stderr"},
            {"log_statement", "none"}, {"log_min_messages", "warning"}, {"lc_messages", "C"}, {"log_timezone", "UTC"}, {"timezone", "UTC"},
+           {"max_logical_replication_workers", "0"},  // a subscription would take rows away from the real cluster
            {"autovacuum", "off"}}) {
     out.emplace_back("-c");
     out.push_back(fmt::format("{}={}", name, value));
@@ -95,6 +96,13 @@ Result<void> PrivateServer::start(Duration patience) {
 Result<void> PrivateServer::wait_ready(BootTime deadline) {
   for (;;) {
     auto rows = ask("SELECT 1", 2s);
+    // PostgreSQL takes a WAL file that cannot be fetched for the end of the archive.
+    const size_t unread = rows ? process_->output().find("ERROR: [") : std::string::npos;
+    if (unread != std::string::npos) {
+      const auto last = last_transaction();
+      return fail(Errc::invalid, fmt::format("the WAL can only be read until {}: {}", last ? format_utc(*last) : "the backup's end",
+                                             problem_in(process_->output().substr(unread, 600))));
+    }
     if (rows) return {};
     // A role or database that the backup lacks will not come.
     if (rows.error().text.find("\" does not exist") != std::string::npos) return tl::unexpected(rows.error());

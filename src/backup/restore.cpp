@@ -133,6 +133,10 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
     return fail(Errc::not_found, fmt::format("the WAL behind {} does not lead to {}", order.label, describe(order.moment)));
   }
   Restored out{server.last_transaction(), settings_in(order.data_dir)};
+  // They would read from the slots of the cluster that this came from, and skip what lies in between.
+  const auto disabled = server.ask("UPDATE pg_subscription SET subenabled = false WHERE subenabled RETURNING subname");
+  if (!disabled) return tl::unexpected(disabled.error());
+  if (!disabled->empty()) say("its subscriptions are disabled until ALTER SUBSCRIPTION … ENABLE");
   auto done = set_passwords(server, home.roles);
   if (done && !home.more_sql.empty()) done = server.ask(home.more_sql).map([](const net::Rows&) {});
   if (done) done = server.stop();

@@ -69,6 +69,7 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
     const auto archived = site.run_on_leader(job("flush"));
     if (!archived) terminal.warn("the newest writes may not be archived: " + archived.error().text);
     out.grows = archived.has_value();
+    out.lags = !archived;
   }
   auto catalog = site.run(site.any_member(), job("catalog", out.repository));
   if (!catalog) return tl::unexpected(catalog.error());
@@ -82,7 +83,7 @@ Outcome<Origin> find_origin(Context& context, const TargetOptions& target, const
   Origin out;
   out.name = target.name;
   const auto site = BackupSite::find(context, target);
-  const bool elsewhere = !place.repo.empty() && !(site && site->plan && site->plan->repo == place.repo);
+  const bool elsewhere = !place.repo.empty() && !(site && site->plan && local::real_path(site->plan->repo) == local::real_path(place.repo));
   if (site && !elsewhere) return origin_for(*site, place, flush);
   std::optional<backup::Repository> known;
   if (!elsewhere) {

@@ -16,6 +16,7 @@ struct Origin {
   backup::Repository repository;
   backup::Catalog catalog;
   bool grows = false;  // the cluster has just archived all that it has
+  bool lags = false;   // it has tried that in vain
 };
 
 // `flush`: a cluster that runs archives its newest WAL first.

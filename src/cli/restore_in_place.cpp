@@ -29,8 +29,7 @@ wire::JsonValue patch_after(const BackupSite& site, const std::string& stanza, c
     plan = json_of(*next);
   }
   // Somebody's own commands lead to the archive of the data that goes.
-  const bool archives = !site.config["postgresql"]["parameters"]["archive_command"].is_null();
-  if (patch.is_null() && archives) patch = parameters_patch(wire::JsonValue().set("archive_command", "true").set("restore_command", nullptr));
+  if (patch.is_null()) patch = parameters_patch(wire::JsonValue().set("archive_command", "true").set("restore_command", nullptr));
   return patch.set(wire::kBackupKey, plan.set("restored", id));
 }
 
@@ -59,7 +58,10 @@ Outcome<void> wait_replaced(BackupSite& site, const std::string& id, Duration pa
 
 Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order, Duration patience, bool ask) {
   Terminal& terminal = site.action->context.terminal;
-  const MemberSight source = site.any_member();
+  MemberSight source = site.any_member();
+  for (const MemberSight& member : site.action->before.members) {
+    if (member.status && source.status && !source.status->tags.may_lead()) source = member;
+  }
   const std::string stanza = backup::new_stanza(site.name());
   wire::JsonValue stage = job("stage", origin.repository).set("label", order.label).set("moment", json_of(order.moment));
   if (site.plan && site.plan->enabled) stage.set("new_stanza", stanza);
@@ -70,13 +72,16 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
     (void)site.run(source, job("discard"));
     return give_up(Exit::refused, "not confirmed; nothing was changed");
   }
+  site.action->before = site.action->look_again(2s);
+  if (const auto plan = site.plan; !site.read_config() || plan != site.plan)
+    return give_up(Exit::refused, "the settings of the backups have changed meanwhile, or cannot be read; nothing was changed", "the same command again");
   const std::string id = staged->text("id");
   const std::vector<std::string> names = site.action->before.names();
   const wire::JsonValue::List members(names.begin(), names.end());
   const auto ordered = site.run(source, job("replace").set("id", id).set("members", members).set("patch", patch_after(site, stanza, id)));
   // Without an answer it may have been ordered all the same.
   if (!ordered && ordered.error().exit == Exit::refused) return tl::unexpected(ordered.error());
-  terminal.phase("all members stop and keep their data aside");
+  terminal.phase("all members stop; what was written since then stays only in the data that they keep aside");
   return wait_replaced(site, id, patience).map([&] { return (*staged)["parameters"]; });
 }
 
@@ -91,6 +96,9 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
   if (!origin) return tl::unexpected(origin.error());
   const auto order = choose_order(*origin, moment, options.backup);
   if (!order) return tl::unexpected(order.error());
+  const bool has_gap = !origin->catalog.spans.empty() && !origin->catalog.spans.back().missing.empty();
+  if (!ask && moment.kind == backup::Moment::Kind::latest && (has_gap || origin->lags))
+    return give_up(Exit::refused, "the archive lacks the newest WAL, so `latest` is older than it sounds", "pgdba backup list" + site->flag() + "   and --to a time");
   if (auto good = check_movable(*site, *origin, *order); !good) return tl::unexpected(good.error());
   const std::string what = fmt::format("{}, in place of what {} has now", describe(*origin, *order), site->name());
   if (terminal.options().dry_run) {

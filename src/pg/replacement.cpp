@@ -43,10 +43,11 @@ Result<void> keep_aside(const Layout& layout, const std::string& kept) {
 
 }  // namespace
 
-Result<void> replace_data(const Layout& layout, const std::string& id) {
+Result<void> replace_data(const Layout& layout, const std::string& id, bool source) {
   // The mark outlives the kept data: an etcd that comes back from a snapshot may give the same order again.
   const std::string mark = layout.in_state("backup.replaced." + id);
   if (!exists(mark)) {
+    if (source && !exists(staged_data(layout, id))) return fail(Errc::not_found, "the restored data is gone; docs/backup.md says how to call the restore off");
     if (auto kept = keep_aside(layout, kept_data(layout) + "/" + id); !kept) return kept;
     if (auto marked = write_durably(mark, ""); !marked) return marked;
   }

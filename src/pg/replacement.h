@@ -14,8 +14,8 @@ namespace pgdba::pg {
 inline std::string staged_data(const Layout& layout, const std::string& id) { return layout.in_state("backup.staged." + id); }
 inline std::string kept_data(const Layout& layout) { return layout.in_state("backup.before"); }  // a folder for each restore
 
-// Afterwards the member is a new one: with the data staged under `id` if it has that, else with none.
-Result<void> replace_data(const Layout& layout, const std::string& id);
+// Afterwards the member is a new one: with the data staged under `id` if it is the `source`, else with none.
+Result<void> replace_data(const Layout& layout, const std::string& id, bool source);
 // What a restore that nobody confirmed has left.
 Result<void> discard_staged(const Layout& layout);
 

@@ -115,7 +115,7 @@ def test_repository_is_gone_then_full_then_broken(make_cluster, folder):
         subprocess.run(["umount", "-l", folder], check=True)
 
 
-def test_drill_finds_an_index_that_lacks_a_row(make_cluster):
+def test_drill_finds_an_index_that_lacks_a_row_and_restore_a_broken_wal_file(make_cluster):
     cluster = make_cluster(nodes=1)
     cluster.up()
     ready = "update pg_index set indisready = {} where indexrelid = 'known_pkey'::regclass"
@@ -123,6 +123,11 @@ def test_drill_finds_an_index_that_lacks_a_row(make_cluster):
         cluster.primary().sql(statement)
     enable(cluster)
     assert "known_pkey" in backup(cluster, "drill", code=1).err
+
+    # PostgreSQL takes a broken WAL file for the archive's end.
+    newest = pathlib.Path(max(glob.glob(f"{cluster.base}/repository/archive/*/*/*/*.zst")))
+    newest.write_bytes(newest.read_bytes()[:100])
+    assert "the WAL can only be read until" in cluster.run("restore", "--to", "latest", "--in-place", "--confirm", cluster.name, code=1, seconds=200).err
 
 
 def test_s3_is_encrypted_and_its_silence_holds_up_no_failover(fresh, folder):

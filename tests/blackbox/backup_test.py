@@ -163,6 +163,8 @@ def test_a_repository_made_by_hand_is_taken_over(make_cluster):
         subprocess.run(f"{by_hand} --pg1-socket-path={socket} --pg1-port={primary.port} --pg1-user=postgres {command}", shell=True, check=True, cwd="/",
                        env=cluster.environment(PGPASSWORD=password), **as_user(cluster.user))
         cluster.run("cluster", "restart", "--pending", "--yes")
+    primary.sql("create subscription s connection 'host=127.0.0.1 port=1' publication p with (connect = false)")
+    primary.sql("alter subscription s enable")
     primary.sql("insert into known values ('by hand')")
     moment = now(cluster)
     primary.sql("delete from known")
@@ -171,7 +173,7 @@ def test_a_repository_made_by_hand_is_taken_over(make_cluster):
     assert enable(cluster, "--stanza", "main")["type"] == "incr"
     assert [len(span["backups"]) for span in listed(cluster)["restorable"]] == [2]
     with Restored(cluster, "--to", moment) as restored:
-        assert restored.sql(WORDS)[0] == "first, by hand"
+        assert restored.sql(WORDS)[0] == "first, by hand" and restored.sql("select subenabled from pg_subscription")[0] == "f"
 
 
 @pytest.mark.long
