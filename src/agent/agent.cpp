@@ -374,8 +374,9 @@ std::vector<std::string> Agent::warnings() const {
   if (const auto& answers = local_.reading().answers; answers && !answers->not_archived.empty()) {
     out.push_back(fmt::format("archive_command fails for {}, so the archive has nothing newer: pgdba logs {} says why", answers->not_archived, settings_.name));
   }
-  // Each member sees the same etcd: the leader speaks for all.
+  // Each member sees the same etcd and configuration: the leader speaks for all.
   if (core_->status(loop_.now()).leader || watch_.view() == nullptr || !watch_.view()->leader) {
+    out.insert(out.end(), dynamic_.refused().begin(), dynamic_.refused().end());
     const dcs::Findings& etcd = store_.findings();
     out.insert(out.end(), etcd.problems.begin(), etcd.problems.end());
     out.insert(out.end(), etcd.notes.begin(), etcd.notes.end());

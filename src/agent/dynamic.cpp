@@ -140,6 +140,7 @@ Task<std::optional<bool>> Dynamic::compute_inputs() {
     std::erase_if(inputs.parameters, bad);
     std::erase_if(inputs.recovery, bad);
     warnings.insert(warnings.end(), checked->warnings.begin(), checked->warnings.end());
+    refused_ = checked->warnings;
   } else {
     log::warning(kConfigLog, "the parameters could not be checked, the ones before stay in force: {}", checked.error().text);
     co_return std::nullopt;

@@ -41,6 +41,8 @@ class Dynamic {
   [[nodiscard]] const std::string& json() const { return json_; }
   // The revision of the configuration whose parameters the files get.
   [[nodiscard]] model::Revision computed() const { return computed_; }
+  // A sentence for each parameter that PostgreSQL does not take.
+  [[nodiscard]] const std::vector<std::string>& refused() const { return refused_; }
 
  private:
   Task<std::optional<bool>> compute_inputs();  // whether they differ from those before; nullopt: they could not be checked
@@ -62,7 +64,7 @@ class Dynamic {
   bool patroni_members_ = false;
   std::string adjusted_;     // the timings that the log has told of
   std::optional<pg::FileInputs> inputs_before_check_;
-  std::vector<std::string> warned_;
+  std::vector<std::string> warned_, refused_;
 };
 
 // The whole of pg::FileInputs but the check by the postgres program.

@@ -204,3 +204,11 @@ def test_rest_stores_a_ttl_that_the_other_times_do_not_fit(cluster):
     leader = cluster.primary()
     assert patch(cluster, {"ttl": 20, "loop_wait": 10, "retry_timeout": 10})["ttl"] == 20
     wait_until("the lock has the longer lease", 20, lambda: json.loads(leader.rest("/patroni")[1])["pgdba"]["lock_ms"] > 10_000)
+
+
+def test_status_names_a_value_that_postgresql_does_not_take(cluster):
+    """It took the place of a good one, and only the members' logs said so."""
+    patch(cluster, {"postgresql": {"parameters": {"work_mem": "8mb"}}})
+    wait_until("status names it", 30, lambda: "parameter work_mem was left out" in pgdba(cluster, "status").out)
+    patch(cluster, {"postgresql": {"parameters": {"work_mem": None}}})
+    wait_until("status is silent again", 30, lambda: "work_mem" not in pgdba(cluster, "status").out)
