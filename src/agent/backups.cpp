@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <filesystem>
 
 #include "agent/replacement.h"
 #include "agent/rest/access.h"
@@ -24,6 +25,7 @@ constexpr Duration kSoon = 10s;
 constexpr Duration kBackupAgain = 10min;
 constexpr Duration kUnfed = 5s;        // longer than any change of leader keeps a standby from streaming
 constexpr Duration kResultKept = 1min;  // for whoever asked
+constexpr Duration kStuck = 10s;        // for one WAL file
 constexpr Duration kListen = 400ms;
 constexpr long kMostJobs = 16;
 
@@ -74,6 +76,7 @@ Task<void> Backups::run() {
       (void)co_await tend(settling_, "settle", true, kSoon);
       (void)co_await tend(serving_, "serve", true, kSoon);
       co_await lead();
+      co_await watch_archiver();
       co_await note_behind();
     }
     const Duration pause = enabled || !asked_.empty() ? Duration(500ms) : Duration(1h);
@@ -124,6 +127,22 @@ Task<void> Backups::lead() {
     log::info("backup", "the scheduled backup is made, read from {}", made->text("read_from"));
     leading_.survey = leading_.backup = {};
   }
+}
+
+// pgBackRest tries a silent store for minutes before PostgreSQL counts a failure.
+Task<void> Backups::watch_archiver() {
+  if (!node_.believes_leader() || loop_.now() < leading_.looked_at + 2s) co_return;
+  const std::function<std::string()> look = [folder = local_.settings().layout.in_data("pg_wal/archive_status")] {
+    std::string oldest;
+    std::error_code error;
+    for (std::filesystem::directory_iterator at(folder, error), end; !error && at != end; at.increment(error)) {
+      if (at->path().extension() == ".ready" && (oldest.empty() || at->path().stem().string() < oldest)) oldest = at->path().stem();
+    }
+    return oldest;
+  };
+  const std::string next = co_await loop_.offload(look);
+  leading_.looked_at = loop_.now();
+  if (std::exchange(leading_.next_wal, next) != next || next.empty()) leading_.next_wal_since = leading_.looked_at;
 }
 
 // The file lets restore_command answer PostgreSQL (backup/repository.h).
@@ -190,6 +209,8 @@ JsonValue Backups::standing() const {
   JsonValue out = node_.believes_leader() ? leading_.figures : JsonValue();
   if (!settling_.problem.empty()) return out.set("problem", "it cannot archive: " + settling_.problem);
   if (!node_.believes_leader()) return out;
+  if (leading_.looked_at > leading_.next_wal_since + kStuck)
+    return out.set("problem", fmt::format("the repository does not take {}, so it has nothing newer: pgdba logs {}", leading_.next_wal, node_.settings().name));
   if (!leading_.survey.problem.empty()) return out.set("problem", "the repository cannot be read: " + leading_.survey.problem);
   if (!leading_.backup.problem.empty()) return out.set("problem", "the scheduled backup failed: " + leading_.backup.problem);
   if (const std::string missing = out.text("missing"); !missing.empty())

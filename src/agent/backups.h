@@ -42,6 +42,7 @@ class Backups {
   // Starts it when its time has come. Returns its result once, after it has succeeded.
   Task<std::optional<wire::JsonValue>> tend(Duty& duty, const char* kind, bool wanted, Duration retry);
   Task<void> lead();
+  Task<void> watch_archiver();
   Task<void> note_behind();
   void review_asked();
   Task<wire::JsonValue> begin(wire::JsonValue order);
@@ -58,6 +59,8 @@ class Backups {
   struct Leading {
     Duty survey, backup;
     wire::JsonValue figures;  // of the last survey that succeeded
+    std::string next_wal;     // the oldest file that waits for the archiver
+    BootTime next_wal_since{}, looked_at{};
   } leading_;
   struct Asked {
     std::shared_ptr<BackupJob> job;

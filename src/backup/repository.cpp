@@ -76,7 +76,7 @@ Result<std::string> settings_text(const Repository& repository, uint64_t disk_by
                                  {"start-fast", "y"},
                                  {"process-max", "2"},
                                  {"archive-push-queue-max", std::to_string(most_waiting)},
-                                 {"io-timeout", "10"},  // a silent store shows in `status` soon
+                                 {"io-timeout", "10"},  // a standby that is behind waits for the answer
                                  {"lock-path", repository.work + "/lock"},
                                  {"log-path", repository.work + "/log"},
                                  {"spool-path", repository.work + "/spool"},

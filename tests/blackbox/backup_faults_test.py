@@ -150,7 +150,7 @@ def test_s3_is_encrypted_and_its_silence_holds_up_no_failover(fresh, folder):
         os.kill(store.pid, signal.SIGSTOP)
         with Journal(fresh.pooled(), writers=1, pause=0.05, patience=30) as journal:
             leader.sql(SWITCH)
-            wait_status(fresh, "archive_command fails", 60)
+            wait_status(fresh, "the repository does not take", 30)
             fresh.act("kill", leader.name)
             ask(fresh.pooled().conninfo(), "insert into known values ('in the silence')", 30)
         assert journal.longest_gap() < 10, "that is what one question to the store would cost"
