@@ -127,6 +127,12 @@ std::string Commands::logs(const std::string& part) const {
   return fmt::format("{}{}", node_ ? node::how_to_see_logs(*node_) : "journalctl -u patroni -n 50", whose.empty() ? "" : fmt::format("   (on {})", whose));
 }
 
+std::string Commands::look_at_etcd() const {
+  if (target_.managed) return "pgdba logs" + flag_;
+  return node_ ? "sudo pgdba node start   (on each server that is down; if none is, look at the network)"
+               : "etcdctl endpoint health --cluster";
+}
+
 doctor::Fact Commands::row(const std::string& part) const {
   Fact out(part);
   out.set("flag", flag_).set("start", start(part)).set("logs", logs(part));
@@ -143,6 +149,40 @@ void status_facts(const FullSight& full, const std::string& config, const std::s
   warning_facts(full, commands, facts);
   member_facts(full.sight, commands, facts);
   cluster_facts(full.sight, config, commands, facts);
+}
+
+void quorum_facts(const FullSight& full, WallTime now, const Commands& commands, Facts& facts) {
+  const std::string lost = "etcd has no quorum";
+  const Sight& sight = full.sight;
+  // Where etcd is not ours to ask, the members tell. A lock that has just ended is no sign: they have heard of that.
+  const auto deaf = [&](const MemberSight& member) {
+    if (!member.status) return true;
+    const auto heard = member.status->dcs_last_seen;
+    return member.status->cluster_unlocked && heard &&
+           now - WallTime(std::chrono::seconds(*heard)) > (member.status->pgdba ? 10s : 30s);
+  };
+  Fact fact = commands.row("");
+  if (full.machine && std::ranges::find(sight.problems, lost) != sight.problems.end()) {
+    const auto& etcd = full.machine->etcd;
+    const auto frozen = std::ranges::find(etcd, "frozen", &EtcdSight::state);
+    const bool all_run =
+        !etcd.empty() && std::ranges::all_of(etcd, [](const EtcdSight& member) { return member.state == "running"; });
+    const std::string verb = frozen != etcd.end() ? "thaw " + frozen->name
+                             : all_run            ? "logs " + etcd.front().name
+                             : sight.answers == 0 ? "up"
+                                                  : "start";
+    fact.set("text", lost).set("mend", "pgdba " + verb + commands.flag());
+  } else if (sight.answers > 0 && std::ranges::all_of(sight.members, deaf)) {
+    fact.set("text", lost + ", or the members that answer are cut off from it").set("mend", commands.look_at_etcd());
+  } else {
+    return;
+  }
+  facts[doctor::kQuorum].push_back(std::move(fact));
+  // `recover` needs etcd, and may give up writes that come back with it.
+  std::erase_if(facts[doctor::kProblems], [&](const Fact& problem) {
+    return problem.is("text", lost) || problem.is("text", "no leader") ||
+           problem.text("text").find("cluster recover") != std::string::npos;
+  });
 }
 
 void disk_facts(const Target& target, const std::optional<node::NodeFile>& node, const Commands& commands, Facts& facts) {

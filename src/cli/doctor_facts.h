@@ -18,6 +18,7 @@ class Commands {
   // A row about a member or another part ("etcd1", "pooler"); empty: the cluster, whose logs are the leader's.
   [[nodiscard]] doctor::Fact row(const std::string& part) const;
   [[nodiscard]] const std::string& flag() const { return flag_; }
+  [[nodiscard]] std::string look_at_etcd() const;
 
  private:
   [[nodiscard]] std::string start(const std::string& part) const;
@@ -33,6 +34,8 @@ class Commands {
 void status_facts(const FullSight& full, const std::string& config, const std::string& reason, const Commands& commands, doctor::Facts& facts);
 // Free space where this machine keeps the cluster.
 void disk_facts(const Target& target, const std::optional<node::NodeFile>& node, const Commands& commands, doctor::Facts& facts);
+// To be called after status_facts(), of which it takes back what only follows from a lost etcd.
+void quorum_facts(const FullSight& full, WallTime now, const Commands& commands, doctor::Facts& facts);
 void certificate_facts(const node::NodeFile& node, WallTime now, const Commands& commands, doctor::Facts& facts);
 // `ahead`: of each door's clock before ours.
 void clock_facts(const std::vector<Door>& doors, const std::vector<Told>& told, const Commands& commands, doctor::Facts& facts);

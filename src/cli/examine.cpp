@@ -8,6 +8,8 @@
 #include "cli/doctor_facts.h"
 #include "cli/node_common.h"
 #include "cli/recover.h"
+#include "doctor/disks.h"
+#include "doctor/tables.h"
 
 namespace pgdba::cli {
 
@@ -64,14 +66,33 @@ void ask_members(Context& context, Examination& seen, const Commands& commands, 
   clock_facts(seen.doors, told, commands, seen.facts);
 }
 
-void note_silence(const Target& target, Examination& seen) {
-  std::vector<std::string> elsewhere;
+// Disks that this machine does not see.
+void ask_for_disks(Rest& rest, const Target& target, Examination& seen, const Commands& commands, Duration patience) {
+  if (target.local && !target.in_containers()) return;
+  std::vector<std::string> names, silent;
+  std::vector<Call> calls;
   for (const MemberSight& member : seen.full.sight.members) {
-    if (!member.status) seen.unknown.push_back({member.name, fmt::format("its agent does not answer ({})", member.state)});
-    if (!target.local && !(seen.node && seen.node->self.name == member.name)) elsewhere.push_back(member.name);
+    if (!member.status || (seen.node && seen.node->self.name == member.name)) continue;
+    names.push_back(member.name);
+    calls.push_back({.url = member.endpoint + "/metrics"});
   }
-  if (!elsewhere.empty()) seen.unknown.push_back({"", fmt::format("the disk of {} is seen there only", join(elsewhere, ", "))});
-  if (target.in_containers()) seen.unknown.push_back({"", "the disk of the containers is not looked at: docker system df"});
+  const auto answers = rest.calls(calls, patience);
+  for (size_t i = 0; i < names.size(); ++i) {
+    doctor::Fact member = commands.row(names[i]);
+    member.set("look", target.in_containers() ? "docker system df" : fmt::format("df -h   (on {})", names[i]));
+    const auto disks = doctor::disks_in(answers[i] ? answers[i]->body : "", member);
+    if (disks.empty()) silent.push_back(names[i]);
+    std::ranges::copy(disks, std::back_inserter(seen.facts[doctor::kFarDisks]));
+  }
+  if (!silent.empty())
+    seen.unknown.push_back({"", fmt::format("the disk of {} is seen there only", join(silent, ", "))});
+}
+
+void note_silence(Examination& seen) {
+  for (const MemberSight& member : seen.full.sight.members) {
+    if (!member.status)
+      seen.unknown.push_back({member.name, fmt::format("its agent does not answer ({})", member.state)});
+  }
   if (!seen.full.machine_unknown.empty()) seen.unknown.push_back({"", seen.full.machine_unknown});
 }
 
@@ -85,6 +106,7 @@ Duration patience_for(std::optional<double> seconds) { return seconds ? from_sec
 
 Examination examine(Context& context, Rest& rest, const Target& target, Duration patience) {
   Examination seen;
+  const WallTime asked_at = context.loop.wall_now();
   seen.full = look(rest, target, patience);
   const Sight& sight = seen.full.sight;
   seen.node = node_of(context, target);
@@ -96,9 +118,11 @@ Examination examine(Context& context, Rest& rest, const Target& target, Duration
   close_doors(seen);
   const Commands commands(target, sight, seen.node, seen.doors);
   status_facts(seen.full, seen.config, why_nobody_leads(rest, target, sight, patience), commands, seen.facts);
+  quorum_facts(seen.full, asked_at, commands, seen.facts);
   disk_facts(target, seen.node, commands, seen.facts);
   if (seen.node) certificate_facts(*seen.node, context.loop.wall_now(), commands, seen.facts);
-  note_silence(target, seen);
+  note_silence(seen);
+  ask_for_disks(rest, target, seen, commands, patience);
   ask_members(context, seen, commands, std::max<Duration>(patience, kLeastForPostgres));
   return seen;
 }

@@ -21,6 +21,9 @@ bool on_its_way(const Fact& fact) { return fact.is("state", "starting") || fact.
 bool names_command(const Fact& fact) { return fact.text("text").find("pgdba ") != std::string::npos || fact.text("text").find("select ") != std::string::npos; }
 
 constexpr std::array kClusterChecks = {
+    // First, for most of the others follow from it.
+    Check{.name = "quorum", .asks = kQuorum, .urgent = [](const Fact&) { return std::optional(Urgency::now); },
+          .says = "{text}: nobody can hold the leader lock until most of etcd's members run and reach each other", .mend = "{mend}"},
     Check{.name = "leader", .asks = kProblems,
           .urgent = [](const Fact& fact) { return fact.is("text", "no leader") ? std::optional(Urgency::now) : std::nullopt; },
           .says = "no leader: nobody can write", .mend = "pgdba cluster recover --dry-run{flag}"},

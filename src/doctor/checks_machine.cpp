@@ -41,12 +41,12 @@ constexpr std::array kMachineChecks = {
                    : fact.below("days", 30)    ? std::optional(Urgency::soon)
                                                : std::nullopt;
           },
-          .says = "the certificate of {member} ends in {days:number} days, and nobody reaches it then. One server at a time: type this on it, then let it join again",
-          .mend = "sudo pgdba node leave"},
+          .says = "the certificate of {member} ends in {days:number} days, and nobody reaches it then. It should have renewed itself; the keeper's log says why not",
+          .mend = "{logs}"},
     Check{.name = "certificate", .asks = kCertificates,
           .urgent = [](const Fact& fact) { return fact.is("whose", "authority") && fact.below("days", 180) ? std::optional(Urgency::soon) : std::nullopt; },
-          .says = "the cluster's certificate authority ends in {days:number} days, and every certificate with it: move the data to a cluster with a new one",
-          .mend = "pgdba node create --help"},
+          .says = "the cluster's certificate authority ends in {days:number} days, and every certificate with it. It should have renewed itself; the keeper's log says why not",
+          .mend = "{logs}"},
     Check{.name = "memory", .from = From::members, .asks = kMachine,
           .urgent = [](const Fact& fact) { return too_many_buffers(fact) ? std::optional(Urgency::soon) : std::nullopt; },
           .says = "shared_buffers = {shared_buffers} is too much for {member}, whose machine has {memory:bytes}: the kernel may end PostgreSQL",

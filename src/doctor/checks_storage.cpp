@@ -36,6 +36,8 @@ constexpr std::string_view kDamage =
 constexpr std::array kStorageChecks = {
     Check{.name = "disk", .asks = kDisks, .urgent = disk_urgency, .says = "the disk of {place} has {free:bytes} of {total:bytes} left; PostgreSQL stops when it is full",
           .mend = "sudo du -xh --max-depth=3 {place:shell} | sort -h | tail"},
+    Check{.name = "disk", .asks = kFarDisks, .urgent = disk_urgency,
+          .says = "the disk of {member} ({place}) has {free:bytes} of {total:bytes} left; PostgreSQL stops when it is full", .mend = "{look}"},
     Check{.name = "damage", .from = From::members, .asks = kDamage,
           .urgent = [](const Fact& fact) { return fact.is("replica", "t") ? std::optional(Urgency::now) : std::nullopt; },
           .says = "{checksum_failures} pages of {datname} were read with a wrong checksum on {member}: its disk or memory damages data",

@@ -46,6 +46,8 @@ def test_a_healthy_cluster_has_nothing_and_every_question_an_answer(cluster):
     found, unknown = doctor(cluster)
     assert found == {} and unknown == []
     assert cluster.run("doctor", "--patroni-url", f"http://127.0.0.1:{cluster.primary().rest_port}", "-o", "tsv", code=None).out.startswith("urgency\t")
+    from_afar = cluster.run("doctor", "--patroni-url", f"http://127.0.0.1:{cluster.primary().rest_port}", "--json", code=None).json()
+    assert "disk" not in str(from_afar["unknown"]), "the agents tell of their disks"
 
 
 def test_a_slot_that_holds_wal(cluster):
@@ -94,6 +96,18 @@ def test_members_that_are_stopped_or_do_not_answer(cluster):
     assert {stopped.name, frozen.name} <= {entry["member"] for entry in unknown}
     mend(cluster, found["frozen"])
     mend(cluster, finds(cluster, "down", stopped.name))
+    cluster.wait_healthy()
+
+
+def test_without_etcd_the_quorum_comes_first(cluster):
+    """It began with `pgdba cluster recover`, which cannot work without etcd."""
+    leader = cluster.primary()
+    for name in ("etcd1", "etcd2"):
+        cluster.act("kill", name)
+    wait_until("the lock has ended", 30, lambda: not leader.is_primary())
+    found = doctor(cluster)[0]
+    assert list(found)[0] == "quorum" and "cluster recover" not in str(found), found
+    mend(cluster, found["quorum"])
     cluster.wait_healthy()
 
 

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <set>
 
+#include "doctor/disks.h"
 #include "doctor/tables.h"
 
 namespace pgdba::doctor {
@@ -24,6 +25,7 @@ struct Example {
 
 const std::vector<Example>& examples() {
   static const std::vector<Example> all = {
+      {"quorum", kQuorum, {{"text", "etcd has no quorum"}, {"mend", "pgdba start"}}, Urgency::now, {}, "pgdba start"},
       {"leader", kProblems, {{"text", "no leader"}}, Urgency::now, {}, "recover --dry-run --name x"},
       {"down", kProblems, {{"text", "b is stopped"}, {"part", "b"}, {"state", "stopped"}}, Urgency::now, {}, "pgdba start b"},
       {"frozen", kProblems, {{"text", "b is frozen"}, {"part", "b"}, {"state", "frozen"}}, Urgency::now, {}, "pgdba thaw b --name x"},
@@ -38,6 +40,7 @@ const std::vector<Example>& examples() {
       {"asynchronous", kCluster, {{"members", "2"}, {"mode", "off"}}, Urgency::advice, {{"members", "1"}, {"mode", "off"}}, "synchronous_mode=quorum"},
       {"disk", kDisks, {{"place", "/data x"}, {"free", "1000000"}, {"total", "1000000000000"}}, Urgency::now, {{"place", "/d"}, {"free", "600000000000"}, {"total", "1000000000000"}}, "'/data x'"},
       {"disk", kDisks, {{"place", "/d"}, {"free", "3000000000"}, {"total", "50000000000"}}, Urgency::soon, {}, "2.8 GB of 46.6 GB"},
+      {"disk", kFarDisks, {{"place", "wal"}, {"free", "1"}, {"total", "50000000000"}, {"look", "df -h"}}, Urgency::now, {}, "disk of b (wal)"},
       {"damage", nullptr, {{"checksum_failures", "3"}, {"datname", "app"}, {"replica", "t"}}, Urgency::now, {}, "cluster reinit b"},
       {"damage", nullptr, {{"checksum_failures", "3"}, {"datname", "app"}, {"replica", "f"}}, Urgency::now, {}, "cluster switchover"},
       {"archive", nullptr, {{"last_failed_wal", "000000010000000000000007"}, {"waiting", "4"}}, Urgency::now, {}, "4 WAL files wait"},
@@ -52,7 +55,7 @@ const std::vector<Example>& examples() {
       {"transaction", nullptr, {{"pid", "77"}, {"usename", "u"}, {"datname", "d"}, {"state", "idle in transaction"}, {"age", "7300"}}, Urgency::soon, {{"age", "20"}}, "pg_terminate_backend(77)"},
       {"prepared", nullptr, {{"database", "d"}, {"owner", "o"}, {"age", "90000"}, {"statement", "rollback prepared 'x'"}}, Urgency::now, {{"age", "5"}}, "'rollback prepared '\\''x'\\'''"},
       {"clock", kClocks, {{"ahead", "-90"}}, Urgency::now, {{"ahead", "0.1"}}, "differs by 90 s"},
-      {"certificate", kCertificates, {{"whose", "server"}, {"days", "20"}}, Urgency::soon, {{"whose", "server"}, {"days", "200"}}, "in 20 days"},
+      {"certificate", kCertificates, {{"whose", "server"}, {"days", "20"}}, Urgency::soon, {{"whose", "server"}, {"days", "200"}}, "why not\npgdba logs b"},
       {"certificate", kCertificates, {{"whose", "authority"}, {"days", "100"}}, Urgency::soon, {{"whose", "authority"}, {"days", "200"}}, "authority"},
       {"memory", nullptr, {{"shared_buffers", "6GB"}, {"buffers", "6442450944"}, {"memory", "8589934592"}, {"neighbours", "1"}}, Urgency::soon, {{"buffers", "2147483648"}, {"memory", "8589934592"}}, "shared_buffers = 6GB"},
       {"memory", nullptr, {{"work_mem", "64MB"}, {"work", "67108864"}, {"max_connections", "500"}, {"buffers", "1"}, {"memory", "8589934592"}}, Urgency::advice, {}, "500 connections"},
@@ -134,6 +137,17 @@ TEST(Judge, TellsTheMostUrgentFirstAndNothingTwice) {
   EXPECT_TRUE(something_is_wrong(found));
   EXPECT_FALSE(something_is_wrong({found.back()}));
   EXPECT_TRUE(judge({}).empty());
+}
+
+TEST(Disks, AreThoseOfWhichBothNumbersAreTold) {
+  const auto disks = disks_in(R"(# HELP pgdba_disk_free_bytes Free space
+pgdba_disk_free_bytes{scope="x y",name="b",place="data"} 5
+pgdba_disk_free_bytes{scope="x y",name="b",place="wal"} 7
+pgdba_disk_size_bytes{scope="x y",name="b",place="data"} 10
+pgdba_disk_size_bytes{place=")",
+                              Fact("b"));
+  ASSERT_EQ(disks.size(), 1u);
+  EXPECT_EQ(fill("{member} {place} {free} {total}", disks[0]), "b data 5 10");
 }
 
 TEST(Judge, LetsNoNameSteerATerminal) {
