@@ -28,8 +28,12 @@ function(pgdba_pages target folder)
   set(made ${PROJECT_BINARY_DIR}/${target}_pages.cpp)
   set(script ${PROJECT_SOURCE_DIR}/cmake/pages.cmake)
   file(GLOB pages CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/${folder}/*)
-  add_custom_command(OUTPUT ${made} DEPENDS ${pages} ${script} VERBATIM
-    COMMAND ${CMAKE_COMMAND} -DFOLDER=${PROJECT_SOURCE_DIR}/${folder} -DOUT=${made} -P ${script})
+  # The chart library, from Debian's package node-d3-shape, which needs no Node.js.
+  find_file(PGDBA_D3_PATH d3-path.min.js PATHS /usr/share/nodejs/d3-path/dist REQUIRED)
+  find_file(PGDBA_D3_SHAPE d3-shape.min.js PATHS /usr/share/nodejs/d3-shape/dist REQUIRED)
+  set(library ${PGDBA_D3_PATH} ${PGDBA_D3_SHAPE})
+  add_custom_command(OUTPUT ${made} DEPENDS ${pages} ${library} ${script} VERBATIM
+    COMMAND ${CMAKE_COMMAND} -DFOLDER=${PROJECT_SOURCE_DIR}/${folder} "-DLIBRARY=${library}" -DOUT=${made} -P ${script})
   target_sources(${target} PRIVATE ${made})
   set_source_files_properties(${made} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 endfunction()

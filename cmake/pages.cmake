@@ -1,10 +1,11 @@
-# Run as a script: writes the files of the agent's page into a C++ source. -DFOLDER, -DOUT. Raw literals, so that neither a shell's
-# tools nor Python have to be there.
-set(FILES index.html style.css main.js picture.js curves.js film.js orders.js words.js icon.svg)
+# Run as a script: writes the files of the agent's page into a C++ source. -DFOLDER, -DLIBRARY (more files), -DOUT. Raw literals, so that
+# neither a shell's tools nor Python have to be there.
+file(GLOB FILES ${FOLDER}/*)
 set(text "// Made by cmake/pages.cmake.\n#include <array>\n#include \"agent/ui/site.h\"\n\nnamespace pgdba::agent::ui {\n\n")
 set(rows "")
-foreach(file IN LISTS FILES)
-  file(READ ${FOLDER}/${file} content)
+foreach(path IN LISTS FILES LIBRARY)
+  get_filename_component(file ${path} NAME)
+  file(READ ${path} content)
   string(APPEND rows "  Page{\"${file}\", R\"page(${content})page\"},\n")
 endforeach()
 string(APPEND text "const Page* find_page(std::string_view name) {\n  static const std::array pages = {\n${rows}  };\n"

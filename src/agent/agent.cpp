@@ -66,7 +66,7 @@ Agent::Agent(Parts parts)
       run_id_(std::move(parts.run_id)),
       backups_(loop_, *this, local_),
       api_(loop_, *this),
-      site_(loop_, *this, api_, film_) {
+      site_(loop_, *this, api_, film_, [this] { return local_.server().local_target("pgdba_page"); }) {
   hands_.on_exit = [this](int code) { exit_code_ = code; };
   hands_.on_answer = [this](const ha::Answer& answer) {
     std::erase_if(orders_.requests, [&](const ha::Request& request) { return request.id == answer.request; });

@@ -218,6 +218,9 @@ struct PoolerRecord {
   int64_t held = 0;
   int64_t in_flight = 0;
   int64_t drain_ms = 0;  // how long transactions may go on in a planned switchover; 0: the leader's agent decides
+  // For people, up to some seconds old; nothing is decided on them.
+  int64_t clients = -1;  // -1: this pooler does not tell
+  int64_t waiting = 0;   // of these, in a queue for any server
   bool operator==(const PoolerRecord&) const = default;
 };
 

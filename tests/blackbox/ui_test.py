@@ -1,11 +1,17 @@
 """The agents' page in a real browser, on a real cluster that changes: what it shows is compared with what `pgdba status` says."""
+import concurrent.futures
+import contextlib
 import json
 import os
 import re
+import threading
+import time
 
 import pytest
 
 from harness.browser import Browser, program
+from harness.client import Session, Unreachable, ask
+from harness.nodes import three, write
 from harness.waiting import wait_until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900), pytest.mark.skipif(program() is None, reason="no Chromium: tools/setup all")]
@@ -20,6 +26,43 @@ ROLES = {"leader": "leader", "quorum_standby": "replica, in the sync set", "repl
 def browser(folder):
     with Browser(folder) as one:
         yield one
+
+
+def says(browser, selector, text, seconds=60):
+    def shown():
+        assert text in (browser.text(selector) or ""), browser.text("body")
+        return True
+    wait_until(f"{selector} says {text}", seconds, shown, every=0.2)
+
+
+def photograph(browser, name):
+    if os.environ.get("PGDBA_PICTURES"):
+        browser.photograph(os.path.join(os.environ["PGDBA_PICTURES"], f"ui-{name}.png"))
+
+
+@contextlib.contextmanager
+def writing(cluster):
+    """A client of the pooler; gives the moments at which its writes were acknowledged."""
+    moments, over = [], threading.Event()
+
+    def client():
+        while not over.wait(0.01):
+            with contextlib.suppress(Unreachable), contextlib.closing(Session(cluster.pooled().conninfo(), 30)) as session:
+                while not over.wait(0.01) and session.query("select pg_logical_emit_message(true, 'pgdba.test', '')", 30).outcome == "ok":
+                    moments.append(time.monotonic())
+    thread = threading.Thread(target=client)
+    thread.start()
+    try:
+        yield moments
+    finally:
+        over.set()
+        thread.join()
+
+
+@pytest.fixture
+def acknowledged(cluster):
+    with writing(cluster) as moments:
+        yield moments
 
 
 def same_as_status(browser, cluster):
@@ -58,8 +101,7 @@ def newest_scene(browser, old, new):
     return browser.text("#film details")
 
 
-def test_the_page_follows_a_switchover_a_kill_and_a_lost_etcd(fresh, browser):
-    cluster = fresh
+def test_the_page_follows_a_switchover_a_kill_and_a_lost_etcd(cluster, browser, acknowledged):
     old, (watched, new) = cluster.primary(), cluster.replicas()
     browser.open(f"http://127.0.0.1:{watched.rest_port}/ui")
     browser.wait("document.querySelector('#health')?.textContent === 'healthy'")
@@ -86,26 +128,98 @@ def test_the_page_follows_a_switchover_a_kill_and_a_lost_etcd(fresh, browser):
     browser.click("#confirm-do")
     wait_until("nothing is paused", 30, lambda: cluster.status()["pause"] is False)
 
+    before = len(acknowledged) - 1
     cluster.act("kill", new.name)
     next_leader = cluster.primary(60)
     scene = newest_scene(browser, new.name, next_leader.name)
-    assert "promises to confirm nothing more" in scene and "writes were away for about" in scene, scene
+    assert "promises to confirm nothing more" in scene, scene
+    served = time.monotonic()
+    wait_until("the client writes again", 30, lambda: acknowledged[-1] > served)
+    waited = max(later - earlier for earlier, later in zip(acknowledged[before:], acknowledged[before + 1:]))
+    assert float(re.search(r"clients waited about ([\d.]+) s", scene)[1]) == pytest.approx(waited, abs=1.5)
     wait_until("page and status agree", 30, lambda: same_as_status(browser, cluster))
     assert browser.run("document.querySelector('#health').textContent") == "something is wrong"
     cluster.act("start", new.name)
     cluster.wait_healthy()
     wait_until("page and status agree", 30, lambda: same_as_status(browser, cluster))
 
+    if os.environ.get("PGDBA_PICTURES"):
+        browser.click("#account")
+        browser.click("#film details:nth-child(2) summary")
+        time.sleep(30)  # for the curves to fill
+        for colours in ("dark", "light"):
+            browser.prefer(colours)
+            photograph(browser, colours)
+
     cluster.act("kill", "etcd1")
     browser.wait("document.querySelector('#etcd [data-member=etcd1]')?.textContent.includes('does not answer')")
-    cluster.act("start", "etcd1")
+    cluster.act("kill", "etcd2")
+    says(browser, "#health", "etcd is not heard")
+    wait_until("nobody is primary", 30, lambda: not cluster.primaries())
+    assert "leader" not in [member["role"] for member in browser.run(SHOWN).values()]
+    says(browser, "#etcd [data-member=etcd2]", "does not answer")
+    cluster.run("start", "--name", cluster.name, "--no-wait")
+    cluster.wait_healthy()
+    wait_until("page and status agree", 30, lambda: same_as_status(browser, cluster))
     browser.wait("!document.querySelector('#etcd .bad')")
     # While another process of this member starts, its page may find the connection closed.
     assert [text for text in browser.complaints if "events" not in text and "login" not in text] == []
-    if os.environ.get("PGDBA_PICTURES"):
-        for colours in ("light", "dark"):
-            browser.prefer(colours)
-            browser.photograph(os.path.join(os.environ["PGDBA_PICTURES"], f"ui-{colours}.png"))
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="namespaces need root")
+def test_the_pages_on_both_sides_of_a_partition(servers, folder):
+    """The page of a member that was cut off said that nobody leads, and showed the lag of long ago."""
+    _, db1, db2, db3 = three(servers)
+    with Browser(f"{folder}/1", on=db1) as alone, Browser(f"{folder}/2", on=db2) as most:
+        for browser, server in ((alone, db1), (most, db2)):
+            browser.open(f"https://{server.address}:8008/ui")
+            says(browser, "#health", "healthy")
+            says(browser, "#sync", "db2, db3")
+        db1.unplug()
+        write(db2, 90)
+        leader = {db2.address: "db2", db3.address: "db3"}[db2.psql("select host(inet_server_addr())").out.strip()]
+        says(most, "#since", f"{leader} leads")
+        assert "writes go on" in newest_scene(most, "db1", leader)
+        says(most, "#members [data-member=db1]", "missing")
+        says(most, "#etcd [data-member=db1]", "does not answer")
+        says(alone, "#problems", "db1 does not hear etcd")
+        says(alone, "#since", "not known")
+        assert "leader" not in [member["role"] for member in alone.run(SHOWN).values()]
+        assert "no leader" not in alone.text("#problems") and alone.text("#members [data-member=db2] [data-what=lag]") == "unknown"
+        photograph(alone, "cut-off")
+        wait_until("doctor begins with etcd", 40, lambda: db1.pgdba("doctor", "--json", code=1).json()["findings"][0]["check"] == "quorum")
+        db1.plug()
+        for browser in (alone, most):
+            says(browser, "#members [data-member=db1] [data-what=follows]", leader, 120)
+            says(browser, "#health", "healthy")
+        assert db2.psql("select state from pg_stat_replication where application_name = 'db1'").out.strip() == "streaming"
+
+
+def test_transactions_and_a_queue_are_counted_only_while_somebody_looks(cluster, browser):
+    leader = cluster.primary()
+    connections = "select count(*) from pg_stat_activity where application_name = 'pgdba_page'"
+    browser.open(f"http://127.0.0.1:{cluster.replicas()[0].rest_port}/ui")
+    shown = f"Number(document.querySelector('#rate [data-member={leader.name}] b')?.textContent)"
+    browser.wait(f"{shown} > 0 && {shown} < 30")  # the agent's own
+    with writing(cluster) as moments:
+        def same_rate():
+            rate = sum(moment > time.monotonic() - 4 for moment in moments) / 4
+            return moments and moments[0] < time.monotonic() - 6 and 0.8 * rate < (browser.run(shown) or 0) < 1.2 * rate + 10
+        wait_until("the page has the client's rate", 40, same_rate, every=0.5)
+
+    pooled = cluster.pooled().conninfo()
+    with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.ExitStack() as sessions:
+        for _ in range(20):  # default_pool_size
+            session = sessions.enter_context(contextlib.closing(Session(pooled, 10)))
+            assert [session.query(sql, 10).outcome for sql in ("begin", "select 1")] == ["ok", "ok"]
+        for _ in range(2):
+            pool.submit(ask, pooled, "select 1", 60)
+        says(browser, "#poolers", "clients: 22, in the queue: 2")
+    says(browser, "#poolers", "clients: 0, in the queue: 0")
+    assert browser.run("performance.getEntries().filter(it => it.encodedBodySize).reduce((sum, it) => sum + it.encodedBodySize, 0)") < 150_000
+    assert leader.sql(connections)[0] == "1"
+    browser.open("about:blank")
+    wait_until("nothing is counted any more", 30, lambda: leader.sql(connections)[0] == "0")
 
 
 def test_phone_language_keyboard_and_hostile_text(fresh, browser):
@@ -129,6 +243,21 @@ def test_phone_language_keyboard_and_hostile_text(fresh, browser):
     unnamed = """[...document.querySelectorAll('button, input, [role=img]')].filter(it => it.offsetParent !== null
       && !(it.getAttribute('aria-label') || it.textContent || it.closest('label'))).length"""
     assert browser.run(unnamed) == 0
-    if os.environ.get("PGDBA_PICTURES"):
-        browser.photograph(os.path.join(os.environ["PGDBA_PICTURES"], "ui-phone.png"))
+    photograph(browser, "phone")
     assert browser.complaints == []
+
+
+def test_backups_are_drawn_with_whatever_the_leader_tells(cluster, browser):
+    browser.open(f"http://127.0.0.1:{cluster.primary().rest_port}/ui")
+    says(browser, "#health", "healthy")
+    assert "Backups" not in browser.text("main")
+
+    def drawn(backup):
+        return browser.run(f"""import('./ui/parts.js').then(parts => {{
+          parts.drawParts({{at: Date.now(), etcd: [], backup: {json.dumps(backup)}}});
+          return [...document.querySelectorAll('#backups li')].filter(it => it.offsetParent).map(it => [it.className, it.innerText]); }})""")
+    assert drawn({}) == [["warn", "no backup is known"]]
+    now = int(time.time())
+    lines = drawn({"newest_backup": now, "newest_wal": now, "gaps": 2, "bytes": 2 ** 30, "drill": {"at": now, "ok": False}, "problem": "<b>full"})
+    assert [text.split(":")[0] for kind, text in lines if kind == "bad"] == ["<b>full", "gaps in the WAL", "a restore on trial failed"]
+    assert len(lines) == 6 and ["", "1.0 GB in all"] in lines

@@ -19,7 +19,8 @@ constexpr Duration kRemembered = 1h;    // who has been away for longer has left
 }  // namespace
 
 struct Live::State {
-  State(net::Loop& l, rest::Node& n, const Film& f) : loop(l), node(n), film(f), drawn(l) {}
+  State(net::Loop& l, rest::Node& n, const Film& f, Transactions::Target postgres)
+      : loop(l), node(n), film(f), transactions(l, std::move(postgres)), drawn(l) {}
 
   struct Known {
     std::string api_url;
@@ -29,6 +30,7 @@ struct Live::State {
   net::Loop& loop;
   rest::Node& node;
   const Film& film;
+  Transactions transactions;
   net::Event drawn;
   std::map<std::string, Known> known;
   std::vector<dcs::MemberHealth> etcd;
@@ -70,6 +72,25 @@ Task<void> ask_member(Shared state, std::string api_url, std::optional<wire::Nod
   if (answer) into = std::move(*answer);
 }
 
+// A server that starts or stops would only log a refusal.
+Task<wire::JsonValue> own_count(Shared state) {
+  if (state->node.status().state != model::PgState::running) co_return wire::JsonValue();
+  co_return co_await state->transactions.read();
+}
+
+// Patroni and older agents answer something else, which has no count.
+Task<void> ask_count(Shared state, const wire::AskedMember& member, wire::JsonValue& into) {
+  if (member.name == state->node.settings().name) {
+    into = co_await own_count(state);
+    co_return;
+  }
+  net::Request request;
+  request.target = "/ui/transactions";
+  auto answer = co_await state->node.pass_on(member.endpoint, std::move(request), state->loop.after(kPatience));
+  if (!answer) co_return;
+  if (auto told = wire::parse_json_value(answer->body); told && (*told)["count"].as_integer()) into = std::move(*told);
+}
+
 Task<void> ask_etcd(Shared state) {
   state->etcd_at = state->loop.now();
   state->etcd = co_await state->node.look_at_etcd();
@@ -92,7 +113,9 @@ Task<void> draw(Shared state) {
   rest::Node& node = state->node;
   std::vector<wire::MemberAnswers> answers = questions_of(*state);
   std::vector<Task<void>> questions;
+  PictureInput in;
   for (wire::MemberAnswers& answer : answers) {
+    questions.push_back(ask_count(state, answer.asked, in.transactions[answer.asked.name]));
     if (answer.asked.name == node.settings().name) {
       answer.status = node.status();
     } else if (!answer.asked.endpoint.empty()) {
@@ -111,9 +134,9 @@ Task<void> draw(Shared state) {
     if (cluster->history) answer.history = cluster->history->value;
   }
   const wire::Sight sight = wire::compose_sight(expected, answers, node.wall());
-  PictureInput in;
   in.sight = &sight;
   in.cluster = cluster;
+  in.stale = !node.cluster_fresh();
   in.etcd = state->etcd;
   in.member = node.settings().name;
   in.login = !node.settings().restapi.username.empty();
@@ -140,7 +163,12 @@ Task<std::string> next_event(std::shared_ptr<Listener> listener) {
 
 }  // namespace
 
-Live::Live(net::Loop& loop, rest::Node& node, const Film& film) : state_(std::make_shared<State>(loop, node, film)) {}
+Live::Live(net::Loop& loop, rest::Node& node, const Film& film, Transactions::Target postgres)
+    : state_(std::make_shared<State>(loop, node, film, std::move(postgres))) {}
+
+Task<wire::JsonValue> Live::transactions() {
+  return own_count(state_);
+}
 
 std::optional<net::HttpStream> Live::listen() {
   if (state_->listeners >= kMostListeners) return std::nullopt;
@@ -152,6 +180,7 @@ std::optional<net::HttpStream> Live::listen() {
 
 void Live::note_members(const model::ClusterView& view) {
   const BootTime now = state_->loop.now();
+  state_->transactions.close_if_unused();  // the leader's beat changes the view all the time
   for (const auto& [name, member] : view.members) state_->known[name] = {member.value.api_url, now};
   std::erase_if(state_->known, [&](const auto& entry) { return now > entry.second.last + kRemembered; });
 }

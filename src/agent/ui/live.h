@@ -11,6 +11,7 @@
 
 #include "agent/rest/node.h"
 #include "agent/ui/film.h"
+#include "agent/ui/transactions.h"
 #include "net/http_server.h"
 #include "net/loop.h"
 
@@ -20,10 +21,12 @@ class Live {
  public:
   static constexpr int kMostListeners = 16;
 
-  Live(net::Loop& loop, rest::Node& node, const Film& film);
+  Live(net::Loop& loop, rest::Node& node, const Film& film, Transactions::Target postgres);
 
   // nullopt: all places are taken.
   std::optional<net::HttpStream> listen();
+  // This member's count, for the pages at other members.
+  Task<wire::JsonValue> transactions();
   // With each change of the view: a member whose key has expired is missing, not unheard of.
   void note_members(const model::ClusterView& view);
 

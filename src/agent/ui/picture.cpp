@@ -35,6 +35,7 @@ JsonValue poolers_of(const model::ClusterView& cluster) {
   for (const auto& [id, pooler] : cluster.poolers) {
     JsonValue item;
     item.set("id", id).set("state", kStates[static_cast<size_t>(pooler.value.state)]).set("held", pooler.value.held);
+    if (pooler.value.clients >= 0) item.set("clients", pooler.value.clients).set("waiting", pooler.value.waiting);
     out.add(std::move(item));
   }
   return out;
@@ -47,6 +48,19 @@ JsonValue sync_of(const model::ClusterView& cluster) {
   out.set("members", texts({sync.standbys.begin(), sync.standbys.end()}));
   // How many of them a commit waits for.
   return out.set("needed", static_cast<int64_t>(sync.standbys.size()) - sync.quorum);
+}
+
+// With the names of the leader's GET /patroni; null: there are no backups.
+JsonValue backup_of(const wire::Sight& sight) {
+  const wire::MemberSight* leader = sight.leader_sight();
+  if (leader == nullptr || !leader->status) return {};
+  auto told = wire::parse_json_value(wire::format_status_answer(*leader->status));
+  return told ? (*told)["pgdba"]["backup"] : JsonValue();
+}
+
+// A lock that was seen long ago says nothing about who leads now, unless that member is seen to serve.
+std::optional<std::string> leader_of(const PictureInput& in) {
+  return in.stale && !in.sight->leader_answers ? std::nullopt : in.sight->leader;
 }
 
 JsonValue etcd_of(std::vector<dcs::MemberHealth> members) {
@@ -74,14 +88,25 @@ std::string picture(const PictureInput& in) {
   const wire::Sight& sight = *in.sight;
   JsonValue out;
   out.set("at", to_ms(in.now.time_since_epoch())).set("member", in.member).set("login", in.login).set("films", in.films);
-  out.set("scope", sight.scope).set("healthy", sight.healthy()).set("leader", sight.leader);
+  out.set("scope", sight.scope).set("healthy", sight.healthy() && !in.stale).set("leader", leader_of(in));
+  out.set("serves", sight.leader_answers).set("stale", in.stale).set("backup", backup_of(sight));
   out.set("leader_since", sight.leader_since ? JsonValue(format_utc(*sight.leader_since)) : JsonValue()).set("pause", sight.pause);
   JsonValue members = JsonValue::list();
-  for (const wire::MemberSight& member : sight.members) members.add(member_of(sight, member));
-  out.set("members", std::move(members)).set("problems", texts(sight.problems)).set("warnings", texts(sight.warnings));
+  for (const wire::MemberSight& member : sight.members) {
+    JsonValue item = member_of(sight, member);
+    if (auto count = in.transactions.find(member.name); count != in.transactions.end())
+      item.set("transactions", count->second);
+    if (in.stale && member.name != leader_of(in))
+      item.set("role", member.status && member.status->replica ? JsonValue("replica") : JsonValue());
+    if (in.stale && !member.status) item.set("lag_bytes", nullptr).set("timeline", nullptr);
+    members.add(std::move(item));
+  }
+  std::vector<std::string> problems = sight.problems;
+  if (in.stale) std::erase(problems, "no leader");  // beyond the partition there may be one
+  out.set("members", std::move(members)).set("problems", texts(problems)).set("warnings", texts(sight.warnings));
   if (sight.scheduled_switchover && sight.scheduled_switchover->scheduled_at) out.set("scheduled_switchover", format_utc(*sight.scheduled_switchover->scheduled_at));
   out.set("etcd", etcd_of(in.etcd));
-  if (in.cluster != nullptr) out.set("sync", sync_of(*in.cluster)).set("poolers", poolers_of(*in.cluster));
+  if (in.cluster != nullptr && !in.stale) out.set("sync", sync_of(*in.cluster)).set("poolers", poolers_of(*in.cluster));
   return wire::format_json_value(out, JsonStyle::compact);
 }
 

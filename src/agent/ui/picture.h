@@ -1,12 +1,14 @@
 // The cluster as the page shows it, as JSON: names and units of `pgdba status -o json`, and what only this page draws.
 #pragma once
 
+#include <map>
 #include <string>
 #include <vector>
 
 #include "base/time.h"
 #include "dcs/health.h"
 #include "model/cluster.h"
+#include "wire/json_value.h"
 #include "wire/sight.h"
 
 namespace pgdba::agent::ui {
@@ -15,6 +17,8 @@ struct PictureInput {
   const wire::Sight* sight = nullptr;            // never null
   const model::ClusterView* cluster = nullptr;   // nullptr: etcd was never read
   std::vector<dcs::MemberHealth> etcd;
+  std::map<std::string, wire::JsonValue> transactions;  // by member, as Transactions::read() has them
+  bool stale = false;                                   // etcd is not heard: `cluster` is of the past
   std::string member;    // who serves the page
   bool login = false;    // changes want a password
   uint64_t films = 0;    // another number: there is a new one

@@ -65,6 +65,10 @@ Task<net::Response> Site::answer(const net::Request& request, const net::PeerAdd
   if (request.method == "POST") co_return co_await change(request, peer);
   if (request.method != "GET" && request.method != "HEAD") co_return plain(405, "this is for GET and POST");
   if (path == "/ui/film") co_return rest::json_response(film_json());
+  if (path == "/ui/transactions") {
+    const wire::JsonValue count = co_await live_.transactions();
+    co_return rest::json_response(wire::format_json_value(count, JsonStyle::compact));
+  }
   if (path == "/ui/events") co_return plain(503, "too many pages are open at this member; another one has room");
   if (path == "/ui/") {  // the page's links are relative, for proxies that put it elsewhere
     net::Response there = plain(308, "");

@@ -14,7 +14,7 @@
 
 namespace pgdba::agent::ui {
 
-// A file of src/agent/ui/page/, built into the program.
+// A file of src/agent/ui/page/ or of the chart library, built into the program.
 struct Page {
   std::string_view name;
   std::string_view text;
@@ -23,7 +23,8 @@ const Page* find_page(std::string_view name);  // nullptr: there is none
 
 class Site {
  public:
-  Site(net::Loop& loop, rest::Node& node, rest::Api& api, const Film& film) : node_(node), api_(api), film_(film), live_(loop, node, film) {}
+  Site(net::Loop& loop, rest::Node& node, rest::Api& api, const Film& film, Transactions::Target postgres)
+      : node_(node), api_(api), film_(film), live_(loop, node, film, std::move(postgres)) {}
   Site(const Site&) = delete;
   Site& operator=(const Site&) = delete;
 

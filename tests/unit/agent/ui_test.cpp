@@ -179,6 +179,26 @@ TEST(Picture, says_who_streams_from_whom_and_what_is_unknown) {
   EXPECT_TRUE((*told["etcd"].as_list())[1]["healthy"].is_null());
 }
 
+TEST(Picture, tells_nothing_of_an_etcd_that_is_not_heard) {
+  wire::Sight sight;
+  sight.leader = "a";
+  model::ClusterView view;
+  view.poolers["new"].value.clients = 0;
+  view.poolers["old"] = {};
+  PictureInput in;
+  in.sight = &sight;
+  in.cluster = &view;
+  const wire::JsonValue fresh = wire::parse_json_value(picture(in)).value();
+  EXPECT_EQ(fresh.text("leader"), "a");
+  EXPECT_EQ(fresh["poolers"].as_list()->front()["clients"].as_integer(), 0);
+  EXPECT_TRUE(fresh["poolers"].as_list()->back()["clients"].is_null());
+  in.stale = true;
+  const wire::JsonValue stale = wire::parse_json_value(picture(in)).value();
+  EXPECT_TRUE(stale["leader"].is_null());
+  EXPECT_TRUE(stale["poolers"].is_null());
+  EXPECT_FALSE(stale.boolean("healthy", true));
+}
+
 // A page elsewhere could send a form here with the password that a browser remembers, or to a member that wants none.
 TEST(Access, pages_of_other_sites_change_nothing) {
   const conf::RestapiSettings open;
@@ -200,7 +220,8 @@ TEST(Access, pages_of_other_sites_change_nothing) {
 
 TEST(Page, is_complete_and_small) {
   size_t size = 0;
-  for (const char* name : {"index.html", "style.css", "main.js", "picture.js", "curves.js", "film.js", "orders.js", "words.js", "icon.svg"}) {
+  for (const char* name : {"index.html", "style.css", "main.js", "picture.js", "curves.js", "film.js", "orders.js",
+                           "words.js", "icon.svg", "parts.js", "d3-path.min.js", "d3-shape.min.js"}) {
     const Page* page = find_page(name);
     ASSERT_NE(page, nullptr) << name;
     EXPECT_FALSE(page->text.empty()) << name;
@@ -209,7 +230,7 @@ TEST(Page, is_complete_and_small) {
   EXPECT_LT(size, 150'000u);
   EXPECT_EQ(find_page("../../etc/passwd"), nullptr);
   for (const char* markup : {"innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval("}) {
-    for (const char* name : {"main.js", "picture.js", "curves.js", "film.js", "orders.js", "words.js"}) {
+    for (const char* name : {"main.js", "picture.js", "curves.js", "film.js", "orders.js", "words.js", "parts.js"}) {
       EXPECT_EQ(find_page(name)->text.find(markup), std::string_view::npos) << name << " uses " << markup;
     }
   }

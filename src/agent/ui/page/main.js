@@ -2,6 +2,7 @@
 import { drawCurves, keep } from './curves.js';
 import { drawFilm, fetchFilm } from './film.js';
 import { allowed, clusterOrders, drawAccount, ordersFor, prepareLogin } from './orders.js';
+import { drawParts } from './parts.js';
 import { drawPicture, roleText } from './picture.js';
 import { bytes, clock, make, say, seconds, speak, switchLanguage } from './words.js';
 
@@ -19,12 +20,11 @@ function put(id, text, kind = '') {
 function drawHead() {
   byId('scope').textContent = picture.scope;
   document.title = `${picture.scope} – pgdba`;
-  const serves = picture.leader && picture.members.some(member => member.name === picture.leader && member.answers);
-  const word = picture.healthy ? 'healthy' : serves ? 'degraded' : 'unhealthy';
-  put('health', say(word), { healthy: 'good', degraded: 'warn', unhealthy: 'bad' }[word]);
+  const word = picture.healthy ? 'healthy' : picture.serves ? 'degraded' : picture.stale ? 'cut_off' : 'unhealthy';
+  put('health', say(word), { healthy: 'good', degraded: 'warn', unhealthy: 'bad', cut_off: 'bad' }[word]);
   const { leader, leader_since: since } = picture;
-  put('since', !leader ? say('nobody_leads') : since ? say('leads_since', { leader, time: clock(since) }) : say('leads', { leader }));
-  const notes = [picture.pause && say('paused'), picture.scheduled_switchover && say('scheduled', { time: clock(picture.scheduled_switchover) })].filter(Boolean);
+  put('since', !leader ? say(picture.stale ? 'leader_unknown' : 'nobody_leads') : since ? say('leads_since', { leader, time: clock(since) }) : say('leads', { leader }));
+  const notes = [picture.stale && say('stale', picture), picture.pause && say('paused'), picture.scheduled_switchover && say('scheduled', { time: clock(picture.scheduled_switchover) })].filter(Boolean);
   byId('problems').replaceChildren(...notes.map(note => make('li', {}, note)), ...[...picture.problems, ...picture.warnings].map(text => make('li', { lang: 'en' }, text)));
   put('source', say('source', { member: picture.member, time: clock(picture.at) }));
 }
@@ -56,16 +56,7 @@ function drawMembers() {
     lag.textContent = lagText(member);
     timeline.textContent = member.timeline ?? '';
   });
-  put('sync', picture.sync && picture.sync.members.length > 0 ? say('sync', { needed: picture.sync.needed, members: picture.sync.members.join(', ') }) : say('no_sync'));
-}
-
-function drawParts() {
-  const state = member => (member.healthy == null ? 'etcd_unknown' : !member.healthy ? 'etcd_bad' : member.leader ? 'etcd_leader' : 'etcd_ok');
-  const none = () => make('li', { class: 'soft' }, say('none'));
-  const etcd = picture.etcd.map(member => make('li', { 'data-member': member.name }, `${member.name}: `, make('span', { class: member.healthy === false ? 'bad' : '' }, say(state(member)))));
-  const poolers = (picture.poolers ?? []).map(pooler => make('li', {}, `${pooler.id}: ${say(`pooler_${pooler.state}`, pooler)}`));
-  byId('etcd').replaceChildren(...(etcd.length ? etcd : [none()]));
-  byId('poolers').replaceChildren(...(poolers.length ? poolers : [none()]));
+  put('sync', picture.stale ? '' : picture.sync && picture.sync.members.length > 0 ? say('sync', { needed: picture.sync.needed, members: picture.sync.members.join(', ') }) : say('no_sync'));
 }
 
 function draw() {
@@ -75,7 +66,7 @@ function draw() {
   drawPicture(picture);
   drawMembers();
   drawCurves(picture);
-  drawParts();
+  drawParts(picture);
 }
 
 function drawLost() {

@@ -59,7 +59,7 @@ export function prepareLogin(changed) {
   const dialog = byId('login'), form = dialog.querySelector('form');
   for (const close of document.querySelectorAll('[data-close]')) close.onclick = () => close.closest('dialog').close();
   byId('account').onclick = () => {
-    if (authorization) { authorization = null; changed(); return; }
+    if (authorization) { authorization = null; byId('answer').textContent = ''; changed(); return; }
     byId('login-problem').textContent = '';
     form.reset();
     dialog.showModal();
