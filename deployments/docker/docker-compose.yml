@@ -2,6 +2,7 @@
 #
 #   cp .env.example .env      # and put in two passwords
 #   docker compose up -d      # with --wait it returns when the cluster accepts a write through 6432
+#   docker compose --profile monitoring up -d      # with Prometheus and Grafana: docs/monitoring.md
 #
 # docs/deploy-docker.md explains it. Works from Docker 20.10 and Compose 2.7 on.
 name: pgdba
@@ -57,6 +58,22 @@ x-node: &node
     # Starting may take so long; who was healthy and is not any more says so after ten seconds.
     start_period: 120s
     retries: 5
+
+# monitor-role builds it.
+x-monitoring: &monitoring
+  profiles: [monitoring]
+  image: pgdba-monitoring:latest
+  pull_policy: never
+  restart: unless-stopped
+  networks: [pgdba-net]
+
+x-exporter: &exporter
+  <<: *monitoring
+  depends_on:
+    monitor-role: {condition: service_completed_successfully}
+  volumes:
+    - ../monitoring:/etc/monitoring:ro
+    - monitor-secret:/var/lib/monitoring/secret:ro
 
 services:
   etcd1:
@@ -202,6 +219,65 @@ services:
     environment:
       <<: [*node-environment, *pooler-environment]
 
+  # Runs once: makes the exporters' role, so that they never see the superuser's password.
+  monitor-role:
+    profiles: [monitoring]
+    image: pgdba-monitoring:latest
+    build:
+      context: ../..
+      dockerfile: deployments/docker/monitoring.Dockerfile
+    command: [role]
+    networks: [pgdba-net]
+    depends_on:
+      pgbouncer: {condition: service_healthy}
+    environment:
+      POSTGRES_PASSWORD: "${POSTGRES_PASSWORD:?cp .env.example .env, then put in two passwords}"
+    volumes: [monitor-secret:/var/lib/monitoring/secret]
+
+  exporter-pg-primary:
+    <<: *exporter
+    command: [exporter, pg-primary]
+
+  exporter-pg-replica-1:
+    <<: *exporter
+    command: [exporter, pg-replica-1]
+
+  exporter-pg-replica-2:
+    <<: *exporter
+    command: [exporter, pg-replica-2]
+
+  prometheus:
+    <<: *monitoring
+    command: [prometheus]
+    environment:
+      SCOPE: ${SCOPE:-local-ha}
+    ports:
+      - "127.0.0.1:${PROMETHEUS_PORT:-9090}:9090"
+    volumes:
+      - ../monitoring:/etc/monitoring:ro
+      - prometheus-data:/var/lib/monitoring/data
+
+  grafana:
+    profiles: [monitoring]
+    image: ${GRAFANA_IMAGE:-grafana/grafana:11.6.0}
+    restart: unless-stopped
+    networks: [pgdba-net]
+    depends_on: [prometheus]
+    environment:
+      # Whoever reaches the port may look, as at Prometheus' own; nobody can log in and change anything.
+      GF_AUTH_ANONYMOUS_ENABLED: "true"
+      GF_AUTH_ANONYMOUS_ORG_ROLE: Viewer
+      GF_AUTH_DISABLE_LOGIN_FORM: "true"
+      GF_AUTH_BASIC_ENABLED: "false"
+      GF_ANALYTICS_REPORTING_ENABLED: "false"
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/pgdba/cluster.json
+    ports:
+      - "127.0.0.1:${GRAFANA_PORT:-3000}:3000"
+    volumes:
+      - ../monitoring/grafana/datasource.yml:/etc/grafana/provisioning/datasources/pgdba.yml:ro
+      - ../monitoring/grafana/dashboards.yml:/etc/grafana/provisioning/dashboards/pgdba.yml:ro
+      - ../monitoring/dashboards:/etc/grafana/pgdba:ro
+
 networks:
   pgdba-net:
     name: pgdba-net
@@ -209,6 +285,8 @@ networks:
 
 volumes:
   backup:
+  monitor-secret:
+  prometheus-data:
   etcd1-data:
   etcd2-data:
   etcd3-data:

@@ -97,6 +97,7 @@ Done down_docker(Context& context, const DownOptions& options, const Target& tar
     if (auto done = stop_in_order(context, target, *containers, options.timeout_s); !done) return tl::unexpected(done.error());
   }
   auto command = options.purge ? with_patience({"down", "--volumes"}, 0) : with_patience({"down"}, options.timeout_s);
+  command.insert(command.begin(), {"--profile", "monitoring"});  // else its containers stay, and the network with them
   local::DockerCall call = local::compose_call(folder, project, command);
   call.patience = from_seconds(options.timeout_s + 120);
   if (auto done = run_compose(call); !done) return tl::unexpected(done.error());

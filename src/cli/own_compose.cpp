@@ -25,6 +25,10 @@ Outcome<std::string> own_compose_folder(const Registry& registry, const std::str
   std::error_code error;
   files::create_directories(own, error);
   if (!error) files::copy(installed, own, files::copy_options::overwrite_existing | files::copy_options::recursive, error);
+  // The profile `monitoring` mounts it.
+  if (!error)
+    files::copy(installed + "/../monitoring", own + "/../monitoring",
+                files::copy_options::overwrite_existing | files::copy_options::recursive, error);
   // Where the Dockerfile looks for a program that need not be compiled.
   if (!error) files::create_directories(root + "/build/image", error);
   if (!error) files::copy_file("/proc/self/exe", root + "/build/image/pgdba", files::copy_options::overwrite_existing, error);

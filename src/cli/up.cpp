@@ -183,7 +183,7 @@ Done up(Context& context, const UpOptions& options) {
   auto containers = in_containers(context, options);
   if (!containers) return tl::unexpected(containers.error());
   if (*containers && options.monitoring)
-    return give_up(Exit::usage, "--monitoring is for clusters of processes", "a Prometheus of your own: docs/monitoring.md");
+    return give_up(Exit::usage, "--monitoring is for clusters of processes", "beside docker-compose.yml: docker compose --profile monitoring up -d");
   if (*containers) return up_docker(context, options);
   if (auto good = check_options(options); !good) return tl::unexpected(good.error());
   auto root = find_root(context, options);

@@ -107,7 +107,7 @@ def test_every_setting_of_the_example_gets_somewhere(bare):
     names = [name for name in names if not name.startswith(("PGDBA_BACKUP_", "PGDBA_S3_"))]  # the command line reads these: up_docker_test.py
     assert len(names) == len(set(names)) > 20
     values = {name: str(10000 + number) if name.endswith("PORT") else f"value-of-{name}" for number, name in enumerate(names)}
-    config = bare(files=OURS, settings=values).compose("config").out
+    config = bare(files=OURS, settings={**values, "COMPOSE_PROFILES": "monitoring"}).compose("config").out
     pooler = bare(files=SPILO, settings={**values, "COMPOSE_PROFILES": "pgdba-pooler"}).compose("config").out
     for name, value in values.items():
         where = pooler if name == "PGDBA_POOLER_PORT" else config

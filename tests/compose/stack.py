@@ -88,6 +88,7 @@ class Stack:
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="pgdba-compose-"))
         self.work = self.folder / "deployments" / "docker"
         shutil.copytree(ROOT / "deployments" / "docker", self.work, ignore=shutil.ignore_patterns(".env"))
+        shutil.copytree(ROOT / "deployments" / "monitoring", self.work.parent / "monitoring")
         (self.folder / "bin").mkdir()
         shutil.copy2(PROGRAM, self.folder / "bin" / "pgdba")
         (self.folder / "home").mkdir()

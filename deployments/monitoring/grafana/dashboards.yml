@@ -1,0 +1,6 @@
+# For Grafana's folder provisioning/dashboards.
+apiVersion: 1
+providers:
+  - name: pgdba
+    type: file
+    options: {path: /etc/grafana/pgdba}

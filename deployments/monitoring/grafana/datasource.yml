@@ -1,0 +1,10 @@
+# For Grafana's folder provisioning/datasources.
+apiVersion: 1
+datasources:
+  - name: Prometheus
+    uid: pgdba-prometheus
+    type: prometheus
+    access: proxy
+    url: http://prometheus:9090
+    isDefault: true
+    jsonData: {timeInterval: 5s}
