@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <fmt/format.h>
+#include <atomic>
 #include <future>
 #include <unistd.h>
 #include <utility>
@@ -28,6 +29,7 @@ constexpr Duration kDrainPoll = 5ms;
 constexpr Duration kLively = 3s;
 constexpr Duration kLivelyPause = 25ms;
 constexpr Duration kStorePatience = 1s;
+constexpr Duration kCountEvery = 2s;  // each write of our key wakes all agents
 constexpr std::string_view kFormatKey = "pgdba/format";
 
 // Of whoever listens here: one that was killed and started again takes its old key over, so that no switchover waits for
@@ -59,6 +61,10 @@ struct LeaderWatch::Impl {
   int64_t lease = 0;
   model::PoolerRecord record;
   model::Revision record_mod = 0;
+  struct Counted {
+    std::atomic<int> clients{0}, waiting{0};
+  };
+  std::shared_ptr<Counted> counted = std::make_shared<Counted>();  // a worker may answer after the watch has ended
   pool::SwitchoverHold hold;
   pool::Succession succession;
   pool::LockTtl lock_ttl;
@@ -259,6 +265,17 @@ struct LeaderWatch::Impl {
     co_return *shared->load;
   }
 
+  // For the agents' page. Nothing waits for the answer.
+  Task<void> count_clients() {
+    for (;;) {
+      co_await loop.sleep_for(kCountEvery);
+      ask_load([into = counted](Load answer) {
+        into->clients = answer.clients;
+        into->waiting = answer.waiting;
+      });
+    }
+  }
+
   // Writes our key when what it says has changed. False: not known to be written.
   Task<bool> write(model::PoolerRecord wanted) {
     const std::string key = prefix + wire::keys::pooler(id);
@@ -319,7 +336,10 @@ struct LeaderWatch::Impl {
       }
       wanted.state = static_cast<model::PoolerRecord::State>(part);
       if (options.drain) wanted.drain_ms = std::max<int64_t>(1, std::chrono::duration_cast<std::chrono::milliseconds>(*options.drain).count());
-      if (record.drain_ms != wanted.drain_ms || pool::must_write(record_mod, static_cast<pool::Part>(record.state), static_cast<uint64_t>(record.term), part,
+      wanted.clients = counted->clients;
+      wanted.waiting = counted->waiting;
+      const bool recounted = holding_for == 0 && (record.clients != wanted.clients || record.waiting != wanted.waiting);
+      if (recounted || record.drain_ms != wanted.drain_ms || pool::must_write(record_mod, static_cast<pool::Part>(record.state), static_cast<uint64_t>(record.term), part,
                            static_cast<uint64_t>(wanted.term), holding_for)) {
         if (!co_await write(wanted)) co_await loop.sleep_for(20ms);
         continue;
@@ -372,6 +392,7 @@ Result<void> LeaderWatch::start() {
   self.agents.emplace(self.loop, *of_agents);
   self.loop.spawn(self.ask_agent(), "leader's agent");
   self.loop.spawn(self.register_and_drain(), "registration");
+  self.loop.spawn(self.count_clients(), "count");
   self.thread = std::thread([&self] { self.loop.run(); });
   return {};
 }

@@ -72,6 +72,8 @@ class LeaderWatch {
   struct Load {
     int in_flight = 0;
     int held = 0;
+    int clients = 0;
+    int waiting = 0;  // for any server, not only the primary's
   };
   // Asks all workers; `answer` may be called on any thread.
   using AskLoad = std::function<void(std::function<void(Load)> answer)>;

@@ -348,11 +348,14 @@ void Process::ask_load(std::function<void(LeaderWatch::Load)> answer) {
   };
   auto sum = std::make_shared<Sum>();
   sum->missing = workers_.size();
+  sum->load.clients = limits_.clients();
   on_every_worker([sum, answer = std::move(answer)](Worker& worker, ClientDirectory&) {
     const pool::Core::Load load = worker.core().load(pool::Route::primary);
     std::unique_lock lock(sum->mutex);
     sum->load.in_flight += load.lent;
     sum->load.held += load.waiting;
+    sum->load.waiting += load.waiting;
+    for (auto route : {pool::Route::fixed, pool::Route::replica, pool::Route::any}) sum->load.waiting += worker.core().load(route).waiting;
     if (--sum->missing == 0) answer(sum->load);
   });
 }

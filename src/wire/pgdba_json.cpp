@@ -200,6 +200,11 @@ Result<model::PoolerRecord> parse_pooler(std::string_view text) {
     r.held = f.integer("held");
     r.in_flight = f.integer("in_flight");
     r.drain_ms = f.integer("drain_ms");
+    if (const auto* object = f.object("load")) {
+      Fields load(*object);
+      r.clients = load.integer("clients");
+      r.waiting = load.integer("waiting");
+    }
     return r;
   });
 }
@@ -209,6 +214,8 @@ std::string format_pooler(const model::PoolerRecord& r) {
   w.begin_object().text("state", word(kPoolerStates, r.state)).integer("term", r.term);
   w.integer("held", r.held).integer("in_flight", r.in_flight);
   if (r.drain_ms != 0) w.integer("drain_ms", r.drain_ms);
+  if (r.clients >= 0)
+    w.key("load").begin_object().integer("clients", r.clients).integer("waiting", r.waiting).end_object();
   w.end_object();
   return w.take();
 }

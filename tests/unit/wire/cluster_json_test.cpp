@@ -195,6 +195,8 @@ TEST(ClusterJson, our_keys_round_trip) {
     PoolerRecord record{state, 9, 5, 2};
     EXPECT_EQ(value(parse_pooler(format_pooler(record))), record);
     record.drain_ms = 7500;
+    record.clients = 30;
+    record.waiting = 4;
     EXPECT_EQ(value(parse_pooler(format_pooler(record))), record);
   }
 }
