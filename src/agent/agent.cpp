@@ -220,6 +220,18 @@ void Agent::stop_requested() {
   wake_.notify();
 }
 
+bool Agent::has_untended_server() const {
+  return local_.reading().measured_at == BootTime{} && local_.guarded();
+}
+
+Task<void> Agent::stop_untended_server() {
+  dynamic_.load();
+  if (dynamic_.in_force().pause) co_return;
+  log::info(kLog, "stopping the PostgreSQL of an earlier agent, without a word from etcd");
+  auto stopped = co_await local_.server().stop(pg::Server::StopMode::fast, 30s, loop_.after(60s));
+  if (!stopped) log::error(kLog, "{}", stopped.error().text);
+}
+
 void Agent::note_cluster() {
   const model::ClusterView* view = watch_.view();
   if (view == nullptr) return;

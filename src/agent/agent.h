@@ -58,6 +58,9 @@ class Agent final : public rest::Node {
   [[nodiscard]] bool is_replaced() const { return orders_.replaced; }
 
   void stop_requested();  // SIGTERM; again: do not wait for clients
+  // An earlier agent has left a PostgreSQL, and this one has not begun to look after it, as while etcd is away.
+  [[nodiscard]] bool has_untended_server() const;
+  Task<void> stop_untended_server();  // after run(); in pause it stays
   void set_reload(std::function<Result<conf::AgentSettings>()> read) { read_settings_ = std::move(read); }
 
   // rest::Node

@@ -6,6 +6,7 @@
 
 #include <csignal>
 #include <cstdio>
+#include <cstdlib>
 #include <memory>
 #include <random>
 
@@ -38,6 +39,7 @@ constexpr const char* kUsage =
     "  --help             print this\n"
     "\n"
     "SIGTERM hands the leader lock over, stops PostgreSQL and exits; a second one does not wait for clients.\n"
+    "SIGUSR2 ends the agent alone: PostgreSQL runs on for the next agent, a primary until its lease ends.\n"
     "SIGHUP reads FILE again.\n";
 
 constexpr int kBeginAnew = -1;  // in place of an exit code
@@ -98,14 +100,28 @@ Task<void> tidy_memory(net::Loop& loop) {
   net::forget_startup_pages();
 }
 
+// To the cluster this is a killed agent, so it needs no rule of its own: the guardian keeps the deadline, and the next
+// agent proves the lock again (L5). Nothing is unwound, since a start that is cancelled kills its server.
+[[noreturn]] void leave_to_next_agent() {
+  log::info("agent", "ended for a restart: PostgreSQL is left to the next agent");
+  log::flush();
+  std::_Exit(0);
+}
+
 Task<void> handle_signals(net::Loop& loop, Agent& agent, bool& stopping) {
-  net::Signals signals(loop, {SIGTERM, SIGINT, SIGHUP});
+  net::Signals signals(loop, {SIGTERM, SIGINT, SIGHUP, SIGUSR2});
+  // It does its work from here on. Whether PostgreSQL serves is another question, to which a unit's start cannot wait.
+  net::notify_systemd("READY=1");
   for (;;) {
     auto signal = co_await signals.next(loop.after(24h));
     if (!signal) continue;
+    if (*signal == SIGUSR2) leave_to_next_agent();
     if (*signal == SIGHUP) {
       (void)agent.reload();  // it has logged what is wrong
     } else {
+      // Right after a restart: with a sight of the cluster it can hand over.
+      for (const BootTime until = loop.after(3s); !stopping && agent.has_untended_server() && loop.now() < until;)
+        co_await loop.sleep_for(20ms);
       stopping = true;
       agent.stop_requested();
     }
@@ -117,6 +133,7 @@ Task<void> run_agent(net::Loop& loop, Agent& agent, dcs::Store& store, std::stri
                      int& code) {
   if (auto known = co_await settle_etcd_format(loop, store, prefix, stopping); known) {
     code = co_await agent.run();
+    if (stopping && agent.has_untended_server()) co_await agent.stop_untended_server();
   } else {
     log::error("agent", "{}", known.error().text);
   }
@@ -172,8 +189,6 @@ int run(const std::string& file, conf::AgentSettings settings, std::vector<std::
   loop.spawn(handle_signals(loop, agent, stopping), "signals");
   loop.spawn(run_agent(loop, agent, **store, prefix, stopping, code), "agent");
   loop.spawn(tidy_memory(loop), "memory");
-  // It does its work from here on. Whether PostgreSQL serves is another question, to which a unit's start cannot wait.
-  net::notify_systemd("READY=1");
   loop.run();
   if (code != kBeginAnew) log::info("agent", "ended code={}", code);
   log::flush();
