@@ -68,8 +68,10 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
   command->add_option("server", leave->server, "One that is gone for good (this server)")->type_name("SERVER");
   auto replace = add(*group, parsed, "replace", "Take a dead server out, and print the line for the machine in its place", node_replace, command);
   command->add_option("server", replace->server, "The dead one")->type_name("SERVER")->required();
-  for (const auto& options : {leave, replace}) {
-    command = group->get_subcommand(options == leave ? "leave" : "replace");
+  auto alone = add(*group, parsed, "recover", "Go on with this server alone, when most of them are gone for good",
+                   node_recover, command);
+  for (const auto& [name, options] : {std::pair{"leave", leave}, {"replace", replace}, {"recover", alone}}) {
+    command = group->get_subcommand(name);
     add_cluster(*command, *options);
     add_timeout(*command, *options);
     add_consent(*command, parsed);

@@ -6,6 +6,8 @@
 #include <sys/statvfs.h>
 #include <sys/timex.h>
 
+#include <algorithm>
+
 #include "base/text.h"
 #include "cli/node_common.h"
 #include "dcs/health.h"
@@ -13,6 +15,7 @@
 #include "local/ports.h"
 #include "local/programs.h"
 #include "node/adopt.h"
+#include "node/locales.h"
 
 namespace pgdba::cli {
 
@@ -35,6 +38,39 @@ bool can_listen(const std::string& address, uint16_t port) {
 std::string said_by(const std::vector<std::string>& command) {
   auto output = local::run_for_output(command, local::kQuickProgram);
   return output ? *output : "";
+}
+
+std::string version_of_etcd(const node::NodeFile& node) {
+  const std::string said = said_by({node.etcd_program, "--version"});  // "etcd Version: 3.4.23\n…"
+  constexpr std::string_view kBefore = "Version: ";
+  const size_t at = said.find(kBefore);
+  return at == std::string::npos ? "" : said.substr(at + kBefore.size(), said.find('\n', at) - at - kBefore.size());
+}
+
+// They came with 3.4. A version that cannot be read is no reason to refuse.
+bool lacks_learners(const std::string& version) {
+  const auto parts = split(version, '.');
+  return parts.size() >= 2 && std::pair(parse_int(parts[0]).value_or(3), parse_int(parts[1]).value_or(4)) <
+                                  std::pair<int64_t, int64_t>(3, 4);
+}
+
+// By a program, since the C library's own look-up has no deadline.
+std::vector<std::string> addresses_of_name(const std::string& name) {
+  std::vector<std::string> out;
+  for (const std::string& line : split(local::run_for_output({"getent", "ahostsv4", name}, 2s).value_or(""), '\n')) {
+    if (line.find("STREAM") != std::string::npos) out.push_back(line.substr(0, line.find(' ')));
+  }
+  return out;
+}
+
+// The servers call each other by address. The name is in the certificate, for applications and people.
+std::optional<std::string> name_hint(const node::Server& self) {
+  const auto found = addresses_of_name(self.name);
+  if (std::ranges::any_of(found, [](const std::string& address) { return can_listen(address, 0); }))
+    return std::nullopt;
+  return fmt::format("the name {0} {1}: clients have to use {2}, until DNS or /etc/hosts says \"{2} {0}\"", self.name,
+                     found.empty() ? "does not resolve" : "resolves to another machine, " + join(found, ", "),
+                     self.address);
 }
 
 // The rules are the operator's; we only say what they have to let through.
@@ -70,6 +106,13 @@ Outcome<void> check_server(const node::NodeFile& node) {
     if (port == node::kEtcdPort) text += " (Debian's own etcd: sudo systemctl disable --now etcd)";
     problems.push_back(std::move(text));
   }
+  if (auto good = node::check_locales({node::kLocale}, node::installed_locales()); !good && node.data_dir.empty())
+    problems.push_back(good.error().text);
+  // Without it PostgreSQL before 15 collects no statistics, and so never vacuums.
+  if (addresses_of_name("localhost").empty())
+    problems.emplace_back("the name localhost does not resolve (/etc/hosts needs \"127.0.0.1 localhost\")");
+  if (const std::string version = version_of_etcd(node); lacks_learners(version))
+    problems.push_back(fmt::format("{} is etcd {}, and 3.4 or later is needed", node.etcd_program, version));
   struct statvfs disk {};
   if (::statvfs("/var/lib", &disk) == 0 && disk.f_bavail * disk.f_frsize < kLeastDisk)
     problems.push_back(fmt::format("/var/lib has only {} left", human_bytes(disk.f_bavail * disk.f_frsize)));
@@ -78,14 +121,12 @@ Outcome<void> check_server(const node::NodeFile& node) {
 }
 
 void warn_about_server(const Context& context, const node::NodeFile& node) {
-  const std::string said = said_by({node.etcd_program, "--version"});  // "etcd Version: 3.4.23\n…"
-  constexpr std::string_view kBefore = "Version: ";
-  const size_t at = said.find(kBefore);
-  const std::string version = at == std::string::npos ? "" : said.substr(at + kBefore.size(), said.find('\n', at) - at - kBefore.size());
+  const std::string version = version_of_etcd(node);
   if (dcs::ends_renewed_leases(version)) {
     context.terminal.warn(fmt::format("etcd {} can take the lock from a primary that is well, when its own leader was stalled; 3.4.31, 3.5.13 and later "
                                       "do not", version));
   }
+  if (auto hint = name_hint(node.self)) context.terminal.warn(*hint);
   timex kernel{};
   if (::adjtimex(&kernel) == TIME_ERROR)
     context.terminal.warn("the clock of this server is not synchronised, and certificates and tokens end by it: sudo apt-get install chrony");

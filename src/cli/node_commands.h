@@ -25,6 +25,7 @@ Done node_list(Context& context, const NodeOptions& options);
 Done node_status(Context& context, const NodeOptions& options);
 Done node_start(Context& context, const NodeOptions& options);
 Done node_leave(Context& context, const NodeOptions& options);
+Done node_recover(Context& context, const NodeOptions& options);
 Done node_replace(Context& context, const NodeOptions& options);
 
 }  // namespace pgdba::cli

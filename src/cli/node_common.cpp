@@ -53,21 +53,6 @@ std::vector<std::string> own_addresses() {
 
 }  // namespace
 
-net::PgTarget superuser_at(const node::NodeFile& node, const std::string& host, uint16_t port) {
-  net::PgTarget out;
-  out.host = host;
-  out.port = port;
-  out.user = local::kSuperuser;
-  out.passfile = node.passfile();
-  out.application_name = "pgdba_node";
-  out.sslmode = "verify-ca";
-  out.sslrootcert = node.authority_certificate();
-  // Else libpq looks for one in root's home, which is closed to the cluster's user, and gives up.
-  out.sslcert = node.certificate();
-  out.sslkey = node.key();
-  return out;
-}
-
 Outcome<void> need_root(std::string_view command) {
   if (::getuid() == 0) return {};
   return give_up(Exit::usage, "a server's files and services belong to root", fmt::format("sudo pgdba node {}", command));
@@ -159,6 +144,15 @@ Outcome<void> wait_until(Context& context, const node::NodeFile& node, BootTime 
   }
 }
 
+Outcome<void> enlist_self(Context& context, const node::NodeFile& node, BootTime deadline) {
+  auto store = node::open_store(context.loop, node);
+  if (!store) return tl::unexpected(as_failure(store.error()));
+  return wait_until(context, node, deadline, "etcd", [&] {
+    const BootTime soon = context.loop.after(2s);
+    return net::run_blocking(context.loop, node::put_server(**store, node.cluster, node.self, soon), soon + 100ms);
+  });
+}
+
 Outcome<void> wait_write(Context& context, const node::NodeFile& as_known, BootTime deadline) {
   node::NodeFile node = as_known;
   Target target = node_target(node);
@@ -177,10 +171,13 @@ Outcome<void> wait_write(Context& context, const node::NodeFile& as_known, BootT
         target.members = node_target(node).members;
         return fail(Errc::unavailable, sight.problems.empty() ? "no primary yet" : join(sight.problems, "; "));
       }
-      if (auto set = ensure_pooler_login(context.loop, superuser_at(node, leader->address, node::kPostgresPort), secrets->pooler, 3s); !set) return set;
+      if (auto set = ensure_pooler_login(context.loop, node::superuser_at(node, leader->address, node::kPostgresPort),
+                                         secrets->pooler, 3s);
+          !set)
+        return set;
       may_ask = true;
     }
-    return write_once(context.loop, superuser_at(node, "127.0.0.1", node::kPoolerPort), 5s);
+    return write_once(context.loop, node::superuser_at(node, "127.0.0.1", node::kPoolerPort), 5s);
   });
 }
 

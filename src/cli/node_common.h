@@ -7,8 +7,8 @@
 
 #include "cli/node_commands.h"
 #include "local/identity.h"
-#include "net/pq.h"
 #include "node/node_file.h"
+#include "node/servers.h"
 #include "node/setup.h"
 
 namespace pgdba::cli {
@@ -19,9 +19,6 @@ Outcome<node::NodeFile> find_node(const NodeOptions& options);
 // The cluster's members by the addresses that this server knows, with the authority and the password for changes.
 Target node_target(const node::NodeFile& node);
 
-// As the superuser, with the authority's word that it is the right server. Wants who may read the passfile.
-net::PgTarget superuser_at(const node::NodeFile& node, const std::string& host, uint16_t port);
-
 // As etcd has them; what this server knew last where etcd does not answer.
 std::vector<node::Server> newest_servers(Context& context, const node::NodeFile& node);
 
@@ -30,14 +27,16 @@ Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string&
 // A server whose `create` or `join` ended half-way goes on where it stopped.
 bool half_made(const node::NodeFile& node);
 Result<void> mark_half_made(const node::NodeFile& node, bool half);
-// Ports, disk, and what is in the way. Every problem at once; nothing is changed.
+// Ports, disk, locale, names, etcd's version, and what is in the way. Every problem at once; nothing is changed.
 Outcome<void> check_server(const node::NodeFile& node);
-// What works today and may hurt later: etcd's version, the clock, a firewall.
+// What works today and may hurt later: etcd's version, the host name, the clock, a firewall.
 void warn_about_server(const Context& context, const node::NodeFile& node);
 
 // Asks again until it holds. A failure has the last reason, and where the logs are.
 Outcome<void> wait_until(Context& context, const node::NodeFile& node, BootTime deadline, const std::string& what,
                          const std::function<Result<void>()>& holds);
+// Puts this server on the list in a new etcd, as soon as that answers.
+Outcome<void> enlist_self(Context& context, const node::NodeFile& node, BootTime deadline);
 // A write through this server's pooler, acknowledged; as the cluster's user.
 Outcome<void> wait_write(Context& context, const node::NodeFile& node, BootTime deadline);
 

@@ -6,7 +6,6 @@
 #include "cli/node_common.h"
 #include "local/files.h"
 #include "node/adopt.h"
-#include "node/servers.h"
 
 namespace pgdba::cli {
 
@@ -26,6 +25,11 @@ void print_plan(const Context& context, const NodeFile& node, const local::Ident
     out += fmt::format("would start PostgreSQL with the data in {}, after new passwords for {}, {} and {}\n", node.data_dir, local::kSuperuser,
                        local::kReplicator, local::kRewinder);
   }
+  out += fmt::format(
+      "would make in {}: an authority (ca.crt, ca.key), this server's server.crt and server.key, passwords in "
+      "secrets/, and of those "
+      "userlist.txt and pgpass\n",
+      node.folder());
   const auto file = [&](const std::string& path, const std::string& text) { out += fmt::format("\n==> {} <==\n{}", path, text); };
   file(node.yaml(), node::agent_text(node, hidden, true));
   file(node.pooler_ini(), node::pooler_text(node));
@@ -82,13 +86,7 @@ Outcome<void> finish(Context& context, NodeFile& node, BootTime deadline) {
   if (!ends) return tl::unexpected(as_failure(ends.error()));
   node.self.certificate_ends = format_utc(*ends);
   node.servers = {node.self};
-  auto store = node::open_store(context.loop, node);
-  if (!store) return tl::unexpected(as_failure(store.error()));
-  auto listed = wait_until(context, node, deadline, "etcd", [&] {
-    const BootTime soon = context.loop.after(2s);
-    return net::run_blocking(context.loop, node::put_server(**store, node.cluster, node.self, soon), soon + 100ms);
-  });
-  if (!listed) return listed;
+  if (auto listed = enlist_self(context, node, deadline); !listed) return listed;
   context.terminal.phase("etcd answers");
   if (auto wrote = wait_write(context, node, deadline); !wrote) return wrote;
   context.terminal.phase("a write through the pooler was acknowledged");

@@ -11,6 +11,7 @@
 #include "local/files.h"
 #include "node/etcd_members.h"
 #include "node/join.h"
+#include "node/locales.h"
 
 namespace pgdba::cli {
 
@@ -24,7 +25,8 @@ Outcome<node::Token> read_token(const Context& context, const std::string& text)
   if (text == "-") std::getline(std::cin, line);  // not for everybody to see in the list of processes
   auto token = node::parse_token(line);
   if (!token) return give_up(Exit::usage, token.error().text, "sudo pgdba node token   on a server of the cluster makes another one");
-  if (context.loop.wall_now() >= token->ends)
+  // Else the server that made it decides, by its own clock, and has the attempt in its log.
+  if (context.terminal.options().dry_run && context.loop.wall_now() >= token->ends)
     return give_up(Exit::refused, fmt::format("the token has ended at {}", format_utc(token->ends)),
                    fmt::format("sudo pgdba node token   on {}", token->address));
   if (auto problem = local::problem_with_name(token->cluster)) return give_up(Exit::usage, "the token's cluster " + *problem);
@@ -65,7 +67,8 @@ Outcome<Admitted> ask(Context& context, const node::Token& token, const NodeFile
   const Temporary file(*authority);
   auto pair = node::make_key_pair();
   if (!file.good() || !pair) return give_up(Exit::failed, "cannot write to /tmp, or make a key");
-  node::JoinRequest request{token.secret, node.self.name, node.self.address, pair->public_key, node.pg_major};
+  node::JoinRequest request{token.secret,     node.self.name, node.self.address,
+                            pair->public_key, node.pg_major,  node::installed_locales()};
   auto admission = net::run_blocking(context.loop, node::ask_to_join(context.loop, token, file.path(), std::move(request), deadline), deadline);
   if (!admission) return refused(admission.error());
   return Admitted{std::move(*authority), std::move(pair->private_key), std::move(*admission)};

@@ -26,7 +26,8 @@ template <class T>
 Outcome<T> ask(Context& context, Task<Result<T>> task, std::string_view what) {
   auto answer = net::run_blocking(context.loop, std::move(task), context.loop.after(10s));
   if (answer) return std::move(*answer);
-  return tl::unexpected(as_failure(std::move(answer.error()).context(what), "pgdba node list"));
+  return tl::unexpected(as_failure(std::move(answer.error()).context(what),
+                                   "pgdba node list   or, if most servers are gone for good: sudo pgdba node recover"));
 }
 
 bool at(const node::EtcdMember& member, const Server& server) {

@@ -3,6 +3,7 @@
 #include <arpa/inet.h>
 #include <fmt/format.h>
 
+#include "base/text.h"
 #include "net/http_client.h"
 #include "wire/json_value.h"
 
@@ -51,14 +52,20 @@ tl::unexpected<Error> refusal(const std::string& address, const net::Response& a
 std::string format_request(const JoinRequest& request) {
   JsonValue out;
   out.set("secret", request.secret.reveal()).set("name", request.name).set("address", request.address);
+  if (!request.locales.empty()) out.set("locales", join(request.locales, " "));
   return wire::format_json_value(out.set("public_key", request.public_key).set("pg_major", request.pg_major), JsonStyle::compact);
 }
 
 Result<JoinRequest> parse_request(std::string_view text) {
   auto value = wire::parse_json_value(text);
   if (!value) return tl::unexpected(value.error());
-  return JoinRequest{Secret(value->text("secret")), value->text("name"), value->text("address"), value->text("public_key"),
-                     static_cast<int>(value->integer("pg_major"))};
+  const std::string locales = value->text("locales");
+  return JoinRequest{Secret(value->text("secret")),
+                     value->text("name"),
+                     value->text("address"),
+                     value->text("public_key"),
+                     static_cast<int>(value->integer("pg_major")),
+                     locales.empty() ? std::vector<std::string>{} : split(locales, ' ')};
 }
 
 std::string format_admission(const Admission& admission) {

@@ -22,6 +22,7 @@ struct JoinRequest {
   std::string address;
   std::string public_key;
   int pg_major = 0;
+  std::vector<std::string> locales = {};  // that it has; empty: not known
   bool operator==(const JoinRequest&) const = default;
 };
 

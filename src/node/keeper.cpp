@@ -11,6 +11,7 @@
 #include "net/log.h"
 #include "net/notify.h"
 #include "node/join.h"
+#include "node/locales.h"
 #include "node/renewal.h"
 #include "node/servers.h"
 #include "node/setup.h"
@@ -88,6 +89,13 @@ Task<Result<Admission>> Keeper::admit(JoinRequest request) {
   if (auto good = note_token(request); !good) co_return tl::unexpected(good.error());
   if (request.pg_major != node_.pg_major) {
     co_return fail(Errc::invalid, fmt::format("this cluster has PostgreSQL {0}, not {1}: apt-get install postgresql-{0}", node_.pg_major, request.pg_major));
+  }
+  // A server may be needed most while this one's PostgreSQL is down.
+  auto locales = co_await locales_in_use(loop_, node_, loop_.after(3s));
+  if (!locales) {
+    log::warning("keeper", "the locales of {} are not checked: {}", request.name, locales.error().text);
+  } else if (auto good = check_locales(*locales, request.locales); !good) {
+    co_return tl::unexpected(good.error());
   }
   auto authority = read_authority(node_);
   if (!authority) co_return tl::unexpected(authority.error());
@@ -229,7 +237,7 @@ int keeper_main(const std::string& cluster) {
   }
   net::HttpServerOptions options;
   options.max_connections = 32;
-  options.body_bytes = 16 * 1024;
+  options.body_bytes = 32 * 1024;  // a server may have 900 locales
   options.tls.emplace();
   options.tls->cert_file = node->certificate();
   options.tls->key_file = node->key();

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "dcs/etcd.h"
+#include "local/secrets.h"
 
 namespace pgdba::node {
 
@@ -19,6 +20,21 @@ Task<Result<void>> change(dcs::Store& store, dcs::Op op, BootTime deadline) {
 }
 
 }  // namespace
+
+net::PgTarget superuser_at(const NodeFile& node, const std::string& host, uint16_t port) {
+  net::PgTarget out;
+  out.host = host;
+  out.port = port;
+  out.user = local::kSuperuser;
+  out.passfile = node.passfile();
+  out.application_name = "pgdba_node";
+  out.sslmode = "verify-ca";
+  out.sslrootcert = node.authority_certificate();
+  // Else libpq looks for one in root's home, which is closed to the cluster's user, and gives up.
+  out.sslcert = node.certificate();
+  out.sslkey = node.key();
+  return out;
+}
 
 Result<std::unique_ptr<dcs::Store>> open_store(net::Loop& loop, const NodeFile& node) {
   dcs::EtcdOptions options;

@@ -6,9 +6,13 @@
 
 #include "dcs/store.h"
 #include "net/loop.h"
+#include "net/pq.h"
 #include "node/node_file.h"
 
 namespace pgdba::node {
+
+// As the superuser, with the authority's word that it is the right server. Wants who may read the passfile.
+net::PgTarget superuser_at(const NodeFile& node, const std::string& host, uint16_t port);
 
 Result<std::unique_ptr<dcs::Store>> open_store(net::Loop& loop, const NodeFile& node);
 Task<Result<std::vector<Server>>> read_servers(dcs::Store& store, std::string cluster, BootTime deadline);  // sorted by name

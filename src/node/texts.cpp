@@ -61,7 +61,7 @@ JsonValue dynamic_configuration(const NodeFile& node) {
 
 JsonValue initdb_options() {
   JsonValue out, encoding, locale, host, local;
-  out.add(encoding.set("encoding", "UTF8")).add(locale.set("locale", "C.UTF-8"));
+  out.add(encoding.set("encoding", "UTF8")).add(locale.set("locale", kLocale));
   out.add(host.set("auth-host", "scram-sha-256")).add(local.set("auth-local", "scram-sha-256"));
   return out.add("data-checksums");
 }
@@ -202,7 +202,7 @@ std::string etcd_text(const NodeFile& node, const EtcdStart& start) {
       .set("listen-peer-urls", peer)
       .set("initial-advertise-peer-urls", peer)
       .set("initial-cluster", start.members)
-      .set("initial-cluster-token", "pgdba-" + node.cluster)
+      .set("initial-cluster-token", "pgdba-" + node.cluster + start.anew)
       .set("initial-cluster-state", start.joins ? "existing" : "new")
       .set("client-transport-security", security())
       .set("peer-transport-security", security())
@@ -231,15 +231,23 @@ std::string unit_name(const NodeFile& node, const Service& service) { return fmt
 std::string unit_text(const NodeFile& node, const Service& service, const std::string& program, const std::string& user) {
   std::vector<std::string> argv = service.argv;
   if (argv.front() == "self") argv.front() = program;
-  // The agent's SIGTERM hands over and stops PostgreSQL, which may have much to write. SIGKILL takes the agent alone: what
-  // it has started goes on, and the next agent adopts it.
-  std::string own = service.keeps_children ? "KillMode=process\nTimeoutStopSec=10min\nOOMScoreAdjust=-900\n" : "TimeoutStopSec=90\nOOMScoreAdjust=-500\n";
+  // The agent's SIGTERM hands over and stops PostgreSQL, which may have much to write. SIGUSR2 and SIGKILL take the
+  // agent alone: what it has started goes on, and the next agent adopts it.
+  std::string own = service.keeps_children
+                        ? "KillMode=process\nRestartKillSignal=SIGUSR2\nTimeoutStopSec=10min\nOOMScoreAdjust=-900\n"
+                        : "TimeoutStopSec=90\nOOMScoreAdjust=-500\n";
   // systemd deletes a private /tmp when the main process ends, also under a PostgreSQL that goes on.
   if (!service.keeps_children) own += "PrivateTmp=yes\n";
   // On SIGTERM the pooler would wait for idle clients, which an application's own pool never closes; on SIGINT only for transactions.
   if (service.name == "pooler") own += "KillSignal=SIGINT\n";
-  // PostgreSQL has tablespaces, archives and perhaps its data on other disks.
+  // PostgreSQL has tablespaces, archives and backups in folders that are named later: only /usr, /boot, /etc and homes
+  // are closed.
   const char* system = service.keeps_children ? "full" : "strict";
+  // Adopted data may lie just there, as in /usr/local/pgsql, and the agent has a folder beside it.
+  const auto data_in = [&](const char* top) { return service.keeps_children && node.data_dir.starts_with(top); };
+  const bool at_home = data_in("/home/");
+  if (at_home || data_in("/usr/"))
+    own += fmt::format("ReadWritePaths=\"{}\"\n", node.data_dir.substr(0, node.data_dir.rfind('/')));
   // At a shutdown etcd goes last: the agent needs it to hand over.
   const std::string after = node.self.etcd && service.name != "etcd" ? " " + unit_name(node, services(node).front()) : "";
   return fmt::format(
@@ -266,7 +274,7 @@ CapabilityBoundingSet=
 PrivateDevices=yes
 ProtectSystem={9}
 ReadWritePaths={7} {8}
-ProtectHome=yes
+ProtectHome={11}
 ProtectClock=yes
 ProtectControlGroups=yes
 ProtectHostname=yes
@@ -283,8 +291,8 @@ SystemCallArchitectures=native
 [Install]
 WantedBy=multi-user.target
 )",
-      kWritten, node.cluster, service.about, service.notifies ? "notify" : "exec", user, join(argv, " "), own, node.folder(), node.state(), system,
-      after);
+      kWritten, node.cluster, service.about, service.notifies ? "notify" : "exec", user, join(argv, " "), own,
+      node.folder(), node.state(), system, after, at_home ? "read-only" : "yes");
 }
 
 local::Spec supervised_spec(const NodeFile& node, const Service& service) {

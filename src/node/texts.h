@@ -10,6 +10,8 @@
 
 namespace pgdba::node {
 
+inline constexpr const char* kLocale = "C.UTF-8";  // of a new database
+
 // patroni.yml. `first`: this server may make the database, and waits for nobody who has one.
 std::string agent_text(const NodeFile& node, const local::Secrets& secrets, bool first);
 std::string pooler_text(const NodeFile& node);
@@ -20,6 +22,7 @@ std::string passfile_text(const local::Secrets& secrets);
 struct EtcdStart {
   std::string members;  // "db1=https://10.0.0.1:2380,db2=…", this one among them
   bool joins = false;   // an etcd that exists
+  std::string anew = {};  // makes the id of a new etcd differ from that of the one which it replaces
 };
 std::string etcd_text(const NodeFile& node, const EtcdStart& start);
 

@@ -58,6 +58,17 @@ def test_the_first_of_two_servers_leaves(servers):
     write(db2)
 
 
+def test_the_second_of_two_servers_goes_on_alone(servers):
+    """Its etcd is a learner, which cannot become a cluster of one."""
+    db1, db2, db3 = servers(3)
+    join(db3, create(db1))
+    db1.psql("create table t as select 42 as id")
+    db1.power_off()
+    db3.pgdba("node", "recover", "--yes", "--timeout", 0, code=None, seconds=150)  # ends half-way
+    join(db2, db3.pgdba("node", "recover", "--yes", seconds=200).out.split()[-1])
+    assert db2.psql("select id from t").out.strip() == "42" and votes(db2) == ["learner", "voter"]
+
+
 def test_five_servers_and_certificates_after_the_first_one_is_gone(servers):
     _, db1, db2, db3 = three(servers)
     db4, db5 = servers(2)
@@ -65,6 +76,11 @@ def test_five_servers_and_certificates_after_the_first_one_is_gone(servers):
         join(server, db2.pgdba("node", "token").out.split()[-1])
         assert votes(db1) == expected
     assert [entry["authority"] for entry in listed(db5).values()] == [True] * 3 + [False] * 2
+    (db6,) = servers(1)
+    join(db6, db3.pgdba("node", "token").out.split()[-1])
+    db6.command("pgrep", "-x", "etcd", code=1)
+    db6.pgdba("node", "leave", "--yes", seconds=120)
+    assert votes(db1) == ["voter"] * 5
 
     # db1 made the authority, and never comes back. db4 does not have its key and has to ask.
     db1.power_off()
