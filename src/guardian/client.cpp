@@ -37,14 +37,15 @@ BootTime at_ns(int64_t ns) {
   return BootTime(Duration(ns));
 }
 
-// PostgreSQL's environment: ours without what may carry passwords or redirect a server.
+// PostgreSQL's environment: ours without what may carry passwords or redirect a server. To systemd only the agent
+// speaks.
 std::vector<char*> environment_of_postgres() {
   std::vector<char*> out;
   for (char** variable = environ; *variable != nullptr; ++variable) {
     std::string_view text(*variable);
     bool drop = false;
-    for (std::string_view prefix :
-         {"PATRONI_", "PGDBA_", "PGPASS", "PGUSER", "PGHOST", "PGPORT", "PGSERVICE", "PGOPTIONS", "ETCD"}) {
+    for (std::string_view prefix : {"PATRONI_", "PGDBA_", "PGPASS", "PGUSER", "PGHOST", "PGPORT", "PGSERVICE",
+                                    "PGOPTIONS", "ETCD", "NOTIFY_SOCKET"}) {
       drop = drop || text.starts_with(prefix);
     }
     if (!drop) out.push_back(*variable);

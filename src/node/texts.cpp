@@ -231,11 +231,13 @@ std::string unit_name(const NodeFile& node, const Service& service) { return fmt
 std::string unit_text(const NodeFile& node, const Service& service, const std::string& program, const std::string& user) {
   std::vector<std::string> argv = service.argv;
   if (argv.front() == "self") argv.front() = program;
+  // etcd and keeper lose nothing by being killed, and must not hold up the shutdown of a server that is cut off.
+  const int stop_s = service.name == "pooler" ? 90 : 15;
   // The agent's SIGTERM hands over and stops PostgreSQL, which may have much to write. SIGUSR2 and SIGKILL take the
   // agent alone: what it has started goes on, and the next agent adopts it.
   std::string own = service.keeps_children
                         ? "KillMode=process\nRestartKillSignal=SIGUSR2\nTimeoutStopSec=10min\nOOMScoreAdjust=-900\n"
-                        : "TimeoutStopSec=90\nOOMScoreAdjust=-500\n";
+                        : fmt::format("TimeoutStopSec={}\nOOMScoreAdjust=-500\n", stop_s);
   // systemd deletes a private /tmp when the main process ends, also under a PostgreSQL that goes on.
   if (!service.keeps_children) own += "PrivateTmp=yes\n";
   // On SIGTERM the pooler would wait for idle clients, which an application's own pool never closes; on SIGINT only for transactions.
