@@ -1,7 +1,9 @@
 """Fixtures of the black-box tests. Each test file runs alone, and several at once: folders and ports are its own."""
+import contextlib
 import itertools
 import os
 import pathlib
+import platform
 import shutil
 import subprocess
 import sys
@@ -11,6 +13,7 @@ import pytest
 sys.path.insert(0, str(pathlib.Path(__file__).parent))
 
 from harness import ports, tree  # noqa: E402
+from harness.booted import Booted, install_package, own_control_group, tree_for  # noqa: E402
 from harness.cluster import PROGRAM, Cluster, destroy, fresh_folder  # noqa: E402
 from harness.lan import Server, Switch  # noqa: E402
 
@@ -85,6 +88,27 @@ def servers(program):
     yield make
     for machine in reversed(made):
         machine.close()
+
+
+@pytest.fixture(scope="session")
+def packed(program):
+    """The package for this machine's release, and a tree with systemd that can install it."""
+    if os.geteuid() != 0 or not own_control_group():
+        pytest.skip("systemd needs root and a control group of version 2")
+    from package_test import build_package
+    release = platform.freedesktop_os_release()["VERSION_ID"]
+    package = build_package(release)
+    return package, tree_for(release, package)
+
+
+@pytest.fixture
+def booted(packed):
+    """A fresh Debian under systemd, with the package."""
+    package, tree = packed
+    with contextlib.closing(Switch()) as switch, contextlib.closing(Booted(switch, 1, tree)) as server:
+        install_package(server, package)
+        yield server
+        print(server.command("journalctl", "-u", "pgdba-*", "-n", 60, code=None).out)
 
 
 @pytest.fixture(params=USERS, ids=lambda user: user or "me")

@@ -2,45 +2,20 @@
 The tests share the cluster, and each finds it whole."""
 import concurrent.futures
 import contextlib
-import os
-import platform
-import re
 import time
 
 import pytest
 
-from harness.booted import Booted, own_control_group, tree_for
+from harness.booted import Booted, install_package, shown, typed
 from harness.lan import Switch
+from harness.manual import manual
 from harness.nodes import FOLDER, Writer, listed, write
 from harness.waiting import wait_until
-from package_test import ROOT, build_package
+from package_test import ROOT
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(2400),
-              pytest.mark.skipif(os.geteuid() != 0 or not own_control_group(), reason="systemd needs root and a control group of version 2")]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(2400)]
 UNITS = ETCD, AGENT, POOLER, KEEPER = [f"pgdba-prod-{name}" for name in ("etcd", "agent", "pooler", "keeper")]
-
-
-def documented(page, begin):
-    """The first command of a page that begins so."""
-    return re.search(rf"(?:^|\$ |`)({re.escape(begin)}[^`\n]*)", (ROOT / "docs" / page).read_text(), re.M)[1]
-
-
-def typed(server, line):
-    began = time.monotonic()
-    done = server.command("sh", "-ec", line, seconds=600)
-    print(f"{server.name}$ {line[:40]}: {time.monotonic() - began:.1f} s")
-    return done.out
-
-
-def shown(server, unit, name):
-    return server.command("systemctl", "show", "--value", "-p", name, unit).out.strip()
-
-
-def install_package(server, package):
-    with package.open("rb") as content:
-        server.command("dd", f"of=/{package.name}", stdin=content)
-    typed(server, documented("install.md", "sudo apt install").replace("…", "*") + " -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io")
-    assert server.command("ss", "-Hltn").out == "", "the package has started something"
+SECONDS: list[float] = []  # of create, join, join
 
 
 def whole(db):
@@ -56,19 +31,20 @@ def whole(db):
 
 
 @pytest.fixture(scope="module")
-def made(program):
-    release = platform.freedesktop_os_release()["VERSION_ID"]
-    package = build_package(release)
-    tree = tree_for(release, package)
+def made(packed):
+    package, tree = packed
     with contextlib.ExitStack() as stack:
         switch = stack.enter_context(contextlib.closing(Switch()))
         db = [stack.enter_context(contextlib.closing(Booted(switch, number, tree))) for number in (1, 2, 3)]
         with concurrent.futures.ThreadPoolExecutor() as pool:
             list(pool.map(install_package, db, [package] * 3))
-        line = typed(db[0], documented("install.md", "sudo pgdba node create")).splitlines()[-1]
+        line = typed(db[0], manual("sudo pgdba node create --cluster prod")).splitlines()[-1]
+        assert line.startswith(manual("sudo pgdba node join pgdba1.…").rstrip("…"))
         for server in db[1:]:
             typed(server, line)
-        typed(db[2], documented("install.md", "sudo -u postgres") + " -c 'create table t (id int)'")
+        SECONDS.extend(server.took for server in db)
+        psql = manual("sudo -u postgres PGPASSFILE=/etc/pgdba/prod/pgpass psql -h 127.0.0.1 -p 6432 postgres")
+        typed(db[2], psql + " -c 'create table t (id int)'")
         yield db
 
 
@@ -82,10 +58,15 @@ def db(made):
         print(server.command("journalctl", "-o", "short-precise", f"--since=@{began}", "-u", AGENT, "-u", POOLER, "-n", 100).out)
 
 
+def test_each_of_the_three_commands_takes_ten_seconds_at_most(made):
+    assert max(SECONDS) <= 10, SECONDS
+
+
 def test_the_units_run_hardened(db):
     for server in db:
         assert [shown(server, unit, "NRestarts") for unit in UNITS] == ["0"] * 4
         assert "db1" in server.command("runuser", "-u", "nobody", "--", "env", "HOME=/nonexistent", "pgdba", "status").out
+    assert "Got notification message" not in db[0].command("journalctl", "-u", AGENT).out, "PostgreSQL speaks to systemd"
     typed(db[0], "sudo pgdba doctor")
     for unit in UNITS:
         assert db[0].command("cat", f"/etc/systemd/system/{unit}.service").out == (ROOT / "tests" / "golden" / "node" / f"{unit}.service").read_text()
@@ -93,21 +74,59 @@ def test_the_units_run_hardened(db):
         print(db[0].command("systemd-analyze", "security", "--threshold=49", unit).out.splitlines()[-1])
 
 
+def postmasters(db):
+    return [server.command("pgrep", "-xo", "postgres").out for server in db]
+
+
 def test_postgresql_runs_on_under_a_new_agent(db):
-    primary = db[0]
-    started, agent = primary.psql("select pg_postmaster_start_time()").out, shown(primary, AGENT, "MainPID")
+    """`systemctl restart` handed over and restarted PostgreSQL, and a new package left the old agent running."""
+    before, restart = postmasters(db), manual("sudo systemctl restart pgdba-prod-agent")
     with Writer(db[1]) as writer:
-        typed(primary, documented("operate.md", "sudo systemctl kill"))
-        wait_until("a new agent", 30, lambda: shown(primary, AGENT, "MainPID") not in ("0", agent))
-        time.sleep(15)  # the former agent's lease ends
+        for line in (restart, "dpkg -i /pgdba_*.deb", f"systemctl kill --kill-whom=main --signal=KILL {AGENT}"):
+            for server in db[:2]:
+                agent = shown(server, AGENT, "MainPID")
+                typed(server, line)
+                wait_until("a new agent", 30, lambda: shown(server, AGENT, "MainPID") not in ("0", agent))
+            time.sleep(12)  # a lease that nobody renews ends
+            assert postmasters(db) == before, line
+        # An archive_command may need /tmp, and systemd deletes a private one with the agent.
+        db[0].psql("copy t to program 'cat > $(mktemp)'")
+        # An agent that had only just started ended without its server.
+        typed(db[0], restart + "; " + manual("sudo systemctl stop pgdba-prod-agent"))
+        db[0].command("pgrep", "-x", "postgres", code=1)
+        write(db[2], 5)
     assert writer.written and not writer.errors, writer.errors
-    assert primary.psql("select pg_postmaster_start_time()").out == started
-    # An archive_command may need /tmp, and systemd deletes a private one with the agent.
-    primary.psql("copy t to program 'cat > $(mktemp)'")
-    # It stops a server that it has not started.
-    primary.command("systemctl", "stop", AGENT)
-    primary.command("pgrep", "-x", "postgres", code=1)
-    primary.command("systemctl", "start", AGENT)
+    typed(db[0], manual("sudo systemctl start pgdba-prod-agent"))
+
+
+def test_postgresql_writes_into_folders_that_are_named_later(db):
+    typed(db[0], "mkdir /mnt/x; mount -t tmpfs tmpfs /mnt/x")
+    for folder in ("/backup", "/mnt/x", "/srv/x", "/var/lib/x", "/opt/x", "/usr/x", "/etc/x", "/home/x"):
+        db[0].command("install", "-d", "-o", "postgres", folder)
+        closed = folder.startswith(("/usr", "/etc", "/home"))
+        db[0].psql(f"copy t to '{folder}/t'", code=int(closed))
+        db[0].command("test", "-e", f"{folder}/t", code=int(closed))
+
+
+def test_what_the_manual_says_of_looking_and_settings(db):
+    assert typed(db[1], manual("sudo pgdba node list")).count("voter") == 3
+    assert FOLDER in typed(db[1], manual("pgdba node status"))
+    assert "starts member=" in typed(db[1], manual("journalctl -u 'pgdba-prod-*'"))
+    assert any("a server joins" in typed(server, manual("journalctl -u pgdba-prod-keeper")) for server in db)
+    typed(db[1], manual("pgdba node start"))
+    typed(db[1], manual("sudo pgdba cluster config set postgresql.parameters.work_mem=64MB") + " --yes")
+    wait_until("the setting", 30, lambda: db[2].psql("show work_mem").out.strip() == "64MB")
+
+    psql = ["env", f"PGPASSFILE={FOLDER}/pgpass", "psql", "-c", "insert into t values (1)"]
+    poolers = ",".join(f"{server.address}:6432" for server in db)
+    plain = f"postgresql://postgres@{db[0].address}:6432/postgres?sslmode=disable"
+    db[1].command(*psql, plain)
+    assert "no encryption" in db[1].command(*psql, plain.replace("6432", "5432"), code=2).err
+    typed(db[0], f"systemctl stop {POOLER}; echo 'client_tls_sslmode = require' >> {FOLDER}/pooler.local.ini")
+    db[1].command(*psql, f"postgresql://postgres@{poolers}/postgres?sslmode=verify-ca&sslrootcert={FOLDER}/ca.crt")
+    typed(db[0], f"systemctl start {POOLER}")
+    write(db[0])
+    db[1].command(*psql, plain, code=2)
 
 
 def test_what_is_killed_is_started_again(db):
@@ -132,7 +151,7 @@ def test_an_idle_client_does_not_hold_up_the_poolers_restart(db):
     """On SIGTERM the pooler takes no new client and waits for the old ones, which an application's own pool never closes."""
     db[1].command("systemd-run", f"--setenv=PGPASSFILE={FOLDER}/pgpass", "psql", "-c", "select 1", "-c", r"\! touch /run/idle; sleep 100", db[1].target())
     wait_until("the client", 20, lambda: db[1].command("ls", "/run/idle"))
-    db[1].command("systemctl", "restart", POOLER, seconds=20)
+    db[1].command(*manual("sudo systemctl restart pgdba-prod-pooler").split(), seconds=20)
     write(db[1])
 
 
@@ -151,9 +170,53 @@ def test_all_come_back_by_themselves(db, end):
 
 
 def test_a_server_leaves_no_unit_behind_and_joins_again(db):
-    db[0].pgdba("node", "leave", "--yes", seconds=150)
+    typed(db[0], manual("sudo pgdba node leave") + " --yes")
     assert db[0].command("find", "/etc/systemd", "-name", "pgdba-*").out == ""
     db[0].command("pgrep", "-u", "postgres", code=1)
     assert db[0].name not in listed(db[1])
-    typed(db[0], typed(db[1], documented("operate.md", "sudo pgdba node token")))
+    typed(db[0], typed(db[1], manual("sudo pgdba node token")))
     whole(db)
+
+
+def empty(server):
+    server.unplug()
+    typed(server, manual("sudo systemctl disable --now pgdba-prod-agent pgdba-prod-pooler pgdba-prod-keeper pgdba-prod-etcd"))
+    typed(server, manual("sudo rm -r /etc/pgdba/prod /var/lib/pgdba/prod"))
+    server.plug()
+
+
+@pytest.mark.parametrize("line", [manual("sudo pgdba node replace db2") + " --yes", manual("sudo pgdba node leave db2") + " --yes; pgdba node token"],
+                         ids=["replace", "leave"])
+def test_another_server_takes_the_place_of_a_dead_one(db, made, line):
+    empty(made[1])
+    token = typed(made[0], line).split()[-1]
+    assert "db2" not in listed(made[0])
+    typed(made[1], f"echo {token} | " + manual("pgdba node join -"))
+    whole(db)
+
+
+def test_two_servers_are_gone_for_good(db):
+    *gone, last = db
+    assert "etcd has its majority" in last.pgdba("node", "recover", "--yes", code=3).err
+    last.pgdba("cluster", "config", "set", "postgresql.parameters.work_mem=9MB", "--yes")
+    rows = last.psql("select count(*) from t").out
+    for server in gone:
+        server.command("systemctl", "stop", ETCD)
+    assert "is alive" in last.pgdba("node", "recover", "--yes", code=3).err
+    for server in gone:
+        server.unplug()
+    assert f"would go on with {last.name} alone" in typed(last, manual("sudo pgdba node recover --dry-run"))
+    assert "--yes" in last.pgdba("node", "recover", code=3).err
+
+    # An agent that had not reached etcd ended without the server of the one before it.
+    typed(last, f"pgrep -x postgres; systemctl restart {AGENT}; systemctl stop {AGENT}; ! pgrep -x postgres")
+
+    line = typed(last, manual("sudo pgdba node recover") + " --yes")
+    assert last.psql("select count(*) from t").out == rows and last.psql("show work_mem").out.strip() == "9MB"
+    assert list(listed(last)) == [last.name]
+    for server in gone:
+        empty(server)
+        typed(server, line)
+    whole(db)
+    last.power_off()
+    write(gone[0])

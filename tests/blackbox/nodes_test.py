@@ -53,17 +53,29 @@ def test_one_server_takes_acknowledged_writes_with_tls(servers):
     assert int(re.search(r"^pgdba_authority_end_time{.*} (\d+)$", metrics, re.M)[1]) == int(parse(status["authority_ends"]))
 
 
+def test_what_is_wrong_with_a_server_is_said_at_once(servers):
+    (db1,) = servers(1)
+    for line, warning in (("", "does not resolve"), ("10.77.0.9 db1", "resolves to another machine, 10.77.0.9"), ("127.0.1.1 db1", None)):
+        db1.command("sh", "-ec", f"echo 'hosts: files' > /etc/nsswitch.conf; printf '127.0.0.1 localhost\\n{line}\\n' > /etc/hosts")
+        said = db1.pgdba("node", "create", "--cluster", "prod", "--dry-run").err
+        assert f"the name db1 {warning}" in said if warning else "the name" not in said
+    db1.command("sh", "-ec", ": > /etc/hosts; mount -t tmpfs tmpfs /usr/lib/locale")
+    said = db1.pgdba("node", "create", "--cluster", "prod", code=3).err
+    assert "localhost does not resolve" in said and "locale C.UTF-8" in said
+    db1.command("test", "-e", "/etc/pgdba", code=1)
+
+
 def test_systemd_takes_the_units(tmp_path):
     if not shutil.which("systemd-analyze"):
         pytest.skip("no systemd-analyze here")
-    units = sorted((ROOT / "tests" / "golden" / "node").glob("*.service"))
-    assert len(units) == 4
+    units = sorted((ROOT / "tests" / "golden" / "node").glob("*.service")) + sorted((ROOT / "packaging" / "units").iterdir())
+    assert len(units) == 6
     for unit in units:
         # What it starts need not be installed for this.
         text = re.sub(r"^ExecStart=\S+", "ExecStart=/bin/true", unit.read_text(), flags=re.M)
         (tmp_path / unit.name).write_text(text)
     done = subprocess.run(["systemd-analyze", "verify", *map(str, sorted(tmp_path.iterdir()))], capture_output=True, text=True, timeout=60)
-    assert done.returncode == 0 and "prod" not in done.stderr, done.stderr
+    assert done.returncode == 0 and "pgdba-" not in done.stderr, done.stderr
 
 
 def test_three_servers_and_any_one_can_be_lost(servers):
@@ -103,7 +115,12 @@ def test_three_servers_and_any_one_can_be_lost(servers):
 
 def test_who_has_no_good_token_stays_outside(servers):
     db1, db2, db3, db4 = servers(4)
+    db1.command("sh", "-ec", "cp -a /usr/lib/locale /run; cp -a /run/locale/C.utf8 /run/locale/xx_XX.utf8; mount --bind /run/locale /usr/lib/locale")
     token = create(db1)
+    # It joined, and after a failover nobody got into that database.
+    db1.psql("create database local template template0 locale 'xx_XX.UTF-8'")
+    assert "needs the locale xx_XX.UTF-8" in db2.pgdba("node", "join", token, code=None).err
+    db1.psql("drop database local")
     wrong = token[:-32] + "x" * 32
     assert "has made no such token" in db2.pgdba("node", "join", wrong, code=None).err
     stranger = token.split(".")
@@ -122,6 +139,8 @@ def test_who_has_no_good_token_stays_outside(servers):
     for entry in tokens:
         entry["ends"] = int(time.time()) - 1
     db1.command("sh", "-c", f"echo '{json.dumps(tokens)}' > {path}")
-    assert "the token has ended at" in db4.pgdba("node", "join", token, code=None).err
+    # The token says so, too, and was refused without a line in any log.
+    old = token.replace(token.split(".")[1], f"prod {db1.address} {tokens[0]['ends']}".encode().hex())
+    assert "the token has ended at" in db4.pgdba("node", "join", old, code=None).err
     log = db1.command("cat", "/var/lib/pgdba/prod/log/keeper.log").out
-    assert log.count("refused a server") == 3 and token[-32:] not in log, log
+    assert log.count("refused a server") == 4 and token[-32:] not in log, log

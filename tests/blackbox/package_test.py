@@ -11,6 +11,7 @@ import sys
 import pytest
 
 from harness.cluster import PROGRAM, fresh_folder
+from harness.manual import manual
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests" / "released"))
@@ -18,6 +19,7 @@ sys.path.insert(0, str(ROOT / "tests" / "released"))
 import cli_surface  # noqa: E402
 
 TOOL = ROOT / "tools" / "package"
+ENGINE = ROOT / "tools" / "docker-engine"
 
 
 def run(*words, seconds=120, **options):
@@ -114,6 +116,16 @@ def test_completion_of_zsh_has_every_command_and_flag(installed, surface):
 def test_examples_are_accepted(installed):
     examples = installed / "share" / "doc" / "pgdba" / "examples"
     run(PROGRAM, "agent", "--validate-config", examples / "patroni.yml")
+
+
+@pytest.mark.parametrize("name", ["agent", "pooler"])
+def test_installed_units_differ_from_those_of_a_cluster_in_names_and_paths_only(installed, name):
+    def rules(text):
+        return [line for line in text.splitlines() if not re.match("#|Description|After|Assert|Exec|WorkingDirectory|ReadWritePaths", line)]
+
+    unit = (installed / "lib" / "systemd" / "system" / f"pgdba-{name}.service").read_text()
+    assert f"ExecStart=/opt/pgdba/bin/pgdba {name} " in unit
+    assert rules(unit) == rules((ROOT / "tests" / "golden" / "node" / f"pgdba-prod-{name}.service").read_text())
 
 
 def test_installed_program_is_also_pgbouncer_and_knows_its_compose_project(installed):
@@ -213,9 +225,10 @@ def build_package(release):
     else:
         tree = ROOT / "tools" / "debian-tree"
         run(tree, release, "--packages", "build dpkg-dev", seconds=1800)
-        script = f"""export CCACHE_DIR="$PWD/build/ccache-debian{release}" PGDBA_PROGRAM=build/debian{release}/bin/pgdba
-            cmake -S . -B build/debian{release} -G Ninja -DCMAKE_BUILD_TYPE=RelWithDebInfo -DCMAKE_UNITY_BUILD=ON -DPGDBA_TESTS=OFF >&2
-            cmake --build build/debian{release} -j {os.cpu_count()} --target pgdba >&2
+        build = "build/image" if release == "13" else f"build/debian{release}"  # tools/docker-images has compiled the same there
+        script = f"""export CCACHE_DIR="$PWD/build/ccache-debian{release}" PGDBA_PROGRAM={build}/bin/pgdba
+            cmake -S . -B {build} -G Ninja -DCMAKE_BUILD_TYPE=Release -DCMAKE_CXX_FLAGS_RELEASE=-O2 -DCMAKE_UNITY_BUILD=ON -DPGDBA_TESTS=OFF >&2
+            cmake --build {build} -j {os.environ.get("JOBS", os.cpu_count())} --target pgdba >&2
             tools/package deb"""
         said = run(tree, "run", release, "--bind", ROOT, "--chdir", ROOT, "--", "sh", "-ec", script, seconds=5400)
     return ROOT / re.search(r"build/\S+\.deb", said)[0]
@@ -256,3 +269,48 @@ def test_fresh_debian_with_nothing_but_the_package(release, folder):
     assert before[1] == ["main"] and [link for link in before[0] if "etcd" in link]
     debian.apt("install", "/root/pgdba.deb")
     assert debian.services() == before
+
+
+@pytest.fixture
+def engine(folder):
+    """The folder of a Docker engine of the test's own."""
+    if os.geteuid() != 0 or not shutil.which("dockerd") or subprocess.run(["docker", "info"], capture_output=True).returncode == 0:
+        pytest.skip("an engine of our own wants root, dockerd, and no other engine")
+    path = pathlib.Path(folder) / "engine"
+    run(ENGINE, "start", path, seconds=600)
+    yield path
+    run(ENGINE, "stop", path, seconds=300)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(7200)
+@pytest.mark.parametrize("release, suite", [("12", "bookworm"), ("13", "trixie")])
+def test_up_docker_with_nothing_but_the_package(release, suite, engine, folder):
+    """The image is built from the installed files. No registry is asked: the fresh tree is the base image, and later that of etcd."""
+    os.chmod(folder, 0o755)
+    debian = FreshDebian(release, folder)
+    (debian.root / POLICY).write_text("#!/bin/sh\nexit 101\n")
+
+    def as_image(name):
+        run(ENGINE, "exec", engine, "bash", "-o", "pipefail", "-c", f"tar -C {debian.root} -c . | docker import - {name}", seconds=900)
+
+    as_image(f"debian:{suite}-slim")
+    shutil.copy(build_package(release), debian.root / "root" / "pgdba.deb")
+    debian.apt("install", "/root/pgdba.deb")
+    debian.apt("install", "etcd-client")
+    debian.run("sh", "-ec", "ln -s /usr/bin/etcd /usr/bin/etcdctl /usr/local/bin; install -d -m 700 /etcd-data")
+    as_image(re.search(r"ETCD_IMAGE:-(.*?)}", (ROOT / "deployments" / "docker" / "docker-compose.yml").read_text())[1])
+    debian.apt("install", "docker.io" if release == "12" else "docker-cli")
+    # Debian 12 has no Compose v2: the tree gets the one that the engine's own client uses.
+    plugins = json.loads(run(ENGINE, "exec", engine, "docker", "info", "--format", "{{json .ClientInfo.Plugins}}"))
+    run("install", "-Dt", debian.root / "usr/libexec/docker/cli-plugins", next(each["Path"] for each in plugins if each["Name"] == "compose"))
+    session = f"""mkdir {engine}/home; export HOME={engine}/home
+        {manual("pgdba up --docker")}
+        pgdba psql -- -Atc 'create table t as select 42 as answer'
+        test "$(pgdba psql -- -Atc 'select answer from t')" = 42
+        docker exec pg-primary cat /usr/local/bin/pgdba | cmp - /usr/bin/pgdba
+        pgdba status --check
+        pgdba down --purge --yes
+        test -z "$(docker ps -aq; docker volume ls -q)" """
+    run(ENGINE, "exec", engine, ROOT / "tools" / "debian-tree", "run", release, "--bind", engine, "--", "sh", "-exc", session, seconds=1800,
+        env=debian.environment)

@@ -5,9 +5,11 @@ Each writes into an overlay of its own above one tree, which so stays fresh. It 
 import os
 import pathlib
 import subprocess
+import time
 
 from .cluster import Run
 from .lan import Server
+from .manual import manual
 from .tree import TOOL
 from .waiting import wait_until
 
@@ -53,9 +55,9 @@ def tree_for(release, package):
     def tool(*words):
         return subprocess.check_output([TOOL, *words], text=True, timeout=1500, env={**os.environ, "PGDBA_TREES": str(trees)})
 
-    tree = tool(release, "--packages", "systemd-sysv dbus iproute2 procps sudo").strip()
+    tree = tool(release, "--packages", "systemd-sysv dbus iproute2 procps sudo kmod man-db").strip()
     # What the tree's maker put there must not do the package's work for it.
-    tool("run", release, "--bind", package.parent, "--", "sh", "-ec", """rm -rf /usr/sbin/policy-rc.d /etc/postgresql-common
+    tool("run", release, "--bind", package.parent, "--", "sh", "-ec", """rm -rf /usr/sbin/policy-rc.d /etc/postgresql-common /etc/dpkg/dpkg.cfg.d/90small
         apt-get update; apt-get install -y --no-install-recommends --download-only "$0" """, package)
     return tree
 
@@ -110,3 +112,23 @@ class Booted(Server):
         if self.group.exists():
             self.power_off()
         super().close()
+
+
+def typed(server, line):
+    began = time.monotonic()
+    done = server.command("sh", "-ec", line, seconds=600)
+    server.took = time.monotonic() - began
+    print(f"{server.name}$ {line[:40]}: {server.took:.1f} s")
+    return done.out
+
+
+def shown(server, unit, name):
+    return server.command("systemctl", "show", "--value", "-p", name, unit).out.strip()
+
+
+def install_package(server, package):
+    with package.open("rb") as content:
+        server.command("dd", f"of=/{package.name}", stdin=content)
+    line = manual("sudo apt install ./pgdba_…_amd64.deb").replace("…", "*")
+    typed(server, line + " -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io")
+    assert server.command("ss", "-Hltn").out == "", "the package has started something"
