@@ -112,6 +112,7 @@ def test_debians_own_server_is_adopted(booted, data):
         sudo -u postgres psql -c 'create table kept as select 42 as answer'""")
     line = manual("sudo pgdba node create --cluster prod --data-dir /var/lib/postgresql/15/main").split()[:-1] + [data, "--yes"]
     assert "disable --now etcd" in booted.command(*line, code=3).err
+    typed(booted, manual("sudo systemctl stop 'postgresql@*'"))  # the next line does not wait for it
     typed(booted, manual("sudo systemctl disable --now postgresql etcd"))
     booted.command(*line, seconds=150)
     booted.shut_down()

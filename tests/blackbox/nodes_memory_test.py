@@ -15,9 +15,9 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(2400),
 SCRIPT = """#!/bin/sh -ex
 exec > /dev/ttyS0 2>&1
 insmod /dummy.ko; ip address add 10.77.0.1/24 dev dummy0; ip link set dummy0 up
-pgdba node create --cluster prod --timeout 600 > /dev/null
+pgdba node create --cluster prod --timeout 120 > /dev/null || { journalctl -n 50 --no-pager; exit 1; }
 pgdba cluster config set ttl=120 retry_timeout=30 --yes
-export PGPASSFILE=/etc/pgdba/prod/pgpass PGHOST=127.0.0.1 PGPORT=6432 PGUSER=postgres
+export PAGER=cat PGPASSFILE=/etc/pgdba/prod/pgpass PGHOST=127.0.0.1 PGPORT=6432 PGUSER=postgres
 pids() { for name in "$@"; do systemctl show --value -p MainPID pgdba-prod-$name; done; }
 psql -c 'create table t as select 42 as answer'
 echo seen before $(pids agent etcd pooler keeper)
@@ -40,10 +40,13 @@ def test_a_backend_that_is_killed_for_memory_ends_no_service(booted, folder):
     (root / "script").write_text(SCRIPT)
     booted.command("sh", "-ec", "chmod +x /script; apt-get clean; mount --bind / /mnt")
     run("mke2fs", "-q", "-t", "ext4", "-d", root / "mnt", folder / "disk", "4G", seconds=600)
-    console = run("qemu-system-x86_64", "-accel", "tcg", "-m", 768, "-nic", "none", "-nographic", "-no-reboot", "-kernel", next(folder.rglob("vmlinuz-*")),
-                  "-drive", f"file={folder}/disk,format=raw,if=none,id=disk,cache=unsafe", "-device", "nvme,drive=disk,serial=1",
-                  "-append", "root=/dev/nvme0n1 rw rootwait console=ttyS0 loglevel=1 panic=-1 systemd.show_status=no systemd.run=/script",
-                  seconds=1200, input="", errors="replace")
+    # Its clock goes by instructions, so that deadlines hold however slow the emulation is.
+    run("qemu-system-x86_64", "-accel", "tcg", "-icount", "shift=1", "-m", 512, "-nic", "none", "-display", "none",
+        "-serial", f"file:{folder}/console", "-no-reboot", "-kernel", next(folder.rglob("vmlinuz-*")),
+        "-drive", f"file={folder}/disk,format=raw,if=none,id=disk,cache=unsafe", "-device", "nvme,drive=disk,serial=1",
+        "-append", "root=/dev/nvme0n1 rw rootwait console=ttyS0 loglevel=1 panic=-1 systemd.show_status=no systemd.run=/script",
+        seconds=1200)
+    console = (folder / "console").read_text(errors="replace")
     print(console)
     seen = {name: rest.split() for name, rest in re.findall(r"^seen (\w+)(.*)$", console, re.M)}
     assert seen["scores"] == ["-900", "-500", "-500", "-900", "0"], "agent, etcd, pooler, postmaster, backend"
