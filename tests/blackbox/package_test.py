@@ -221,7 +221,7 @@ class FreshDebian:
 def build_package(release):
     """For another release than this machine's the program is compiled in a tree of that release, which stays for the next time."""
     if f'VERSION_ID="{release}"' in pathlib.Path("/etc/os-release").read_text():
-        said = run(TOOL, "deb", env={**os.environ, "PGDBA_PROGRAM": PROGRAM})
+        said = run(TOOL, "deb", seconds=600, env={**os.environ, "PGDBA_PROGRAM": PROGRAM})
     else:
         tree = ROOT / "tools" / "debian-tree"
         run(tree, release, "--packages", "build dpkg-dev", seconds=1800)
