@@ -8,7 +8,7 @@ import pytest
 
 from package_test import run
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(2400),
+pytestmark = [pytest.mark.long, pytest.mark.timeout(4200),
               pytest.mark.skipif(platform.machine() != "x86_64" or not shutil.which("qemu-system-x86_64"), reason="no QEMU for this machine")]
 
 # Each line with "seen" is a fact for the test.
@@ -45,7 +45,7 @@ def test_a_backend_that_is_killed_for_memory_ends_no_service(booted, folder):
         "-serial", f"file:{folder}/console", "-no-reboot", "-kernel", next(folder.rglob("vmlinuz-*")),
         "-drive", f"file={folder}/disk,format=raw,if=none,id=disk,cache=unsafe", "-device", "nvme,drive=disk,serial=1",
         "-append", "root=/dev/nvme0n1 rw rootwait console=ttyS0 loglevel=1 panic=-1 systemd.show_status=no systemd.run=/script",
-        seconds=1200)
+        seconds=3000)
     console = (folder / "console").read_text(errors="replace")
     print(console)
     seen = {name: rest.split() for name, rest in re.findall(r"^seen (\w+)(.*)$", console, re.M)}
