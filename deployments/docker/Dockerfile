@@ -8,7 +8,7 @@ ARG PGDBA_BINARY=compiled
 
 FROM ${BASE_IMAGE} AS compiled
 RUN apt-get update && apt-get install -y --no-install-recommends g++ cmake ninja-build make pkg-config libboost-json-dev libssl-dev \
-      libidn-dev libpq-dev libyaml-cpp-dev libcli11-dev libfmt-dev libspdlog-dev libexpected-dev && rm -rf /var/lib/apt/lists/*
+      libidn-dev libpq-dev libyaml-cpp-dev libcli11-dev libfmt-dev libspdlog-dev libexpected-dev node-d3-shape && rm -rf /var/lib/apt/lists/*
 COPY CMakeLists.txt CMakePresets.json /src/
 COPY cmake /src/cmake
 COPY src /src/src

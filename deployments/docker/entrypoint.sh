@@ -166,7 +166,7 @@ pooler() {
 listen_addr = 0.0.0.0
 listen_port = 6432
 unix_socket_dir =
-http_listen = 127.0.0.1:9127
+http_listen = 0.0.0.0:9127
 pool_mode = $POOL_MODE
 default_pool_size = $DEFAULT_POOL_SIZE
 max_client_conn = $MAX_CLIENT_CONN

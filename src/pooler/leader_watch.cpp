@@ -339,6 +339,9 @@ struct LeaderWatch::Impl {
       wanted.clients = counted->clients;
       wanted.waiting = counted->waiting;
       const bool recounted = holding_for == 0 && (record.clients != wanted.clients || record.waiting != wanted.waiting);
+      // Counts get one try: a full etcd must not be asked fifty times a second for their sake.
+      record.clients = wanted.clients;
+      record.waiting = wanted.waiting;
       if (recounted || record.drain_ms != wanted.drain_ms || pool::must_write(record_mod, static_cast<pool::Part>(record.state), static_cast<uint64_t>(record.term), part,
                            static_cast<uint64_t>(wanted.term), holding_for)) {
         if (!co_await write(wanted)) co_await loop.sleep_for(20ms);
