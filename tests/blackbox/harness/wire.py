@@ -87,7 +87,7 @@ class Wire:
     """`login=False`: nothing is sent yet. `room`: of the socket's receive buffer, for clients that read slowly."""
 
     def __init__(self, port, user="postgres", database="postgres", login=True, seconds=30, room=None, **parameters):
-        self.socket = socket.socket()
+        self.socket, self.port = socket.socket(), port
         if room:
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, room)
         self.socket.settimeout(seconds)
@@ -177,7 +177,7 @@ class Wire:
 
     def cancel(self, port=None):
         """Here, or at a peer; returns when all is done."""
-        with socket.create_connection(("127.0.0.1", port or self.socket.getpeername()[1]), self.socket.gettimeout()) as other:
+        with socket.create_connection(("127.0.0.1", port or self.port), self.socket.gettimeout()) as other:
             other.sendall(struct.pack("!ii", 8 + len(self.key), CANCEL) + self.key)
             assert other.recv(1) == b"", "it says nothing, and closes"
 
