@@ -12,6 +12,7 @@
 #include "local/files.h"
 #include "node/certificates.h"
 #include "node/setup.h"
+#include "wire/backup_plan.h"
 #include "wire/config_json.h"
 
 namespace pgdba::cli {
@@ -94,6 +95,23 @@ std::string differing(const std::vector<std::pair<std::string, std::string>>& ve
   return different.size() > 1 ? join(out, ", ") : "";
 }
 
+// What goes wrong with them the leader says by itself.
+void backup_facts(const Sight& sight, const std::string& config, const Commands& commands, Facts& facts) {
+  const auto json = wire::parse_json_value(config);
+  if (!json || !sight.leader_answers || !sight.leader_sight()->status->pgdba) return;
+  const wire::JsonValue& parameters = (*json)["postgresql"]["parameters"];
+  Fact fact = commands.row("");
+  fact.set("archives", parameters.text("archive_command", "true") != "true" || !parameters["archive_library"].is_null() ? "t" : "f");
+  const auto plan = wire::parse_backup_plan((*json)[wire::kBackupKey]);
+  const auto figures = wire::parse_json_value(sight.leader_sight()->status->pgdba->backup);
+  if (plan && figures && !(*figures)["bytes"].is_null()) {
+    const int64_t newest = figures->integer("newest_backup", wire::epoch_seconds(plan->since));
+    fact.set("age", static_cast<double>(wire::epoch_seconds(net::wall_now()) - newest)).set("drilled", (*figures)["drill"].is_null() ? "f" : "t");
+    fact.set("too_old", 2 * static_cast<double>(std::max<std::chrono::seconds>(plan->every, 24h).count()));
+  }
+  facts[doctor::kBackups].push_back(std::move(fact));
+}
+
 void cluster_facts(const Sight& sight, const std::string& config, const Commands& commands, Facts& facts) {
   if (sight.answers == 0) return;
   std::vector<std::pair<std::string, std::string>> programs, servers;
@@ -109,6 +127,7 @@ void cluster_facts(const Sight& sight, const std::string& config, const Commands
   if (sight.leader_answers) fact.set("in_sync", static_cast<double>(std::ranges::count_if(sight.members, &MemberSight::in_sync)));
   if (auto read = wire::parse_dynamic_config(config)) fact.set("mode", read->config.synchronous_mode == model::SyncMode::off ? "off" : "on");
   facts[doctor::kCluster].push_back(std::move(fact));
+  backup_facts(sight, config, commands, facts);
 }
 
 }  // namespace

@@ -10,6 +10,7 @@ inline constexpr const char* kWarnings = "warnings";          // what a member s
 inline constexpr const char* kEtcd = "etcd";                  // what etcd's members say: text
 inline constexpr const char* kMembers = "members";            // waits_for: settings that need a restart; lag_bytes, lag_seconds
 inline constexpr const char* kCluster = "cluster";            // one row: members, in_sync, mode, paused; programs, servers: versions, if they differ
+inline constexpr const char* kBackups = "backups";            // one row: archives; of `pgdba backup`: age, too_old (seconds), drilled
 inline constexpr const char* kDisks = "disks";                // place, free, total
 inline constexpr const char* kFarDisks = "far disks";         // the same as an agent tells it; look: a command that shows more
 inline constexpr const char* kClocks = "clocks";              // ahead: seconds before the middle one of all members

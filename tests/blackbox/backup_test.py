@@ -95,6 +95,7 @@ def test_in_place_all_members_follow_also_one_that_was_away(cluster):
     cluster.run("restore", "--discard-old", "--yes", "--name", cluster.name)
     assert not glob.glob(kept)
 
+    wait_until("doctor advises a drill", 30, lambda: "whether the backups restore" in cluster.run("doctor", code=None).out)
     backup(cluster, "drill")
     wait_status(cluster, "drill: passed")
     metrics = dict(re.findall(r"^pgdba_backup_(\w+){.*} (\d+)$", cluster.primary().rest("/metrics")[1], re.M))

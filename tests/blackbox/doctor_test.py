@@ -44,7 +44,7 @@ def mend(cluster, finding, more=""):
 
 def test_a_healthy_cluster_has_nothing_and_every_question_an_answer(cluster):
     found, unknown = doctor(cluster)
-    assert found == {} and unknown == []
+    assert set(found) == {"no backup"} and unknown == []
     assert cluster.run("doctor", "--patroni-url", f"http://127.0.0.1:{cluster.primary().rest_port}", "-o", "tsv", code=None).out.startswith("urgency\t")
     from_afar = cluster.run("doctor", "--patroni-url", f"http://127.0.0.1:{cluster.primary().rest_port}", "--json", code=None).json()
     assert "disk" not in str(from_afar["unknown"]), "the agents tell of their disks"
