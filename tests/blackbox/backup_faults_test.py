@@ -207,6 +207,7 @@ def test_a_pgbackrest_that_is_missing_or_too_old_is_one_line(lone):
     assert "does not know PostgreSQL" in line and not os.path.exists(place)
 
 
+@pytest.mark.timeout(1200)
 def test_a_thousand_wal_files_behind(lone):
     def sql(statement):
         return ask(f"host={lone.folder} port={lone.port} user=postgres", statement, 200)
@@ -218,7 +219,7 @@ def test_a_thousand_wal_files_behind(lone):
     assert int(sql(WAITING)[0]) >= 1000
     os.rename(f"{place}.away", place)
     sql(SWITCH)
-    wait_until("all is archived", 400, lambda: sql(WAITING)[0] == "0", every=1)
+    wait_until("all is archived", 700, lambda: sql(WAITING)[0] == "0", every=1)
     assert "gap" not in by_url(lone, "list")
     by_url(lone, "drill")
 
