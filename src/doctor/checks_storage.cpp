@@ -66,7 +66,7 @@ constexpr std::array kStorageChecks = {
           .mend = "{psql} -c \"select pg_drop_replication_slot('{slot_name}')\"", .subject = "slot_name"},
     Check{.name = "old backup", .asks = kBackups,
           .urgent = [](const Fact& fact) { return fact.above("age", fact.number("too_old").value_or(0)) ? std::optional(Urgency::soon) : std::nullopt; },
-          .says = "no backup has been made for {age:seconds}", .mend = "pgdba backup{flag}"},
+          .says = "no backup has been made for {age:time}", .mend = "pgdba backup{flag}"},
     Check{.name = "no backup", .asks = kBackups, .urgent = [](const Fact& fact) { return fact.is("archives", "f") ? std::optional(Urgency::advice) : std::nullopt; },
           .says = "the cluster's configuration has no backups, and replicas repeat each wrong DELETE", .mend = "pgdba backup enable{flag} --repo FOLDER"},
     Check{.name = "drill", .asks = kBackups, .urgent = [](const Fact& fact) { return fact.is("drilled", "f") ? std::optional(Urgency::advice) : std::nullopt; },
