@@ -14,16 +14,18 @@ namespace {
 using wire::JsonValue;
 
 Result<Stanza> ask_stanza(Runner& runner, const Repository& repository) {
-  auto stanzas = ask_pgbackrest(runner, repository, {"--output=json", "info"}).and_then(parse_info);
-  if (!stanzas) return tl::unexpected(stanzas.error());
-  const std::string problem = stanzas->empty() ? "nothing is there" : stanzas->front().problem;
-  if (problem.empty()) return std::move(stanzas->front());
+  const auto said = ask_pgbackrest(runner, repository, {"--output=json", "info"});
+  if (!said) return tl::unexpected(said.error());
   const std::string place = fmt::format("{} in {}", repository.plan.stanza, repository.plan.repo);
-  // With another key pgBackRest finds noise, and may quote it.
-  if (problem.find("CryptoError") != std::string::npos || problem.find("FormatError") != std::string::npos) {
+  // With another key pgBackRest finds noise, and may quote it, which is no JSON.
+  if (said->find("CryptoError") != std::string::npos || said->find("FormatError") != std::string::npos) {
     return fail(Errc::denied, fmt::format("{} cannot be read {}: PGDBA_BACKUP_KEY must hold the key that it was encrypted with", place,
                                           repository.keys.cipher.empty() ? "without a key" : "with this key"));
   }
+  auto stanzas = parse_info(*said);
+  if (!stanzas) return tl::unexpected(stanzas.error());
+  const std::string problem = stanzas->empty() ? "nothing is there" : stanzas->front().problem;
+  if (problem.empty()) return std::move(stanzas->front());
   return fail(Errc::unavailable, fmt::format("{} cannot be used: {}", place, problem.substr(0, problem.find('\n'))));
 }
 
