@@ -109,7 +109,7 @@ Outcome<void> check_server(const node::NodeFile& node) {
   if (auto good = node::check_locales({node::kLocale}, node::installed_locales()); !good && node.data_dir.empty())
     problems.push_back(good.error().text);
   // Without it PostgreSQL before 15 collects no statistics, and so never vacuums.
-  if (addresses_of_name("localhost").empty())
+  if (local::run_for_output({"getent", "hosts", "localhost"}, 10s).value_or("").empty())
     problems.emplace_back("the name localhost does not resolve (/etc/hosts needs \"127.0.0.1 localhost\")");
   if (const std::string version = version_of_etcd(node); lacks_learners(version))
     problems.push_back(fmt::format("{} is etcd {}, and 3.4 or later is needed", node.etcd_program, version));
