@@ -55,7 +55,8 @@ def set_up_by_hand(cluster: typing.Any) -> str:
         f"[main]\npg1-path={primary.data}\npg1-port={primary.port}\npg1-socket-path={socket}\npg1-user=postgres\n")
     program = f"pgbackrest --config={cluster.base}/conf --stanza=main"
     shell(cluster, f"{program} stanza-create")
-    cluster.run("cluster", "config", "set", "--yes", "postgresql.parameters.archive_mode=on", f"postgresql.parameters.archive_command={program} archive-push %p")
+    cluster.run("cluster", "config", "set", "--yes", "postgresql.parameters.archive_mode=on",
+                f"postgresql.parameters.archive_command={program} archive-push %p")
     cluster.run("cluster", "restart", "--pending", "--yes")
     shell(cluster, f"{program} backup")
     return program

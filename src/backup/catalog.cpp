@@ -26,6 +26,7 @@ Result<Stanza> ask_stanza(Runner& runner, const Repository& repository) {
   if (!stanzas) return tl::unexpected(stanzas.error());
   const std::string problem = stanzas->empty() ? "nothing is there" : stanzas->front().problem;
   if (problem.empty()) return std::move(stanzas->front());
+  if (problem == "missing stanza path") return fail(Errc::unavailable, fmt::format("there is no {}: is it moved, or not mounted?", place));
   return fail(Errc::unavailable, fmt::format("{} cannot be used: {}", place, problem.substr(0, problem.find('\n'))));
 }
 
@@ -88,6 +89,10 @@ Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::st
     forks = parse_forks(ask_pgbackrest(runner, repository, {"repo-get", fmt::format("{}/{:08X}.history", folder, archive->timeline)}).value_or(""));
   }
   Catalog out{*stanza, spans(stanza->backups, *archive, forks), std::nullopt, archive->bytes};
+  for (Span& span : out.spans) {  // a backup ends within the second that pgBackRest names
+    span.from += 1s;
+    span.to = std::max(span.to, span.from);
+  }
   if (!archive->segments.empty()) out.newest_wal = archive->segments.rbegin()->second;
   for (const Backup& backup : stanza->backups) out.stored += backup.stored;
   out.earlier = list_repository(runner, repository, "backup").value_or(std::vector<std::string>());

@@ -150,7 +150,7 @@ Done backup_enable(Context& context, const BackupOptions& options) {
   plan.keep = options.keep.value_or(plan.keep);
   const std::string what = fmt::format("{} to {}{}", site->name(), plan.repo, setup->restarts ? ", and restart one node after the other, with another leader at the end" : "");
   if (context.terminal.options().dry_run) {
-    context.terminal.data(fmt::format("would archive {}, then make a backup\n", what));
+    context.terminal.data(fmt::format("would archive {}, then make a backup; {}, and {} full ones are kept\n", what, describe_schedule(plan), plan.keep));
     return Exit::done;
   }
   if (setup->restarts) good = context.terminal.confirm(fmt::format("Archive {}? Clients of the pooler wait a moment.", what));

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/text.h"
 #include "cli/backup_place.h"
 #include "local/files.h"
 #include "node/node_file.h"
@@ -105,6 +106,11 @@ Outcome<backup::Moment> read_moment(const RestoreOptions& options, WallTime now)
   if (!moment) return give_up(Exit::usage, "--to: " + moment.error().text, "pgdba restore --help");
   if (moment->kind == backup::Moment::Kind::time && moment->time > now)
     return give_up(Exit::usage, fmt::format("--to: {} is still to come", backup::describe(*moment)), "pgdba restore --to latest");
+  // It would cost a whole restore to learn that no restore point has this name.
+  if (moment->kind == backup::Moment::Kind::name && options.backup.empty() && nearest(options.to, {"latest", "yesterday"})) {
+    return give_up(Exit::usage, fmt::format("--to {} would be the name of a restore point", options.to),
+                   "--to latest   or   --to '1 day ago'   or, if it is one, the same with --backup LABEL");
+  }
   return std::move(*moment);
 }
 

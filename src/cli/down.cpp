@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <thread>
 
+#include "backup/repository.h"
 #include "base/text.h"
 #include "cli/commands.h"
 #include "cli/status_view.h"
@@ -118,6 +119,14 @@ Done delete_cluster(Context& context, const Target& target, const Machine& machi
   return Exit::done;
 }
 
+void warn_of_backup_key(const Terminal& terminal, const Target& target) {
+  const local::ClusterFile& cluster = *target.local;
+  const auto repository = backup::read_repository(cluster.data_dir(cluster.nodes.front().name) + ".pgdba/backup");
+  if (!repository || repository->keys.cipher.empty()) return;
+  terminal.warn(fmt::format("the backups in {} stay, but their key goes with {}: only your own copy of PGDBA_BACKUP_KEY opens them then",
+                            repository->plan.repo, repository->settings_file()));
+}
+
 }  // namespace
 
 Done down(Context& context, const DownOptions& options) {
@@ -133,6 +142,7 @@ Done down(Context& context, const DownOptions& options) {
     return Exit::done;
   }
   if (options.purge) {
+    warn_of_backup_key(terminal, *target);
     auto sure = terminal.confirm(
         fmt::format("This stops cluster {} and deletes all its data in {}. Go on?", cluster.name, cluster.root));
     if (!sure) return tl::unexpected(sure.error());

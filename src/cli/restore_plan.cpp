@@ -82,7 +82,8 @@ Outcome<local::ClusterFile> plan_restore(Context& context, const RestoreOptions&
   if (const std::string& postgres = origin.catalog.stanza.postgres; std::to_string(made->cluster.pg_major) != postgres)
     return give_up(Exit::failed, fmt::format("the backup is of PostgreSQL {}, and only {} is here", postgres, made->cluster.pg_major),
                    "sudo apt-get install postgresql-" + postgres);
-  return check_ports(local::Machine(made->cluster)).map([&] { return made->cluster; });
+  if (auto free = check_ports(local::Machine(made->cluster)); !free) return give_up(free.error().exit, free.error().text, "the same command without --port-offset");
+  return made->cluster;
 }
 
 }  // namespace pgdba::cli

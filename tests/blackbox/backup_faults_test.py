@@ -162,7 +162,7 @@ def test_s3_is_encrypted_and_its_silence_holds_up_no_failover(fresh, folder):
 
         shown = [backup(fresh, "enable", "--keep", "2").err, fresh.run("logs", "-n", "9999").out, fresh.etcdctl("get", "--prefix", "/"), str(fresh.status())]
         assert not [text for text in shown if key in text or "S3RVER" in text]
-        fresh.purge()
+        assert "their key goes" in fresh.purge().err
         for wrong in ({}, {"PGDBA_BACKUP_KEY": "not the key"}):
             assert "PGDBA_BACKUP_KEY must hold" in backup(fresh, "list", *store.options, environment=fresh.environment(**store.KEYS, **wrong), code=3).err
         with Restored(fresh, *store.options, "--to", "latest", PGDBA_BACKUP_KEY=key, **store.KEYS) as restored:

@@ -157,7 +157,8 @@ def test_a_repository_made_by_hand_is_taken_over(make_cluster):
     primary = cluster.primary()
     by_hand = (f"pgbackrest --config=/dev/null --stanza=main --repo1-path={repository(cluster)} --lock-path={cluster.base}/lock --log-level-file=off "
                f"--pg1-path={primary.data}")
-    cluster.run("cluster", "config", "set", "--yes", "postgresql.parameters.archive_mode=on", f"postgresql.parameters.archive_command={by_hand} archive-push %p")
+    cluster.run("cluster", "config", "set", "--yes", "postgresql.parameters.archive_mode=on",
+                f"postgresql.parameters.archive_command={by_hand} archive-push %p")
     password = pathlib.Path(cluster.endpoints.passfile).read_text().split(":postgres:")[-1].split()[0]
     socket = primary.sql("show unix_socket_directories")[0].split(",")[0]
     for command in ("stanza-create", "--start-fast --compress-type=none backup"):
