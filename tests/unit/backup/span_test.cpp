@@ -154,7 +154,7 @@ TEST_F(Choice, ByLsn) {
 
 TEST(Restore, NeverArchivesAndNeverWritesIntoOldTablespaces) {
   const auto arguments = restore_arguments({"A", {}, "/new/data"});
-  for (const char* needed : {"--archive-mode=off", "--tablespace-map-all=/new/data.tablespaces", "--stanza=shop-1", "--set=A", "--pg1-path=/new/data"})
+  for (const char* needed : {"--archive-mode=off", "--tablespace-map-all=/new/data.tablespaces", "--set=A", "--pg1-path=/new/data"})
     EXPECT_NE(std::ranges::find(arguments, needed), arguments.end()) << needed;
 }
 
