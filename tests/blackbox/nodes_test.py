@@ -98,8 +98,7 @@ def test_three_servers_and_any_one_can_be_lost(servers):
         client.result()
     assert db1.psql("select count(*) from t where id = 3").out.strip() == "200"
     assert "has no effect" not in db3.command("cat", "/var/lib/pgdba/prod/log/pooler.log").out
-    states = listed(db1)
-    lost = next(server for server in (db2, db3) if states[server.name]["postgresql"] == "primary")
+    (lost,) = wait_until("another server leads", 20, lambda: [server for server in (db2, db3) if listed(db1)[server.name]["postgresql"] == "primary"])
     other = db3 if lost is db2 else db2
 
     lost.power_off()

@@ -131,7 +131,8 @@ def test_installed_units_differ_from_those_of_a_cluster_in_names_and_paths_only(
 def test_installed_program_is_also_pgbouncer_and_knows_its_compose_project(installed):
     assert "pgbouncer" in run(installed / "lib" / "pgdba" / "pgbouncer", "--help")
     project = installed / "share" / "pgdba" / "deployments" / "docker"
-    assert {"docker-compose.yml", "docker-compose.override.yml", "Dockerfile", "entrypoint.sh", "healthy.sh", ".env.example"} == set(os.listdir(project))
+    assert {"docker-compose.yml", "docker-compose.override.yml", "Dockerfile", "entrypoint.sh", "healthy.sh", ".env.example",
+            "monitoring.Dockerfile", "monitoring.sh"} == set(os.listdir(project))
     assert not list(installed.rglob("pgbouncer"))[1:], "one that is in the path would hide PgBouncer"
 
 

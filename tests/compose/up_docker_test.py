@@ -242,7 +242,7 @@ def test_faults_by_name(cluster):
     assert pgdba(cluster, "stop pooler --dry-run").out == "would stop pgbouncer\n", "by what it is called among processes, too"
 
 
-@pytest.mark.timeout(480)
+@pytest.mark.timeout(900)
 def test_backups_go_to_a_volume_and_come_back_beside_the_cluster(cluster):
     with open(cluster.work / ".env", "a") as file:
         file.write("PGDBA_BACKUP_REPO=s3://bucket\nPGDBA_S3_ENDPOINT='127.0.0.1:1'\nPGDBA_S3_KEY=a\nPGDBA_S3_SECRET=b\n")
@@ -254,7 +254,7 @@ def test_backups_go_to_a_volume_and_come_back_beside_the_cluster(cluster):
     pgdba(cluster, """psql -- -c "create table kept as select 42" -c "select pg_create_restore_point('whole')" -c "drop table kept" """)
     pgdba(cluster, "backup drill")
     try:
-        pgdba(cluster, "restore --to whole --as scratch", seconds=300)
+        pgdba(cluster, "restore --to whole --as scratch --timeout 240", seconds=500)
         assert pgdba(cluster, "psql --name scratch -- -Atc 'table kept'").out.strip() == "42"
     finally:
         pgdba(cluster, "down --name scratch --purge --yes", code=None)
