@@ -178,13 +178,19 @@ void Core::Impl::note_newest_term() {
   if (!c().timelines.empty()) newest_term = std::max(newest_term, c().timelines.rbegin()->second.value.term);
   for (const auto& [name, promise] : c().promises) newest_term = std::max(newest_term, promise.value.term);
   newest_term = std::max(newest_term, pg().on_disk.term);
-  // A data directory that knows later timelines than etcd does: each was begun in a term of its own that etcd has lost.
-  if (rules.w13_etcd_reset && !pg().timeline_nonces.empty()) {
-    const bool any = !c().timelines.empty();
-    const uint32_t known = any ? c().timelines.rbegin()->first : 0;
-    const uint32_t here = pg().timeline_nonces.rbegin()->first;
-    if (here > known) newest_term = std::max(newest_term, (any ? c().timelines.rbegin()->second.value.term : 0) + (here - known));
+  if (!rules.w13_etcd_reset || pg().timeline_nonces.empty()) return;
+  // A data directory that knows later timelines than etcd does: each was begun in a term of its own that etcd has lost. The count
+  // begins at the newest one whose term is on record, because data that was brought in has more timelines than terms.
+  uint32_t known = c().timelines.empty() ? 0 : c().timelines.rbegin()->first;
+  model::Term term = c().timelines.empty() ? 0 : c().timelines.rbegin()->second.value.term;
+  for (auto each = pg().timeline_nonces.upper_bound(known); each != pg().timeline_nonces.end(); ++each) {
+    if (const model::Term recorded = recorded_term(each->first); recorded != 0) {
+      known = each->first;
+      term = recorded;
+    }
   }
+  const uint32_t here = pg().timeline_nonces.rbegin()->first;
+  if (here >= known) newest_term = std::max(newest_term, term + (here - known));
 }
 
 void Core::Impl::note_cluster() {

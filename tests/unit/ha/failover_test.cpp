@@ -158,6 +158,19 @@ TEST(Failover, an_etcd_that_was_wiped_in_pause_stops_nobody) {
   EXPECT_EQ(a.etcd.term->value.term, 1);
 }
 
+// A restored backup, or a cluster of Patroni's, begins its first term on a later timeline. Those before it are no terms that etcd has lost.
+TEST(Failover, an_etcd_that_was_wiped_is_written_again_for_data_with_more_timelines_than_terms) {
+  Rig a("a");
+  a.on("came with timeline 5", [](Rig& rig, const std::string&) {
+    rig.put(rig.etcd.term, model::TermRecord{1, "a", "", "failover", 5});
+    rig.etcd.timelines[5] = {model::TimelineRecord{1, "a", "n5", 0, {}}, rig.etcd.revision, rig.etcd.revision, 0};
+    rig.view.pg.timeline_nonces[5] = "n5";
+    rig.view.pg.answers->timeline = rig.view.pg.control->timeline = 5;
+  });
+  const std::string told = a.run("a: came with timeline 5\noperator: pause\netcd: wiped\nb: knows no newer term");
+  EXPECT_NE(told.find("the last leader writes the keys again, term 1"), std::string::npos) << told;
+}
+
 // An operator works on the server: whatever dies stays as it is until the pause is over.
 TEST(Failover, in_pause_nothing_is_started_or_handed_over) {
   Rig a("a");
