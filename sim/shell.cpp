@@ -362,7 +362,7 @@ void Shell::probe(const ha::Action& action, const ha::ProbePeer& wanted) {
     if (peer.api_answered && there.shell) {
       const model::LocalPg& pg = there.shell->view().pg;
       peer.running = pg.process == model::PgProcess::running;
-      peer.may_lead = there.tags.may_lead();
+      peer.may_lead = there.tags.may_lead() && (!pg.novote || pg.fresh_copy);
       peer.no_data = pg.measured_at != BootTime{} && pg.data != model::DataDir::present;
       if (pg.answers) {
         peer.streams = !pg.answers->streaming_from.empty();

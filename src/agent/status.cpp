@@ -123,6 +123,7 @@ wire::NodeStatus make_status(const StatusInput& in) {
   own.frozen = in.standing.frozen;
   own.gate_open = !(pg.loaded && pg.loaded->gate_closed);
   own.no_data = pg.measured_at != BootTime{} && pg.data != model::DataDir::present;
+  own.wal_in_doubt = pg.novote && !pg.fresh_copy;
   own.warnings = in.warnings;
   own.situation = in.situation;
   own.config_revision = in.config_revision;

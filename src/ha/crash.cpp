@@ -36,6 +36,7 @@ bool Core::Impl::hand_over() {
       continue;
     }
     if (!peer->second.api_answered || !peer->second.running || peer->second.is_primary || !peer->second.position) continue;
+    if (!peer->second.may_lead) continue;
     bool covers = *peer->second.position >= pg().wal_end->lsn && peer->second.timeline == pg().wal_end->timeline;
     if (covers || !rules.h1_handover_covers_end) {
       candidates.push_back(name);

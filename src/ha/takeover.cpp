@@ -412,6 +412,7 @@ void Core::Impl::race_for_lock() {
       d.state = fmt::format("no leader: {} is still a primary", name);
       return;
     }
+    if (!peer->second.may_lead) continue;
     if (peer->second.position && *peer->second.position > pg().answers->flush_lsn && peer->second.timeline >= pg().answers->timeline) {
       d.state = fmt::format("no leader: {} is ahead", name);
       return;

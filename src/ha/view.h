@@ -56,7 +56,7 @@ struct Peer {
   bool streams = false;               // it may come to have more
   bool no_data = false;               // its own agent says that its data directory is empty or half-made
   uint32_t timeline = 0;
-  bool may_lead = true;
+  bool may_lead = true;               // false: by its tags, or its WAL may be incomplete (H4); nobody waits for it to lead
 };
 
 // The leader's own word, over a replication connection and a query, before we follow it (R1, R3).

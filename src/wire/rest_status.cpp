@@ -63,6 +63,7 @@ void write_pgdba(JsonWriter& w, const PgdbaStatus& p) {
   }
   w.boolean("frozen", p.frozen).boolean("gate_open", p.gate_open);
   if (p.no_data) w.boolean("no_data", true);
+  if (p.wal_in_doubt) w.boolean("wal_in_doubt", true);
   if (p.config_revision != 0) w.integer("config_revision", p.config_revision);
   if (!p.situation.empty()) w.text("situation", p.situation);
   if (const auto figures = p.backup.empty() ? JsonValue() : parse_json_value(p.backup).value_or(JsonValue()); !figures.is_null())
@@ -94,6 +95,7 @@ std::optional<PgdbaStatus> pgdba_of(const js::object& parent) {
   const js::value* gate = find(*object, "gate_open");
   p.gate_open = !gate || !gate->is_bool() || gate->get_bool();
   p.no_data = true_of(*object, "no_data");
+  p.wal_in_doubt = true_of(*object, "wal_in_doubt");
   p.config_revision = integer_of(*object, "config_revision").value_or(0);
   p.situation = text_of(*object, "situation").value_or("");
   if (const js::object* figures = object_of(*object, "backup")) p.backup = js::serialize(*figures);

@@ -62,6 +62,7 @@ struct PgdbaStatus {
   std::vector<std::string> warnings{};      // sentences that `status` shows
   std::string situation{};                  // what the member does or waits for, as its log has said last
   std::string backup{};                     // a JSON object with the figures of the cluster's backups; empty: none
+  bool wal_in_doubt = false;                // its WAL may be incomplete, so it will not lead (H4)
   bool operator==(const PgdbaStatus&) const = default;
 };
 

@@ -418,6 +418,7 @@ void Rig::ask(const Body& body) {
     peer.pg_port = peer.api_port = there ? Peer::Port::accepted : Peer::Port::unreachable;
     peer.api_answered = peer.running = there;
     peer.is_primary = there && etcd.leader && etcd.leader->value == probe->name;
+    peer.may_lead = !in_doubt.contains(probe->name);
     peer.position = there ? std::optional(ends[probe->name]) : std::nullopt;
     peer.timeline = etcd.term ? etcd.term->value.timeline : 1;
     view.peers[probe->name] = peer;

@@ -62,6 +62,7 @@ struct Rig {
   int at_once = 0;                                 // steps after which the next one was wanted at once
   uint64_t behind = 0;                             // what the followers of this member have not flushed yet
   std::set<std::string> lost;                      // members that nobody reaches
+  std::set<std::string> in_doubt;                  // members that say that their WAL may be incomplete
   std::set<std::string> followers{"b", "c"};       // who streams from this member when it is a primary
   std::set<std::string> failing;                   // actions that fail, by name
   std::set<std::string> endless;                   // those that go on for the rest of the story

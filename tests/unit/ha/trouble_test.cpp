@@ -85,6 +85,30 @@ TEST(Trouble, without_voters_a_primary_whose_disk_hangs_is_ended_first) {
   EXPECT_NE(told.find("stop_pg immediate: its disk takes no writes"), std::string::npos) << told;
 }
 
+// It waits for the others to lead, so they must not wait for it.
+TEST(Trouble, without_voters_nobody_waits_for_a_member_that_is_ahead_after_a_panic) {
+  Rig b("b");
+  model::DynamicConfig config = b.etcd.config->value;
+  config.synchronous_mode = model::SyncMode::off;
+  b.put(b.etcd.config, config);
+  b.etcd.sync.reset();
+  b.ends["c"].bytes += 0x100;
+  b.run("a: lost\na: lease ends\nwait 5s");
+  EXPECT_FALSE(b.etcd.leader) << "c is ahead";
+  b.in_doubt = {"c"};
+  const std::string told = b.run("wait 1s");
+  EXPECT_NE(told.find("writes leader b: the healthiest member that answers"), std::string::npos) << told;
+}
+
+TEST(Trouble, the_lock_is_not_offered_to_a_member_that_had_a_panic) {
+  Rig a("a");
+  a.in_doubt = {"b"};
+  expect_story(a, R"(
+    a: postgres killed
+    > writes switchover stopped: postgres died at 0/1040; c has it all
+  )");
+}
+
 // Who elects the next leader need not know where its WAL ends.
 TEST(Trouble, a_dead_primary_whose_wal_cannot_be_read_asks_the_voters) {
   Rig a("a");
