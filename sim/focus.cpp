@@ -155,6 +155,12 @@ const std::map<std::string_view, Recipe>& recipes() {
                 plan.ttl = 2s;
                 plan.old_minor = true;
               }}},
+      {"y6", {SyncMode::quorum, {Kind::crash_after_promotion, Kind::power_loss, Kind::kill_everything, Kind::isolate_member}, 1200ms,
+              [](Plan& plan, Random&) {
+                faster_clients(plan);
+                plan.direct_writers = 8;
+                plan.old_minor = true;
+              }}},
       {"r1", {SyncMode::quorum, {Kind::crash_after_promotion, Kind::power_loss, Kind::kill_everything, Kind::delete_leader_key}, 1200ms,
               [](Plan& plan, Random&) { faster_clients(plan); }}},
       {"r3", {SyncMode::quorum, {Kind::kill_everything, Kind::isolate_member, Kind::cut_members, Kind::power_loss}, 1500ms,
@@ -174,7 +180,7 @@ const std::vector<Focus>& focuses() {
   static const std::vector<Focus> all = {
       {"w1", 20}, {"w2", 20},  {"w3", 20}, {"w4", 20},  {"w5", 60},  {"w6", 20}, {"w7", 20},  {"w8", 60}, {"w9", 20}, {"w11", 20},
       {"w12", 20}, {"w13", 600}, {"w14", 20}, {"l1", 20}, {"l2", 20}, {"l3", 20}, {"l5", 20}, {"l7", 20}, {"l8", 20}, {"g1", 20},  {"g2", 20}, {"g4", 20}, {"g7", 20}, {"g8", 20},
-      {"h1", 20}, {"h2", 20},  {"h3", 60}, {"h4", 60},  {"y1", 20}, {"y2", 600}, {"y3", 200}, {"y4", 20}, {"r1", 20}, {"r2", 20},
+      {"h1", 20}, {"h2", 20},  {"h3", 60}, {"h4", 60},  {"y1", 20}, {"y2", 600}, {"y3", 200}, {"y4", 20}, {"y6", 60}, {"r1", 20}, {"r2", 20},
       {"r3", 20, true}, {"r4", 60, true}, {"s1", 20}, {"l6", 20}, {"d1", 20}, {"d2", 20},
   };
   return all;

@@ -35,7 +35,7 @@ void Postgres::start() {
   dying_at_.reset();
   loaded_ = dir.on_disk;
   obeyed_ = loaded_;
-  was_primary_ = false;
+  was_primary_ = sessions_ended_ = false;
   phase_ = Phase::starting;
   exhausted_ = false;
   outgrown_ = false;
@@ -44,6 +44,7 @@ void Postgres::start() {
   checkpointer_busy_until_ = {};  // a new process
   sync_defined_ = !world_.plan.old_minor && loaded_.sync_names.kind != model::SyncNames::Kind::none;
   if (world_.plan.old_minor) run(draw_skewed(world_.random, 1ms, 500ms), [this] { take_sync_flag(); });
+  if (world_.plan.focus == "y6" && dir.standby_signal) busy_checkpointer(5s);
   world_.note("{}: postgres starts as {}", world_.name(member_), dir.standby_signal ? "standby" : "PRIMARY");
   bool standby = dir.standby_signal;
   run(draw_skewed(world_.random, 20ms, 600ms), [this, standby] {
@@ -306,6 +307,7 @@ void Postgres::reload() {
 void Postgres::take_reload() {
   bool other_term = loaded_.term != dir.on_disk.term;
   loaded_ = dir.on_disk;
+  if (!loaded_.gate_closed) sessions_ended_ = false;
   if (other_term && phase_ == Phase::primary) world_.checkers.on_primary(member_);
   auto delay = [this] {
     return world_.random.chance(world_.plan.slow_reload) ? draw_skewed(world_.random, 5ms, world_.plan.slow_reload_max)
@@ -387,6 +389,12 @@ void Postgres::outgrow() {
 
 void Postgres::busy_checkpointer(Duration length) {
   checkpointer_busy_until_ = std::max(checkpointer_busy_until_, world_.events.now() + length);
+}
+
+void Postgres::end_sessions_that_would_not_wait() {
+  if (sync_defined_ || loaded_.sync_names.kind == model::SyncNames::Kind::none) return;
+  sessions.end(SessionEnd::shutdown);
+  sessions_ended_ = true;
 }
 
 void Postgres::advance_replay() {

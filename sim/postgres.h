@@ -113,6 +113,7 @@ class Postgres {
   void block_replay(Duration length);
   void outgrow();  // its primary has greater settings: a standby's replay is paused until a restart, and with it the startup process
   void busy_checkpointer(Duration length);
+  void end_sessions_that_would_not_wait();  // Y6
   void hang_disk(Duration length);
   // A base backup of this server under `application_name`, acknowledging what it has not got (mutation w9).
   std::shared_ptr<Connection> open_clone(int down, const std::string& application_name);
@@ -218,6 +219,7 @@ class Postgres {
   std::string frozen_nonce_;
   // primary
   bool sync_defined_ = false;
+  bool sessions_ended_ = false;  // none is left from before the gate was closed
   Time checkpointer_busy_until_{};
   Time disk_hangs_until_{};
   int wait_for_disk_ = 0;

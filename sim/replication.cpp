@@ -313,7 +313,7 @@ void Postgres::acknowledge(RecordId record) { world_.checkers.on_acknowledged(re
 
 void Postgres::client_write(bool old_session, std::function<void(WriteResult)> reply, std::function<void(RecordId)> written) {
   // The gate keeps new connections out; a session from before it was closed goes on (G5).
-  bool may = old_session ? postmaster_ && answers() : takes_clients();
+  bool may = old_session && !sessions_ended_ ? postmaster_ && answers() : takes_clients();
   if (!may || phase_ != Phase::primary) {
     reply(WriteResult::failed);
     return;

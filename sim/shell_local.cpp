@@ -240,6 +240,7 @@ void Shell::promote(uint64_t turn, const ha::Promote& a, int tries) {
   }
   server_life_ = pg.server.life();
   pg.dir.pristine = false;
+  if (world_.options.rules.y6_sessions_of_standby) pg.end_sessions_that_would_not_wait();
   pg.promote([this, turn](bool done) { node_.agent.run(life_, [this, turn, done] { finish(kLocal, turn, done ? Outcome::done : Outcome::failed); }); });
 }
 

@@ -38,6 +38,7 @@ const std::vector<RuleName>& rule_names() {
       {"y2", &Rules::y2_confirm, "a new synchronous_standby_names is confirmed before it is believed"},
       {"y3", &Rules::y3_probe_checkpointer, "leaving leader-only is proved by a commit that waits"},
       {"y4", &Rules::y4_restart_unconfirmed, "a restarted leader agent takes its sync set as unconfirmed"},
+      {"y6", &Rules::y6_sessions_of_standby, "a standby's sessions outlive its promotion only if their commits will wait"},
       {"r1", &Rules::r1_unique_timelines, "positions compare by term and nonce"},
       {"r2", &Rules::r2_keep_other_copy, "no rewind or wipe before n others have the promotion LSN"},
       {"d1", &Rules::d1_data_before_initdb, "nobody runs initdb while a member has data"},

@@ -47,6 +47,7 @@ struct Rules {
   bool y2_confirm = true;              // a new SSN is believed only when n members flushed X
   bool y3_probe_checkpointer = true;   // leaving "leader only" is proved by a commit that waits
   bool y4_restart_unconfirmed = true;  // a leader agent that starts or got no answer rewrites sync first
+  bool y6_sessions_of_standby = true;  // a standby's sessions outlive its promotion only if their commits will wait
   // rejoin (section 8)
   bool r1_unique_timelines = true;     // positions compare by term; the nonce must match
   bool r2_keep_other_copy = true;      // no rewind or wipe before n other voters flushed the promotion LSN

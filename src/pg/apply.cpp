@@ -25,6 +25,7 @@ Task<Result<void>> Server::check_inputs(BootTime deadline) {
 }
 
 Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
+  if (config.sync_names.kind == model::SyncNames::Kind::none && config.term == 0) had_no_sync_names_ = true;
   if (postmaster_elsewhere(settings_.layout)) co_return co_await apply_elsewhere(*this, std::move(config), deadline);
   if (auto checked = co_await check_inputs(deadline); !checked) co_return tl::unexpected(checked.error());
   FileInputs inputs = inputs_;

@@ -10,6 +10,27 @@
 
 namespace pgdba::pg {
 
+constexpr Duration kCheckpointerAnswers = 200ms;  // then readers lose their sessions, so that writers wait no longer
+
+// Y6. The closed gate keeps only new sessions out, and only the checkpointer switches the waiting of commits on: when it begins, and
+// after a reload when it comes to rest. Its wait event shows that it has begun, or that it rests.
+Task<Result<void>> Server::end_sessions_that_would_not_wait(BootTime deadline) {
+  const std::string switched_on = had_no_sync_names_ ? "wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay')" : "wait_event_type <> 'LWLock'";
+  const std::string sql = fmt::format(
+      "SELECT count(CASE WHEN $1::bool THEN pg_terminate_backend(pid) ELSE false END) AS sessions FROM pg_stat_get_activity(NULL) "
+      "WHERE backend_type = 'client backend' AND NOT (application_name LIKE 'pgdba%' AND pg_get_userbyid(usesysid) = current_user) "
+      "AND NOT EXISTS (SELECT FROM pg_stat_get_activity(NULL) WHERE backend_type = 'checkpointer' AND {})",
+      switched_on);
+  for (const BootTime patience = loop_.after(kCheckpointerAnswers); loop_.now() < deadline;) {
+    std::string ends = loop_.now() >= patience ? "true" : "false";
+    auto left = co_await query(sql, with(std::move(ends)), deadline);
+    if (!left) co_return tl::unexpected(std::move(left.error()).context("while promoting"));
+    if (left->integer(0, "sessions") == 0) co_return Result<void>{};
+    co_await loop_.sleep_for(2ms);
+  }
+  co_return fail(Errc::timeout, "not promoted: sessions whose commits would not wait for a standby do not end");
+}
+
 Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, BootTime deadline) {
   bool asked = false;
   const BootTime patience = std::min(deadline, loop_.after(2s));
@@ -32,6 +53,9 @@ Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, Bo
     if (!asked && in_force && timeline != 0 && state->integer(0, "newest").value_or(0) >= timeline)
       co_return fail(Errc::conflict, fmt::format("not promoted: timeline {} has begun elsewhere", state->integer(0, "newest").value_or(0)));
     if (!asked && in_force) {
+      if (loaded.sync_names.kind != model::SyncNames::Kind::none) {
+        if (auto ended = co_await end_sessions_that_would_not_wait(deadline); !ended) co_return ended;
+      }
       const auto segment = static_cast<uint64_t>(state->integer(0, "segment").value_or(0));
       const Lsn received{static_cast<uint64_t>(state->integer(0, "received").value_or(0))};
       const bool archives = state->text(0, "archives").value_or("") == "t";

@@ -90,7 +90,7 @@ class Server {
 
   // Not before `loaded`, which names no upstream, is in force and nothing streams in (W7; Errc::timeout after 2 s), and not
   // when `timeline` or a later one has a history file here (R1; Errc::conflict; 0: whichever comes next). Done when out of
-  // recovery; a primary: done at once.
+  // recovery; a primary: done at once. No client's session outlives it whose commits might not wait for standbys (Y6).
   Task<Result<void>> promote(model::PgConfig loaded, uint32_t timeline, BootTime deadline);
   Task<Result<void>> checkpoint(BootTime deadline);  // beside the other actions, on a connection of its own
   Task<Result<void>> measure_wal(
@@ -144,6 +144,7 @@ class Server {
  private:
   Task<Result<void>> connected(BootTime deadline);
   void open_probe_session();
+  Task<Result<void>> end_sessions_that_would_not_wait(BootTime deadline);
   Task<Result<void>> check_inputs(BootTime deadline);
   Task<StartSettings> settings_to_start_with(bool as_primary, BootTime deadline);
   Task<Result<void>> confirm_reload(std::string generation, bool gate_closes, BootTime deadline);
@@ -169,6 +170,7 @@ class Server {
   std::optional<model::Position> wal_end_;
   std::string confirmed_generation_;
   bool access_proved_ = false;  // the running postmaster has taken pg_hba as it is on disk; a failed apply leaves this false
+  bool had_no_sync_names_ = false;  // a checkpointer that is at work may still go by that configuration
   std::shared_ptr<std::atomic<int>> starts_ = std::make_shared<std::atomic<int>>(0);
   std::shared_ptr<std::mutex> file_work_ = std::make_shared<std::mutex>();
   int jobs_ = 0;

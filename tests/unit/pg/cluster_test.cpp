@@ -376,6 +376,36 @@ TEST_F(Cluster, AJobOfADeadAgentIsEnded) {
   EXPECT_EQ(left.wait().status, 128 + SIGKILL);
 }
 
+// Y6. The checkpointer runs archive_cleanup_command, and reads no configuration meanwhile.
+TEST_F(Cluster, NoSessionOfAStandbyCommitsAloneAfterItsPromotion) {
+  b_.inputs.recovery["archive_cleanup_command"] = "sleep 20";
+  b_.server->set_inputs(b_.inputs);
+  PgConfig leads = Node::primary_config(2, true);
+  leads.sync_names = Node::any(1, {"nobody"});
+  const std::string write_when_promoted =
+      "do $$ begin while pg_is_in_recovery() loop perform pg_sleep(0.01); end loop; commit; insert into public.t values (1); end $$";
+  const auto shows = [](Node& node, const std::string& event) {
+    return node.until([&](const LocalPg&) { return node.ask("select count(*) from pg_stat_activity where wait_event = '" + event + "'") == "1"; });
+  };
+  ASSERT_TRUE(b_.clone_from(a_));
+  ASSERT_TRUE(c_.clone_from(a_));
+  a_.ask("checkpoint");
+  const std::string replayed = "select pg_last_wal_replay_lsn() >= '" + a_.ask("select pg_current_wal_flush_lsn()") + "'";
+  ASSERT_TRUE(b_.until([&](const LocalPg&) { return b_.ask(replayed) == "t"; }));
+  const Program restartpoint(b_.psql_command("checkpoint"), b_.password());
+  ASSERT_TRUE(shows(b_, "ArchiveCleanupCommand"));
+
+  Program ended(b_.psql_command(write_when_promoted), b_.password());
+  const Program kept(c_.psql_command(write_when_promoted), c_.password());
+  for (Node* node : {&b_, &c_}) {
+    ASSERT_TRUE(shows(*node, "PgSleep"));
+    ASSERT_TRUE(node->apply(leads));
+    ASSERT_TRUE(node->ok(node->run(node->server->promote(leads, 2, node->in(5s)))));
+  }
+  EXPECT_NE(ended.wait().status, 0) << "a commit was acknowledged that no standby has";
+  EXPECT_TRUE(shows(c_, "SyncRep")) << "beside a checkpointer at rest the session goes on, and its commit waits";
+}
+
 TEST_F(Cluster, ARewindKilledHalfWayIsUnusable) {
   ASSERT_TRUE(b_.clone_from(a_));
   ASSERT_TRUE(b_.streams_from(a_));
