@@ -52,6 +52,7 @@ void Core::Impl::serve() {
 }
 
 void Core::Impl::watch_start() {
+  if (pg().process == PgProcess::stopping) d.state = "postgres is ending";
   if (tenure.planned_stop) d.state = "stopping for a switchover";
   observe(10ms);
   stop_if_hung();
@@ -219,6 +220,7 @@ void Core::Impl::lead() {
   want.upstream_member.clear();
   want.upstream_conn_url.clear();
   want.freeze_nonce.clear();
+  want.awaits_timeline = false;
   want.term = newest_term;
 
   const bool ready = local_ready();

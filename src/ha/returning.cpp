@@ -43,7 +43,8 @@ bool Core::Impl::keep_slots(bool leads) {
   if (keep_logical_slots(plan, leads)) return true;
   if (plan.drop.empty() && plan.make.empty() && plan.advance.empty()) return false;
   // Whoever streams waits for its slot; that one moves on, or goes, is in no hurry.
-  const BootTime next = slots.given_at + (plan.make.empty() ? waits::kRetry : waits::kRetrySoon);
+  BootTime next = slots.given_at + (plan.make.empty() ? waits::kRetry : waits::kRetrySoon);
+  if (leads && plan.make.empty()) next = std::max(next, tenure.since + waits::kClientsReturn);
   if (now < next) {
     wake(next);
     return false;

@@ -163,6 +163,7 @@ PgConfig Core::Impl::follower_config() const {
   const bool kept = !sync_wanted() || member.ready_term >= current_term() || !member.runs_pgdba();
   const bool streams_here = running() && pg().answers->streaming_from == leader;
   if (streams_here && kept && pg().answers->streaming_timeline >= leader_timeline()) want.gate_closed = false;
+  want.awaits_timeline = !kept && (pg().on_disk.awaits_timeline || (running() && pg().answers->timeline < leader_timeline()));
   // The next primary must have closed its gate before it is promoted (G4), and the proof of that takes a new connection:
   // while the old primary still drains it costs nobody time.
   if (switchover_open() && c().switchover->value.to == self.name && rules.g4_gate) want.gate_closed = true;
@@ -189,7 +190,7 @@ bool Core::Impl::keep_streaming(const PgConfig& want) {
   rejoining.copied_in = -1;
   rejoining.missing_wal = {};
   if (!configured(want, "streams on the leader's timeline: clients may read")) return true;
-  if (!switchover_open()) keep_slots(false);
+  if (!switchover_open() && !want.awaits_timeline) keep_slots(false);
   if (!pg().novote) return true;
   const bool listed = sync_active() && c().sync->value.standbys.contains(self.name);
   if (!sync_wanted() || (self.tags.nosync && !listed)) {
@@ -208,7 +209,7 @@ bool Core::Impl::waits_until_leader_is_open(const std::string& leader, const mod
   });
   const BootTime until = leader_seen_first(current_term()) + waits::kLeaderOpens;
   const bool opens = sync_wanted() && member.runs_pgdba() && member.ready_term < current_term() && helpers >= sync_node_count();
-  if (!stopped() || !pg().on_disk.gate_closed || !opens || now >= until) return false;
+  if (!stopped() || !standby_config(PgConfig::Upstream::member).gate_closed || !opens || now >= until) return false;
   d.state = fmt::format("waiting until {} is open: a client that asks here first goes on to it", leader);
   wake(until);
   return true;

@@ -80,6 +80,7 @@ struct PgConfig {
   SyncNames sync_names;
   bool gate_closed = true;  // pg_hba rejects every client but ours and replication
   Term term = 0;            // pgdba.term; 0 on a standby
+  bool awaits_timeline = false;  // clients wait until this standby has flushed the first WAL of its leader's new timeline
   bool operator==(const PgConfig&) const = default;
 };
 

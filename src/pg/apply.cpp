@@ -79,6 +79,8 @@ Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
 // fork, which is most of what this costs).
 Task<Result<void>> Server::confirm_reload(std::string generation, bool gate_closes, BootTime deadline) {
   confirmed_generation_.clear();
+  signalled_generation_ = generation;
+  bool kept_has_it = false;
   for (BootTime end = std::min(deadline, loop_.after(200ms)); db_ && db_->is_open() && loop_.now() < end;) {
     auto seen = co_await db_->query("SELECT current_setting('pgdba.config_generation', true)", {}, deadline);
     if (!seen) break;
@@ -86,6 +88,7 @@ Task<Result<void>> Server::confirm_reload(std::string generation, bool gate_clos
       co_await loop_.sleep_for(1ms);
       continue;
     }
+    kept_has_it = true;
     if (gate_closes) break;
     auto rules = co_await db_->query("SELECT string_agg('line ' || line_number || ': ' || error, '; ') FROM pg_hba_file_rules WHERE error IS NOT NULL", {}, deadline);
     if (!rules) break;
@@ -106,7 +109,7 @@ Task<Result<void>> Server::confirm_reload(std::string generation, bool gate_clos
     if (auto wrong = now->text(0, 1))
       co_return fail(Errc::invalid, fmt::format("PostgreSQL does not take pg_hba.conf: {}", *wrong));
     if (now->text(0, 0).value_or("") == generation) {
-      db_ = std::move(fresh);
+      if (!kept_has_it) db_ = std::move(fresh);  // a new backend has empty caches, and a promotion may be next
       access_proved_ = true;
       confirmed_generation_ = generation;
       co_return Result<void>{};

@@ -12,6 +12,8 @@ namespace {
 using model::PgConfig;
 using model::SyncNames;
 
+constexpr std::string_view kAwaitsTimeline = " awaits=timeline";
+
 bool plain(char c) {
   return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c == '-' || c == '_' || c == '.';
 }
@@ -89,17 +91,19 @@ SyncNames bare_placeholder() { return {SyncNames::Kind::first, 1, {std::string(m
 std::string format_ha_config(const PgConfig& config) {
   std::vector<std::string> names;
   for (const std::string& name : config.sync_names.names) names.push_back(percent_encode(name));
-  return fmt::format("1 upstream={} member={} url={} nonce={} sync={}:{}:{} gate={} term={}",
+  return fmt::format("1 upstream={} member={} url={} nonce={} sync={}:{}:{} gate={} term={}{}",
                      word_of(kUpstreams, config.upstream), percent_encode(config.upstream_member),
                      percent_encode(config.upstream_conn_url), percent_encode(config.freeze_nonce),
                      word_of(kKinds, config.sync_names.kind), config.sync_names.count, join(names, ","),
-                     config.gate_closed ? "closed" : "open", config.term);
+                     config.gate_closed ? "closed" : "open", config.term, config.awaits_timeline ? kAwaitsTimeline : "");
 }
 
 std::optional<PgConfig> parse_ha_config(std::string_view text) {
+  PgConfig out;
+  out.awaits_timeline = text.ends_with(kAwaitsTimeline);
+  if (out.awaits_timeline) text.remove_suffix(kAwaitsTimeline.size());
   std::vector<std::string> words = split(text, ' ');
   if (words.size() != 8 || words[0] != "1") return std::nullopt;
-  PgConfig out;
   for (size_t i = 1; i < words.size(); ++i) {
     auto equals = words[i].find('=');
     if (equals == std::string::npos) return std::nullopt;

@@ -29,6 +29,7 @@ using model::PgProcess;
 // given up too early is begun again and again, and nothing is ever observed: so each further attempt has twice the time.
 constexpr Duration kConnecting = 1s;
 constexpr Duration kLongestConnecting = 8s;
+constexpr Duration kReloadConfirmed = 50ms;  // the Server is at it, and its answer saves a new connection
 constexpr Duration kRareThings = 2s;  // settings that wait for a restart; pg_control of a running server
 
 // On which timeline a record ends that ends at `at`, in the history of `newest`.
@@ -410,6 +411,10 @@ Task<void> Observer::Impl::ask(LocalPg& out, BootTime deadline) {
       out.on_disk.upstream == model::PgConfig::Upstream::frozen ? out.on_disk.freeze_nonce : std::string();
   ProbeCalls calls = read_probe_calls(layout, nonce);
   auto raw = co_await query(deadline);
+  if (raw && raw->generation != connection_generation && raw->generation == server.signalled_generation()) {
+    const BootTime patience = std::min(deadline, loop.after(kReloadConfirmed));
+    while (server.confirmed_generation().empty() && loop.now() < patience) co_await loop.sleep_for(1ms);
+  }
   if (raw && raw->generation != connection_generation && raw->generation == server.confirmed_generation()) {
     connection_generation = raw->generation;  // the Server has looked already
     hba_taken = true;

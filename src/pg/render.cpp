@@ -124,6 +124,8 @@ std::string ha_conf(const Settings& settings, const FileInputs& inputs, const Pg
   set(out, "primary_conninfo", conninfo);
   bool streams = config.upstream == PgConfig::Upstream::member;
   set(out, "primary_slot_name", streams && inputs.use_slots ? model::slot_name(settings.name) : "");
+  // A new timeline needs a new WAL file on each member, and clients would wait while 16 MB of zeros are written into it.
+  if (config.awaits_timeline || (config.term != 0 && config.gate_closed)) set(out, "wal_init_zero", "off");
   // Only while it follows somebody: a promotion takes its number after all that an archive knows, too (R1).
   if (config.upstream == PgConfig::Upstream::member) {
     for (const auto& [name, value] : inputs.recovery) set(out, name, value);

@@ -110,6 +110,7 @@ class Server {
   // For the Observer. The configuration generation that a connection made after it was loaded has shown, pg_hba
   // included.
   const std::string& confirmed_generation() const { return confirmed_generation_; }
+  const std::string& signalled_generation() const { return signalled_generation_; }  // of the last reload, confirmed or not
   std::optional<model::Position> wal_end() const { return wal_end_; }
   // What a guardian would do, had the last one not died: kills what is left of a postmaster that is gone, and puts
   // standby.signal back. True when nothing was left. Does nothing while a postmaster or guardian lives.
@@ -169,6 +170,7 @@ class Server {
   std::shared_ptr<net::PgConnection> probe_session_;
   std::optional<model::Position> wal_end_;
   std::string confirmed_generation_;
+  std::string signalled_generation_;
   bool access_proved_ = false;  // the running postmaster has taken pg_hba as it is on disk; a failed apply leaves this false
   bool had_no_sync_names_ = false;  // a checkpointer that is at work may still go by that configuration
   std::shared_ptr<std::atomic<int>> starts_ = std::make_shared<std::atomic<int>>(0);

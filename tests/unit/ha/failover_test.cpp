@@ -75,6 +75,32 @@ TEST(Failover, a_switchover_waits_for_the_pooler) {
   )");
 }
 
+// The new primary lets nobody in before a standby has the beginning of its timeline (G4), so the standby takes the shortest way there.
+TEST(Failover, a_standby_fills_no_wal_file_while_clients_wait_for_it) {
+  Rig c("c");
+  c.run("a: lost");
+  expect_story(c, R"(
+    b: is promoted
+    > writes no suspect: the leader is not suspected any more
+    > configures streams from b, WAL files unfilled: following b of term 2
+    b: lets clients in
+    > configures WAL files filled: streams on the leader's timeline: clients may read
+  )");
+}
+
+// Each of its questions would cost the new primary a process.
+TEST(Failover, the_old_primary_keeps_still_while_clients_wait_for_the_new_one) {
+  Rig a("a");
+  a.run("b: asked to lead\nb: is promoted");
+  EXPECT_EQ(a.given["fetch_history"], 0);
+  expect_story(a, R"(
+    b: lets clients in
+    > configures streams from b, no clients: following b of term 2
+    > start_pg as standby: following b
+    > configures clients: streams on the leader's timeline: clients may read
+  )");
+}
+
 // The old primary was cut off, and has WAL that nobody confirmed. That is rewound, but not before it is out of the sync set: until then
 // it could be asked to confirm what it is about to lose. It votes again when the new primary has listed it.
 TEST(Failover, the_old_primary_rewinds_and_follows) {

@@ -76,6 +76,7 @@ std::string difference(const PgConfig& from, const PgConfig& to) {
   if (from.upstream != to.upstream || from.upstream_member != to.upstream_member) words.push_back(upstream_of(to));
   if (from.sync_names != to.sync_names && to.upstream == PgConfig::Upstream::none) words.push_back(text_of(to.sync_names));
   if (from.gate_closed != to.gate_closed) words.emplace_back(to.gate_closed ? "no clients" : "clients");
+  if (from.awaits_timeline != to.awaits_timeline) words.emplace_back(to.awaits_timeline ? "WAL files unfilled" : "WAL files filled");
   return join(words, ", ");
 }
 

@@ -68,6 +68,12 @@ const std::map<std::string, Rig::Event>& common_events() {
          rig.put(rig.etcd.promises, who, model::Promise{model::Promise::State::active, term.term, term.leader, position, true, "run"});
        }},
       {"leads", [](Rig& rig, const std::string& who) { rig.leads(who); }},
+      {"is promoted",
+       [](Rig& rig, const std::string& who) {
+         rig.leads(who);
+         rig.etcd.members[who].value.ready_term = 0;
+       }},
+      {"lets clients in", [](Rig& rig, const std::string& who) { rig.etcd.members[who].value.ready_term = rig.etcd.term->value.term; }},
       {"dropped from the sync set", [](Rig& rig, const std::string& who) { list(rig, who, false); }},
       {"listed again", [](Rig& rig, const std::string& who) { list(rig, who, true); }},
       {"knows no newer term",

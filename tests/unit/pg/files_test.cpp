@@ -84,6 +84,24 @@ TEST(HaConfig, RoundTrip) {
   EXPECT_FALSE(parse_ha_config("1 upstream=none member= url= nonce= sync=none:0: gate=ajar term=0"));
 }
 
+TEST(Render, WalFilesAreFilledWithZerosUnlessClientsWaitForThem) {
+  const auto unfilled = [](const model::PgConfig& config) {
+    EXPECT_EQ(parse_ha_config(format_ha_config(config)), config);
+    return render(settings_in("/x"), {}, config, Install{"/bin", 150018}, "postgres").ha_conf.find("wal_init_zero = 'off'") != std::string::npos;
+  };
+  model::PgConfig standby = streaming();
+  standby.term = 0;
+  EXPECT_FALSE(unfilled(standby));
+  standby.awaits_timeline = true;
+  EXPECT_TRUE(unfilled(standby));
+  model::PgConfig primary;
+  primary.upstream = model::PgConfig::Upstream::none;
+  primary.term = 2;
+  EXPECT_TRUE(unfilled(primary));
+  primary.gate_closed = false;
+  EXPECT_FALSE(unfilled(primary));
+}
+
 TEST(Render, SameInputSameBytesAndEveryChangeANewGeneration) {
   Settings settings = settings_in("/x");
   FileInputs inputs;
