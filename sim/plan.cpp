@@ -238,6 +238,7 @@ Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
   Random random(seed);
   Plan plan;
   plan.seed = seed;
+  if (seed % 3 == 0) plan.archives_at_stop = 2s;
   plan.focus = focus;
   draw_cluster(plan, random);
   draw_speeds(plan, random);

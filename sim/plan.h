@@ -92,6 +92,7 @@ struct Plan {
   int failing_bootstraps = 0;  // of a fresh cluster: so many times initdb or post_bootstrap says no
   int backup_on = -1;          // of a fresh cluster: this member has a restored backup
   bool old_minor = false;  // a primary that starts does not wait for synchronous standbys at once (before SYNC_STANDBY_INIT)
+  Duration archives_at_stop{};  // a primary that has shut down still has WAL to archive for so long
   Time length = 40s;       // of the safety phase
   Duration patience = 90s; // of the liveness phase
 

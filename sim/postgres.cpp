@@ -215,8 +215,7 @@ void Postgres::finish_stop(std::function<void()> done, int tries) {
     run(10ms, [this, done = std::move(done), tries] { finish_stop(done, tries + 1); });
     return;
   }
-  // In each third seed a former primary has WAL to archive.
-  const Duration archives = dir.control == model::ControlState::shut_down && world_.plan.seed % 3 == 0 ? Duration(2s) : Duration{};
+  const Duration archives = dir.control == model::ControlState::shut_down ? world_.plan.archives_at_stop : Duration{};
   run(draw_skewed(world_.random, 1ms, 100ms) + archives, [this, done = std::move(done)] {
     if (!postmaster_) return;
     postmaster_gone();

@@ -15,14 +15,22 @@ TEST(Accident, an_agent_that_restarts_before_its_promotion_goes_on_with_it) {
   Story story;
   story.on("agent is killed when elected", when_elected([](World& world, int member) { world.node(member).kill_agent(200ms); }));
   expect_story(story, R"(
-    b: agent is killed when elected
+    c: agent is killed when elected
     a: postmaster killed
     until settled
-    > a: writes switchover: postgres died at LSN; b has it all
-    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > a: start_pg as standby: waiting for b to become the primary of term 4
-    > b: writes leader, sync: the former leader with its own data, term 5
-    > b: promote: leader of term 5
+    > a: writes switchover: postgres died at LSN; c has it all
+    > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
+    > a: write_freeze_record: no member owns the leader lock
+    > a: writes promise: frozen at LSN on timeline 3
+    > c: writes leader, sync: the former leader with its own data, term 5
+    > b: write_freeze_record: no member owns the leader lock
+    > c: promote: leader of term 5
+    > b: clear_freeze_record: the reason to freeze is gone
+    > a: writes promise: term 5 has a leader by another way
+    > a: clear_freeze_record: the promise is withdrawn
+    > c: writes sync: sync: {a,b} quorum 1 -> {b} quorum 0
+    > a: start_pg as standby: following c
+    > c: writes sync: sync: {b} quorum 0 -> {a,b} quorum 1
   )");
 }
 
@@ -30,25 +38,25 @@ TEST(Accident, a_member_that_was_elected_and_never_promoted_is_replaced) {
   Story story;
   story.on("loses its power when elected", when_elected([](World& world, int member) { world.node(member).power_off(); }));
   expect_story(story, R"(
-    b: loses its power when elected
+    c: loses its power when elected
     a: postmaster killed
     wait 20s
-    > a: writes switchover: postgres died at LSN; b has it all
-    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > a: write_freeze_record: enough voters suspect b
-    > c: write_freeze_record: enough voters suspect b
+    > a: writes switchover: postgres died at LSN; c has it all
+    > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
+    > a: write_freeze_record: enough voters suspect c
     > a: writes promise: frozen at LSN on timeline 3
-    > c: writes promise: frozen at LSN on timeline 3
+    > b: write_freeze_record: enough voters suspect c
+    > b: writes promise: frozen at LSN on timeline 3
     > a: writes promise, leader, sync: 2 promises of 2 needed, none ahead of LSN, term 5
     > a: clear_freeze_record: this member leads now
+    > b: clear_freeze_record: the promise was consumed
     > a: start_pg as standby: to be promoted
-    > c: clear_freeze_record: the promise was consumed
     > a: promote: leader of term 5
-    > a: writes sync: sync: {b,c} quorum 1 -> {c} quorum 0
-    b: power back
+    > a: writes sync: sync: {b,c} quorum 1 -> {b} quorum 0
+    c: power back
     until settled
-    > b: start_pg as standby: following a
-    > a: writes sync: sync: {c} quorum 0 -> {b,c} quorum 1
+    > c: start_pg as standby: following a
+    > a: writes sync: sync: {b} quorum 0 -> {b,c} quorum 1
   )");
 }
 
@@ -65,20 +73,33 @@ TEST(Accident, no_data_is_given_up_for_a_leader_that_has_lost_its_disk) {
     > b: writes promise: frozen at LSN on timeline 3
     > c: writes promise: frozen at LSN on timeline 3
     > b: writes promise, leader, sync: 2 promises of 2 needed, none ahead of LSN, term 4
+    > c: clear_freeze_record: the promise was consumed
     > b: clear_freeze_record: this member leads now
     > b: promote: leader of term 4
-    > c: clear_freeze_record: the promise was consumed
+    > b: writes sync: sync: {a,c} quorum 1 -> {c} quorum 0
     > b: writes sync: no member streams: only this leader may lead from now on
-    > c: stop_pg fast: reinitialize requested
     > a: clone from b: an empty data directory
+    > c: stop_pg fast: reinitialize requested
     > c: mark_novote: reinitialize requested
     > c: clone from b: reinitialize requested
-    > a: start_pg as standby: following b
-    > b: writes sync: sync: leader only -> {a} quorum 0
-    > a: clear_novote: confirmed by the leader
     > c: answer 1 reinitialized: clone ended
     > c: start_pg as standby: following b
-    > b: writes sync: sync: {a} quorum 0 -> {a,c} quorum 1
+    > b: writes sync: sync: leader only -> {c} quorum 0
+    > c: clear_novote: confirmed by the leader
+    > a: start_pg as standby: following b
+    > b: writes sync: sync: {c} quorum 0 -> {a,c} quorum 1
+  )");
+}
+
+// The lease time, 3 s here, and no margin on top of it.
+TEST(Accident, without_standbys_commits_wait_for_ttl) {
+  Story story;
+  expect_story(story, R"(
+    b: power lost
+    c: power lost
+    wait 2s
+    wait 2s
+    > a: writes sync: no member streams: only this leader may lead from now on
   )");
 }
 

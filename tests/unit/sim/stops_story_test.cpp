@@ -50,17 +50,17 @@ TEST(StopsStory, an_agent_ends_in_pause) {
 
 // W11 ends only those that can still write.
 TEST(StopsStory, a_former_primary_archives_before_it_follows) {
-  Story story([](Plan& plan) { plan.seed = 3; });  // WAL waits to be archived, for two seconds
+  Story story([](Plan& plan) { plan.archives_at_stop = 2s; });
   expect_story(story, R"(
     b: switchover to it asked
     until b leads
     > a: writes switchover: switchover to b
     > a: stop_pg fast: switchover to b
     > a: writes switchover: stopped at LSN; b may take the lock
-    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 3
-    > b: promote: leader of term 3
-    > b: writes sync: sync: {a,c} quorum 1 -> {c} quorum 0
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
+    > b: promote: leader of term 4
     wait 1s
+    > b: writes sync: sync: {a,c} quorum 1 -> {c} quorum 0
     until settled
     > a: start_pg as standby: following b
     > b: writes sync: sync: {c} quorum 0 -> {a,c} quorum 1
@@ -70,7 +70,7 @@ TEST(StopsStory, a_former_primary_archives_before_it_follows) {
 // Nobody else can confirm to the new primary.
 TEST(StopsStory, a_member_that_is_needed_does_not_archive_first) {
   Story story([](Plan& plan) {
-    plan.seed = 3;
+    plan.archives_at_stop = 2s;
     plan.members = 2;
     plan.tags.resize(2);
   });
@@ -80,8 +80,8 @@ TEST(StopsStory, a_member_that_is_needed_does_not_archive_first) {
     > a: writes switchover: switchover to b
     > a: stop_pg fast: switchover to b
     > a: writes switchover: stopped at LSN; b may take the lock
-    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 3
-    > b: promote: leader of term 3
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
+    > b: promote: leader of term 4
     > a: stop_pg immediate: writes on b wait for this member; the agent archives the rest
     > a: start_pg as standby: following b
     until settled

@@ -9,12 +9,12 @@ TEST(Story, the_leaders_postgres_dies) {
   expect_story(story, R"(
     a: postmaster killed
     until settled
-    > a: writes switchover: postgres died at LSN; b has it all
-    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > b: promote: leader of term 4
-    > a: start_pg as standby: following b
-    > b: writes sync: sync: {a,c} quorum 1 -> {c} quorum 0
-    > b: writes sync: sync: {c} quorum 0 -> {a,c} quorum 1
+    > a: writes switchover: postgres died at LSN; c has it all
+    > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
+    > c: promote: leader of term 4
+    > a: start_pg as standby: following c
+    > c: writes sync: sync: {a,b} quorum 1 -> {b} quorum 0
+    > c: writes sync: sync: {b} quorum 0 -> {a,b} quorum 1
   )");
 }
 
