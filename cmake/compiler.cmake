@@ -16,9 +16,11 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   add_compile_options(-Wno-maybe-uninitialized -Wno-restrict -Wno-dangling-pointer -Wno-mismatched-new-delete
     -Wno-array-bounds -Wno-stringop-overflow -Wno-stringop-overread)
 endif()
-if(CMAKE_UNITY_BUILD)
+if(CMAKE_UNITY_BUILD AND CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   # Where several sources are compiled as one, g++ takes each of them for a header, and what is local to one for global.
   add_compile_options(-Wno-subobject-linkage -Wno-shadow)
+elseif(CMAKE_UNITY_BUILD)
+  add_compile_options(-Wno-shadow)
 endif()
 
 set(PGDBA_SANITIZE "" CACHE STRING "address, thread, fuzzer or empty")
@@ -38,6 +40,6 @@ endif()
 
 find_program(PGDBA_CCACHE ccache)
 if(PGDBA_CCACHE)
-  set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env CCACHE_BASEDIR=${PROJECT_SOURCE_DIR} CCACHE_NOHASHDIR=1
+  set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env CCACHE_BASEDIR=${PROJECT_SOURCE_DIR} CCACHE_NOHASHDIR=1 CCACHE_DEPEND=1
     CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime ${PGDBA_CCACHE})
 endif()

@@ -27,15 +27,19 @@ function(pgdba_precompiled target kind)
     target_precompile_headers(${owner} PRIVATE ${headers})
   endif()
   target_precompile_headers(${target} REUSE_FROM ${owner})
-  pgdba_together(${target})
+  if(kind MATCHES "test")
+    pgdba_together(${target} 8)
+  else()
+    pgdba_together(${target} 48)
+  endif()
 endfunction()
 
-# With CMAKE_UNITY_BUILD about eight sources of a target are compiled as one, which takes a third of the time. The name of a file
+# With CMAKE_UNITY_BUILD about `size` sources of a target are compiled as one, so that templates are instantiated once. The name of a file
 # decides where it belongs, so that a new one moves no other; two files of a group cannot have the same name in `namespace {}`.
-function(pgdba_together target)
+function(pgdba_together target size)
   get_target_property(sources ${target} SOURCES)
   list(LENGTH sources count)
-  math(EXPR groups "(${count} + 7) / 8")
+  math(EXPR groups "(${count} + ${size} - 1) / ${size}")
   foreach(source ${sources})
     get_filename_component(name ${source} NAME)
     string(MD5 digest ${name})

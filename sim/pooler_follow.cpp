@@ -11,8 +11,6 @@ namespace {
 constexpr Duration kPatience = 1s;
 constexpr Duration kDrainPoll = 5ms;
 
-pool::Moment micros(Time time) { return std::chrono::duration_cast<std::chrono::microseconds>(time).count(); }
-
 }  // namespace
 
 void PoolerFollow::run(Duration delay, Events::Fn fn) {

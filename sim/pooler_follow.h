@@ -14,6 +14,8 @@
 
 namespace pgdba::sim {
 
+inline pool::Moment micros(Time time) { return std::chrono::duration_cast<std::chrono::microseconds>(time).count(); }
+
 class World;
 
 class PoolerFollow {

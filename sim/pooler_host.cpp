@@ -9,8 +9,6 @@ namespace pgdba::sim {
 
 namespace {
 
-pool::Moment micros(Time time) { return std::chrono::duration_cast<std::chrono::microseconds>(time).count(); }
-
 // Two FNV hashes: texts that were not made to meet do not.
 std::array<uint8_t, 16> digest(std::string_view bytes) {
   uint64_t one = 0xcbf29ce484222325ull, two = 0x84222325cbf29ce4ull;

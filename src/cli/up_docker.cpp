@@ -25,7 +25,7 @@ namespace {
 using local::ComposeProject;
 using local::Container;
 
-constexpr int64_t kTooOften = 4;
+constexpr int64_t kTooManyRestarts = 4;
 constexpr int kRefused = 78;  // how the entrypoint ends when the configuration is wrong
 
 Outcome<void> check_docker_options(const UpOptions& options) {
@@ -115,7 +115,7 @@ class Restarts {
     auto exits = local::exits_of(*containers);
     if (!exits) return std::nullopt;
     for (const local::ContainerExits& one : *exits) {
-      if (one.restarts < kTooOften && one.code != kRefused) continue;
+      if (one.restarts < kTooManyRestarts && one.code != kRefused) continue;
       std::string lines;
       for (const std::string& line : split(last_lines(project_, one.service, 6), '\n')) lines += "\n    " + line;
       return Failure{Exit::failed,

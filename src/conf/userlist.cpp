@@ -12,7 +12,7 @@ namespace pgdba::conf {
 
 namespace {
 
-constexpr size_t kMaxErrors = 100;
+constexpr size_t kMaxBadLines = 100;
 
 // Takes "…" off the text, which begins with the quote.
 std::optional<std::string> take_quoted(std::string_view& text) {
@@ -63,7 +63,7 @@ Userlist parse_userlist(const std::string& path, std::string_view bytes) {
   for (size_t number = 1; !text.empty(); ++number) {
     auto end = text.find('\n');
     std::string_view problem = parse_line(text.substr(0, end), out);
-    if (!problem.empty() && out.errors.size() < kMaxErrors)
+    if (!problem.empty() && out.errors.size() < kMaxBadLines)
       out.errors.push_back(fmt::format("broken auth file ({}:{}): {}", path, number, problem));
     text.remove_prefix(end == std::string_view::npos ? text.size() : end + 1);
   }

@@ -53,7 +53,7 @@ std::vector<std::string> marked(const std::string& folder, std::string_view what
   return out;
 }
 
-Error system_error(std::string_view doing, const std::string& path) {
+Error archive_error(std::string_view doing, const std::string& path) {
   return Error{Errc::unavailable, fmt::format("cannot {} {}: {}", doing, path, std::strerror(errno))};
 }
 
@@ -72,9 +72,9 @@ Result<void> copy_durably(const std::string& from, const std::string& to) {
   const std::string draft = to + ".pgdba-tmp";
   ::unlink(draft.c_str());
   Descriptor in(::open(from.c_str(), O_RDONLY | O_CLOEXEC));
-  if (in.fd < 0) return tl::unexpected(system_error("read", from));
+  if (in.fd < 0) return tl::unexpected(archive_error("read", from));
   Descriptor out(::open(draft.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
-  if (out.fd < 0) return tl::unexpected(system_error("create", draft));
+  if (out.fd < 0) return tl::unexpected(archive_error("create", draft));
   bool done = ::ioctl(out.fd, FICLONE, in.fd) == 0;
   std::vector<char> buffer(done ? 0 : 1 << 20);
   while (!done) {
@@ -88,12 +88,12 @@ Result<void> copy_durably(const std::string& from, const std::string& to) {
       if (n < 0) break;
     }
     if (got < 0 || written < got) {
-      Error error = system_error("copy to", draft);
+      Error error = archive_error("copy to", draft);
       ::unlink(draft.c_str());
       return tl::unexpected(std::move(error));
     }
   }
-  if (::fsync(out.fd) != 0) return tl::unexpected(system_error("sync", draft));
+  if (::fsync(out.fd) != 0) return tl::unexpected(archive_error("sync", draft));
   return rename_durably(draft, to);
 }
 
@@ -107,7 +107,7 @@ bool stands_for(const Layout& layout, const std::string& wal, const std::string&
 Result<void> stand_in(const std::string& wal, const std::string& target) {
   const std::string draft = wal + ".pgdba-tmp";
   ::unlink(draft.c_str());
-  if (::symlink(target.c_str(), draft.c_str()) != 0) return tl::unexpected(system_error("create", draft));
+  if (::symlink(target.c_str(), draft.c_str()) != 0) return tl::unexpected(archive_error("create", draft));
   return rename_durably(draft, wal);
 }
 

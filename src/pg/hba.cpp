@@ -12,7 +12,7 @@ namespace pgdba::pg {
 
 namespace {
 
-constexpr std::string_view kHeader = "# Written by pgdba. Edits are lost: configure postgresql.pg_hba instead.\n";
+constexpr std::string_view kHbaHeader = "# Written by pgdba. Edits are lost: configure postgresql.pg_hba instead.\n";
 constexpr std::string_view kClosed = "# pgdba gate: closed\n";
 constexpr std::string_view kOpen = "# pgdba gate: open\n";
 
@@ -68,7 +68,7 @@ bool matches(const Field& field, std::string_view name) {
       field, [&](const Token& token) { return (!token.quoted && token.text == "all") || token.text == name; });
 }
 
-std::string quote(std::string_view name) {
+std::string quote_name(std::string_view name) {
   std::string out = "\"";
   for (char c : name) {
     if (c == '"') out += '"';
@@ -129,7 +129,7 @@ struct Line {
 };
 
 std::string quote_if_needed(std::string_view text) {
-  return text.find_first_of(" \t,#\"") == std::string_view::npos ? std::string(text) : quote(text);
+  return text.find_first_of(" \t,#\"") == std::string_view::npos ? std::string(text) : quote_name(text);
 }
 
 // Why PostgreSQL would refuse it, or nothing.
@@ -212,16 +212,16 @@ Hba render_hba(const Settings& settings, const std::vector<std::string>& lines, 
     configured += with_full_paths(text, settings.layout.data_dir) + "\n";
   }
   const std::string own = own_method(settings, parsed, os_user);
-  out.text = std::string(kHeader) + std::string(gate_closed ? kClosed : kOpen);
+  out.text = std::string(kHbaHeader) + std::string(gate_closed ? kClosed : kOpen);
   out.text += "# the agent itself\n";
-  out.text += fmt::format("local all {} {}\n", quote(settings.superuser.user), own);
-  out.text += fmt::format("local replication {} {}\n", quote(settings.superuser.user), own);
+  out.text += fmt::format("local all {} {}\n", quote_name(settings.superuser.user), own);
+  out.text += fmt::format("local replication {} {}\n", quote_name(settings.superuser.user), own);
   if (gate_closed) {
     out.text += "# pg_rewind of the other members\n";
     const std::string& rewind = settings.rewind_login().user;
     for (const Line& line : parsed) {
       if (line.local || !matches(line.database, settings.database) || !matches(line.user, rewind)) continue;
-      out.text += fmt::format("{} {} {} {} {}{}\n", line.type, quote(settings.database), quote(rewind), line.address,
+      out.text += fmt::format("{} {} {} {} {}{}\n", line.type, quote_name(settings.database), quote_name(rewind), line.address,
                               line.method, line.options);
     }
     out.text += "# nobody else until this member is known to be right\n";
@@ -233,11 +233,11 @@ Hba render_hba(const Settings& settings, const std::vector<std::string>& lines, 
 }
 
 bool is_our_hba(std::string_view text) {
-  return text.starts_with(kHeader);
+  return text.starts_with(kHbaHeader);
 }
 
 bool hba_gate_closed(std::string_view text) {
-  return is_our_hba(text) && text.substr(kHeader.size()).starts_with(kClosed);
+  return is_our_hba(text) && text.substr(kHbaHeader.size()).starts_with(kClosed);
 }
 
 }  // namespace pgdba::pg

@@ -22,10 +22,6 @@ constexpr Farewell kSent{.text = {}, .reason = "successfully sent cancel request
 constexpr Farewell kFailed{.text = {}, .reason = "failed cancel request"};
 constexpr Farewell kIdle{.text = {}, .reason = "cancel request for idle client"};
 
-bool over(Moment since, Moment now, Micros limit) {
-  return limit.count() > 0 && now - since > limit.count();
-}
-
 }  // namespace
 
 // Random, but as PgBouncer's: the first bit is 0, and with peers bytes 1 and 2 are our number and the last two bits are

@@ -6,11 +6,11 @@ namespace pgdba::pool {
 
 namespace {
 
-constexpr bool is_letter(char c) {
+constexpr bool is_ascii_letter(char c) {
   return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c == '_';
 }
-constexpr bool is_word(char c) {
-  return is_letter(c) || (c >= '0' && c <= '9') || c == '$' || static_cast<unsigned char>(c) >= 0x80;
+constexpr bool continues_word(char c) {
+  return is_ascii_letter(c) || (c >= '0' && c <= '9') || c == '$' || static_cast<unsigned char>(c) >= 0x80;
 }
 // Without blanks, comments and empty statements in front.
 std::string_view skip(std::string_view sql) {
@@ -40,7 +40,7 @@ std::string_view skip(std::string_view sql) {
 
 std::string_view first_word(std::string_view sql) {
   size_t size = 0;
-  while (size < sql.size() && is_word(sql[size])) ++size;
+  while (size < sql.size() && continues_word(sql[size])) ++size;
   return sql.substr(0, size);
 }
 
@@ -75,7 +75,7 @@ Ending ending_of(std::string_view sql) {
   // Several statements, or a text with a semicolon in it: any word that ends a block will do, wherever it stands. What
   // comes behind a ROLLBACK commits by itself.
   for (size_t at = 0; at < sql.size();) {
-    if (!is_word(sql[at])) {
+    if (!continues_word(sql[at])) {
       ++at;
       continue;
     }

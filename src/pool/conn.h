@@ -53,6 +53,8 @@ struct KnownKeys {
 
 // Microseconds on a clock that does not jump; set once per round of the event loop.
 using Moment = int64_t;
+// A limit of 0 is none.
+inline bool over(Moment since, Moment now, std::chrono::microseconds limit) { return limit.count() > 0 && now - since > limit.count(); }
 
 enum class ClientState : uint8_t {
   login,         // up to the end of authentication

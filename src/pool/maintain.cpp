@@ -11,8 +11,6 @@ namespace {
 
 constexpr Micros kBeforeRefusal{100'000};
 
-bool over(Moment since, Moment now, Micros limit) { return limit.count() > 0 && now - since > limit.count(); }
-
 }  // namespace
 
 void Core::tick() {

@@ -57,14 +57,14 @@ struct Ldap {
 };
 
 // One connection.
-class Session {
+class LdapSession {
  public:
-  explicit Session(const Ldap& ldap) : ldap_(ldap) {}
-  ~Session() {
+  explicit LdapSession(const Ldap& ldap) : ldap_(ldap) {}
+  ~LdapSession() {
     if (handle_ != nullptr) ldap_.unbind(handle_, nullptr, nullptr);
   }
-  Session(const Session&) = delete;
-  Session& operator=(const Session&) = delete;
+  LdapSession(const LdapSession&) = delete;
+  LdapSession& operator=(const LdapSession&) = delete;
 
   // Connects with the first request only.
   Result<void> open(const conf::LdapOptions& options) {
@@ -122,7 +122,7 @@ Result<void> ask_ldap(const conf::LdapOptions& options, const std::string& user,
   static const Ldap& ldap = *new Ldap;  // stays: a question may outlive main()
   if (!ldap.library.problem().empty()) return fail(Errc::unavailable, "LDAP cannot be used: " + ldap.library.problem());
   if (password.empty()) return fail(Errc::denied, "the password is empty");  // a server would take it for a visit without a name
-  Session session(ldap);
+  LdapSession session(ldap);
   if (auto opened = session.open(options); !opened) return opened;
   if (!options.search) return session.bind(options.prefix + user + options.suffix, password);
   const auto filter = conf::ldap_filter(options, user);

@@ -54,6 +54,7 @@ class Fields {
 
   std::string text(std::string_view name, std::string fallback = {});
   int64_t integer(std::string_view name, int64_t low = 0, int64_t high = std::numeric_limits<int64_t>::max());
+  uint32_t timeline(std::string_view name) { return static_cast<uint32_t>(integer(name, 0, UINT32_MAX)); }
   bool boolean(std::string_view name, bool fallback = false);
   std::optional<Lsn> lsn(std::string_view name);  // as text "X/X"
   const js::object* object(std::string_view name);

@@ -26,10 +26,6 @@ auto parse_fields(std::string_view text, Read read) -> Result<decltype(read(std:
   return fields.result(read(fields));
 }
 
-uint32_t timeline(Fields& f, std::string_view name) {
-  return static_cast<uint32_t>(f.integer(name, 0, UINT32_MAX));
-}
-
 }  // namespace
 
 Result<model::TermRecord> parse_term(std::string_view text) {
@@ -39,7 +35,7 @@ Result<model::TermRecord> parse_term(std::string_view text) {
     r.leader = f.text("leader");
     r.from = f.text("from");
     r.cause = f.text("cause");
-    r.timeline = timeline(f, "timeline");
+    r.timeline = f.timeline("timeline");
     return r;
   });
 }
@@ -87,7 +83,7 @@ Result<model::TimelineRecord> parse_timeline(std::string_view text) {
     r.term = f.integer("term");
     r.node = f.text("node");
     r.nonce = f.text("nonce");
-    r.parent = timeline(f, "parent");
+    r.parent = f.timeline("parent");
     r.begins = f.lsn("begins").value_or(Lsn{});
     return r;
   });
@@ -110,7 +106,7 @@ Result<model::Promise> parse_promise(std::string_view text) {
     if (const js::object* object = f.object("position")) {
       Fields position(*object);
       p.position.term = position.integer("term");
-      p.position.timeline = timeline(position, "tli");
+      p.position.timeline = position.timeline("tli");
       p.position.lsn = position.lsn("lsn").value_or(Lsn{});
       if (auto read = position.result(true); !read) f.wrong("position", read.error().text);
     }

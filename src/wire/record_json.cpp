@@ -51,8 +51,6 @@ void write_names(JsonWriter& w, std::string_view name, const std::set<std::strin
   w.end_array();
 }
 
-uint32_t timeline(Fields& f, std::string_view name) { return static_cast<uint32_t>(f.integer(name, 0, UINT32_MAX)); }
-
 }  // namespace
 
 Result<model::DataWord> parse_data_word(std::string_view text) {
@@ -64,7 +62,7 @@ Result<model::DataWord> parse_data_word(std::string_view text) {
   word.system_id = system_id(f);
   if (const js::object* inner = f.object("position")) {
     Fields position(*inner);
-    word.position = model::Position{position.integer("term"), timeline(position, "tli"), position.lsn("lsn").value_or(Lsn{})};
+    word.position = model::Position{position.integer("term"), position.timeline("tli"), position.lsn("lsn").value_or(Lsn{})};
     if (auto read = position.result(true); !read) f.wrong("position", read.error().text);
   }
   word.nonce = f.text("nonce");

@@ -7,7 +7,7 @@ namespace pgdba::pooler {
 
 namespace {
 
-constexpr const char* kConsole = "pgbouncer";
+constexpr const char* kConsoleName = "pgbouncer";
 
 template <class Change>
 void for_each_figure(pool::Stats& sum, const pool::Stats& other, Change change) {
@@ -57,21 +57,21 @@ pool::Stats difference(const pool::Stats& later, const pool::Stats& earlier) {
 
 void add_console(Snapshot& whole) {
   PoolFigures pool;
-  pool.database = pool.user = kConsole;
+  pool.database = pool.user = kConsoleName;
   pool.mode = pool::PoolMode::statement;
   pool.clients = pool.cl_active = whole.admin.console;
   pool.total.queries = pool.total.transactions = whole.admin.queries;
   whole.pools.push_back(std::move(pool));
   DatabaseFigures database;
   database.port = whole.settings.listen_port;
-  database.server_name = kConsole;
-  database.forced_user = kConsole;
+  database.server_name = kConsoleName;
+  database.forced_user = kConsoleName;
   database.pool_size = 2;  // of PgBouncer's own
   database.server_lifetime = std::chrono::duration_cast<conf::seconds>(whole.settings.server_lifetime).count();
   database.mode = pool::PoolMode::statement;
   database.max_connections = whole.settings.max_db_connections;
   database.max_client_connections = whole.settings.max_db_client_connections;
-  whole.databases.emplace(kConsole, std::move(database));
+  whole.databases.emplace(kConsoleName, std::move(database));
 }
 
 void merge(Snapshot& whole, Snapshot part) {

@@ -16,13 +16,13 @@ namespace pgdba::pooler {
 
 namespace {
 
-constexpr size_t kBuffer = 65536;
+constexpr size_t kTlsBuffer = 65536;
 constexpr size_t kGather = 16384;  // small pieces up to a record's size leave as one record
 constexpr int kEmptyRounds = 4;    // full buffers without a byte for us
 
 // Encrypted bytes on their way into OpenSSL; nothing stays here between two calls.
-std::array<char, kBuffer>& thread_buffer() {
-  thread_local std::array<char, kBuffer> buffer;
+std::array<char, kTlsBuffer>& thread_buffer() {
+  thread_local std::array<char, kTlsBuffer> buffer;
   return buffer;
 }
 
