@@ -32,7 +32,7 @@ def cells(line):
 def table(root, advice):
     out = HEAD
     for name, meaning, sentence in situations(root):
-        out += f"| {name} | {meaning} | {f'`{sentence}`' if sentence else 'what it does or waits for'} | {advice.get(name, '')} |\n"
+        out += f"| {name} | {meaning} | `{sentence}` | {advice.get(name, '')} |\n"
     return out
 
 

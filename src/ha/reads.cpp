@@ -41,7 +41,6 @@ void Core::Impl::serve_reads() {
     return;
   }
   if (stopped()) return start_standby("etcd does not answer: starting for reads only");
-  d.state = "etcd does not answer: reads only";
   if (!running() || !local_ready()) return;
   model::PgConfig want = standby_config(model::PgConfig::Upstream::none);
   if (kept_by_elections()) want.gate_closed = false;

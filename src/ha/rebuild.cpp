@@ -16,7 +16,7 @@ void Core::Impl::restore_cluster() {
   observe(100ms);
   // Somebody of whom this needs a word may remember nothing: then the disks decide.
   if (!paused() && no_cluster() && !c().term && now >= etcd.reset_since + 3 * b.ttl && recover()) return;
-  d.state = "etcd was wiped or restored: waiting for the last leader to write the cluster's keys again";
+  say(Situation::etcd_replaced);
   if (stopped() && etcd.last_known.term && etcd.last_known.term->value.leader != self.name && !paused()) start_standby(d.state);
   if (!lane_idle(Lane::local) || (stopped() && !pg().all_dead)) return;
   if (!dcs_ready() || !present() || !etcd.last_known.term || !etcd.last_known.initialize) return;

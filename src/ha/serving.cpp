@@ -76,7 +76,7 @@ bool Core::Impl::cannot_serve() const {
 void Core::Impl::step_down() {
   if (!has_voters() && !stopped()) return stop_now("its disk takes no writes");  // then it is a crash like any other
   if (!abort_switchover("this member cannot serve")) return;
-  d.state = disk_hangs() ? "the disk of this member takes no writes: letting the lock go" : "this member cannot serve: letting the lock go";
+  if (disk_hangs()) d.state = "the disk of this member takes no writes: letting the lock go";
   retry.lead_at = now + std::max<Duration>(3 * b.ttl, waits::kStandBack);
   release_lock(d.state);
 }

@@ -1,5 +1,5 @@
-// Which situation a member is in, and what it does then. The first row that holds counts. What is done in every step (absorbing
-// news, the fence, requests, the member key) comes before: see Core::Impl::step().
+// Which situation a member is in, what it does then, and what it says unless its duty knows more. The first row that holds counts. What
+// is done in every step (absorbing news, the fence, requests, the member key) comes before: see Core::Impl::step().
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -12,19 +12,21 @@ namespace pgdba::ha {
 std::span<const Core::Impl::Row> Core::Impl::situations(Rows rows) {
   using S = Situation;
   static constexpr Row kAnybody[] = {
-      {S::bootstrap_failed, [](Impl& m) { return !m.pg().bootstrap_failed.empty(); }, &Impl::give_up_bootstrap, ""},
-      {S::paused, [](Impl& m) { return m.hands_off(); }, &Impl::rest_in_pause, ""},
-      {S::leaves_newcomer, [](Impl& m) { return m.orders.shutdown && m.not_ours() && !m.under_way<FinishRecovery>(); }, &Impl::leave_newcomer, ""},
-      {S::shuts_down, [](Impl& m) { return m.orders.shutdown.has_value(); }, &Impl::shut_down, ""},
-      {S::readopts_by_name, [](Impl& m) { return m.writability.by_name; }, &Impl::take_by_name, ""},
-      {S::standby_cluster, [](Impl& m) { return m.left_to_remote_primary(); }, &Impl::leave_to_remote_primary, ""},
-      {S::serves_reads, [](Impl& m) { return m.reads_only(); }, &Impl::serve_reads, ""},
+      {S::bootstrap_failed, [](Impl& m) { return !m.pg().bootstrap_failed.empty(); }, &Impl::give_up_bootstrap,
+       "the bootstrap failed and is given up"},
+      {S::paused, [](Impl& m) { return m.hands_off(); }, &Impl::rest_in_pause, "PAUSE: no action."},
+      {S::leaves_newcomer, [](Impl& m) { return m.orders.shutdown && m.not_ours() && !m.under_way<FinishRecovery>(); }, &Impl::leave_newcomer,
+       "this agent ends, and the server goes on"},
+      {S::shuts_down, [](Impl& m) { return m.orders.shutdown.has_value(); }, &Impl::shut_down, "shutting down"},
+      {S::readopts_by_name, [](Impl& m) { return m.writability.by_name; }, &Impl::take_by_name, "the lock bears our name"},
+      {S::standby_cluster, [](Impl& m) { return m.left_to_remote_primary(); }, &Impl::leave_to_remote_primary, "this is a standby cluster"},
+      {S::serves_reads, [](Impl& m) { return m.reads_only(); }, &Impl::serve_reads, "etcd does not answer: reads only"},
   };
   static constexpr Row kOwner[] = {
-      {S::leaves_freeze, [](Impl& m) { return m.v->freeze_record.has_value(); }, &Impl::leave_freeze, ""},
+      {S::leaves_freeze, [](Impl& m) { return m.v->freeze_record.has_value(); }, &Impl::leave_freeze, "took the leader lock"},
       {S::wrote_keys_only, [](Impl& m) { return m.holds_lock_for_keys(); }, &Impl::leave_lock,
        "the keys are in etcd again; our own WAL may be incomplete: letting the lock go"},
-      {S::cannot_serve, [](Impl& m) { return m.cannot_serve(); }, &Impl::step_down, ""},
+      {S::cannot_serve, [](Impl& m) { return m.cannot_serve(); }, &Impl::step_down, "this member cannot serve: letting the lock go"},
       {S::hands_over, [](Impl& m) { return m.tenure.led && m.tenure.planned_stop && (m.stopped() || m.pg().wal_end); }, &Impl::pass_lock,
        "stopped for a switchover"},
       {S::crashed, [](Impl& m) { return m.tenure.crashed || (m.tenure.led && m.stopped() && m.local_ready() && !m.restarting()); }, &Impl::handle_crash,
@@ -37,13 +39,14 @@ std::span<const Core::Impl::Row> Core::Impl::situations(Rows rows) {
   static constexpr Row kOthers[] = {
       {S::superseded, [](Impl& m) { return m.c().leader && m.leader_name() != m.self.name && m.writability.may_write && !m.rules.w11_stop_at_other_owner; },
        &Impl::nothing, "another member owns the leader lock"},
-      {S::lost_key, [](Impl& m) { return m.lost_key(); }, &Impl::stop_without_key, ""},
+      {S::lost_key, [](Impl& m) { return m.lost_key(); }, &Impl::stop_without_key, "the leader key is gone or was rewritten"},
       {S::has_just_taken, [](Impl& m) { return !m.dcs_ready() && m.lease.owns_lock(); }, &Impl::nothing, "took the leader lock"},
       {S::ordered_to_lead, [](Impl& m) { return m.orders.recovery.request && !m.c().leader; }, &Impl::lead_by_order,
        "ordered to lead with the data that is here"},
       {S::frozen, [](Impl& m) { return m.v->freeze_record || m.freeze; }, &Impl::frozen, "frozen: this member acknowledges no write"},
-      {S::etcd_replaced, [](Impl& m) { return m.etcd.reset_at && (!m.c().leader || m.leader_name() == m.self.name); }, &Impl::restore_cluster, ""},
-      {S::no_leader, [](Impl& m) { return !m.c().leader; }, &Impl::no_leader, ""},
+      {S::etcd_replaced, [](Impl& m) { return m.etcd.reset_at && (!m.c().leader || m.leader_name() == m.self.name); }, &Impl::restore_cluster,
+       "etcd was wiped or restored: waiting for the last leader to write the cluster's keys again"},
+      {S::no_leader, [](Impl& m) { return !m.c().leader; }, &Impl::no_leader, "no leader"},
       {S::returns, [](Impl& m) { return m.leader_name() == m.self.name; }, &Impl::try_return, "the lock was mine: returning"},
       {S::follows, [](Impl&) { return true; }, &Impl::follow, "no action. I am ({0}), a secondary, and following a leader ({1})"},
   };
@@ -63,7 +66,7 @@ const Core::Impl::Row& Core::Impl::find_situation() {
 }
 
 void Core::Impl::say(const Row& row) {
-  if (!row.says.empty()) d.state = fmt::format(fmt::runtime(row.says), self.name, leader_name());
+  d.state = fmt::format(fmt::runtime(row.says), self.name, leader_name());
 }
 
 void Core::Impl::say(Situation situation) {
@@ -77,7 +80,7 @@ void Core::Impl::say(Situation situation) {
 void Core::Impl::say_not_allowed_to_lead(Situation situation) {
   const bool between_leaders = situation == Situation::frozen || situation == Situation::no_leader;
   if (!between_leaders || self.tags.may_lead() || !present() || no_cluster() || exiting) return;
-  d.state = fmt::format("following a different leader because I am not allowed to promote{}{}", d.state.empty() ? "" : "; ", d.state);
+  d.state = "following a different leader because I am not allowed to promote; " + d.state;
 }
 
 }  // namespace pgdba::ha

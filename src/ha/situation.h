@@ -16,7 +16,7 @@ enum class Situation {
   // The leader lock is ours.
   leaves_freeze,    // it was a frozen voter until now
   wrote_keys_only,  // the lock was taken to write the keys of a new etcd, not to lead
-  cannot_serve,     // nothing here has become a primary for too long
+  cannot_serve,     // nothing here has become a primary for too long, or its disk hangs
   hands_over,       // our primary was stopped on purpose; the candidate may take the lock
   crashed,          // our primary ended, and nobody had told it to
   restarts,         // our primary was stopped to be started again
@@ -30,9 +30,9 @@ enum class Situation {
   ordered_to_lead,  // a person has chosen this member after etcd lost its data
   frozen,           // a voter between two leaders
   etcd_replaced,    // etcd was wiped or restored: the last leader writes the keys again
-  no_leader,
+  no_leader,        // nobody owns the lock
   returns,          // the lock bears our name, of a life before
-  follows,
+  follows,          // another member owns the lock
 };
 
 }  // namespace pgdba::ha
