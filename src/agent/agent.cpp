@@ -269,7 +269,7 @@ void Agent::render_files() {
   // Without a data directory there is nothing to render yet: a clone or initdb takes the newest inputs.
   if (local_.reading().data != model::DataDir::present || !rendering_.ask()) return;
   std::vector<ha::Action> own;
-  own.push_back({next_own_action_++, ha::ApplyConfig{}, "the parameters changed"});
+  own.push_back({orders_.next_own_action++, ha::ApplyConfig{}, "the parameters changed"});
   log::info("config", "rendering the files again: the parameters changed");
   lanes_.submit(std::move(own));
 }

@@ -129,6 +129,7 @@ class Agent final : public rest::Node {
     std::vector<ha::Request> requests;
     std::map<uint64_t, std::optional<ha::Answer>> answers;  // of those that a REST request waits for
     uint64_t next_id = 1;
+    ha::ActionId next_own_action = kOwnActions;
     bool replaced = false;
   } orders_;
   struct Tally {  // is only shown in the metrics
@@ -142,7 +143,6 @@ class Agent final : public rest::Node {
     std::map<std::string, model::Revision> unreadable;
   } told_;
   std::optional<PlannedRestart> planned_;
-  ha::ActionId next_own_action_ = kOwnActions;
   Rendering rendering_;
   model::Revision config_shown_ = 0;  // PostgreSQL has the parameters of this revision, and the last reading what it makes of them
   std::optional<int> exit_code_;

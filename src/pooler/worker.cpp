@@ -93,14 +93,14 @@ void Worker::stop(std::string farewell) {
     core_.close_all_clients({.text = farewell});
     log::flush();
     let_held_go(true);
-    stopping_ = true;
+    mailbox_.stopping = true;
   });
 }
 
 void Worker::post(std::function<void()> work) {
   {
-    std::lock_guard lock(mutex_);
-    posted_.push_back(std::move(work));
+    std::lock_guard lock(mailbox_.mutex);
+    mailbox_.posted.push_back(std::move(work));
   }
   const uint64_t one = 1;
   [[maybe_unused]] const ssize_t written = ::write(wakeup_, &one, sizeof one);
@@ -111,8 +111,8 @@ void Worker::run_posted() {
   [[maybe_unused]] const ssize_t got = ::read(wakeup_, &count, sizeof count);
   std::vector<std::function<void()>> work;
   {
-    std::lock_guard lock(mutex_);
-    work.swap(posted_);
+    std::lock_guard lock(mailbox_.mutex);
+    work.swap(mailbox_.posted);
   }
   for (const auto& each : work) each();
 }
@@ -204,9 +204,9 @@ void Worker::gone(Socket& socket, std::string_view why) {
   pool::Conn* conn = socket.conn;
   socket.broken = true;
   if (conn == nullptr) {
-    if (auto cancelled = cancels_.find(&socket); cancelled != cancels_.end()) {
+    if (auto cancelled = cancelling_.requests.find(&socket); cancelled != cancelling_.requests.end()) {
       const Cancel cancel = cancelled->second;  // a copy: what follows may begin another one
-      cancels_.erase(cancelled);
+      cancelling_.requests.erase(cancelled);
       if (cancel.peer != 0) {
         limits_.peers.give(cancel.peer, cancel.sent);
         core_.peer_cancelled(cancel.id);
@@ -296,9 +296,9 @@ void Worker::close(pool::Conn& conn) {
     console_->closed(*this, static_cast<pool::Client&>(conn));
   }
   if (conn.is_client && static_cast<pool::Client&>(conn).own) {
-    if (auto proxy = proxies_.find(&conn); proxy != proxies_.end()) {
+    if (auto proxy = cancelling_.proxies.find(&conn); proxy != cancelling_.proxies.end()) {
       const std::function<void()> ended = std::move(proxy->second);
-      proxies_.erase(proxy);
+      cancelling_.proxies.erase(proxy);
       ended();
     } else {
       directory_.own_closed(static_cast<pool::Client&>(conn));

@@ -199,11 +199,14 @@ class Worker : public pool::Host {
     bool sent = false;
     std::string request;
   };
-  std::unordered_map<Socket*, Cancel> cancels_;          // what the cancellers are for
+  struct Cancelling {
+    std::unordered_map<Socket*, Cancel> requests;  // what the cancellers are for
+    // Clients of our own that stand for a requester of another worker: what to do when they have ended.
+    std::unordered_map<const pool::Conn*, std::function<void()>> proxies;
+  };
+  Cancelling cancelling_;
   void pass_to_peer(uint64_t requester, const wire::CancelKey& key, const conf::PeerEntry& entry);
   bool begin_cancel(const sockaddr_storage& address, unsigned size, const wire::CancelKey& key, Cancel cancel, const Socket* like);
-  // Clients of our own that stand for a requester of another worker: what to do when they have ended.
-  std::unordered_map<const pool::Conn*, std::function<void()>> proxies_;
   std::function<void()> look_;
   struct Accepting {
     std::vector<Socket*> listeners;
@@ -217,9 +220,13 @@ class Worker : public pool::Host {
     size_t left = 0;
   };
   RandomStock random_;
-  std::atomic<bool> stopping_ = false;
-  std::mutex mutex_;
-  std::vector<std::function<void()>> posted_;
+  // What other threads write.
+  struct Mailbox {
+    std::atomic<bool> stopping = false;
+    std::mutex mutex;
+    std::vector<std::function<void()>> posted;
+  };
+  Mailbox mailbox_;
 };
 
 }  // namespace pgdba::pooler

@@ -44,7 +44,7 @@ void Worker::on_canceller(Socket& socket, uint32_t events) {
     if (socket.handshake) negotiate(socket);
     if (socket.dead) return;
     if (before && !socket.handshake) {
-      Cancel& cancel = cancels_[&socket];
+      Cancel& cancel = cancelling_.requests[&socket];
       const pool::Slice slice{cancel.request.data(), cancel.request.size()};
       socket.send({&slice, 1});
       cancel.sent = true;
@@ -71,7 +71,7 @@ bool Worker::begin_cancel(const sockaddr_storage& address, unsigned size, const 
     delete canceller;
     return false;
   }
-  cancels_[canceller] = std::move(cancel);
+  cancelling_.requests[canceller] = std::move(cancel);
   add(*canceller);
   return true;
 }
@@ -87,7 +87,7 @@ bool Worker::cancel_for(pool::Client& requester, const wire::CancelKey& key) {
     colleague->post([other = colleague.get(), key, ended] {
       pool::Client& proxy = other->core_.accept(nullptr);
       proxy.own = true;
-      other->proxies_[&proxy] = ended;
+      other->cancelling_.proxies[&proxy] = ended;
       other->core_.cancel(key, false, &proxy);
     });
   }

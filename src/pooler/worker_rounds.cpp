@@ -27,7 +27,7 @@ int64_t process_cpu_us() {
 void Worker::run() {
   std::array<epoll_event, 256> events{};
   int64_t next_tick = 0;
-  while (!stopping_) {
+  while (!mailbox_.stopping) {
     int64_t wait_us = std::max<int64_t>(0, next_tick - net::boot_now_us());
     for (const Worker* each : on_thread_) {
       if (!each->again_.empty()) wait_us = 0;
@@ -50,7 +50,7 @@ void Worker::run() {
     bool one_stops = false;
     for (Worker* each : on_thread_) {
       each->end_round(ticks);
-      one_stops = one_stops || each->stopping_;
+      one_stops = one_stops || each->mailbox_.stopping;
     }
     if (one_stops)
       dismiss_crew();
