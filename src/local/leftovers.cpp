@@ -15,6 +15,7 @@
 #include "base/text.h"
 #include "local/files.h"
 #include "net/process.h"
+#include "pg/durable.h"
 #include "pg/marks.h"
 
 namespace pgdba::local {
@@ -100,9 +101,9 @@ Result<void> copy_program(const std::string& target) {
     if (n <= 0) return tl::unexpected(errno_error("cannot copy this program to " + temporary));
   }
   ::fchmod(to.get(), 0755);
+  if (::fsync(to.get()) != 0) return tl::unexpected(errno_error("cannot write " + temporary));
   to.reset();
-  if (::rename(temporary.c_str(), target.c_str()) != 0) return tl::unexpected(errno_error("cannot create " + target));
-  return {};
+  return pg::rename_durably(temporary, target);
 }
 
 }  // namespace
