@@ -12,6 +12,7 @@
 #include "net/log.h"
 #include "pg/conninfo.h"
 #include "pg/durable.h"
+#include "pg/replacement.h"
 
 namespace pgdba::agent {
 
@@ -49,6 +50,8 @@ net::ProcessSpec command_of(const conf::ReplicaMethod& method, const pg::Setting
 Backups::Backups(net::Loop& loop, rest::Node& node, LocalPg& local) : loop_(loop), node_(node), local_(local), jobs_(loop, node, local), changed_(loop) {
   local_.replica_methods = [this](const std::string& conn_url) {
     std::vector<net::ProcessSpec> out;
+    if (pg::exists(pg::restored_origin(local_.settings().layout)))
+      out.push_back(jobs_.command(JsonValue().set("job", "clone_origin").set("conn_url", conn_url), JsonValue()));
     for (const conf::ReplicaMethod& method : node_.settings().postgresql.replica_methods) out.push_back(command_of(method, local_.settings(), conn_url));
     if (plan_ && plan_->enabled && plan_->clone) out.push_back(jobs_.command(JsonValue().set("job", "clone"), json_of(*plan_)));
     return out;

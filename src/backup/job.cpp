@@ -45,7 +45,8 @@ Answer carry_out(const wire::JsonValue& given) {
   static const std::map<std::string, Answer (*)(Job&)> kJobs = {
       {"examine", examine_job}, {"mark", mark_job},       {"create", create_job}, {"settle", settle_job},   {"keys", keys_job},   {"catalog", catalog_job},
       {"backup", backup_job},   {"serve", serve_job},     {"flush", flush_job},   {"survey", survey_job},   {"drill", drill_job}, {"drilled", drilled_job},
-      {"clone", clone_job},     {"movable", movable_job}, {"stage", stage_job},   {"discard", discard_job}};
+      {"clone", clone_job},     {"movable", movable_job}, {"stage", stage_job},   {"discard", discard_job},
+      {"origin", origin_job},   {"clone_origin", clone_origin_job}};
   const auto found = kJobs.find(given["order"].text("job"));
   if (found == kJobs.end()) return fail(Errc::denied, fmt::format("this pgdba knows no job '{}'", given["order"].text("job")));
   net::Loop loop;
@@ -76,7 +77,7 @@ pg::HostPort Job::socket() const { return {member.text("socket"), static_cast<ui
 Result<net::Rows> Job::ask(const pg::HostPort& server, std::string sql, Duration patience) {
   net::PgTarget target = pg::target_for(server, login("superuser"), "postgres", "pgdba_backup");
   if (server == socket()) target.sslmode = "disable";
-  target.settings = {{"default_transaction_read_only", "off"}, {"statement_timeout", "0"}};
+  target.settings = pg::unlimited_session_settings(static_cast<int>(member.integer("postgres")));
   return runner.ask(std::move(target), std::move(sql), patience);
 }
 

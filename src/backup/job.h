@@ -65,4 +65,8 @@ Answer movable_job(Job& job);  // whether the data can be kept aside, with room 
 Answer stage_job(Job& job);    // a restored server beside the data, for agent/replacement.h
 Answer discard_job(Job& job);  // what was staged; with `kept`, also the data of before
 
+// job_origin.cpp
+Answer origin_job(Job& job);        // keeps its order: the `label` that the cluster is restored from, and the new timeline's `history`
+Answer clone_origin_job(Job& job);  // that backup into the empty data directory, as a standby of the leader at `conn_url`
+
 }  // namespace pgdba::backup

@@ -12,9 +12,11 @@ namespace {
 tl::unexpected<Error> drill_failed(std::string_view what, const Error& error) { return fail(Errc::invalid, fmt::format("{}: {}", what, error.text)); }
 
 Result<void> check_contents(Job& job, const PrivateServer& server) {
+  std::string options;
+  for (const auto& [name, value] : pg::unlimited_session_settings(static_cast<int>(job.member.integer("postgres")))) options += fmt::format(" -c {}={}", name, value);
   const auto check = [&](std::vector<std::string> argv) {
     argv.insert(argv.end(), {"--host=" + server.socket_dir(), "--port=5432", "--username=" + job.login("superuser").user});
-    return job.runner.run(std::move(argv), kLongWork, {{"PGOPTIONS", "-c default_transaction_read_only=off -c statement_timeout=0"}});
+    return job.runner.run(std::move(argv), kLongWork, {{"PGOPTIONS", options}});
   };
   if (auto read = check({server.program("pg_dumpall"), "--file=/dev/null", "--no-sync"}); !read) return drill_failed("a table cannot be read", read.error());
   say("every table reads to its end");

@@ -83,11 +83,12 @@ Answer stage_job(Job& job) {
   if (!done) return tl::unexpected(done.error());
   wire::JsonValue out;
   if (restored->last_transaction) out.set("last_transaction", format_utc(*restored->last_transaction));
-  return out.set("id", id).set("parameters", restored->parameters);
+  return out.set("id", id).set("parameters", restored->parameters).set("history", restored->history);
 }
 
 Answer discard_job(Job& job) {
   auto done = pg::discard_staged(job.layout);
+  if (done) done = local::remove_tree(pg::restored_origin(job.layout));
   if (done && job.order.boolean("kept")) done = local::remove_tree(pg::kept_data(job.layout));
   return answer_of(done);
 }

@@ -6,6 +6,8 @@
 
 #include "base/text.h"
 #include "local/files.h"
+#include "pg/conninfo.h"
+#include "pg/install.h"
 #include "pg/layout.h"
 
 namespace pgdba::backup {
@@ -14,12 +16,12 @@ namespace {
 
 constexpr uint16_t kPort = 5432;  // only a part of its socket's name
 
-net::PgTarget private_target(const std::string& socket_dir, const std::string& user) {
+net::PgTarget private_target(const std::string& socket_dir, const std::string& user, int major) {
   net::PgTarget target;
   target.host = socket_dir;
   target.port = kPort;
   target.user = user;
-  target.settings = {{"default_transaction_read_only", "off"}, {"statement_timeout", "0"}};
+  target.settings = pg::unlimited_session_settings(major);
   target.application_name = "pgdba_backup";
   target.sslmode = "disable";
   return target;
@@ -50,31 +52,33 @@ PrivateServer::~PrivateServer() {
   (void)local::remove_tree(socket_dir_);
 }
 
-std::vector<std::string> PrivateServer::command() const {
+std::vector<std::string> PrivateServer::command(const Settings& more) const {
   std::vector<std::string> out = {program("postgres"), "-D", data_dir_};
   // On the command line they win over what came with the data.
-  for (const auto& [name, value] : std::initializer_list<std::pair<std::string_view, std::string>>{
-           {"config_file", "/dev/null"}, {"data_directory", data_dir_}, {"hba_file", socket_dir_ + "/hba"}, {"ident_file", socket_dir_ + "/ident"},
-           {"external_pid_file", ""}, {"listen_addresses", ""}, {"unix_socket_directories", socket_dir_}, {"port", std::to_string(kPort)},
-           {"hot_standby", "off"},  // nobody reads before its end, and so its settings may be smaller than its primary's
-           {"max_prepared_transactions", "1000"}, {"archive_mode", "off"}, {"recovery_target_action", "promote"}, {"primary_conninfo", ""},
-           {"synchronous_standby_names", ""}, {"shared_preload_libraries", ""}, {"ssl", "off"}, {"logging_collector", "off"}, {"log_destination", "stderr"},
-           {"log_statement", "none"}, {"log_min_messages", "warning"}, {"lc_messages", "C"}, {"log_timezone", "UTC"}, {"timezone", "UTC"},
-           {"max_logical_replication_workers", "0"},  // a subscription would take rows away from the real cluster
-           {"autovacuum", "off"}}) {
+  Settings settings = {
+      {"config_file", "/dev/null"}, {"data_directory", data_dir_}, {"hba_file", socket_dir_ + "/hba"}, {"ident_file", socket_dir_ + "/ident"},
+      {"external_pid_file", ""}, {"listen_addresses", ""}, {"unix_socket_directories", socket_dir_}, {"port", std::to_string(kPort)},
+      {"hot_standby", "off"},  // nobody reads before its end, and so its settings may be smaller than its primary's
+      {"max_prepared_transactions", "1000"}, {"archive_mode", "off"}, {"recovery_target_action", "promote"}, {"primary_conninfo", ""},
+      {"synchronous_standby_names", ""}, {"shared_preload_libraries", ""}, {"ssl", "off"}, {"logging_collector", "off"}, {"log_destination", "stderr"},
+      {"log_statement", "none"}, {"log_min_messages", "warning"}, {"lc_messages", "C"}, {"log_timezone", "UTC"}, {"timezone", "UTC"},
+      {"max_logical_replication_workers", "0"},  // a subscription would take rows away from the real cluster
+      {"autovacuum", "off"}, {"fsync", "off"}};
+  settings.insert(settings.end(), more.begin(), more.end());
+  for (const auto& [name, value] : settings) {
     out.emplace_back("-c");
     out.push_back(fmt::format("{}={}", name, value));
   }
   return out;
 }
 
-Result<void> PrivateServer::start(Duration patience) {
+Result<void> PrivateServer::launch(const Settings& more) {
   if (auto made = local::make_private_folder(socket_dir_); !made) return made;
   if (auto written = local::write_atomic(socket_dir_ + "/hba", "local all all trust\n"); !written) return written;
   if (auto written = local::write_atomic(socket_dir_ + "/ident", ""); !written) return written;
   net::forget_libpq_environment();
   net::ProcessSpec spec;
-  spec.argv = command();
+  spec.argv = command(more);
   spec.cwd = data_dir_;
   spec.capture_bytes = 4 * 1024 * 1024;
   spec.parent_death_signal = SIGQUIT;  // an immediate shutdown: the directory is thrown away or recovered again
@@ -90,7 +94,27 @@ Result<void> PrivateServer::start(Duration patience) {
     if (!started) return tl::unexpected(std::move(started.error()).context(program("postgres")));
     process_ = std::move(*started);
   }
-  return wait_ready(runner_.loop().after(patience));
+  return {};
+}
+
+Result<void> PrivateServer::start(Duration patience) {
+  return launch({}).and_then([&] { return wait_ready(runner_.loop().after(patience)); });
+}
+
+Result<void> PrivateServer::replay(Settings settings, Duration patience) {
+  settings.insert(settings.end(), {{"recovery_target_action", "shutdown"}, {"recovery_min_apply_delay", "0"}});
+  if (auto launched = launch(settings); !launched) return launched;
+  net::Loop& loop = runner_.loop();
+  for (const BootTime deadline = loop.after(patience); loop.now() < deadline;) {
+    const auto ended = net::run_blocking(loop, wait_for(*process_, loop.after(200ms)), loop.after(2s));
+    const std::string& log = process_->output();
+    if (ended && ended->success() && log.find("shutdown at recovery target") != std::string::npos) return {};
+    // A walreceiver that fails is started again without end. One that is told to end has done its work.
+    const std::string fatal = fatal_lines(log);
+    const bool failed = log.find("FATAL: ") != std::string::npos && fatal.find("administrator command") == std::string::npos;
+    if (ended || failed) return fail(Errc::invalid, "PostgreSQL could not follow the leader: " + fatal);
+  }
+  return fail(Errc::timeout, "the recovery took too long");
 }
 
 Result<void> PrivateServer::wait_ready(BootTime deadline) {
@@ -113,7 +137,7 @@ Result<void> PrivateServer::wait_ready(BootTime deadline) {
 }
 
 Result<net::Rows> PrivateServer::ask(const std::string& sql, Duration patience) {
-  return runner_.ask(private_target(socket_dir_, superuser_), sql, patience);
+  return runner_.ask(private_target(socket_dir_, superuser_, pg::data_dir_major(data_dir_)), sql, patience);
 }
 
 Result<void> PrivateServer::stop() {

@@ -1,10 +1,14 @@
 // PostgreSQL on a restored data directory, for us alone: it finishes the recovery, answers questions, and is gone with this object.
-// It listens on no address, its socket lies in a private folder, and it archives nothing.
+// It listens on no address, its socket lies in a private folder, and it archives nothing. It syncs nothing either: who keeps the data
+// does that once, at the end.
 #pragma once
 
 #include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
 
 #include "backup/runner.h"
 #include "net/pq.h"
@@ -22,6 +26,9 @@ class PrivateServer {
 
   // Until it has recovered to its target and takes connections; invalid with what PostgreSQL said if it does not get there.
   Result<void> start(Duration patience);
+  // In place of start(): as a standby with these settings, which ends by itself at their recovery target. It does not wait for a primary.
+  using Settings = std::vector<std::pair<std::string_view, std::string>>;
+  Result<void> replay(Settings settings, Duration patience);
   Result<net::Rows> ask(const std::string& sql, Duration patience = 30s);
   Result<void> stop();  // as a shutdown that leaves nothing to recover
 
@@ -31,7 +38,8 @@ class PrivateServer {
   [[nodiscard]] std::string program(const std::string& name) const { return bin_dir_ + "/" + name; }
 
  private:
-  [[nodiscard]] std::vector<std::string> command() const;
+  [[nodiscard]] std::vector<std::string> command(const Settings& more) const;
+  Result<void> launch(const Settings& more);
   Result<void> wait_ready(BootTime deadline);
 
   Runner& runner_;

@@ -8,6 +8,8 @@
 #include "base/text.h"
 #include "local/files.h"
 #include "net/password.h"
+#include "pg/durable.h"
+#include "pg/replacement.h"
 
 namespace pgdba::backup {
 
@@ -127,12 +129,15 @@ Result<void> restore_files(Runner& runner, const Repository& repository, const R
 Result<Restored> restore_server(Runner& runner, const Repository& repository, const RestoreOrder& order, const NewHome& home, const Say& say) {
   if (auto done = restore_files(runner, repository, order, say_percent(say, "restored")); !done) return tl::unexpected(done.error());
   say(fmt::format("{} is restored; replaying the WAL behind it", order.label));
+  const pg::FileSystem disk(order.data_dir);
   PrivateServer server(runner, home.bin_dir, order.data_dir, home.socket_dir, home.roles.front().user);
   if (auto started = server.start(kLongWork); !started) {
     if (started.error().text.find("recovery ended before configured recovery target") == std::string::npos) return tl::unexpected(started.error());
     return fail(Errc::not_found, fmt::format("the WAL behind {} does not lead to {}", order.label, describe(order.moment)));
   }
-  Restored out{server.last_transaction(), settings_in(order.data_dir)};
+  const auto timeline = server.ask("SELECT pg_read_file('pg_wal/' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) || '.history') AS history");
+  if (!timeline) return tl::unexpected(timeline.error());
+  Restored out{server.last_transaction(), settings_in(order.data_dir), std::string(timeline->text(0, "history").value_or(""))};
   // They would read from the slots of the cluster that this came from, and skip what lies in between.
   const auto disabled = server.ask("UPDATE pg_subscription SET subenabled = false WHERE subenabled RETURNING subname");
   if (!disabled) return tl::unexpected(disabled.error());
@@ -140,15 +145,25 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
   auto done = set_passwords(server, home.roles);
   if (done && !home.more_sql.empty()) done = server.ask(home.more_sql).map([](const net::Rows&) {});
   if (done) done = server.stop();
+  if (done) done = disk.sync();
   if (done) done = make_ownerless(order.data_dir);
-  const std::string origins = order.data_dir + kOrigins;
-  if (done) done = local::write_atomic(origins, local::read_file(origins).value_or("") + repository.plan.stanza + "\n");
+  if (done) done = note_restored_from(order.data_dir, repository.plan.stanza);
   if (!done) return tl::unexpected(done.error());
   return out;
 }
 
 bool was_restored_from(const std::string& data_dir, const std::string& stanza) {
   return std::ranges::count(split(local::read_file(data_dir + kOrigins).value_or(""), '\n'), stanza) > 0;
+}
+
+Result<void> note_restored_from(const std::string& data_dir, const std::string& stanza) {
+  const std::string origins = data_dir + kOrigins;
+  return local::write_atomic(origins, local::read_file(origins).value_or("") + stanza + "\n");
+}
+
+Result<void> keep_origin(const pg::Layout& layout, const wire::JsonValue& order) {
+  if (auto made = local::make_private_folder(layout.state_dir); !made) return made;
+  return local::write_atomic(pg::restored_origin(layout), wire::format_json_value(order));
 }
 
 int percent_in(std::string_view output) {

@@ -36,11 +36,15 @@ struct NewHome {
 struct Restored {
   std::optional<WallTime> last_transaction;
   wire::JsonValue parameters;  // what its cluster had by `cluster config set`, but for its archive
+  std::string history;         // the history file of the timeline that it has begun
 };
 // From an empty folder to a stopped server that has reached the moment and that nobody owns. not_found: the archive ends before it.
 Result<Restored> restore_server(Runner& runner, const Repository& repository, const RestoreOrder& order, const NewHome& home, const Say& say);
 // This data, or data that it descends from, came out of that stanza. Its WAL would mix with that of the cluster which it came from.
 bool was_restored_from(const std::string& data_dir, const std::string& stanza);
+Result<void> note_restored_from(const std::string& data_dir, const std::string& stanza);
+// For a member that is going to be a replica of the restored data. `order`: that of job.h's origin_job().
+Result<void> keep_origin(const pg::Layout& layout, const wire::JsonValue& order);
 
 // How much of a backup or restore is done, from pgbackrest's output so far: "… (8KB, 43.21%)". 0: it does not say yet.
 int percent_in(std::string_view output);

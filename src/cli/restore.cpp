@@ -2,8 +2,11 @@
 //
 // pgBackRest restores the files into the first node's folder, a private PostgreSQL replays the WAL to the moment and gets the new
 // cluster's passwords, and what is left is a stopped server, which `up` brings in as it does any other (docs/existing-server.md). Until then
-// there is no cluster.json, so a restore that was killed is no cluster, and the next one removes what it left.
+// there is no cluster.json, so a restore that was killed is no cluster, and the next one removes what it left. The other nodes fetch the
+// same backup by themselves (backup/job_origin.cpp).
 #include <fmt/format.h>
+
+#include <ranges>
 
 #include "base/text.h"
 #include "cli/restore_parts.h"
@@ -31,7 +34,11 @@ Result<backup::Restored> make_cluster(Context& context, const Origin& origin, ba
   backup::Runner runner(context.loop, origin.identity);
   auto restored = backup::restore_server(runner, repository, order, home, [&](const std::string& line) { context.terminal.phase(line); });
   if (!restored) return restored;
-  done = local::write_cluster_file(cluster);
+  for (const auto& replica : cluster.nodes | std::views::drop(1)) {
+    if (done) done = local::make_private_folder(cluster.node_folder(replica.name));
+    if (done) done = backup::keep_origin(pg::Layout::beside(cluster.data_dir(replica.name)), origin_order(origin, order, restored->history));
+  }
+  if (done) done = local::write_cluster_file(cluster);
   if (done) done = local::remove_tree(repository.work);
   return done.and_then([&] { return restored; });
 }
@@ -80,6 +87,10 @@ Done restore_as_processes(Context& context, const RestoreOptions& options, const
 }
 
 }  // namespace
+
+wire::JsonValue origin_order(const Origin& origin, const backup::RestoreOrder& order, const std::string& history) {
+  return job("origin", origin.repository).set("label", order.label).set("history", history);
+}
 
 void say_last_transaction(Terminal& terminal, const std::optional<WallTime>& time) {
   terminal.phase(time ? "its last transaction is of " + backup::format_here(*time) : "it has no transaction after the backup's start");

@@ -75,6 +75,10 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
   site.action->before = site.action->look_again(2s);
   if (const auto plan = site.plan; !site.read_config() || plan != site.plan)
     return give_up(Exit::refused, "the settings of the backups have changed meanwhile, or cannot be read; nothing was changed", "the same command again");
+  // A member that does not take this order clones the leader.
+  for (const MemberSight& member : site.action->before.members) {
+    if (member.status && member.name != source.name) (void)site.run(member, origin_order(origin, order, staged->text("history")));
+  }
   const std::string id = staged->text("id");
   const std::vector<std::string> names = site.action->before.names();
   const wire::JsonValue::List members(names.begin(), names.end());

@@ -18,6 +18,8 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
 Done restore_in_containers(Context& context, const RestoreOptions& options, const Origin& origin, const backup::RestoreOrder& order);
 
 // restore.cpp
+// The order by which a member becomes a replica of the restored data from the same backup.
+wire::JsonValue origin_order(const Origin& origin, const backup::RestoreOrder& order, const std::string& history);
 void say_last_transaction(Terminal& terminal, const std::optional<WallTime>& time);
 void take_settings(Context& context, const TargetOptions& cluster, const wire::JsonValue& wanted);
 void say_how_to_fetch(const Terminal& terminal, const std::string& cluster);

@@ -73,7 +73,7 @@ Outcome<void> start_new_etcd(const Machine& machine, Waiting& waiting) {
 Outcome<void> wait_ready(Context& context, const UpPlan& plan, const Machine& machine, Waiting& waiting) {
   Terminal& terminal = context.terminal;
   const ClusterFile& cluster = plan.cluster;
-  if (plan.is_new) {
+  if (plan.etcd_is_new) {
     if (auto done = start_new_etcd(machine, waiting); !done) return done;
   }
   if (auto done = waiting.etcd(); !done) return done;
@@ -82,8 +82,9 @@ Outcome<void> wait_ready(Context& context, const UpPlan& plan, const Machine& ma
     // The node that wins the race makes the database; the others have nothing to do before that.
     if (auto done = waiting.first_node(cluster.nodes.front().name); !done) return done;
     terminal.phase(fmt::format("{} makes the database", cluster.nodes.front().name));
-    if (auto done = local::write_specs(cluster, machine.names()); !done)
-      return tl::unexpected(as_failure(done.error()));
+  }
+  if (plan.etcd_is_new) {
+    if (auto done = local::write_specs(cluster, machine.names()); !done) return tl::unexpected(as_failure(done.error()));
   }
   return wait_serving(terminal, waiting, cluster);
 }
@@ -116,7 +117,7 @@ Outcome<void> write_cluster(Context& context, const UpOptions& options, const Up
   if (options.monitoring) tell_pooler(machine);
   if (auto parted = part_tablespaces(context.terminal, machine); !parted) return tl::unexpected(parted.error());
   std::vector<std::string> first = {cluster.etcd.front().name, cluster.nodes.front().name};
-  if (auto done = local::write_specs(cluster, plan.is_new ? first : machine.names()); !done) {
+  if (auto done = local::write_specs(cluster, plan.etcd_is_new ? first : machine.names()); !done) {
     return tl::unexpected(as_failure(done.error()));
   }
   return {};

@@ -200,7 +200,7 @@ Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const 
     if (options.monitoring) {
       if (auto good = plan_monitoring(context, *made); !good) return tl::unexpected(good.error());
     }
-    return UpPlan{std::move(*made), true};
+    return UpPlan{std::move(*made), true, true};
   }
   if (found->name != options.name) {
     return give_up(Exit::refused, fmt::format("{} holds cluster {}, not {}", root, found->name, options.name),
@@ -221,7 +221,8 @@ Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const 
   if (options.monitoring) {
     if (auto good = plan_monitoring(context, *found); !good) return tl::unexpected(good.error());
   }
-  return UpPlan{std::move(*found), false};
+  const bool never_ran = std::ranges::none_of(found->etcd, [&](const auto& member) { return local::exists(found->etcd_data(member.name)); });
+  return UpPlan{std::move(*found), false, never_ran};
 }
 
 }  // namespace pgdba::cli

@@ -23,6 +23,7 @@ bool folder_is_free(const std::string& root);
 struct UpPlan {
   local::ClusterFile cluster;
   bool is_new = false;
+  bool etcd_is_new = false;  // also of a cluster that a restore has made
 };
 // The cluster that is in this folder, if the options agree with it, or a plan for a new one.
 Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const std::string& root,

@@ -133,13 +133,17 @@ net::PgTarget target_for(const HostPort& at, const Login& login, std::string dat
   return target;
 }
 
-std::vector<std::pair<std::string, std::string>> own_session_settings(int major) {
+std::vector<std::pair<std::string, std::string>> unlimited_session_settings(int major) {
   std::vector<std::pair<std::string, std::string>> out = {
-      {"synchronous_commit", "local"}, {"statement_timeout", "0"},         {"lock_timeout", "0"},
-      {"search_path", "pg_catalog"},   {"client_min_messages", "warning"}, {"default_transaction_read_only", "off"},
-      {"idle_in_transaction_session_timeout", "0"}};
+      {"statement_timeout", "0"}, {"lock_timeout", "0"}, {"default_transaction_read_only", "off"}, {"idle_in_transaction_session_timeout", "0"}};
   if (major >= 14) out.emplace_back("idle_session_timeout", "0");
   if (major >= 17) out.emplace_back("transaction_timeout", "0");
+  return out;
+}
+
+std::vector<std::pair<std::string, std::string>> own_session_settings(int major) {
+  auto out = unlimited_session_settings(major);
+  out.insert(out.end(), {{"synchronous_commit", "local"}, {"search_path", "pg_catalog"}, {"client_min_messages", "warning"}});
   return out;
 }
 

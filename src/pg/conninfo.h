@@ -40,8 +40,9 @@ Result<void> usable_passfile(const std::string& path);
 
 net::PgTarget target_for(const HostPort& at, const Login& login, std::string database, std::string application_name);
 
-// Of the agent's sessions: its own statements never wait for standbys, and nothing that an operator has set for this role
-// or for the whole server may bend or end them. `major` of the server.
+// No limit that an operator has set for the role or for the whole server ends such a session. `major` of the server.
+std::vector<std::pair<std::string, std::string>> unlimited_session_settings(int major);
+// Of the agent's sessions: also, their statements never wait for standbys, and mean the same on each server.
 std::vector<std::pair<std::string, std::string>> own_session_settings(int major);
 
 }  // namespace pgdba::pg

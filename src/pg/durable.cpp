@@ -101,6 +101,17 @@ Result<void> rename_durably(const std::string& from, const std::string& to) {
   return fsync_folder(folder_of(to));
 }
 
+FileSystem::FileSystem(const std::string& folder) : fd_(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC)), folder_(folder) {}
+
+FileSystem::~FileSystem() {
+  if (fd_ >= 0) ::close(fd_);
+}
+
+Result<void> FileSystem::sync() const {
+  if (fd_ >= 0 && ::syncfs(fd_) == 0) return {};
+  return fail(Errc::unavailable, fmt::format("cannot sync {}: {}", folder_, std::strerror(errno)));
+}
+
 Result<std::string> read_file(const std::string& path, size_t limit) {
   File file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!file) return system_error("open", path);

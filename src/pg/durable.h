@@ -29,6 +29,21 @@ Result<void> remove_durably(const std::string& path);  // gone already: done
 Result<void> fsync_folder(const std::string& path);
 Result<void> rename_durably(const std::string& from, const std::string& to);
 
+// PostgreSQL's programs sync each of a thousand files by itself; one syncfs() does the same in a fraction of the time.
+// Opened before the work begins, so that an error in writing back is reported here whenever it happened.
+class FileSystem {
+ public:
+  explicit FileSystem(const std::string& folder);
+  ~FileSystem();
+  FileSystem(const FileSystem&) = delete;
+  FileSystem& operator=(const FileSystem&) = delete;
+  Result<void> sync() const;
+
+ private:
+  int fd_;
+  std::string folder_;
+};
+
 bool exists(const std::string& path);
 // not_found: there is no such file.
 Result<std::string> read_file(const std::string& path, size_t limit = 16 << 20);

@@ -1,13 +1,10 @@
 // init_db, clone, rewind, wipe: jobs on a stopped data directory; see actions.h.
 #include <fmt/format.h>
-#include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <cerrno>
 #include <charconv>
-#include <cstring>
 #include <filesystem>
 
 #include "base/text.h"
@@ -134,26 +131,6 @@ Task<Result<void>> run_job(net::Loop& loop, net::ProcessSpec spec, BootTime dead
   if (output != nullptr) *output = std::move(ran->output);
   co_return Result<void>{};
 }
-
-// initdb and pg_basebackup sync each of a thousand files by itself; one syncfs() does the same in a fraction of the time.
-// Opened before the job begins, so that an error in writing back is reported here whenever it happened.
-class FileSystem {
- public:
-  explicit FileSystem(const std::string& folder) : fd_(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC)), folder_(folder) {}
-  ~FileSystem() {
-    if (fd_ >= 0) ::close(fd_);
-  }
-  FileSystem(const FileSystem&) = delete;
-  FileSystem& operator=(const FileSystem&) = delete;
-  Result<void> sync() const {
-    if (fd_ >= 0 && ::syncfs(fd_) == 0) return {};
-    return fail(Errc::unavailable, fmt::format("cannot sync {}: {}", folder_, std::strerror(errno)));
-  }
-
- private:
-  int fd_;
-  std::string folder_;
-};
 
 bool reaches_elsewhere(const Layout& layout) {
   std::error_code ignored;

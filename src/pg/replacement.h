@@ -13,6 +13,8 @@ namespace pgdba::pg {
 
 inline std::string staged_data(const Layout& layout, const std::string& id) { return layout.in_state("backup.staged." + id); }
 inline std::string kept_data(const Layout& layout) { return layout.in_state("backup.before"); }  // a folder for each restore
+// While this file is there, the member's next clone comes from the backup that it names.
+inline std::string restored_origin(const Layout& layout) { return layout.in_state("backup.origin"); }
 
 // Afterwards the member is a new one: with the data staged under `id` if it is the `source`, else with none.
 Result<void> replace_data(const Layout& layout, const std::string& id, bool source);

@@ -28,6 +28,11 @@ def single(make_cluster, **options):
     return cluster
 
 
+def from_backup(cluster, name):
+    """The members that say so in their logs."""
+    return set(re.findall(r"^(\S+) +\| .*this replica was made from a backup", cluster.run("logs", "--name", name, "-n", "5000").out, re.M))
+
+
 def test_refusals_change_nothing(cluster):
     """The first of this file: it wants a cluster without backups."""
     before = cluster.run("cluster", "config", "show", "--name", cluster.name).out
@@ -66,6 +71,9 @@ def test_comes_back_as_it_was_between_two_writes_with_a_failover_in_between(clus
         assert restored.sql(WORDS)[0] == "before the failover, wanted"
         assert re.search(r"as it was at .* \+0545 .*its last transaction is of [^\n]* \+0545", restored.result.err, re.S)
         assert restored.sql("show archive_mode")[0] == "off"
+        assert from_backup(cluster, restored.name) == {"pg-replica-1", "pg-replica-2"}
+        assert not glob.glob(f"{restored.folder}/*/data.pgdba/backup.origin"), "the keys of the old repository do not stay"
+        assert "pending" not in cluster.run("status", "--name", restored.name).out.lower()
         restored.sql("insert into known values ('new')")
         cluster.run("kill", "pg-primary", "--name", restored.name)
         assert restored.sql(WORDS)[0] == "before the failover, wanted, new", "the restored cluster fails over"
@@ -87,6 +95,7 @@ def test_in_place_all_members_follow_also_one_that_was_away(cluster):
     cluster.wait_healthy()
     for node in cluster.nodes.values():
         wait_until(f"{node.name} has both rows", 20, lambda: node.sql("select sum(id) from orders")[0] == "3")
+    assert len(from_backup(cluster, cluster.name) - {away.name}) == 1, "the replica that was there came from the repository"
     after = listed(cluster)
     assert after["other_stanzas"] == [stanza] and len(after["backups"]) == 1, "it archives into a place of its own"
     assert "pgdba/restore" not in cluster.etcdctl("get", "--prefix", "/service/", "--keys-only")
