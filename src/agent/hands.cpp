@@ -169,8 +169,8 @@ Task<ha::Completion> AgentHands::probe(ha::Body body) {
     std::function<Result<void>()> write = [layout = it_.local.settings().layout, record = keep->record] { return write_cluster_record(layout, record); };
     auto kept = co_await it_.loop.offload<Result<void>>(std::move(write));
     if (!kept) co_return broken(kept.error(), false);
-  } else if (std::holds_alternative<ha::Checkpoint>(body)) {
-    if (auto done = co_await it_.local.checkpoint(); !done) co_return broken(done.error(), false);
+  } else if (const auto* checkpoint = std::get_if<ha::Checkpoint>(&body)) {
+    if (auto done = co_await it_.local.checkpoint(checkpoint->before_hand_over); !done) co_return broken(done.error(), false);
   } else {
     co_return broken(Error{Errc::bug, "no action of the probe lane"}, false);
   }

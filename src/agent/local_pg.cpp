@@ -211,7 +211,10 @@ ha::GuardianPage LocalPg::page() const {
   return page;
 }
 
-Task<Result<void>> LocalPg::checkpoint() { co_return co_await server_.checkpoint(loop_.after(kSlow)); }
+Task<Result<void>> LocalPg::checkpoint(bool before_hand_over) {
+  if (before_hand_over) (void)co_await pg::begin_segment(server_, loop_.after(kReading));  // without it the hand-over is only slower
+  co_return co_await server_.checkpoint(loop_.after(kSlow));
+}
 
 Task<Result<ha::UpstreamHistory>> LocalPg::fetch_history(std::string from, std::string conn_url, Lsn next, BootTime deadline) {
   ha::UpstreamHistory history;

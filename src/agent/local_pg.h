@@ -49,7 +49,7 @@ class LocalPg {
   // Files rendered again from what is in force on disk, after set_inputs(); reloads where a server runs.
   Task<ha::Completion> render_again();
   // Of the probe lane: beside whatever the local lane does.
-  Task<Result<void>> checkpoint();
+  Task<Result<void>> checkpoint(bool before_hand_over);
   Task<Result<ha::UpstreamHistory>> fetch_history(std::string from, std::string conn_url, Lsn next, BootTime deadline);
   Task<Result<void>> tend_logical_slots(ha::TendLogicalSlots wanted);
 

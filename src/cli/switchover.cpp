@@ -188,6 +188,8 @@ Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& op
                    wants_name ? fmt::format("pgdba cluster switchover{} --candidate MEMBER", action.target.flag()) : action.status_command());
   }
   bool unsure = !answer || answer->status >= 500;
+  // Questions to the members would take the processor from a promotion on this machine.
+  if (probe && !unsure) probe->wait_acknowledged(2, 1s);
   // The member's word is not the effect: a running primary with the lock is.
   auto after = action.wait_until(
       [&](const Sight& sight) {

@@ -41,7 +41,7 @@ bool Core::Impl::hand_over_to_leave() {
     return true;
   }
   if (!draining.checkpointed && now < orders.shutdown->since + waits::kCheckpointBeforeLeaving) {
-    if (!under_way<Checkpoint>()) emit(Checkpoint{}, "before handing over, while traffic flows");
+    if (!under_way<Checkpoint>()) emit(Checkpoint{.before_hand_over = true}, "before handing over, while traffic flows");
     lead();
     return true;
   }
@@ -233,7 +233,7 @@ bool Core::Impl::switchover_duty() {
     return false;
   }
   if (!draining.checkpointed) {
-    if (!under_way<Checkpoint>()) emit(Checkpoint{}, "before the switchover, while traffic flows");
+    if (!under_way<Checkpoint>()) emit(Checkpoint{.before_hand_over = true}, "before the switchover, while traffic flows");
     return false;
   }
   begin_switchover(candidate, true);

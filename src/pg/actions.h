@@ -54,6 +54,8 @@ Task<Result<void>> ensure_pooler_auth(Server& server, BootTime deadline);
 Task<Result<bool>> probe_sync(Server& server, BootTime deadline);
 // WriteWal: a small record, flushed here, waiting for nobody.
 Task<Result<void>> write_wal(Server& server, BootTime deadline);
+// Leaves a WAL segment that is well filled, and waits until the standbys have begun the next one. On a connection of its own.
+Task<Result<void>> begin_segment(Server& server, BootTime deadline);
 // EndWalsender. A pid that is no walsender (any more) is left alone: done.
 Task<Result<void>> end_walsender(Server& server, int pid, BootTime deadline);
 

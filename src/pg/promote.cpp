@@ -31,8 +31,21 @@ Task<Result<void>> Server::end_sessions_that_would_not_wait(BootTime deadline) {
   co_return fail(Errc::timeout, "not promoted: sessions whose commits would not wait for a standby do not end");
 }
 
+// The question is a small one: it competes with the promotion for the processor.
+Task<Result<void>> Server::leave_recovery(BootTime deadline) {
+  auto asked = co_await query("SELECT pg_promote(false)", {}, deadline);
+  if (!asked) co_return tl::unexpected(std::move(asked.error()).context("while promoting"));
+  open_probe_session();
+  while (loop_.now() < deadline) {
+    co_await loop_.sleep_for(2ms);
+    auto state = co_await query("SELECT pg_is_in_recovery()", {}, deadline);
+    if (!state) co_return tl::unexpected(std::move(state.error()).context("while promoting"));
+    if (state->text(0, 0).value_or("") == "f") co_return Result<void>{};
+  }
+  co_return fail(Errc::timeout, "PostgreSQL is still in recovery");
+}
+
 Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, BootTime deadline) {
-  bool asked = false;
   const BootTime patience = std::min(deadline, loop_.after(2s));
   std::vector<std::optional<std::string>> wanted;
   wanted.emplace_back(format_ha_config(loaded));
@@ -50,9 +63,9 @@ Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, Bo
     if (!state) co_return tl::unexpected(std::move(state.error()).context("while promoting"));
     if (state->text(0, 0).value_or("") == "f") co_return Result<void>{};
     const bool in_force = state->text(0, 1).value_or("") == "t";
-    if (!asked && in_force && timeline != 0 && state->integer(0, "newest").value_or(0) >= timeline)
+    if (in_force && timeline != 0 && state->integer(0, "newest").value_or(0) >= timeline)
       co_return fail(Errc::conflict, fmt::format("not promoted: timeline {} has begun elsewhere", state->integer(0, "newest").value_or(0)));
-    if (!asked && in_force) {
+    if (in_force) {
       if (loaded.sync_names.kind != model::SyncNames::Kind::none) {
         if (auto ended = co_await end_sessions_that_would_not_wait(deadline); !ended) co_return ended;
       }
@@ -64,14 +77,10 @@ Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, Bo
         return clear_initdb(layout);
       };
       if (auto cleared = co_await on_files(written); !cleared) co_return cleared;
-      auto promoted = co_await query("SELECT pg_promote(false)", {}, deadline);
-      if (!promoted) co_return tl::unexpected(std::move(promoted.error()).context("while promoting"));
-      asked = true;
-      open_probe_session();
+      co_return co_await leave_recovery(deadline);
     }
-    if (!asked && loop_.now() >= patience) co_return fail(Errc::timeout, "not promoted: PostgreSQL has not loaded its configuration as a primary");
-    if (loop_.now() >= deadline) co_return fail(Errc::timeout, "PostgreSQL is still in recovery");
-    co_await loop_.sleep_for(asked ? 5ms : 2ms);
+    if (loop_.now() >= patience) co_return fail(Errc::timeout, "not promoted: PostgreSQL has not loaded its configuration as a primary");
+    co_await loop_.sleep_for(2ms);
   }
 }
 

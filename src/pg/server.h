@@ -145,6 +145,7 @@ class Server {
  private:
   Task<Result<void>> connected(BootTime deadline);
   void open_probe_session();
+  Task<Result<void>> leave_recovery(BootTime deadline);
   Task<Result<void>> end_sessions_that_would_not_wait(BootTime deadline);
   Task<Result<void>> check_inputs(BootTime deadline);
   Task<StartSettings> settings_to_start_with(bool as_primary, BootTime deadline);

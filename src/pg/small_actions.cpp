@@ -67,6 +67,26 @@ Task<Result<void>> write_wal(Server& server, BootTime deadline) {
   co_return Result<void>{};
 }
 
+Task<Result<void>> begin_segment(Server& server, BootTime deadline) {
+  net::PgConnection db(server.loop());
+  if (auto open = co_await db.connect(server.local_target("pgdba"), deadline); !open) co_return open;
+  // The rest of the segment is streamed as zeros, which pays from a quarter on. A server that archives switches at its shutdown anyway.
+  auto left = co_await db.query(
+      "SELECT pg_switch_wal() FROM pg_walfile_name_offset(pg_current_wal_lsn()) "
+      "WHERE file_offset > pg_size_bytes(current_setting('wal_segment_size')) / 4 AND current_setting('archive_mode') = 'off'", {}, deadline);
+  if (!left) co_return tl::unexpected(std::move(left.error()));
+  if (left->empty()) co_return Result<void>{};
+  auto begun = co_await db.query("SELECT pg_logical_emit_message(true, 'pgdba', '')", {}, deadline);
+  if (!begun) co_return tl::unexpected(std::move(begun.error()));
+  const std::string first(begun->text(0, 0).value_or(""));
+  for (;;) {
+    auto behind = co_await db.query("SELECT pid FROM pg_stat_replication WHERE state = 'streaming' AND flush_lsn < $1::pg_lsn", with(first), deadline);
+    if (!behind) co_return tl::unexpected(std::move(behind.error()));
+    if (behind->empty()) co_return Result<void>{};
+    co_await server.loop().sleep_for(10ms);
+  }
+}
+
 Task<Result<void>> end_walsender(Server& server, int pid, BootTime deadline) {
   auto done = co_await server.query(
       "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = $1::int AND backend_type = 'walsender'",

@@ -271,8 +271,8 @@ bool Core::too_early(const Pool& pool) const {
   return now_ - pool.failure->at < retry.count();
 }
 
-// As many connections at once as there are clients without one, up to a cap, within all limits. Where no cluster moves, the first one
-// goes alone: a wrong password is tried once, and not by everybody who waits.
+// As many connections at once as there are clients without one, up to a cap, within all limits. The first one goes alone: a wrong
+// password is tried once and not by everybody who waits, and a member that is being promoted has other work than logins.
 void Core::open_servers(Pool& pool, bool may_ask) {
   if (!pool.replicas.empty()) open_replication(pool);
   if (!may_lend(pool) || (pool.waiting.empty() && pool.newcomers.empty())) return;
@@ -282,7 +282,7 @@ void Core::open_servers(Pool& pool, bool may_ask) {
   // who waits.
   const int size = pool_size(pool);
   if (size > 0 && (pool.share == nullptr ? pool.servers : pool.share->servers.load()) >= size) return open_reserve(pool, size);
-  const bool first = pool.database->route == Route::fixed && pool.servers == pool.connecting;
+  const bool first = pool.servers == pool.connecting;
   int at_once = pool.failure || first ? 1 : settings_.connects_at_once;
   // A server that is busy comes back in a moment.
   int wanted = -static_cast<int>(pool.busy.size());

@@ -106,6 +106,20 @@ TEST_F(Cluster, CloneAndFollow) {
   ASSERT_TRUE(b_.streams_from(a_));
 }
 
+TEST_F(Cluster, LeavesOnlyASegmentThatIsWellFilled) {
+  ASSERT_TRUE(b_.clone_from(a_));
+  ASSERT_TRUE(b_.streams_from(a_));
+  const std::string segment = "select pg_walfile_name(pg_current_wal_insert_lsn())";
+  a_.ask("select pg_switch_wal()");
+  const std::string first = a_.ask(segment);
+  ASSERT_TRUE(a_.ok(a_.run(begin_segment(*a_.server, a_.in(10s)))));
+  EXPECT_EQ(a_.ask(segment), first);
+  a_.ask("select pg_logical_emit_message(true, 'test', repeat('x', 5000000))");
+  ASSERT_TRUE(a_.ok(a_.run(begin_segment(*a_.server, a_.in(10s)))));
+  EXPECT_GT(a_.ask(segment), first);
+  EXPECT_EQ(a_.ask("select pg_walfile_name(flush_lsn) from pg_stat_replication"), a_.ask(segment));
+}
+
 // E4: right after its start a standby understates what it has acknowledged; it has no position until its WAL is read.
 TEST_F(Cluster, NoPositionBeforeLocalWalIsExhausted) {
   ASSERT_TRUE(b_.clone_from(a_));
