@@ -68,6 +68,7 @@ struct RelayWorld {
       if (!peer.fresh) continue;
       peer.fresh = false;
       servers[&peer] = std::make_unique<FakePostgres>();
+      for (int done = 0; done < migrations; ++done) servers[&peer]->migrate();
       if (peer.conn == nullptr) continue;
       auto& server = static_cast<Server&>(*peer.conn);
       core->server_connected(server);
@@ -88,6 +89,7 @@ struct RelayWorld {
                                                  "copy", "set CET", "unparsable", "set path a", "create temp table t", "drop table t", "reset path"};
     std::string text(texts[(how >> 2) % std::size(texts)]);
     if (side.has_options && text == "reset path") text = "one";
+    if (text == "three" && what % 20 != 2 && !name.empty()) text = FakePostgres::kWholeRow;
     std::string bytes;
     switch (what % 20) {
       case 0: wire::append_query(bytes, tag); break;
@@ -130,7 +132,8 @@ struct RelayWorld {
     const std::string texts[] = {"set role clerk", "set role " + tag, "reset role", config, "reset app.x", "reset path", "reset all",
                                  "begin", "savepoint s", "rollback to s", "commit", lock, "select pg_advisory_unlock_all()",
                                  "listen n", "unlisten *", "declare c cursor with hold", "close c",
-                                 "prepare p as " + config, "prepare p as " + lock, "execute p", "discard temp", "discard all"};
+                                 "prepare p as " + config, "prepare p as " + lock, "execute p", "discard temp", "discard all",
+                                 "set session authorization " + tag, "reset session authorization"};
     const std::string& text = texts[what % std::size(texts)];
     const bool pauses = side.has_options && (text.starts_with("reset") || text == "discard all");
     std::string bytes;
@@ -223,6 +226,16 @@ struct RelayWorld {
     }
   }
 
+  // A third party alters a table, at a moment that is the same one for the shadows: between transactions, with nothing under way.
+  void migrate() {
+    settle();
+    const auto rests = [](Side& side) { return side.over || (side.unsent.empty() && side.shadow.at_rest() && side.peer->out == side.shadow.out()); };
+    if (!std::ranges::all_of(clients, rests)) return;
+    ++migrations;
+    for (Side& side : clients) side.shadow.migrate();
+    for (auto& [peer, server] : servers) server->migrate();
+  }
+
   void step(uint8_t command, uint8_t argument) {
     Side& side = clients[command & 1];
     switch (command >> 1 & 15) {
@@ -238,7 +251,10 @@ struct RelayWorld {
       case 9:
         if (Peer* peer = server_at(command & 1)) serve(*peer, (command >> 5) == 0 ? 1U + argument : 100'000);
         break;
-      case 10: connect_all(); break;
+      case 10:
+        connect_all();
+        if (argument < 32 && settings.refresh_statements) migrate();
+        break;
       case 11:
         core->set_now(core->now() + argument * 1000);
         core->tick();
@@ -319,6 +335,7 @@ struct RelayWorld {
   std::array<Side, 2> clients;
   std::map<Peer*, std::unique_ptr<FakePostgres>> servers;
   size_t moved_bytes = 0;
+  int migrations = 0;
   bool honest = false;  // nobody is read who is not to be read
 };
 

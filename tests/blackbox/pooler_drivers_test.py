@@ -35,6 +35,8 @@ grant all on schema "we ird,Schema {0}" to "clerk {0}";
 # Servers take turns, so that no transaction finds its client's last one by chance. Where both copies keep theirs for a while, a third is for the rest.
 SETTINGS = {"pool_mode": "transaction", "default_pool_size": 2, "min_pool_size": 2, "reserve_pool_size": 1, "reserve_pool_timeout": 0.1,
             "max_pinned_servers": 2, "server_round_robin": 1}
+# The reserve is for the parts in which a client keeps a server while it waits for another client.
+ONE_SERVER = {"default_pool_size": 1, "min_pool_size": 1, "reserve_pool_size": 2}
 
 
 def need(program, packages):
@@ -156,11 +158,12 @@ def programs(postgres):
         kill_everything_below(folder)
 
 
-@pytest.fixture(params=[1, 2], ids=["one worker", "two workers"])
+@pytest.fixture(params=[pytest.param({"workers": 1}, id="one worker"), pytest.param({"workers": 2}, id="two workers"),
+                        pytest.param(ONE_SERVER, id="one server", marks=pytest.mark.long)])
 def pooler(postgres, request):
     """One for each test: what a program leaves behind in a server must not be the next one's failure."""
     with open_folder() as folder:
-        started = Pooler(folder, {"*": f"host=127.0.0.1 port={postgres.port}"}, workers=request.param, **SETTINGS).start()
+        started = Pooler(folder, {"*": f"host=127.0.0.1 port={postgres.port}"}, **{**SETTINGS, **request.param}).start()
         yield started
         assert started.running(), started.logged()
         started.stop()

@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 import os
 import re
+import select
 import signal
 import subprocess
 import threading
@@ -288,6 +289,24 @@ def test_idle_clients_notice_nothing(cluster):
     finally:
         for session in sessions:
             session.close()
+
+
+@pytest.mark.parametrize("planned", [True, False])
+def test_a_listener_is_told_that_it_listens_no_more(cluster, planned):
+    """It sends nothing, so without the error it would wait for ever."""
+    with psycopg.connect(cluster.pooled().conninfo(), autocommit=True) as listener:
+        listener.execute("listen news")
+        if planned:
+            switch_over(cluster)
+        else:
+            cluster.primary().postmaster().kill()
+        told = []
+        listener.add_notice_handler(lambda notice: told.append(notice.sqlstate))
+        assert select.select([listener.fileno()], [], [], 30)[0]
+        with pytest.raises(psycopg.OperationalError) as ended:
+            listener.execute("select 1")
+        assert {*told, ended.value.sqlstate} & {"57P01", "08006"}, ended.value
+    cluster.wait_healthy()
 
 
 def test_prepared_statements_survive_a_switchover(cluster):

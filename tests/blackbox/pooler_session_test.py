@@ -255,6 +255,19 @@ def test_a_role_stays_with_its_client_and_is_refused_when_it_has_gone(pooler, po
             postgres.sql("alter role former rename to clerk")
 
 
+def test_a_role_that_was_revoked_is_refused_before_the_statement_runs(pooler, postgres):
+    postgres.sql("grant clerk to ann")
+    postgres.sql("create table of_ann (id int); alter table of_ann owner to ann", "test")
+    made = pooler()
+    with made.connect(autocommit=True, user="ann") as a, made.connect(autocommit=True, user="ann") as b:
+        a.execute("set role clerk")
+        assert value(b, "select current_user") == "ann"
+        postgres.sql("revoke clerk from ann")
+        with pytest.raises(psycopg.OperationalError, match='permission denied to set role "clerk"'):
+            a.execute("insert into of_ann values (1)")
+        assert value(b, "select count(*) from of_ann") == 0
+
+
 @pytest.mark.parametrize("workers", [1, 2])
 def test_what_cannot_move_keeps_its_server(pooler, workers):
     made = pooler(default_pool_size=3, workers=workers)

@@ -2,7 +2,7 @@
 // until Sync, COPY, and what a session has of its own. What a statement's text says decides: "bad…" fails, "begin", "commit",
 // "rollback", "copy", "deallocate", "set ZONE", those of run_own() and run_prepared(), and anything else is answered by one row
 // that holds the text and all that the session has, so that one sees whose answer it is. What a transaction or savepoint has
-// made goes with its rollback, but for locks and PREPARE.
+// made goes with its rollback, but for locks and PREPARE. The columns of kWholeRow change with each migrate().
 //
 // Header only: the fuzzer uses it, too. Whatever it is sent must be well-formed; broken() says what was not.
 #pragma once
@@ -21,6 +21,9 @@ namespace pgdba::pool::testing {
 
 class FakePostgres {
  public:
+  static constexpr std::string_view kWholeRow = "select * from wide";
+  void migrate() { ++schema_; }
+
   // Takes the bytes; what it answers is appended to out().
   void input(std::string_view bytes) {
     in_.append(bytes);
@@ -82,6 +85,7 @@ class FakePostgres {
           return error("42P05", "prepared statement \"" + name + "\" already exists");
         if (text.starts_with("unparsable")) return error("42601", "syntax error in " + text);
         statements_[name] = text;
+        parsed_in_[name] = schema_;
         wire::append_parse_complete(out_);
         return;
       }
@@ -93,6 +97,7 @@ class FakePostgres {
         if (found == statements_.end())
           return error("26000", "prepared statement \"" + std::string(bind->statement) + "\" does not exist");
         if (status_ == 'E' && found->second != "rollback") return error("25P02", "current transaction is aborted");
+        if (is_stale(found->first)) return stale();
         portals_[std::string(bind->portal)] = found->second;
         wire::append_bind_complete(out_);
         return;
@@ -104,8 +109,12 @@ class FakePostgres {
         auto& all = named->kind == 'S' ? statements_ : portals_;
         if (!all.contains(std::string(named->name)))
           return error("26000", "\"" + std::string(named->name) + "\" does not exist");
+        if (named->kind == 'S' && is_stale(std::string(named->name))) return stale();
         if (named->kind == 'S') wire::append_parameter_description(out_, {});
-        wire::append_no_data(out_);
+        if (all.at(std::string(named->name)) != kWholeRow) return void(wire::append_no_data(out_));
+        const std::string column = "of schema " + std::to_string(schema_);
+        const wire::Column columns[] = {{column}};
+        wire::append_row_description(out_, columns);
         return;
       }
       case 'C': {
@@ -136,6 +145,14 @@ class FakePostgres {
       case 'X': closed_ = true; return;
       default: return breaks(std::string("a message of type ") + type);
     }
+  }
+
+  [[nodiscard]] bool is_stale(const std::string& name) const { return statements_.at(name) == kWholeRow && parsed_in_.at(name) != schema_; }
+  void stale() {
+    const size_t begin = out_.size();
+    error("0A000", "cached plan must not change result type");
+    out_.insert(out_.size() - 1, std::string_view("RRevalidateCachedQuery\0", 23));
+    wire::store_u32(out_.data() + begin + 1, static_cast<uint32_t>(out_.size() - begin - 1));
   }
 
   void in_copy(char type, std::string_view body) {
@@ -186,7 +203,7 @@ class FakePostgres {
       wire::append_data_row(out_, values);
     };
     const bool all = text.find("pg_settings") != std::string_view::npos;
-    for (const std::string name : {"path", "role", "app.x"}) {
+    for (const std::string name : {"path", "role", "session_authorization", "app.x"}) {
       if (!(all && name == "path") && text.find("E'" + name + "'") == std::string_view::npos) continue;  // only that one is listed
       const auto found = session_.settings.find(name);
       std::string digits;
@@ -207,7 +224,8 @@ class FakePostgres {
       std::string name = between(one, " ", '=');
       std::erase(name, '"');
       if (one == "RESET ALL") reset_all();
-      else if (one == "RESET ROLE" || one == "SET SESSION AUTHORIZATION DEFAULT") session_.settings.erase("role");
+      else if (one == "RESET ROLE") session_.settings.erase("role");
+      else if (one == "SET SESSION AUTHORIZATION DEFAULT") authorize("");
       else if (one.starts_with("RESET ")) session_.settings.erase(name);
       else if (name == "TimeZone") set_zone(between(one, "=E'", '\''));
       else session_.settings[name] = between(one, "=E'", '\'');
@@ -219,6 +237,11 @@ class FakePostgres {
   void set_zone(const std::string& zone) {
     if (zone != session_.zone) wire::append_parameter_status(out_, "TimeZone", zone);
     session_.zone = zone;
+  }
+  void authorize(const std::string& user) {
+    session_.settings.erase("role");
+    session_.settings.erase("session_authorization");
+    if (!user.empty()) session_.settings["session_authorization"] = user;
   }
   void go_back_to(const Own& own) {
     set_zone(own.zone);
@@ -240,6 +263,8 @@ class FakePostgres {
     static const std::map<std::string, char> ends{{"drop table t", 't'}, {"discard temp", 't'}, {"unlisten *", 'n'}, {"close c", 'c'}};
     if (text.starts_with("set path ") || text.starts_with("set role ")) session_.settings[text.substr(4, 4)] = text.substr(9);
     else if (text.starts_with("select set_config('")) session_.settings[between(text, "('", '\'')] = between(text, ",'", '\'');
+    else if (text.starts_with("set session authorization ")) authorize(text.substr(26));
+    else if (text == "reset session authorization") authorize("");
     else if (text == "reset all") reset_all();
     else if (text.starts_with("reset ")) reset(text.substr(6));
     else if (makes.contains(text)) session_.things.insert(makes.at(text));
@@ -332,6 +357,8 @@ class FakePostgres {
 
   std::string in_, out_, broken_;
   std::map<std::string, std::string> statements_, portals_;
+  std::map<std::string, int> parsed_in_;  // the schema_ of each statement
+  int schema_ = 0;
   std::map<std::string, std::string> startup_;
   std::string prepared_;  // the text of p
   bool lock_ = false;
