@@ -234,7 +234,8 @@ Core::Step Core::rewrite_parse(Client& client, std::string_view message, size_t 
     return Step::taken;
   }
   // "already exists" has to come from PostgreSQL, since it also ends a transaction: prepare the same one twice there.
-  const StatementRef existing = *taken;
+  // An outdated one may be on the server without being on its list, so the one that has replaced it serves for that.
+  const StatementRef existing = (*taken)->outdated ? statements_.intern((*taken)->body(), scope_of(client)) : *taken;
   make_sure_of(server, existing);
   append_named(batch_, wire::frontend::parse, "", existing->server_name, existing->body().size());
   batch_.pass(existing->body());

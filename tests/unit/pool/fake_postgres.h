@@ -96,8 +96,9 @@ class FakePostgres {
         auto found = statements_.find(std::string(bind->statement));
         if (found == statements_.end())
           return error("26000", "prepared statement \"" + std::string(bind->statement) + "\" does not exist");
-        if (status_ == 'E' && found->second != "rollback") return error("25P02", "current transaction is aborted");
+        // PostgreSQL complains of a failed transaction first; the pooler may know of the columns without asking it.
         if (is_stale(found->first)) return stale();
+        if (status_ == 'E' && found->second != "rollback") return error("25P02", "current transaction is aborted");
         portals_[std::string(bind->portal)] = found->second;
         wire::append_bind_complete(out_);
         return;
