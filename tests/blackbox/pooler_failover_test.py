@@ -303,9 +303,11 @@ def test_a_listener_is_told_that_it_listens_no_more(cluster, planned):
         told = []
         listener.add_notice_handler(lambda notice: told.append(notice.sqlstate))
         assert select.select([listener.fileno()], [], [], 30)[0]
-        with pytest.raises(psycopg.OperationalError) as ended:
+        listener.pgconn.consume_input()
+        listener.pgconn.is_busy()  # libpq hands an error that nobody has asked for to the notice handler
+        assert told in (["57P01"], ["08006"])
+        with pytest.raises(psycopg.OperationalError):
             listener.execute("select 1")
-        assert {*told, ended.value.sqlstate} & {"57P01", "08006"}, ended.value
     cluster.wait_healthy()
 
 
