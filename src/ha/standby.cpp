@@ -408,6 +408,12 @@ bool Core::Impl::may_replace(bool by_clone, std::string& waiting) {
                    return lacks ? !m.second.value.lacks_wal || m.first < self.name
                                 : m.first < self.name && m.second.value.leaving_sync && !m.second.value.lacks_wal;
                  });
+  // In strict mode the leader never opens alone, so where all others wait, too, the first by name is cloned while they keep their data.
+  if (alone && by_clone && !lacks && config().synchronous_mode_strict && !orders.reinitialize) {
+    my_turn = std::ranges::all_of(c().members, [&](const auto& m) {
+      return m.first == self.name || m.first == leader || (m.first > self.name && m.second.value.leaving_sync);
+    });
+  }
   if (rules.r2_keep_other_copy && pg().data == model::DataDir::present && sync_wanted() && others_exist && !leader_ready && !my_turn) {
     waiting = fmt::format("waiting until enough other members hold what {} was promoted with", leader);
     return false;
