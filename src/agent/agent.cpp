@@ -101,6 +101,7 @@ Task<int> Agent::run() {
   }
   dynamic_.load();
   note_cluster();
+  dynamic_.replace_defaults();
   ha::Self self = self_of(settings_, run_id_, dynamic_.wanted());
   if (auto record = read_cluster_record(local_.settings().layout)) self.record = std::move(*record);
   core_.emplace(std::move(self));

@@ -73,6 +73,11 @@ void Dynamic::load() {
   local_.set_inputs(file_inputs(settings_, in_force_, local_.install().version, told_by_run));
 }
 
+void Dynamic::replace_defaults() {
+  std::vector<std::string> told_by_run;
+  if (copied_.empty()) local_.set_inputs(file_inputs(settings_, in_force_, local_.install().version, told_by_run));
+}
+
 void Dynamic::take(const model::ClusterView& view) {
   if (!view.config) return;  // gone: what was in force stays, the leader writes it again
   const bool patroni = std::any_of(view.members.begin(), view.members.end(), [](const auto& m) { return !m.second.value.runs_pgdba(); });

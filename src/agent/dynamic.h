@@ -30,6 +30,8 @@ class Dynamic {
   // yet (run() does, and so does pg/ before it writes them): an agent that is restarted beside a primary has the lease to
   // renew first.
   void load();
+  // After the first take(): data without a copy, as a restore leaves it, must not start with bootstrap.dcs while run() is not that far.
+  void replace_defaults();
   void take(const model::ClusterView& view);
   void reload(const conf::AgentSettings& settings);  // the local file changed
   Task<void> run();
