@@ -40,7 +40,8 @@ if(NOT PGDBA_PURE_ONLY)
   pgdba_folder(cli MAY backup doctor node local dcs conf net wire model base USES CLI11::CLI11)
   include(monitoring)
   add_executable(pgdba src/main.cpp)
-  target_link_libraries(pgdba PRIVATE pgdba_agent pgdba_pooler pgdba_guardian pgdba_node pgdba_cli)
+  # Of a template that several folders have compiled the linker takes the first, so the most optimized ones come first.
+  target_link_libraries(pgdba PRIVATE pgdba_pooler pgdba_pool pgdba_wire pgdba_agent pgdba_ha pgdba_pg pgdba_dcs pgdba_net pgdba_guardian pgdba_cli)
 endif()
 
 add_subdirectory(sim)

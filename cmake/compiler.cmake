@@ -19,6 +19,13 @@ endif()
 if(CMAKE_UNITY_BUILD AND CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   # Where several sources are compiled as one, g++ takes each of them for a header, and what is local to one for global.
   add_compile_options(-Wno-subobject-linkage -Wno-shadow)
+  # Its garbage collector takes much of the time of so large a unit. Where there is memory for each core it starts later.
+  cmake_host_system_information(RESULT machine QUERY TOTAL_PHYSICAL_MEMORY NUMBER_OF_LOGICAL_CORES)
+  list(JOIN machine " / " megabytes_a_core)
+  math(EXPR megabytes_a_core "${megabytes_a_core}")
+  if(megabytes_a_core GREATER 3500)
+    add_compile_options(--param=ggc-min-heapsize=2000000)
+  endif()
 elseif(CMAKE_UNITY_BUILD)
   add_compile_options(-Wno-shadow)
 endif()
