@@ -7,6 +7,7 @@
 #include <thread>
 
 #include "local/secrets.h"
+#include "net/clock.h"
 #include "net/pq.h"
 
 namespace pgdba::cli {
@@ -111,9 +112,9 @@ int WriteProbe::acknowledged() const {
 
 bool WriteProbe::wait_acknowledged(int more, Duration patience) const {
   int wanted = acknowledged() + more;
-  auto give_up = std::chrono::steady_clock::now() + patience;
+  auto give_up = net::boot_now() + patience;
   while (acknowledged() < wanted) {
-    if (std::chrono::steady_clock::now() >= give_up) return false;
+    if (net::boot_now() >= give_up) return false;
     std::this_thread::sleep_for(5ms);
   }
   return true;

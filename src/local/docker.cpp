@@ -12,6 +12,7 @@
 
 #include "base/text.h"
 #include "local/files.h"
+#include "net/clock.h"
 #include "net/process.h"
 #include "net/spawn.h"
 
@@ -82,10 +83,10 @@ Result<DockerAnswer> run_docker(const DockerCall& call) {
     answer.complaint = (call.folder.empty() ? "" : call.folder + ": ") + child.error().text + "\n";
     return answer;
   }
-  auto give_up = std::chrono::steady_clock::now() + call.patience.value_or(Duration{});
+  auto give_up = net::boot_now() + call.patience.value_or(Duration{});
   char buffer[16384];
   while (streams[0].fd.open() || streams[1].fd.open()) {
-    auto left = std::chrono::duration_cast<std::chrono::milliseconds>(give_up - std::chrono::steady_clock::now());
+    auto left = std::chrono::duration_cast<std::chrono::milliseconds>(give_up - net::boot_now());
     pollfd wait[2] = {{streams[0].fd.get(), POLLIN, 0}, {streams[1].fd.get(), POLLIN, 0}};
     int ready = ::poll(wait, 2, call.patience ? static_cast<int>(std::max<int64_t>(0, left.count())) : -1);
     if (ready == 0) {

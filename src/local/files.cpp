@@ -14,6 +14,7 @@
 #include <thread>
 
 #include "base/text.h"
+#include "net/clock.h"
 #include "pg/durable.h"
 
 namespace pgdba::local {
@@ -124,14 +125,14 @@ bool is_folder(const std::string& path) {
 Result<FileLock> FileLock::take(const std::string& path, Duration patience, const std::function<void(pid_t)>& on_wait) {
   Fd fd(::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
   if (!fd.open()) return tl::unexpected(errno_error("cannot open the lock file " + path));
-  auto give_up = std::chrono::steady_clock::now() + patience;
+  auto give_up = net::boot_now() + patience;
   bool told = false;
   while (::flock(fd.get(), LOCK_EX | LOCK_NB) != 0) {
     if (errno != EWOULDBLOCK && errno != EINTR) return tl::unexpected(errno_error("cannot lock " + path));
     char text[32] = {};
     ssize_t n = ::pread(fd.get(), text, sizeof text - 1, 0);
     auto pid = n > 0 ? parse_int(trim(std::string_view(text, static_cast<size_t>(n)))).value_or(0) : 0;
-    if (std::chrono::steady_clock::now() >= give_up) {
+    if (net::boot_now() >= give_up) {
       return fail(Errc::conflict, pid > 0 ? fmt::format("{} is locked by process {}", path, pid) : path + " is locked");
     }
     if (!told && on_wait) on_wait(static_cast<pid_t>(pid));

@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/ipc.h>
-#include <sys/sendfile.h>
 #include <sys/shm.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -91,19 +90,8 @@ Result<void> copy_program(const std::string& target) {
     return ::open("/proc/self/exe", O_RDONLY | O_CLOEXEC);
   };
   Fd from(open_as_caller());
-  struct stat info {};
-  if (!from.open() || ::fstat(from.get(), &info) != 0) return tl::unexpected(errno_error("cannot read this program"));
-  std::string temporary = fmt::format("{}.{}.tmp", target, ::getpid());
-  Fd to(::open(temporary.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0755));
-  if (!to.open()) return tl::unexpected(errno_error("cannot create " + temporary));
-  for (::off_t done = 0; done < info.st_size;) {
-    ssize_t n = ::sendfile(to.get(), from.get(), &done, static_cast<size_t>(info.st_size - done));
-    if (n <= 0) return tl::unexpected(errno_error("cannot copy this program to " + temporary));
-  }
-  ::fchmod(to.get(), 0755);
-  if (::fsync(to.get()) != 0) return tl::unexpected(errno_error("cannot write " + temporary));
-  to.reset();
-  return pg::rename_durably(temporary, target);
+  if (!from.open()) return tl::unexpected(errno_error("cannot read this program"));
+  return pg::copy_durably(from.get(), target, {.path = fmt::format("{}.{}.tmp", target, ::getpid()), .mode = 0755}, errno_error);
 }
 
 }  // namespace

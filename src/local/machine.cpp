@@ -16,6 +16,7 @@
 #include "local/monitoring.h"
 #include "local/ports.h"
 #include "local/supervisor.h"
+#include "net/clock.h"
 
 namespace pgdba::local {
 
@@ -137,7 +138,7 @@ Result<void> Machine::stop_supervisor() const {
 
 Result<Reached> Machine::stop(const std::string& name, Duration patience) const {
   if (auto done = want(name, Want::stopped); !done) return tl::unexpected(done.error());
-  auto give_up = std::chrono::steady_clock::now() + patience;
+  auto give_up = net::boot_now() + patience;
   Reached reached = count(processes(name));
   auto id = supervised_.running(name);
   if (id) {
@@ -148,9 +149,8 @@ Result<Reached> Machine::stop(const std::string& name, Duration patience) const 
   }
   // The guardian and the last processes of PostgreSQL follow within moments. Without an agent nobody stops them.
   Duration grace = id ? Duration(2s) : Duration(0s);
-  auto until = std::min(give_up, std::chrono::steady_clock::now() +
-                                     std::chrono::duration_cast<std::chrono::steady_clock::duration>(grace));
-  while (!processes(name).empty() && std::chrono::steady_clock::now() < until) std::this_thread::sleep_for(10ms);
+  auto until = std::min(give_up, net::boot_now() + grace);
+  while (!processes(name).empty() && net::boot_now() < until) std::this_thread::sleep_for(10ms);
   if (processes(name).empty()) return reached;
   reached.killed = true;
   auto killed = kill_node(mark(name), 10s);
@@ -178,12 +178,12 @@ Result<Reached> Machine::thaw(const std::string& name) const {
 // a fault.
 Result<Reached> Machine::signal_until(const std::string& name, int signal, bool frozen) const {
   Reached reached = count(signal_node(mark(name), signal));
-  auto give_up = std::chrono::steady_clock::now() + 10s;
+  auto give_up = net::boot_now() + 10s;
   for (;;) {
     auto left = processes(name);
     std::erase_if(left, [&](const ProcessStat& process) { return process.frozen() == frozen; });
     if (left.empty()) return reached;
-    if (std::chrono::steady_clock::now() >= give_up) {
+    if (net::boot_now() >= give_up) {
       return fail(Errc::timeout, fmt::format("process {} ({}) of {} is in state {} after the signal", left.front().id.pid,
                                              left.front().name, name, left.front().state));
     }
@@ -192,10 +192,10 @@ Result<Reached> Machine::signal_until(const std::string& name, int signal, bool 
 }
 
 Result<ProcessId> Machine::wait_started(const std::string& name, Duration patience) const {
-  auto give_up = std::chrono::steady_clock::now() + patience;
+  auto give_up = net::boot_now() + patience;
   for (;;) {
     if (auto id = supervised_.running(name)) return *id;
-    if (std::chrono::steady_clock::now() >= give_up)
+    if (net::boot_now() >= give_up)
       return fail(Errc::timeout, fmt::format("{} was not started in time", name));
     std::this_thread::sleep_for(5ms);
   }

@@ -17,6 +17,7 @@
 #include <thread>
 
 #include "base/text.h"
+#include "net/clock.h"
 
 namespace pgdba::local {
 
@@ -136,12 +137,12 @@ bool send_signal(const ProcessId& id, int signal) {
 }
 
 bool wait_gone(const std::vector<ProcessId>& ids, Duration patience) {
-  auto give_up = std::chrono::steady_clock::now() + patience;
+  auto give_up = net::boot_now() + patience;
   for (const ProcessId& id : ids) {
     auto fd = open_pidfd(id);
     if (!fd) continue;
     for (;;) {
-      auto left = std::chrono::duration_cast<std::chrono::milliseconds>(give_up - std::chrono::steady_clock::now());
+      auto left = std::chrono::duration_cast<std::chrono::milliseconds>(give_up - net::boot_now());
       pollfd wait{fd->get(), POLLIN, 0};
       int ready = ::poll(&wait, 1, static_cast<int>(std::max<int64_t>(0, left.count())));
       if (ready > 0) break;
@@ -194,7 +195,7 @@ std::vector<ProcessStat> signal_node(const NodeMark& mark, int signal) {
 }
 
 Result<std::vector<ProcessStat>> kill_node(const NodeMark& mark, Duration patience) {
-  auto give_up = std::chrono::steady_clock::now() + patience;
+  auto give_up = net::boot_now() + patience;
   std::vector<ProcessStat> killed;
   for (;;) {
     for (ProcessStat& process : signal_node(mark, SIGKILL)) killed.push_back(std::move(process));
@@ -203,7 +204,7 @@ Result<std::vector<ProcessStat>> kill_node(const NodeMark& mark, Duration patien
     wait_gone(ids, 500ms);
     std::vector<ProcessStat> left = find_node(mark);
     if (left.empty()) return killed;
-    if (std::chrono::steady_clock::now() >= give_up) {
+    if (net::boot_now() >= give_up) {
       std::vector<std::string> names;
       for (const ProcessStat& process : left)
         names.push_back(fmt::format("{} ({}, state {})", process.id.pid, process.name, process.state));

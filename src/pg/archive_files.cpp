@@ -2,9 +2,7 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <linux/fs.h>
 #include <signal.h>
-#include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -55,46 +53,6 @@ std::vector<std::string> marked(const std::string& folder, std::string_view what
 
 Error archive_error(std::string_view doing, const std::string& path) {
   return Error{Errc::unavailable, fmt::format("cannot {} {}: {}", doing, path, std::strerror(errno))};
-}
-
-struct Descriptor {
-  int fd;
-  explicit Descriptor(int opened) : fd(opened) {}
-  ~Descriptor() {
-    if (fd >= 0) ::close(fd);
-  }
-  Descriptor(const Descriptor&) = delete;
-  Descriptor& operator=(const Descriptor&) = delete;
-};
-
-// Whole and durable under its name, or not there. Shares the blocks where the file system can.
-Result<void> copy_durably(const std::string& from, const std::string& to) {
-  const std::string draft = to + ".pgdba-tmp";
-  ::unlink(draft.c_str());
-  Descriptor in(::open(from.c_str(), O_RDONLY | O_CLOEXEC));
-  if (in.fd < 0) return tl::unexpected(archive_error("read", from));
-  Descriptor out(::open(draft.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
-  if (out.fd < 0) return tl::unexpected(archive_error("create", draft));
-  bool done = ::ioctl(out.fd, FICLONE, in.fd) == 0;
-  std::vector<char> buffer(done ? 0 : 1 << 20);
-  while (!done) {
-    const ssize_t got = ::read(in.fd, buffer.data(), buffer.size());
-    if (got == 0) break;
-    if (got < 0 && errno == EINTR) continue;
-    ssize_t written = 0;
-    for (ssize_t n = 0; got > 0 && written < got; written += n) {
-      n = ::write(out.fd, buffer.data() + written, static_cast<size_t>(got - written));
-      if (n < 0 && errno == EINTR) n = 0;
-      if (n < 0) break;
-    }
-    if (got < 0 || written < got) {
-      Error error = archive_error("copy to", draft);
-      ::unlink(draft.c_str());
-      return tl::unexpected(std::move(error));
-    }
-  }
-  if (::fsync(out.fd) != 0) return tl::unexpected(archive_error("sync", draft));
-  return rename_durably(draft, to);
 }
 
 // One of ours in pg_wal, which stands for a file that was set aside.

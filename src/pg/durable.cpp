@@ -2,12 +2,17 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <linux/fs.h>
+#include <sys/ioctl.h>
+#include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
+
+#include "net/spawn.h"
 
 namespace pgdba::pg {
 
@@ -23,21 +28,6 @@ tl::unexpected<Error> system_error(std::string_view doing, const std::string& pa
   return tl::unexpected(file_error(fmt::format("cannot {} {}", doing, path)));
 }
 
-class File {
- public:
-  explicit File(int fd) : fd_(fd) {}
-  ~File() {
-    if (fd_ >= 0) ::close(fd_);
-  }
-  File(const File&) = delete;
-  File& operator=(const File&) = delete;
-  explicit operator bool() const { return fd_ >= 0; }
-  int get() const { return fd_; }
-
- private:
-  int fd_;
-};
-
 }  // namespace
 
 std::string folder_of(const std::string& path) {
@@ -51,14 +41,14 @@ bool exists(const std::string& path) {
 }
 
 Result<void> fsync_folder(const std::string& path) {
-  File folder(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  net::Fd folder(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!folder || ::fsync(folder.get()) != 0) return system_error("sync", path);
   return {};
 }
 
 Result<void> replace_file(const std::string& path, std::string_view text, const Draft& draft, Error (*from_errno)(std::string_view what)) {
   ::unlink(draft.path.c_str());
-  File file(::open(draft.path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, draft.mode));
+  net::Fd file(::open(draft.path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, draft.mode));
   if (!file) return tl::unexpected(from_errno("cannot create " + draft.path));
   ::fchmod(file.get(), draft.mode);  // whatever the umask is
   auto give_up = [&](const std::string& what) {
@@ -75,6 +65,29 @@ Result<void> replace_file(const std::string& path, std::string_view text, const 
   if (draft.synced && ::fsync(file.get()) != 0) return give_up("cannot sync " + draft.path);
   if (::rename(draft.path.c_str(), path.c_str()) != 0) return give_up("cannot replace " + path);
   return {};
+}
+
+Result<void> copy_durably(int from, const std::string& to, const Draft& draft, Error (*from_errno)(std::string_view what)) {
+  ::unlink(draft.path.c_str());
+  net::Fd file(::open(draft.path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, draft.mode));
+  if (!file) return tl::unexpected(from_errno("cannot create " + draft.path));
+  ::fchmod(file.get(), draft.mode);
+  ssize_t copied = ::ioctl(file.get(), FICLONE, from) == 0 ? 0 : 1;
+  while (copied > 0 || (copied < 0 && errno == EINTR)) copied = ::sendfile(file.get(), from, nullptr, 1 << 24);
+  if (copied < 0 || ::fsync(file.get()) != 0) {
+    Error error = from_errno("cannot copy to " + draft.path);
+    ::unlink(draft.path.c_str());
+    return tl::unexpected(std::move(error));
+  }
+  return rename_durably(draft.path, to);
+}
+
+Result<void> copy_durably(const std::string& from, const std::string& to) {
+  // A file that is missing here is no answer to anybody's question: it is tried again.
+  const auto unavailable = [](std::string_view what) { return Error{Errc::unavailable, file_error(what).text}; };
+  const net::Fd file(::open(from.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file) return tl::unexpected(unavailable("cannot read " + from));
+  return copy_durably(file.get(), to, {.path = to + ".pgdba-tmp"}, unavailable);
 }
 
 Result<void> write_durably(const std::string& path, std::string_view text) {
@@ -113,7 +126,7 @@ Result<void> FileSystem::sync() const {
 }
 
 Result<std::string> read_file(const std::string& path, size_t limit) {
-  File file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  net::Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!file) return system_error("open", path);
   std::string text;
   char buffer[16384];

@@ -21,6 +21,10 @@ struct Draft {
 // `unavailable` for an agent, which tries again, and final for a command.
 Result<void> replace_file(const std::string& path, std::string_view text, const Draft& draft, Error (*from_errno)(std::string_view what));
 
+// The copy is whole and durable under its name, or not there. It shares the blocks where the file system can.
+Result<void> copy_durably(int from, const std::string& to, const Draft& draft, Error (*from_errno)(std::string_view what));
+Result<void> copy_durably(const std::string& from, const std::string& to);  // mode 0600
+
 // Temporary file beside it, fsync, rename, fsync of the folder; mode 0600.
 Result<void> write_durably(const std::string& path, std::string_view text);
 // The same, but nothing is touched when the file has this text already. True: it was written.
