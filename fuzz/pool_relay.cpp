@@ -12,6 +12,7 @@
 #include "target.h"
 #include "unit/pool/fake_postgres.h"
 #include "unit/pool/fakes.h"
+#include "unit/wire/inverses.h"
 #include "wire/pg_build.h"
 
 namespace {
@@ -69,6 +70,7 @@ struct RelayWorld {
       peer.fresh = false;
       servers[&peer] = std::make_unique<FakePostgres>();
       for (int done = 0; done < migrations; ++done) servers[&peer]->migrate();
+      if (clerk_dropped) servers[&peer]->drop_clerk();
       if (peer.conn == nullptr) continue;
       auto& server = static_cast<Server&>(*peer.conn);
       core->server_connected(server);
@@ -133,7 +135,8 @@ struct RelayWorld {
                                  "begin", "savepoint s", "rollback to s", "commit", lock, "select pg_advisory_unlock_all()",
                                  "listen n", "unlisten *", "declare c cursor with hold", "close c",
                                  "prepare p as " + config, "prepare p as " + lock, "execute p", "discard temp", "discard all",
-                                 "set session authorization " + tag, "reset session authorization"};
+                                 "set session authorization " + tag, "reset session authorization",
+                                 "set search_path = " + tag + ", \"Odd one\"", "reset search_path", "drop database db"};
     const std::string& text = texts[what % std::size(texts)];
     const bool pauses = side.has_options && (text.starts_with("reset") || text == "discard all");
     std::string bytes;
@@ -204,6 +207,13 @@ struct RelayWorld {
     }
   }
 
+  // A session ends only for a cause that there is.
+  [[nodiscard]] bool has_cause(const std::string& last_words) const {
+    const auto says = [&](const char* text) { return last_words.find(text) != std::string::npos; };
+    return says("08006") || (clerk_dropped && says("\"clerk\" does not exist")) || (settings.refuse_pins && says("session_pinning")) ||
+           (settings.max_pinned_servers == 1 && says("max_pinned_servers"));
+  }
+
   // Nobody hears anything but the beginning of what it would hear alone; a connection that is over may end in other
   // words.
   void compare() {
@@ -216,9 +226,7 @@ struct RelayWorld {
         const size_t same = static_cast<size_t>(
             std::mismatch(heard.begin(), heard.end(), due.begin(), due.end()).first - heard.begin());
         // What differs is one FATAL of ours at the end, which may come in the middle of a message that was cut.
-        if (same < heard.size())
-          CHECK(heard.find("08006", same > 60 ? same - 60 : 0) != std::string::npos ||
-                heard.find("08007") != std::string::npos);
+        if (same < heard.size()) CHECK(heard.find("08007") != std::string::npos || has_cause(heard.substr(same > 60 ? same - 60 : 0)));
         continue;
       }
       if (!due.starts_with(heard)) explain(side);
@@ -226,11 +234,22 @@ struct RelayWorld {
     }
   }
 
-  // A third party alters a table, at a moment that is the same one for the shadows: between transactions, with nothing under way.
-  void migrate() {
+  // A third party acts at a moment that is the same one for the shadows: between transactions, with nothing under way.
+  bool comes_to_rest() {
     settle();
     const auto rests = [](Side& side) { return side.over || (side.unsent.empty() && side.shadow.at_rest() && side.peer->out == side.shadow.out()); };
-    if (!std::ranges::all_of(clients, rests)) return;
+    return std::ranges::all_of(clients, rests);
+  }
+
+  void drop_clerk() {
+    if (!comes_to_rest()) return;
+    clerk_dropped = true;
+    for (Side& side : clients) side.shadow.drop_clerk();
+    for (auto& [peer, server] : servers) server->drop_clerk();
+  }
+
+  void migrate() {
+    if (!comes_to_rest()) return;
     ++migrations;
     for (Side& side : clients) side.shadow.migrate();
     for (auto& [peer, server] : servers) server->migrate();
@@ -254,6 +273,9 @@ struct RelayWorld {
       case 10:
         connect_all();
         if (argument < 32 && settings.refresh_statements) migrate();
+        if (argument / 8 == 4) drop_clerk();
+        if (argument / 4 == 10) settings.max_pinned_servers = 1;
+        if (argument == 44) settings.refuse_pins = true;
         break;
       case 11:
         core->set_now(core->now() + argument * 1000);
@@ -311,7 +333,10 @@ struct RelayWorld {
       for (const char* text : {"discard temp", "select pg_advisory_unlock_all()", "unlisten *", "close c", "deallocate all"}) wire::append_query(bytes, text);
       put(side, bytes);
     }
-    settle();
+    for (size_t refusals = 0; refusals <= clients.size(); ++refusals) {  // each comes some moments after the last answer
+      core->set_now(core->now() + 1'000'000);
+      settle();
+    }
     for (Side& side : clients) {
       if (!side.over && side.peer->out != side.shadow.out()) explain(side);
       CHECK(side.over || side.peer->out == side.shadow.out());
@@ -336,6 +361,7 @@ struct RelayWorld {
   std::map<Peer*, std::unique_ptr<FakePostgres>> servers;
   size_t moved_bytes = 0;
   int migrations = 0;
+  bool clerk_dropped = false;
   bool honest = false;  // nobody is read who is not to be read
 };
 

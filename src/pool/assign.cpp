@@ -188,7 +188,7 @@ void Core::unlink(Server& server) {
   server.cancel_again = false;
   server.naming.forgets = server.naming.stalled = server.naming.looks = false;
   server.ours.preface.clear();
-  server.left.traces = {};
+  if (server.left.traces.kinds != 0) [[unlikely]] server.left.traces = {};
   want_input(*client, true);
   want_input(server, true);
 }

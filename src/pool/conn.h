@@ -147,6 +147,7 @@ struct ArrivalLine {
 // What the requests under way do to the transaction: a client whose server is lost is told by it.
 struct Endings {
   bool may_commit = false;                                                     // something under way may end a transaction with success
+  bool failed = false;                                                         // by the last answer the block takes nothing but its end
   bool block_ends = false;                                                     // something under way ends the transaction block; what follows is outside of it
   Ending unnamed_statement = Ending::commit, unnamed_portal = Ending::commit;  // what they would do
   Ending named_statements = Ending::none, named_portals = Ending::none;        // the worst of them

@@ -245,7 +245,8 @@ void Core::close_server(Server& server, std::string_view why) {
 // What the client of a server that has died is told: nothing that is not certain, and nothing twice.
 Farewell Core::farewell_of(const Server& server) const {
   if (server.parting.said_goodbye) return {};  // in the server's own words
-  if (server.endings.may_commit && settings_.rules.doubt_is_said) {
+  // A client that keeps its server is ready for requests before it has sent any.
+  if (server.endings.may_commit && !server.requests.clean() && settings_.rules.doubt_is_said) {
     return {.sqlstate = "08007", .text = "server connection lost: whether the transaction was committed is not known"};
   }
   if (server.status != 'I' || !server.requests.empty()) {

@@ -335,7 +335,7 @@ class Core {
   void on_complete_tag(Server& server, std::string_view body);
   void note_parsed(Server& server);
   void on_columns(Server& server, std::string_view columns);
-  void has_changed(Client& client, std::string_view body);
+  void has_changed(Server& server, std::string_view body);
 
   // session.cpp: what a client has of its own in a server.
   [[nodiscard]] Tracking tracking_of(const Pool& pool) const { return pool.database->session_tracking.value_or(settings_.session_tracking); }

@@ -82,6 +82,7 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
   Requests& requests = server.requests;
   if (walk.size != 6 || !requests.ready()) return give_up(server, walk, "server was ready without having been asked");
   server.status = walk.at[5];
+  server.endings.failed = server.status == 'E';
   server.copying = false;
   if (server.left.undone && restore_wishes(server)) [[unlikely]] return Response::hidden;
   // Between transactions the server goes back; in session mode, and with a replication connection, never.
@@ -128,7 +129,7 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
   if ((server.left.traces.kinds & trace::setting) != 0) server.left.traces.kinds |= trace::listed;
   if (!expected || !walk.whole()) return Response::shown;
   pass_before(walk);
-  if (failed.outdated) has_changed(*server.client, body);
+  if (failed.outdated) has_changed(server, body);
   else already_exists(*server.client, *failed.duplicate, body);
   return Response::hidden;
 }
@@ -358,10 +359,13 @@ void Core::on_columns(Server& server, std::string_view columns) {
 }
 
 // What PostgreSQL says to who goes on using such a statement on a connection of its own; in a failed transaction what it says of that.
-void Core::has_changed(Client& client, std::string_view body) {
+void Core::has_changed(Server& server, std::string_view body) {
   wire::ErrorFields answer;
   if (auto fields = wire::parse_error_response(body)) answer = *fields;
-  if (answer.sqlstate == "26000") {
+  if (answer.sqlstate == "26000" && server.endings.failed) {
+    answer.sqlstate = "25P02";
+    answer.message = "current transaction is aborted, commands ignored until end of transaction block";
+  } else if (answer.sqlstate == "26000") {
     answer.sqlstate = "0A000";
     answer.message = "cached plan must not change result type";
   }
@@ -374,10 +378,11 @@ void Core::has_changed(Client& client, std::string_view body) {
     wire::store_u32(message.data() + 1, static_cast<uint32_t>(message.size() - 1));
   }
   batch_.pass(message);
-  send_batch(client);  // `message` lives no longer
+  send_batch(*server.client);  // `message` lives no longer
 }
 
 void Core::on_complete_tag(Server& server, std::string_view body) {
+  server.endings.failed = false;  // in a failed block only its end succeeds, or a ROLLBACK TO
   if (!body.starts_with('D') && !body.starts_with('R')) return;
   if (body.starts_with("RESET") || body.starts_with("DISCARD ALL")) server.left.undone = true;  // in session mode no text is read
   if (body.starts_with("DISCARD SEQUENCES")) server.ours.discards = false;

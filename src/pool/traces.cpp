@@ -2,6 +2,8 @@
 
 #include <algorithm>
 #include <array>
+#include <bit>
+#include <cstring>
 
 #include "base/text.h"
 #include "pool/parameters.h"
@@ -356,12 +358,12 @@ bool begins_plainly(std::string_view sql) {
   }
 }
 
-// Where a second look is worth it: before a bracket, behind a semicolon, in "temp".
-constexpr std::array<bool, 256> kOfInterest = [] {
-  std::array<bool, 256> table{};
-  for (const char c : {'(', ';', 'm', 'M'}) table[static_cast<unsigned char>(c)] = true;
-  return table;
-}();
+// Where a second look is worth it: before a bracket, behind a semicolon, at the "mp" of "temp". For a byte and the one behind it, or
+// for a vector of each.
+template <typename Bytes>
+auto is_of_interest(Bytes here, Bytes next) {
+  return (here == '(') | (here == ';') | (((here | 0x20) == 'm') & ((next | 0x20) == 'p'));
+}
 
 bool is_suspect(std::string_view sql, size_t at) {
   if (sql[at] == ';') return std::any_of(sql.begin() + static_cast<std::ptrdiff_t>(at) + 1, sql.end(), [](char c) { return !is_space(c) && c != '\0'; });
@@ -383,6 +385,18 @@ bool is_suspect(std::string_view sql, size_t at) {
     case 'l': return ends("currval") || ends("lastval") || ends("unlock_all");
     default: return false;
   }
+}
+
+// `found` has a byte of ones for each place from `at` on that is of interest.
+bool any_is_suspect(std::string_view sql, size_t at, const std::array<uint64_t, 2>& found) {
+  for (const uint64_t half : found) {
+    const uint64_t in_order = std::endian::native == std::endian::little ? half : __builtin_bswap64(half);
+    for (uint64_t bits = in_order & 0x0101'0101'0101'0101; bits != 0; bits &= bits - 1) {
+      if (is_suspect(sql, at + static_cast<size_t>(std::countr_zero(bits)) / 8)) return true;
+    }
+    at += sizeof half;
+  }
+  return false;
 }
 
 }  // namespace
@@ -430,10 +444,23 @@ bool may_leave_traces(std::string_view sql) {
 }
 
 bool part_may_leave_traces(std::string_view part) {
-  for (size_t at = 0; at < part.size(); ++at) {
-    if (kOfInterest[static_cast<unsigned char>(part[at])] && is_suspect(part, at)) return true;
+  using Block = char __attribute__((vector_size(16)));
+  const size_t size = part.size();
+  if (size <= sizeof(Block)) {
+    for (size_t at = 0; at < size; ++at) {
+      if (is_of_interest(part[at], 'p') != 0 && is_suspect(part, at)) return true;
+    }
+    return false;
   }
-  return false;
+  const size_t last = size - sizeof(Block) - 1;  // the last block overlaps the one before it
+  for (size_t at = 0;; at = std::min(at + sizeof(Block), last)) {
+    Block here{}, next{};
+    std::memcpy(&here, part.data() + at, sizeof here);
+    std::memcpy(&next, part.data() + at + 1, sizeof next);
+    const auto found = std::bit_cast<std::array<uint64_t, 2>>(is_of_interest(here, next));
+    if ((found[0] | found[1]) != 0 && any_is_suspect(part, at, found)) return true;
+    if (at == last) return part.back() == '(' && is_suspect(part, size - 1);
+  }
 }
 
 Traces traces_of(std::string_view sql, bool cut) {

@@ -54,7 +54,7 @@ struct Traces {
   }
 };
 
-// For all texts: false only when it leaves nothing. Costs about a cycle for each byte.
+// For all texts: false only when it leaves nothing. It reads sixteen bytes at a time.
 bool may_leave_traces(std::string_view sql);
 // The same for a part of a text whose beginning has been looked at.
 bool part_may_leave_traces(std::string_view part);

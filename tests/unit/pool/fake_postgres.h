@@ -23,6 +23,8 @@ class FakePostgres {
  public:
   static constexpr std::string_view kWholeRow = "select * from wide";
   void migrate() { ++schema_; }
+  // Sessions that have it keep it.
+  void drop_clerk() { clerk_dropped_ = true; }
 
   // Takes the bytes; what it answers is appended to out().
   void input(std::string_view bytes) {
@@ -53,6 +55,8 @@ class FakePostgres {
   void begin_with_path(const std::string& path) { session_.settings = startup_ = {{"path", path}}; }
 
  private:
+  static constexpr const char* kAborted = "current transaction is aborted, commands ignored until end of transaction block";
+  static constexpr const char* kNoClerk = "role \"clerk\" does not exist";
   enum class Copy { none, simple, extended };
   struct Own {
     std::string zone = "UTC";
@@ -96,9 +100,8 @@ class FakePostgres {
         auto found = statements_.find(std::string(bind->statement));
         if (found == statements_.end())
           return error("26000", "prepared statement \"" + std::string(bind->statement) + "\" does not exist");
-        // PostgreSQL complains of a failed transaction first; the pooler may know of the columns without asking it.
+        if (status_ == 'E' && found->second != "rollback") return error("25P02", kAborted);
         if (is_stale(found->first)) return stale();
-        if (status_ == 'E' && found->second != "rollback") return error("25P02", "current transaction is aborted");
         portals_[std::string(bind->portal)] = found->second;
         wire::append_bind_complete(out_);
         return;
@@ -110,6 +113,7 @@ class FakePostgres {
         auto& all = named->kind == 'S' ? statements_ : portals_;
         if (!all.contains(std::string(named->name)))
           return error("26000", "\"" + std::string(named->name) + "\" does not exist");
+        if (status_ == 'E' && named->kind == 'S' && is_stale(std::string(named->name))) return error("25P02", kAborted);
         if (named->kind == 'S' && is_stale(std::string(named->name))) return stale();
         if (named->kind == 'S') wire::append_parameter_description(out_, {});
         if (all.at(std::string(named->name)) != kWholeRow) return void(wire::append_no_data(out_));
@@ -204,8 +208,8 @@ class FakePostgres {
       wire::append_data_row(out_, values);
     };
     const bool all = text.find("pg_settings") != std::string_view::npos;
-    for (const std::string name : {"path", "role", "session_authorization", "app.x"}) {
-      if (!(all && name == "path") && text.find("E'" + name + "'") == std::string_view::npos) continue;  // only that one is listed
+    for (const std::string name : {"path", "search_path", "role", "session_authorization", "app.x"}) {
+      if (!(all && name.ends_with("path")) && text.find("E'" + name + "'") == std::string_view::npos) continue;  // only these are listed
       const auto found = session_.settings.find(name);
       std::string digits;
       for (const char c : found == session_.settings.end() ? "" : found->second) digits += {"0123456789abcdef"[c >> 4 & 15], "0123456789abcdef"[c & 15]};
@@ -220,15 +224,23 @@ class FakePostgres {
 
   // Its SET in front of a client's statement.
   void put_right(std::string_view text) {
+    const Own before = session_;
     for (size_t end = text.find(';'); end != std::string_view::npos; text.remove_prefix(end + 1), end = text.find(';')) {
       const std::string_view one = text.substr(0, end);
       std::string name = between(one, " ", '=');
       std::erase(name, '"');
+      if (clerk_dropped_ && name == "role" && one.ends_with("E'clerk'")) {
+        go_back_to(before);
+        error("22023", kNoClerk, false);
+        break;
+      }
       if (one == "RESET ALL") reset_all();
+      else if (one.starts_with("SELECT pg_catalog.set_config(")) session_.settings[between(one, "(E'", '\'')] = between(one, ",E'", '\'');
       else if (one == "RESET ROLE") session_.settings.erase("role");
       else if (one == "SET SESSION AUTHORIZATION DEFAULT") authorize("");
       else if (one.starts_with("RESET ")) session_.settings.erase(name);
       else if (name == "TimeZone") set_zone(between(one, "=E'", '\''));
+      else if (name == "search_path") session_.settings[name] = '"' + between(one, "=E'", '\'') + '"';  // a literal is one element
       else session_.settings[name] = between(one, "=E'", '\'');
       wire::append_command_complete(out_, "SET");
     }
@@ -255,6 +267,7 @@ class FakePostgres {
   void reset_all() {
     set_zone("UTC");
     reset("path");
+    reset("search_path");
     reset("app.x");
   }
 
@@ -263,6 +276,7 @@ class FakePostgres {
     static const std::map<std::string, char> makes{{"create temp table t", 't'}, {"listen n", 'n'}, {"declare c cursor with hold", 'c'}};
     static const std::map<std::string, char> ends{{"drop table t", 't'}, {"discard temp", 't'}, {"unlisten *", 'n'}, {"close c", 'c'}};
     if (text.starts_with("set path ") || text.starts_with("set role ")) session_.settings[text.substr(4, 4)] = text.substr(9);
+    else if (text.starts_with("set search_path = ")) session_.settings["search_path"] = text.substr(18);
     else if (text.starts_with("select set_config('")) session_.settings[between(text, "('", '\'')] = between(text, ",'", '\'');
     else if (text.starts_with("set session authorization ")) authorize(text.substr(26));
     else if (text == "reset session authorization") authorize("");
@@ -299,11 +313,13 @@ class FakePostgres {
       return true;
     }
     if (status_ == 'E' && text != "rollback" && text != "commit") {
-      error("25P02", "current transaction is aborted", !simple);
+      error("25P02", kAborted, !simple);
       return true;
     }
     if (text.starts_with("bad")) {
       error("42601", text, !simple);
+    } else if (text == "set role clerk" && clerk_dropped_) {
+      error("22023", kNoClerk, !simple);
     } else if (text == "begin") {
       status_ = 'T';
       before_ = session_;
@@ -363,6 +379,7 @@ class FakePostgres {
   std::map<std::string, std::string> startup_;
   std::string prepared_;  // the text of p
   bool lock_ = false;
+  bool clerk_dropped_ = false;
   std::optional<Own> savepoint_;
   Own session_, before_;  // now, and at the beginning of the transaction
   char status_ = 'I';

@@ -198,6 +198,19 @@ TEST(PoolSession, is_the_clients_own) {
        > a: F(0A000,this session would need a server of its own (LISTEN), which session_pinning forbids)
        > a! closed
       )x", [](Rig& rig) { rig.settings.refuse_pins = true; }},
+      {"a listener that loses its server has nothing in doubt", R"x(
+       a: Q(listen x)
+       > 1: Q(listen x)
+       1: C(LISTEN) Z(I)
+       > 1: ask(channel)
+       > a: C(LISTEN) Z(I)
+       1: has(n) C(SELECT 1) Z(I)
+       1! lost
+       > 1: X
+       > a: F(08006,server conn crashed?)
+       > 1! closed
+       > a! closed
+      )x"},
       {"what the startup packet wants", R"x(
        c! in statement_timeout=5s options=-csearch_path=q
        c: Q(select 3)

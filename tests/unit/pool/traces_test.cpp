@@ -28,6 +28,16 @@ struct Row {
   const char* leaves;
 };
 
+TEST(Traces, AreFoundWhereverTheyStand) {
+  for (size_t before = 0; before < 40; ++before) {
+    for (size_t behind = 0; behind < 40; ++behind) {
+      const auto among = [&](const char* text) { return std::string(before, ' ') + text + std::string(behind, ' '); };
+      for (const char* text : {"TeMp", "lastval(", ";x", "f(temp"}) EXPECT_TRUE(part_may_leave_traces(among(text))) << among(text) << '|';
+      for (const char* text : {"jump", "f(", ";", "tem"}) EXPECT_FALSE(part_may_leave_traces(among(text))) << among(text) << '|';
+    }
+  }
+}
+
 TEST(Traces, AreWhatTheWordsSay) {
   static constexpr Row rows[] = {
       {"select 1", "-"},
