@@ -6,6 +6,7 @@
 #include "pool/core.h"
 #include "target.h"
 #include "unit/pool/fakes.h"
+#include "unit/wire/inverses.h"
 #include "wire/pg_build.h"
 #include "wire/pg_md5.h"
 #include "wire/scram.h"

@@ -4,6 +4,7 @@
 
 #include "base/text.h"
 #include "target.h"
+#include "unit/wire/inverses.h"
 
 FUZZ_TARGET(scram_server) {
   using namespace pgdba::wire;

@@ -39,140 +39,137 @@ void calm_and_long(Plan& plan, Random& random) {
   plan.ttl = 5s;
 }
 
-const std::map<std::string_view, Recipe>& recipes() {
-  static const std::map<std::string_view, Recipe> all = {
-      {"w1", {SyncMode::quorum, {Kind::scene}, 4s, calm_and_long}},
-      {"w2", {SyncMode::quorum, {Kind::scene}, 4s, calm_and_long}},
-      {"w4", {SyncMode::quorum, {Kind::scene}, 4s,
-              [](Plan& plan, Random& random) {
-                calm(plan, random);
-                plan.slow_obey = 1;
-                plan.slow_obey_max = 1500ms;
-              }}},
-      {"w6", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
-      {"w9", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
-      {"w11", {SyncMode::quorum, {Kind::scene}, 4s,
-               [](Plan& plan, Random& random) {
-                 calm(plan, random);
-                 plan.readers = 6;
-                 plan.ttl = 10s;
-               }}},
-      {"w14", {SyncMode::quorum, {Kind::scene}, 4s, calm_and_long}},
-      {"l3", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
-      {"l5", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
-      {"l7", {SyncMode::quorum, {Kind::scene}, 6s,
-              [](Plan& plan, Random& random) {
-                calm(plan, random);
-                plan.ttl = 10s;
-              }}},
-      {"l8", {SyncMode::off, {Kind::scene}, 10s, calm_and_long}},
-      {"l6", {SyncMode::quorum, {Kind::scene}, 10s, calm}},
-      {"d1", {SyncMode::quorum, {Kind::scene}, 10s, calm}},
-      {"d2", {SyncMode::quorum, {Kind::scene}, 10s, calm}},
-      {"h2", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
-      {"s1", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
-      {"y1", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
-      {"y4", {SyncMode::quorum, {Kind::scene}, 4s, calm_and_long}},
-      {"r2", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
-      {"w3", {SyncMode::quorum, {Kind::delete_leader_key, Kind::cut_etcd, Kind::freeze_agent, Kind::revoke_lease}, 2s,
-              [](Plan& plan, Random&) {
-                faster_clients(plan);
-                plan.slow_obey = 0.8;
-                plan.slow_obey_max = 2s;
-              }}},
-      {"w5", {SyncMode::quorum, {Kind::change_count, Kind::change_count, Kind::swap_faults, Kind::kill_everything, Kind::delete_leader_key, Kind::power_loss}, 1s,
-              [](Plan& plan, Random& random) {
-                faster_clients(plan);
-                plan.members = 4 + static_cast<int>(random.below(2));
-              }}},
-      {"w7", {SyncMode::quorum, {Kind::kill_everything, Kind::crash_after_promotion, Kind::delete_leader_key, Kind::crash_after_promotion}, 2s,
-              [](Plan& plan, Random&) { faster_clients(plan); }}},
-      {"w8", {SyncMode::quorum, {Kind::kill_everything, Kind::delete_leader_key, Kind::power_loss, Kind::cut_members}, 1500ms,
-              [](Plan& plan, Random&) {
-                faster_clients(plan);
-                plan.members = 4;
-                plan.node_count = 1;
-                plan.tags.assign(4, {});
-                plan.tags[3].nofailover = true;
-                plan.latency_high = 15ms;
-              }}},
-      {"w12", {SyncMode::quorum, {Kind::reject_members}, 1s, [](Plan& plan, Random&) { plan.watch_lag = 200ms; }}},
-      {"w13", {SyncMode::quorum, {Kind::etcd_restore, Kind::delete_leader_key, Kind::reject_members, Kind::kill_agent, Kind::kill_everything}, 1500ms,
-               [](Plan& plan, Random&) { faster_clients(plan); }}},
-      {"l1", {SyncMode::off, {Kind::etcd_lies}, 6s, [](Plan& plan, Random&) { faster_clients(plan); }}},
-      {"l2", {SyncMode::off, {Kind::change_ttl, Kind::cut_etcd, Kind::cut_etcd, Kind::isolate_member}, 1500ms,
-              [](Plan& plan, Random&) {
-                faster_clients(plan);
-                plan.slow_message = 0.3;
-                plan.slow_message_max = 700ms;
-              }}},
-      {"g1", {SyncMode::off, {Kind::kill_postmaster}, 3s,
-              [](Plan& plan, Random&) {
-                faster_clients(plan);
-                plan.slow_kill = 1.0;
-                plan.slow_kill_max = 4s;
-                plan.long_statement = 0.5;
-              }}},
-      {"g2", {SyncMode::off, {Kind::start_outside}, 5s, [](Plan& plan, Random&) { faster_clients(plan); }}},
-      {"g7", {SyncMode::quorum, {Kind::scene}, 10s,
-              [](Plan& plan, Random& random) {
-                calm(plan, random);
-                plan.readers = 6;
-              }}},
-      {"g8", {SyncMode::quorum, {Kind::scene}, 10s,
-              [](Plan& plan, Random& random) {
-                calm(plan, random);
-                plan.readers = 6;
-              }}},
-      {"g4", {SyncMode::quorum, {Kind::kill_postmaster, Kind::crash_backend, Kind::cut_members, Kind::stop_outside, Kind::isolate_member, Kind::power_loss}, 1500ms,
-              [](Plan& plan, Random&) {
-                faster_clients(plan);
-                plan.readers = 6;
-                plan.latency_high = 15ms;
-              }}},
-      {"h1", {SyncMode::quorum, {Kind::kill_postmaster, Kind::crash_backend, Kind::cut_members}, 1500ms,
-              [](Plan& plan, Random&) {
-                faster_clients(plan);
-                plan.latency_high = 15ms;
-              }}},
-      {"h3", {SyncMode::quorum, {Kind::crash_backend, Kind::isolate_member, Kind::cut_members, Kind::power_loss}, 1s,
-              [](Plan& plan, Random&) {
-                faster_clients(plan);
-                plan.readers = 6;
-                plan.latency_high = 15ms;
-              }}},
-      {"h4", {SyncMode::quorum, {Kind::lose_cache, Kind::panic_fsync, Kind::crash_backend}, 3s, [](Plan& plan, Random&) { faster_clients(plan); }}},
-      {"y2", {SyncMode::quorum, {Kind::swap_faults, Kind::power_loss, Kind::change_count, Kind::cut_members}, 1200ms,
-              [](Plan& plan, Random&) {
-                faster_clients(plan);
-                plan.latency_high = 15ms;
-                plan.slow_reload = 0.4;
-              }}},
-      {"y3", {SyncMode::quorum, {Kind::swap_faults, Kind::busy_checkpointer, Kind::busy_checkpointer, Kind::kill_everything}, 1200ms,
-              [](Plan& plan, Random&) {
-                faster_clients(plan);
-                plan.strict = false;
-                plan.ttl = 2s;
-                plan.old_minor = true;
-              }}},
-      {"y6", {SyncMode::quorum, {Kind::crash_after_promotion, Kind::power_loss, Kind::kill_everything, Kind::isolate_member}, 1200ms,
-              [](Plan& plan, Random&) {
-                faster_clients(plan);
-                plan.direct_writers = 8;
-                plan.old_minor = true;
-              }}},
-      {"r1", {SyncMode::quorum, {Kind::crash_after_promotion, Kind::power_loss, Kind::kill_everything, Kind::delete_leader_key}, 1200ms,
-              [](Plan& plan, Random&) { faster_clients(plan); }}},
-      {"r3", {SyncMode::quorum, {Kind::kill_everything, Kind::isolate_member, Kind::cut_members, Kind::power_loss}, 1500ms,
-              [](Plan& plan, Random&) {
-                faster_clients(plan);
-                plan.latency_high = 15ms;
-              }}},
-      {"r4", {SyncMode::quorum, {Kind::crash_after_promotion, Kind::power_loss, Kind::kill_everything, Kind::delete_leader_key}, 1200ms,
-              [](Plan& plan, Random&) { faster_clients(plan); }}},
-  };
-  return all;
-}
+const std::map<std::string_view, Recipe> kRecipes = {
+    {"w1", {SyncMode::quorum, {Kind::scene}, 4s, calm_and_long}},
+    {"w2", {SyncMode::quorum, {Kind::scene}, 4s, calm_and_long}},
+    {"w4", {SyncMode::quorum, {Kind::scene}, 4s,
+            [](Plan& plan, Random& random) {
+              calm(plan, random);
+              plan.slow_obey = 1;
+              plan.slow_obey_max = 1500ms;
+            }}},
+    {"w6", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
+    {"w9", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
+    {"w11", {SyncMode::quorum, {Kind::scene}, 4s,
+             [](Plan& plan, Random& random) {
+               calm(plan, random);
+               plan.readers = 6;
+               plan.ttl = 10s;
+             }}},
+    {"w14", {SyncMode::quorum, {Kind::scene}, 4s, calm_and_long}},
+    {"l3", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
+    {"l5", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
+    {"l7", {SyncMode::quorum, {Kind::scene}, 6s,
+            [](Plan& plan, Random& random) {
+              calm(plan, random);
+              plan.ttl = 10s;
+            }}},
+    {"l8", {SyncMode::off, {Kind::scene}, 10s, calm_and_long}},
+    {"l6", {SyncMode::quorum, {Kind::scene}, 10s, calm}},
+    {"d1", {SyncMode::quorum, {Kind::scene}, 10s, calm}},
+    {"d2", {SyncMode::quorum, {Kind::scene}, 10s, calm}},
+    {"h2", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
+    {"s1", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
+    {"y1", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
+    {"y4", {SyncMode::quorum, {Kind::scene}, 4s, calm_and_long}},
+    {"r2", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
+    {"w3", {SyncMode::quorum, {Kind::delete_leader_key, Kind::cut_etcd, Kind::freeze_agent, Kind::revoke_lease}, 2s,
+            [](Plan& plan, Random&) {
+              faster_clients(plan);
+              plan.slow_obey = 0.8;
+              plan.slow_obey_max = 2s;
+            }}},
+    {"w5", {SyncMode::quorum, {Kind::change_count, Kind::change_count, Kind::swap_faults, Kind::kill_everything, Kind::delete_leader_key, Kind::power_loss}, 1s,
+            [](Plan& plan, Random& random) {
+              faster_clients(plan);
+              plan.members = 4 + static_cast<int>(random.below(2));
+            }}},
+    {"w7", {SyncMode::quorum, {Kind::kill_everything, Kind::crash_after_promotion, Kind::delete_leader_key, Kind::crash_after_promotion}, 2s,
+            [](Plan& plan, Random&) { faster_clients(plan); }}},
+    {"w8", {SyncMode::quorum, {Kind::kill_everything, Kind::delete_leader_key, Kind::power_loss, Kind::cut_members}, 1500ms,
+            [](Plan& plan, Random&) {
+              faster_clients(plan);
+              plan.members = 4;
+              plan.node_count = 1;
+              plan.tags.assign(4, {});
+              plan.tags[3].nofailover = true;
+              plan.latency_high = 15ms;
+            }}},
+    {"w12", {SyncMode::quorum, {Kind::reject_members}, 1s, [](Plan& plan, Random&) { plan.watch_lag = 200ms; }}},
+    {"w13", {SyncMode::quorum, {Kind::etcd_restore, Kind::delete_leader_key, Kind::reject_members, Kind::kill_agent, Kind::kill_everything}, 1500ms,
+             [](Plan& plan, Random&) { faster_clients(plan); }}},
+    {"l1", {SyncMode::off, {Kind::etcd_lies}, 6s, [](Plan& plan, Random&) { faster_clients(plan); }}},
+    {"l2", {SyncMode::off, {Kind::change_ttl, Kind::cut_etcd, Kind::cut_etcd, Kind::isolate_member}, 1500ms,
+            [](Plan& plan, Random&) {
+              faster_clients(plan);
+              plan.slow_message = 0.3;
+              plan.slow_message_max = 700ms;
+            }}},
+    {"g1", {SyncMode::off, {Kind::kill_postmaster}, 3s,
+            [](Plan& plan, Random&) {
+              faster_clients(plan);
+              plan.slow_kill = 1.0;
+              plan.slow_kill_max = 4s;
+              plan.long_statement = 0.5;
+            }}},
+    {"g2", {SyncMode::off, {Kind::start_outside}, 5s, [](Plan& plan, Random&) { faster_clients(plan); }}},
+    {"g7", {SyncMode::quorum, {Kind::scene}, 10s,
+            [](Plan& plan, Random& random) {
+              calm(plan, random);
+              plan.readers = 6;
+            }}},
+    {"g8", {SyncMode::quorum, {Kind::scene}, 10s,
+            [](Plan& plan, Random& random) {
+              calm(plan, random);
+              plan.readers = 6;
+            }}},
+    {"g4", {SyncMode::quorum, {Kind::kill_postmaster, Kind::crash_backend, Kind::cut_members, Kind::stop_outside, Kind::isolate_member, Kind::power_loss}, 1500ms,
+            [](Plan& plan, Random&) {
+              faster_clients(plan);
+              plan.readers = 6;
+              plan.latency_high = 15ms;
+            }}},
+    {"h1", {SyncMode::quorum, {Kind::kill_postmaster, Kind::crash_backend, Kind::cut_members}, 1500ms,
+            [](Plan& plan, Random&) {
+              faster_clients(plan);
+              plan.latency_high = 15ms;
+            }}},
+    {"h3", {SyncMode::quorum, {Kind::crash_backend, Kind::isolate_member, Kind::cut_members, Kind::power_loss}, 1s,
+            [](Plan& plan, Random&) {
+              faster_clients(plan);
+              plan.readers = 6;
+              plan.latency_high = 15ms;
+            }}},
+    {"h4", {SyncMode::quorum, {Kind::lose_cache, Kind::panic_fsync, Kind::crash_backend}, 3s, [](Plan& plan, Random&) { faster_clients(plan); }}},
+    {"y2", {SyncMode::quorum, {Kind::swap_faults, Kind::power_loss, Kind::change_count, Kind::cut_members}, 1200ms,
+            [](Plan& plan, Random&) {
+              faster_clients(plan);
+              plan.latency_high = 15ms;
+              plan.slow_reload = 0.4;
+            }}},
+    {"y3", {SyncMode::quorum, {Kind::swap_faults, Kind::busy_checkpointer, Kind::busy_checkpointer, Kind::kill_everything}, 1200ms,
+            [](Plan& plan, Random&) {
+              faster_clients(plan);
+              plan.strict = false;
+              plan.ttl = 2s;
+              plan.old_minor = true;
+            }}},
+    {"y6", {SyncMode::quorum, {Kind::crash_after_promotion, Kind::power_loss, Kind::kill_everything, Kind::isolate_member}, 1200ms,
+            [](Plan& plan, Random&) {
+              faster_clients(plan);
+              plan.direct_writers = 8;
+              plan.old_minor = true;
+            }}},
+    {"r1", {SyncMode::quorum, {Kind::crash_after_promotion, Kind::power_loss, Kind::kill_everything, Kind::delete_leader_key}, 1200ms,
+            [](Plan& plan, Random&) { faster_clients(plan); }}},
+    {"r3", {SyncMode::quorum, {Kind::kill_everything, Kind::isolate_member, Kind::cut_members, Kind::power_loss}, 1500ms,
+            [](Plan& plan, Random&) {
+              faster_clients(plan);
+              plan.latency_high = 15ms;
+            }}},
+    {"r4", {SyncMode::quorum, {Kind::crash_after_promotion, Kind::power_loss, Kind::kill_everything, Kind::delete_leader_key}, 1200ms,
+            [](Plan& plan, Random&) { faster_clients(plan); }}},
+};
 
 }  // namespace
 
@@ -187,8 +184,8 @@ const std::vector<Focus>& focuses() {
 }
 
 void apply_focus(Plan& plan, Random& random) {
-  auto found = recipes().find(plan.focus);
-  if (found == recipes().end()) return;
+  auto found = kRecipes.find(plan.focus);
+  if (found == kRecipes.end()) return;
   const Recipe& recipe = found->second;
   plan.members = 3;
   plan.mode = recipe.mode;

@@ -79,23 +79,8 @@ struct Fault {
 };
 std::string_view to_string(Fault::Kind kind);
 
-struct Plan {
-  uint64_t seed = 0;
-  std::string focus;  // rule whose absence this plan is made to show; empty: none
-  int members = 3;
-  model::SyncMode mode = model::SyncMode::quorum;
-  bool strict = false;
-  int node_count = 1;
-  Duration ttl = 3s;
-  std::vector<model::Tags> tags;
-  bool fresh = false;      // bootstrap from nothing; else data directories exist and everything is stopped
-  int failing_bootstraps = 0;  // of a fresh cluster: so many times initdb or post_bootstrap says no
-  int backup_on = -1;          // of a fresh cluster: this member has a restored backup
-  bool old_minor = false;  // a primary that starts does not wait for synchronous standbys at once (before SYNC_STANDBY_INIT)
-  Duration archives_at_stop{};  // a primary that has shut down still has WAL to archive for so long
-  Time length = 40s;       // of the safety phase
-  Duration patience = 90s; // of the liveness phase
-
+// What goes wrong all the time, beside the faults.
+struct Weather {
   Duration latency_low = 200us;
   Duration latency_high = 2ms;
   double slow_message = 0.0;
@@ -125,6 +110,9 @@ struct Plan {
   double misread = 0.0;       // a reading of files that says nothing, or what somebody else has written there for a moment
   double early_word = 0.0;    // the end of a local action is heard before a reading that shows it
   Duration disk = 2ms;        // of one fsync, at most mostly
+};
+
+struct Traffic {
   int writers = 3;
   int direct_writers = 1;
   int readers = 2;
@@ -138,6 +126,24 @@ struct Plan {
   bool pool_checks = false;   // check query and lifetime often
   Duration pool_wait = 120s;  // query_wait_timeout
   double pooler_backlog = 0;  // a socket that does not take all at once
+};
+
+struct Plan : Weather, Traffic {
+  uint64_t seed = 0;
+  std::string focus;  // rule whose absence this plan is made to show; empty: none
+  int members = 3;
+  model::SyncMode mode = model::SyncMode::quorum;
+  bool strict = false;
+  int node_count = 1;
+  Duration ttl = 3s;
+  std::vector<model::Tags> tags;
+  bool fresh = false;      // bootstrap from nothing; else data directories exist and everything is stopped
+  int failing_bootstraps = 0;  // of a fresh cluster: so many times initdb or post_bootstrap says no
+  int backup_on = -1;          // of a fresh cluster: this member has a restored backup
+  bool old_minor = false;  // a primary that starts does not wait for synchronous standbys at once (before SYNC_STANDBY_INIT)
+  Duration archives_at_stop{};  // a primary that has shut down still has WAL to archive for so long
+  Time length = 40s;       // of the safety phase
+  Duration patience = 90s; // of the liveness phase
 
   std::vector<Fault> faults;
 };

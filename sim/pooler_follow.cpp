@@ -30,9 +30,9 @@ void PoolerFollow::start() {
   lock_ttl_ = {};
   running_.clear();
   hold_ = {};
-  lease_ = 0;
-  written_at_ = 0;
-  busy_until_ = {};
+  key_.lease = 0;
+  key_.written_at = 0;
+  key_.busy_until = {};
   refresh();
   teller();
   registration();
@@ -195,38 +195,38 @@ void PoolerFollow::registration() {
   };
   const Time now = world_.events.now();
   const Duration lease_ttl = std::max<Duration>(ttl(), 2s);
-  if (now < busy_until_) return again(busy_until_ - now);
-  if (lease_ == 0) {
-    busy_until_ = now + kPatience;
+  if (now < key_.busy_until) return again(key_.busy_until - now);
+  if (key_.lease == 0) {
+    key_.busy_until = now + kPatience;
     EtcdRequest request;
     request.kind = EtcdRequest::Kind::grant;
     request.ttl = lease_ttl;
     ask(std::move(request), [this](const EtcdAnswer& answer) {
-      lease_ = answer.lease;
-      renewed_ = world_.events.now();
-      written_at_ = 0;
-      busy_until_ = {};
+      key_.lease = answer.lease;
+      key_.renewed = world_.events.now();
+      key_.written_at = 0;
+      key_.busy_until = {};
       registration();
     });
     return again(kPatience);
   }
-  if (now - renewed_ > lease_ttl / 4) {
-    busy_until_ = now + kPatience;
+  if (now - key_.renewed > lease_ttl / 4) {
+    key_.busy_until = now + kPatience;
     EtcdRequest request;
     request.kind = EtcdRequest::Kind::keep_alive;
-    request.lease = lease_;
+    request.lease = key_.lease;
     ask(std::move(request), [this](const EtcdAnswer& answer) {
-      if (answer.ttl.count() == 0) lease_ = 0;
-      else renewed_ = world_.events.now();
-      busy_until_ = {};
+      if (answer.ttl.count() == 0) key_.lease = 0;
+      else key_.renewed = world_.events.now();
+      key_.busy_until = {};
       registration();
     });
     return again(kPatience);
   }
   const int in_flight = holding() ? load_().lent : 0;
   const pool::Part part = pool::part_of(hold_.holding_for(), in_flight);
-  if (pool::must_write(written_at_, written_, written_term_, part, leads_.term, hold_.holding_for())) {
-    busy_until_ = now + kPatience;
+  if (pool::must_write(key_.written_at, key_.written, key_.written_term, part, leads_.term, hold_.holding_for())) {
+    key_.busy_until = now + kPatience;
     write(part, in_flight);
     return again(kPatience);
   }
@@ -237,20 +237,20 @@ void PoolerFollow::write(pool::Part part, int in_flight) {
   if (world_.pooled_random.chance(world_.plan.lost_request)) return;
   const int etcd = world_.network.etcd();
   const model::PoolerRecord record{static_cast<model::PoolerRecord::State>(part), static_cast<model::Term>(leads_.term), 0, in_flight};
-  world_.network.send(place_, etcd, [this, etcd, part, record, expected = written_at_, lease = lease_, life = process_.life()] {
+  world_.network.send(place_, etcd, [this, etcd, part, record, expected = key_.written_at, lease = key_.lease, life = process_.life()] {
     if (!world_.etcd.available()) return;
     const bool landed = world_.etcd.put_pooler(id_, record, lease, expected);
     const model::Revision mod = meta_of(world_.etcd.state(), {model::KeyKind::pooler, id_}).mod;
     if (world_.pooled_random.chance(world_.plan.lost_answer)) return;
     world_.network.send(etcd, place_, [this, part, record, landed, mod, lease, life] {
       process_.run(life, [this, part, record, landed, mod, lease] {
-        if (lease != lease_) return;
-        written_at_ = mod;
+        if (lease != key_.lease) return;
+        key_.written_at = mod;
         if (landed) {
-          written_ = part;
-          written_term_ = static_cast<uint64_t>(record.term);
+          key_.written = part;
+          key_.written_term = static_cast<uint64_t>(record.term);
         }
-        busy_until_ = landed ? Time{} : world_.events.now() + 20ms;
+        key_.busy_until = landed ? Time{} : world_.events.now() + 20ms;
         registration();
       });
     });

@@ -83,12 +83,14 @@ class PoolerFollow {
 
   pool::SwitchoverHold hold_;
   Time holding_since_{};
-  model::LeaseId lease_ = 0;
-  Time renewed_{};
-  model::Revision written_at_ = 0;
-  pool::Part written_ = pool::Part::open;
-  uint64_t written_term_ = 0;
-  Time busy_until_{};  // a request of the registration is under way
+  struct Key {
+    model::LeaseId lease = 0;
+    Time renewed{};
+    model::Revision written_at = 0;
+    pool::Part written = pool::Part::open;
+    uint64_t written_term = 0;
+    Time busy_until{};  // a request of the registration is under way
+  } key_;
   uint64_t turn_ = 0;
 };
 

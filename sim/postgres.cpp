@@ -37,9 +37,9 @@ void Postgres::start() {
   obeyed_ = loaded_;
   was_primary_ = sessions_ended_ = false;
   phase_ = Phase::starting;
-  exhausted_ = false;
-  outgrown_ = false;
-  frozen_nonce_.clear();
+  recovery_.exhausted = false;
+  recovery_.outgrown = false;
+  recovery_.frozen_nonce.clear();
   released_ = {};
   checkpointer_busy_until_ = {};  // a new process
   sync_defined_ = !world_.plan.old_minor && loaded_.sync_names.kind != model::SyncNames::Kind::none;
@@ -59,12 +59,12 @@ void Postgres::start() {
 void Postgres::enter_recovery() {
   phase_ = Phase::recovery;
   dir.control = model::ControlState::in_archive_recovery;
-  replayed_ = std::min(dir.checkpoint + 1, dir.wal.size());
+  recovery_.replayed = std::min(dir.checkpoint + 1, dir.wal.size());
   Duration needed = world_.random.chance(world_.plan.slow_exhaust) ? draw_skewed(world_.random, 50ms, world_.plan.slow_exhaust_max)
                                                                   : draw(world_.random, 2ms, 40ms);
   run(needed, [this] {
-    exhausted_ = true;
-    replayed_ = dir.wal.size();
+    recovery_.exhausted = true;
+    recovery_.replayed = dir.wal.size();
     world_.pg_event(member_);
     prove_freeze();
     schedule_connect();
@@ -76,9 +76,9 @@ void Postgres::become_primary() {
   was_primary_ = true;
   phase_ = Phase::primary;
   dir.control = model::ControlState::in_production;
-  exhausted_ = true;
+  recovery_.exhausted = true;
   visible_base_ = dir.wal.size();
-  replayed_ = dir.wal.size();
+  recovery_.replayed = dir.wal.size();
   append(Record::Kind::checkpoint);
   dir.checkpoint = dir.wal.size() - 1;
   world_.note("{}: postgres is PRIMARY on timeline {}, term {}, {}", world_.name(member_), timeline(), loaded_.term,
@@ -145,8 +145,8 @@ void Postgres::server_ended() {
   drop_clients();
   postmaster_ = false;
   phase_ = Phase::stopped;
-  exhausted_ = false;
-  connecting_ = false;
+  recovery_.exhausted = false;
+  recovery_.connecting = false;
   statements_ = wait_for_disk_ = 0;
   server.die();
   world_.pg_event(member_);
@@ -187,7 +187,7 @@ void Postgres::stop_fast(std::function<void()> done) {
     run(draw_skewed(world_.random, 5ms, 100ms), [this, done = std::move(done)] {
       if (!postmaster_) return;
       if (dir.control == model::ControlState::in_archive_recovery) dir.control = model::ControlState::shut_down_in_recovery;
-      dir.checkpoint = std::min(replayed_, dir.wal.size() - 1);
+      dir.checkpoint = std::min(recovery_.replayed, dir.wal.size() - 1);
       postmaster_gone();
       server_ended();
       done();
@@ -225,7 +225,7 @@ void Postgres::finish_stop(std::function<void()> done, int tries) {
 }
 
 void Postgres::promote(std::function<void(bool)> done) {
-  if (!answers() || phase_ != Phase::recovery || outgrown_ || world_.random.chance(world_.plan.job_failure * 0.2)) {
+  if (!answers() || phase_ != Phase::recovery || recovery_.outgrown || world_.random.chance(world_.plan.job_failure * 0.2)) {
     done(false);
     return;
   }
@@ -238,13 +238,13 @@ void Postgres::promote(std::function<void(bool)> done) {
       return;
     }
     visible_base_ = dir.wal.size();
-    replayed_ = dir.wal.size();
+    recovery_.replayed = dir.wal.size();
     begin_timeline();
     dir.standby_signal = false;
     dir.control = model::ControlState::in_production;
     phase_ = Phase::primary;
     was_primary_ = true;
-    exhausted_ = true;
+    recovery_.exhausted = true;
     world_.note("{}: PROMOTED to timeline {}, term {}, at {}", world_.name(member_), timeline(), loaded_.term, format_lsn(end()));
     world_.checkers.on_primary(member_);
     sessions.promoted();
@@ -262,7 +262,7 @@ void Postgres::checkpoint(std::function<void()> done) {
       append(Record::Kind::checkpoint);
       dir.checkpoint = dir.wal.size() - 1;
     } else {
-      dir.checkpoint = std::min(replayed_, dir.wal.size() - 1);
+      dir.checkpoint = std::min(recovery_.replayed, dir.wal.size() - 1);
     }
     done();
   });
@@ -332,9 +332,9 @@ void Postgres::take_reload() {
                                                                 : draw_skewed(world_.random, 1ms, 40ms);
     // A frozen configuration cancels the queries that block replay.
     if (loaded_.upstream == model::PgConfig::Upstream::frozen) {
-      replay_blocked_until_ = std::min(replay_blocked_until_, world_.events.now() + late);
+      recovery_.replay_blocked_until = std::min(recovery_.replay_blocked_until, world_.events.now() + late);
     }
-    run(std::max(late, replay_blocked_until_ - world_.events.now()), [this] { obey(); });
+    run(std::max(late, recovery_.replay_blocked_until - world_.events.now()), [this] { obey(); });
   }
   world_.pg_event(member_);
 }
@@ -356,12 +356,12 @@ void Postgres::take_sync_flag() {
 }
 
 void Postgres::obey() {
-  if (phase_ != Phase::recovery || outgrown_) return;
+  if (phase_ != Phase::recovery || recovery_.outgrown) return;
   bool other = obeyed_.upstream != loaded_.upstream || obeyed_.upstream_member != loaded_.upstream_member;
   obeyed_ = loaded_;
-  frozen_nonce_.clear();
+  recovery_.frozen_nonce.clear();
   if (other) close_receiver();
-  if (exhausted_) {
+  if (recovery_.exhausted) {
     prove_freeze();
     schedule_connect();
   }
@@ -370,19 +370,19 @@ void Postgres::obey() {
 void Postgres::prove_freeze() {
   if (obeyed_.upstream != model::PgConfig::Upstream::frozen || obeyed_.freeze_nonce.empty()) return;
   run(draw_skewed(world_.random, 4ms, 250ms), [this, nonce = obeyed_.freeze_nonce] {
-    if (phase_ != Phase::recovery || outgrown_ || obeyed_.freeze_nonce != nonce || receiver_ || !exhausted_) return;
+    if (phase_ != Phase::recovery || recovery_.outgrown || obeyed_.freeze_nonce != nonce || receiver_ || !recovery_.exhausted) return;
     if (obeyed_.upstream != model::PgConfig::Upstream::frozen) return;
-    frozen_nonce_ = nonce;
+    recovery_.frozen_nonce = nonce;
     world_.pg_event(member_);
   });
 }
 
-void Postgres::block_replay(Duration length) { replay_blocked_until_ = std::max(replay_blocked_until_, world_.events.now() + length); }
+void Postgres::block_replay(Duration length) { recovery_.replay_blocked_until = std::max(recovery_.replay_blocked_until, world_.events.now() + length); }
 
 void Postgres::outgrow() {
-  if (phase_ != Phase::recovery || !exhausted_) return;
+  if (phase_ != Phase::recovery || !recovery_.exhausted) return;
   advance_replay();
-  outgrown_ = true;
+  recovery_.outgrown = true;
   world_.pg_event(member_);
 }
 
@@ -397,111 +397,19 @@ void Postgres::end_sessions_that_would_not_wait() {
 }
 
 void Postgres::advance_replay() {
-  if (exhausted_ && !outgrown_ && world_.events.now() >= replay_blocked_until_) replayed_ = dir.wal.size();
+  if (recovery_.exhausted && !recovery_.outgrown && world_.events.now() >= recovery_.replay_blocked_until) recovery_.replayed = dir.wal.size();
 }
 
 Lsn Postgres::reported_position() const {
   if (dir.wal.empty()) return {};
-  if (exhausted_ || phase_ == Phase::primary || phase_ == Phase::stopping) return end();
-  return replayed_ == 0 ? Lsn{} : world_.records[dir.wal[std::min(replayed_, dir.wal.size()) - 1]].end;
+  if (recovery_.exhausted || phase_ == Phase::primary || phase_ == Phase::stopping) return end();
+  return recovery_.replayed == 0 ? Lsn{} : world_.records[dir.wal[std::min(recovery_.replayed, dir.wal.size()) - 1]].end;
 }
 
 void Postgres::forget_exit() {
   exit_unexpected = false;
   exit_after_panic = false;
   incarnation_ = 0;
-}
-
-std::string Postgres::summary() const {
-  static constexpr std::string_view phases[] = {"stopped", "starting", "in recovery", "promoting", "primary", "stopping"};
-  static constexpr std::string_view data[] = {"empty", "unusable", "present"};
-  std::string text = fmt::format("postgres {}{}, data {}{}, {} records to {} of timeline {}, ssn {}({}), gate {}, term {}", phases[static_cast<size_t>(phase_)],
-                                 server.frozen() ? " (frozen)" : "", data[static_cast<size_t>(dir.kind)], dir.novote ? " novote" : dir.pristine ? " pristine" : "", dir.wal.size(),
-                                 format_lsn(end()), timeline(), loaded_.sync_names.count, fmt::join(loaded_.sync_names.names, " "),
-                                 loaded_.gate_closed ? "closed" : "open", loaded_.term);
-  if (phase_ == Phase::recovery) text += fmt::format(", {}, {}", exhausted_ ? "exhausted" : "replaying", receiver_ ? "streams from " + world_.name(receiver_->up) : "no receiver");
-  for (const auto& c : senders_) text += fmt::format(", sends to {} (sent {}, flushed {}{}{})", c->application_name, c->sent, format_lsn(c->flushed), c->sending ? ", sending" : "", c->up_open && c->down_open ? "" : ", half open");
-  return text;
-}
-
-void Postgres::look_at_files(model::LocalPg& out) const {
-  out.data = dir.kind;
-  out.unusable_why = dir.why;
-  out.standby_signal = dir.standby_signal;
-  // As pg::Observer does: the mark of a copy says nothing of a PANIC, which wants one of its own.
-  out.fresh_copy = dir.novote && dir.fresh_copy && !exit_after_panic;
-  out.novote = dir.novote && (out.fresh_copy || !dir.fresh_copy);
-  out.pristine = dir.kind == model::DataDir::present && dir.pristine;
-  out.timeline_nonces = dir.nonces;
-  out.timeline_starts = dir.timeline_starts;
-  out.users_missing = dir.no_roles;
-  out.newcomer.restored = out.newcomer.unclaimed = dir.backup;
-  out.newcomer.to_recover = out.newcomer.recovery_asked = dir.to_recover;
-  out.control.reset();
-  if (dir.kind == model::DataDir::present && !dir.wal.empty()) {
-    const Record& last = world_.records[dir.wal[std::min(dir.checkpoint, dir.wal.size() - 1)]];
-    out.control = model::ControlFile{dir.system_id, dir.control, last.timeline, last.end, true};
-  }
-  out.on_disk = dir.on_disk;
-}
-
-void Postgres::look(model::LocalPg& out) const {
-  look_at_files(out);
-  out.process = !postmaster_                                                                 ? model::PgProcess::stopped
-                : phase_ == Phase::starting                                                  ? model::PgProcess::starting
-                : phase_ == Phase::stopping                                                  ? model::PgProcess::stopping
-                                                                                             : model::PgProcess::running;
-  out.all_dead = all_dead();
-  out.incarnation = incarnation_;
-  out.exit_unexpected = exit_unexpected;
-  out.exit_after_panic = exit_after_panic;
-  out.wal_end.reset();
-  const bool ending = postmaster_ && phase_ == Phase::stopping && dir.control == model::ControlState::shut_down;
-  if (((measured_ && !postmaster_) || ending) && !dir.wal.empty()) out.wal_end = model::Position{0, timeline(), end()};
-  out.loaded.reset();
-  out.answers.reset();
-  out.query_timed_out = postmaster_ && server.frozen() && phase_ != Phase::starting;
-  if (!answers()) return;
-  out.loaded = loaded_;
-  model::PgAnswers& a = out.answers.emplace();
-  a.in_recovery = phase_ != Phase::primary;
-  a.timeline = timeline();
-  a.flush_lsn = reported_position();
-  a.replay_lsn = replayed_ == 0 ? Lsn{} : world_.records[dir.wal[std::min(replayed_, dir.wal.size()) - 1]].end;
-  if (phase_ == Phase::primary) {
-    a.insert_lsn = Lsn{end().bytes + (wait_for_disk_ > 0 ? 8 : 0)};
-  } else {
-    a.wal_exhausted = exhausted_;
-    a.replay_paused = a.outgrown = outgrown_;
-    if (exhausted_ && !outgrown_ && world_.events.now() >= replay_blocked_until_) a.replay_lsn = end();
-    if (receiver_) {
-      a.streaming_from = world_.name(receiver_->up);
-      a.streaming_timeline = world_.node(receiver_->up).pg.timeline();
-    }
-    a.frozen_nonce = frozen_nonce_;
-  }
-  look_at_senders(a);
-  look_at_slots(a);
-  a.client_transactions = statements_ + static_cast<int>(waiters_.size());
-  a.client_sessions = a.client_transactions;
-  a.pooler_auth_present = dir.pooler_auth;
-}
-
-void Postgres::look_at_senders(model::PgAnswers& answers) const {
-  for (const auto& c : senders_) {
-    if (!c->up_open) continue;
-    model::ReplicationRow row;
-    row.pid = c->pid;
-    row.application_name = c->application_name;
-    row.client_addr = world_.name(c->down);
-    row.state = c->is_clone ? "backup" : c->flushed >= c->caught_up_at ? "streaming" : "catchup";
-    bool named = loaded_.sync_names.names.contains(c->application_name);
-    // Each walsender shows its own reading of the setting.
-    row.sync_priority = c->names.names.contains(c->application_name) ? 1 : 0;
-    row.sync_state = !named ? "async" : loaded_.sync_names.kind == model::SyncNames::Kind::any ? "quorum" : "sync";
-    row.sent = row.write = row.flush = row.replay = c->flushed;
-    answers.replication.push_back(std::move(row));
-  }
 }
 
 }  // namespace pgdba::sim

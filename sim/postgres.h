@@ -141,7 +141,8 @@ class Postgres {
   [[nodiscard]] Lsn end() const;
   [[nodiscard]] uint32_t timeline() const;
   [[nodiscard]] Duration disk_hangs_for() const;
-  [[nodiscard]] bool exhausted() const { return exhausted_; }
+  [[nodiscard]] bool exhausted() const { return recovery_.exhausted; }
+  size_t replayed() const { return recovery_.replayed; }
   [[nodiscard]] Lsn reported_position() const;  // understated until the local log is exhausted
   void look(model::LocalPg& out) const;
   [[nodiscard]] std::string summary() const;  // for people
@@ -151,7 +152,6 @@ class Postgres {
   bool exit_after_panic = false;
   bool told_to_stop = false;
   size_t visible_base() const { return visible_base_; }
-  size_t replayed() const { return replayed_; }
   // After the log was replaced by a clone or rewind.
   void log_replaced();
 
@@ -179,6 +179,7 @@ class Postgres {
   void advance_replay();
   [[nodiscard]] bool may_stream(const std::string& name, size_t next) const;
   void note_confirmed(const Connection& connection);
+  // reading (postgres_reading.cpp, slots.cpp)
   void look_at_files(model::LocalPg& out) const;
   void look_at_senders(model::PgAnswers& answers) const;
   void look_at_slots(model::PgAnswers& answers) const;
@@ -211,12 +212,14 @@ class Postgres {
   std::optional<Time> dying_at_;  // a kill is under way
   // standby
   std::shared_ptr<Connection> receiver_;
-  bool connecting_ = false;
-  bool exhausted_ = false;
-  size_t replayed_ = 0;
-  Time replay_blocked_until_{};
-  bool outgrown_ = false;
-  std::string frozen_nonce_;
+  struct Recovery {
+    bool connecting = false;
+    bool exhausted = false;
+    size_t replayed = 0;
+    Time replay_blocked_until{};
+    bool outgrown = false;
+    std::string frozen_nonce;
+  } recovery_;
   // primary
   bool sync_defined_ = false;
   bool sessions_ended_ = false;  // none is left from before the gate was closed

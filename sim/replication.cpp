@@ -9,11 +9,11 @@ namespace pgdba::sim {
 // ---- connecting ---------------------------------------------------------------------------------------------------
 
 void Postgres::schedule_connect() {
-  if (connecting_ || receiver_ || phase_ != Phase::recovery || !exhausted_) return;
+  if (recovery_.connecting || receiver_ || phase_ != Phase::recovery || !recovery_.exhausted) return;
   if (obeyed_.upstream != model::PgConfig::Upstream::member) return;
-  connecting_ = true;
+  recovery_.connecting = true;
   run(draw_skewed(world_.random, 2ms, 200ms), [this] {
-    connecting_ = false;
+    recovery_.connecting = false;
     try_connect();
     schedule_connect();
   });
@@ -176,7 +176,7 @@ RecordId Postgres::append(Record::Kind kind) {
   record.end = Lsn{(dir.wal.empty() ? 0x1000000 : end().bytes) + 64 + 8 * world_.random.below(60)};
   RecordId id = world_.records.add(record);
   dir.wal.push_back(id);
-  if (phase_ == Phase::primary || phase_ == Phase::stopping) replayed_ = dir.wal.size();
+  if (phase_ == Phase::primary || phase_ == Phase::stopping) recovery_.replayed = dir.wal.size();
   pump();
   return id;
 }
@@ -366,7 +366,7 @@ bool Postgres::client_read() {
   for (RecordId id : world_.checkers.unacknowledged()) {
     if (!holds(world_.records, dir.wal, id)) continue;
     Record& record = world_.records[id];
-    bool visible = phase_ == Phase::primary ? record.index < visible_base_ : record.author == member_ && record.index < replayed_;
+    bool visible = phase_ == Phase::primary ? record.index < visible_base_ : record.author == member_ && record.index < recovery_.replayed;
     if (visible) world_.checkers.on_read(id, member_);
   }
   return true;

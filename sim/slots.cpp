@@ -24,7 +24,7 @@ size_t Postgres::index_of(Lsn next) const {
 
 void Postgres::remove_old_wal() {
   if (!answers() || dir.wal.empty()) return;
-  dir.checkpoint = phase_ == Phase::primary ? dir.wal.size() - 1 : std::max(dir.checkpoint, std::min(replayed_, dir.wal.size()) - 1);
+  dir.checkpoint = phase_ == Phase::primary ? dir.wal.size() - 1 : std::max(dir.checkpoint, std::min(recovery_.replayed, dir.wal.size()) - 1);
   size_t keep = dir.checkpoint;
   for (auto& [name, slot] : dir.slots) {
     if (slot.lost) continue;
@@ -92,7 +92,7 @@ void Postgres::take_slots(const std::set<std::string>& names, const Postgres& fr
 }
 
 void Postgres::look_at_slots(model::PgAnswers& answers) const {
-  answers.starved = phase_ == Phase::recovery && exhausted_ && !receiver_;
+  answers.starved = phase_ == Phase::recovery && recovery_.exhausted && !receiver_;
   answers.redo_lsn = dir.wal.empty() ? Lsn{} : world_.records[dir.wal[std::min(dir.checkpoint, dir.wal.size() - 1)]].end;
   for (const auto& [name, slot] : dir.slots) {
     model::Slot& out = answers.slots.emplace_back();

@@ -6,9 +6,7 @@
 #include <chrono>
 
 #include "agent/cluster_record.h"
-#include "agent/own_metrics.h"
 #include "agent/replacement.h"
-#include "agent/status.h"
 #include "agent/ui/film_file.h"
 #include "base/version.h"
 #include "net/log.h"
@@ -20,11 +18,8 @@ namespace {
 
 constexpr std::string_view kLog = "agent";
 constexpr Duration kBurst = 100ms;
-constexpr Duration kNow = 20ms;  // whoever asks for a reading of now, however often, costs one in so long
 constexpr Duration kLookAround = 5s;
 constexpr int kMostStepsPerBurst = 400;
-
-constexpr Duration kOwnWriteSeen = 1s;  // the longest that a write of the REST API waits for the watch to show it
 
 ha::Self self_of(const conf::AgentSettings& settings, const std::string& run_id, const model::DynamicConfig& config) {
   ha::Self self;
@@ -350,80 +345,6 @@ void Agent::step() {
   changed_.notify();
 }
 
-// ---- rest::Node ---------------------------------------------------------------------------------------------------
-
-wire::NodeStatus Agent::status() const {
-  StatusInput in;
-  in.pg = &local_.reading();
-  in.cluster = watch_.view();
-  in.cluster_fresh = cluster_fresh();
-  in.local_action = lanes_.running(ha::Lane::local);
-  in.now = loop_.now();
-  in.standing = core_->status(in.now);
-  in.wall = loop_.wall_now();
-  in.scope = settings_.scope;
-  in.name = settings_.name;
-  in.tags = settings_.tags;
-  in.warnings = warnings();
-  in.situation = log_.state();
-  in.config_revision = config_shown_;
-  const wire::JsonValue backups = backups_.standing();
-  if (const std::string problem = backups.text("problem"); !problem.empty()) in.warnings.push_back(problem);
-  wire::NodeStatus out = make_status(in);
-  if (out.pgdba && !backups.is_null()) out.pgdba->backup = wire::format_json_value(backups, JsonStyle::compact);
-  if (planned_) {
-    out.scheduled_restart = record_of(*planned_);
-    out.scheduled_restart->postmaster_start_time.clear();
-  }
-  return out;
-}
-
-std::vector<std::string> Agent::warnings() const {
-  std::vector<std::string> out = steps_.warnings;
-  const pg::Archiver::Standing& archive = local_.unarchived();
-  if (archive.waiting > 0 && !archive.problem.empty()) {
-    out.push_back(fmt::format("{} WAL files that it wrote as the primary are not archived yet: {}", archive.waiting, archive.problem));
-  }
-  if (const auto& answers = local_.reading().answers; answers && !answers->not_archived.empty()) {
-    out.push_back(fmt::format("archive_command fails for {}, so the archive has nothing newer: pgdba logs {} says why", answers->not_archived, settings_.name));
-  }
-  // Each member sees the same etcd and configuration: the leader speaks for all.
-  if (core_->status(loop_.now()).leader || watch_.view() == nullptr || !watch_.view()->leader) {
-    out.insert(out.end(), dynamic_.refused().begin(), dynamic_.refused().end());
-    const dcs::Findings& etcd = store_.findings();
-    out.insert(out.end(), etcd.problems.begin(), etcd.problems.end());
-    out.insert(out.end(), etcd.notes.begin(), etcd.notes.end());
-  }
-  return out;
-}
-
-bool Agent::cluster_fresh() const {
-  return watch_.view() != nullptr && loop_.now() < watch_.view()->as_of + dynamic_.in_force().timings.ttl;
-}
-
-bool Agent::believes_leader() const { return core_->status(loop_.now()).leader; }
-
-Lsn Agent::leader_lsn() const { return agent::leader_lsn(local_.reading(), watch_.view()); }
-
-Duration Agent::late() const { return std::max<Duration>(Duration{0}, loop_.now() - steps_.next_at); }
-
-std::vector<wire::OwnMetric> Agent::metrics() const {
-  OwnFigures figures{.pg = local_.reading(), .leaders = tally_.leaders, .surroundings = tally_.surroundings};
-  figures.cluster = watch_.view();
-  figures.now = loop_.now();
-  figures.standing = core_->status(figures.now);
-  figures.steps = tally_.steps;
-  figures.actions = tally_.actions;
-  figures.unarchived = local_.unarchived().waiting;
-  figures.backups = backups_.standing();
-  figures.lines_dropped = log::dropped();
-  if (server_) {
-    figures.http = server_->counters();
-    figures.tls = server_->tls_ends();
-  }
-  return own_metrics(figures);
-}
-
 // One question at a time: a disk that does not answer costs one helper thread, not all.
 Task<void> Agent::watch_surroundings() {
   const std::function<Surroundings()> look = [layout = local_.settings().layout] { return look_around(layout); };
@@ -431,52 +352,6 @@ Task<void> Agent::watch_surroundings() {
     tally_.surroundings = co_await loop_.offload(look);
     co_await loop_.sleep_for(kLookAround);
   }
-}
-
-Task<Result<dcs::TxnResult>> Agent::write(dcs::Txn txn, BootTime deadline) {
-  for (dcs::Compare& compare : txn.compares) compare.key = prefix_ + compare.key;
-  for (dcs::Op& op : txn.then_ops) op.key = prefix_ + op.key;
-  const BootTime sent = loop_.now();
-  auto answer = co_await store_.txn(std::move(txn), deadline);
-  if (!answer) co_return answer;
-  watch_.wrote(sent, answer->header.revision);
-  // Whoever asks this member next reads what was written: the watch brings it in milliseconds.
-  const BootTime limit = std::min(deadline, loop_.after(kOwnWriteSeen));
-  const auto seen = [&] { return watch_.view() != nullptr && watch_.view()->revision >= answer->header.revision; };
-  while (answer->succeeded && !seen() && loop_.now() < limit) co_await changed_.wait_until(limit);
-  co_return answer;
-}
-
-Task<void> Agent::look_again(BootTime deadline) {
-  const BootTime asked = loop_.now() - kNow;
-  if (local_.reading().measured_at >= asked) co_return;
-  local_.observe_now();
-  while (local_.reading().measured_at < asked && loop_.now() < deadline) co_await changed_.wait_until(deadline);
-}
-
-Task<Result<wire::NodeStatus>> Agent::ask(std::string api_url, BootTime deadline) { return peers_.status(std::move(api_url), deadline); }
-
-Task<Result<net::Response>> Agent::pass_on(std::string api_url, net::Request request, BootTime deadline) {
-  return peers_.pass_on(std::move(api_url), std::move(request), deadline);
-}
-
-Task<Result<ha::Answer>> Agent::operate(ha::Request::Kind kind, bool force, BootTime deadline) {
-  const uint64_t id = orders_.next_id++;
-  orders_.requests.push_back({id, kind, force});
-  orders_.answers[id] = std::nullopt;
-  wake_.notify();
-  while (!orders_.answers[id] && loop_.now() < deadline) co_await changed_.wait_until(std::min(deadline, loop_.after(1s)));
-  std::optional<ha::Answer> answer = std::move(orders_.answers[id]);
-  orders_.answers.erase(id);
-  if (!answer) {
-    if (kind == ha::Request::Kind::restart) {
-      std::erase_if(orders_.requests, [id](const ha::Request& request) { return request.id == id; });
-      log::warning(kLog, "whoever asked for a restart has given up waiting: unless it has begun, it is dropped");
-      wake_.notify();
-    }
-    co_return fail(Errc::timeout, "no answer yet");
-  }
-  co_return std::move(*answer);
 }
 
 Result<void> Agent::reload() {

@@ -220,14 +220,4 @@ std::string dynamic_key_without_effect(std::string_view path, std::string_view v
   return found->in_cluster() ? "" : "no effect here: it belongs into the file of each member";
 }
 
-std::string patroni_keys_markdown() {
-  static constexpr const char* kPlaces[] = {"file", "cluster", "both"};
-  static constexpr const char* kEffects[] = {"works", "no effect", "refused"};
-  std::string out;
-  for (const PatroniKey& key : kKeys) {
-    out += fmt::format("| `{}` | {} | {} | {} |\n", key.path, kPlaces[static_cast<int>(key.place)], kEffects[static_cast<int>(key.effect)], key.note);
-  }
-  return out;
-}
-
 }  // namespace pgdba::conf

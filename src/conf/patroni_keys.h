@@ -35,7 +35,4 @@ bool is_dynamic_section(std::string_view path);
 // The same for the name of a parameter, which a member's own file may have, too.
 std::string parameter_problem(std::string_view name);
 
-// The rows of the manual's table.
-std::string patroni_keys_markdown();
-
 }  // namespace pgdba::conf

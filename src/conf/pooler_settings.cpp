@@ -6,20 +6,6 @@
 
 namespace pgdba::conf {
 
-namespace {
-
-// A bar would end the cell.
-std::string cell(std::string_view text) {
-  std::string out;
-  for (char c : text) {
-    if (c == '|') out += '\\';
-    out += c;
-  }
-  return out;
-}
-
-}  // namespace
-
 PoolerSettings default_pooler_settings() {
   PoolerSettings settings;
   for (const SettingRow& row : setting_rows()) {
@@ -57,18 +43,6 @@ PoolerSettings reloaded_settings(const PoolerSettings& running, const PoolerSett
   PoolerSettings out = fresh;
   for (const SettingRow& row : setting_rows()) {
     if (!row.reloadable) row.copy(running, out);
-  }
-  return out;
-}
-
-std::string settings_markdown() {
-  std::string out;
-  for (const SettingRow& row : setting_rows()) {
-    std::string shown = !row.default_text           ? "unset"
-                        : row.default_text->empty() ? "empty"
-                                                    : fmt::format("`{}`", cell(*row.default_text));
-    out += fmt::format("| `{}` | {} | {} | {} | {} | {} | {} |\n", row.name, cell(row.does), row.type, shown, row.reloadable ? "yes" : "no",
-                       static_cast<char>(row.mark), cell(row.not_done));
   }
   return out;
 }

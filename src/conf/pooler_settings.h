@@ -55,8 +55,7 @@ struct Endpoints {
 struct DcsEndpoints : Endpoints {};  // etcd:// or etcds://, port 2379 if none is given
 struct ApiEndpoints : Endpoints {};  // http:// or https://, port 8008 if none is given
 
-struct PoolerSettings {
-  // General
+struct ProcessSettings {
   std::string logfile;
   std::string pidfile;
   NameList listen_addr;  // "*" is every address; empty: the unix socket only
@@ -65,6 +64,13 @@ struct PoolerSettings {
   int32_t unix_socket_mode = 0;
   std::string unix_socket_group;
   std::string user;
+  int32_t peer_id = 0;  // 0: no peering
+  std::string conffile;
+  std::string job_name;
+  seconds stats_period{};
+};
+
+struct PoolingSettings {
   PoolMode pool_mode = PoolMode::session;
   int32_t max_client_conn = 0;
   int32_t default_pool_size = 0;
@@ -78,17 +84,15 @@ struct PoolerSettings {
   bool server_round_robin = false;
   NameList track_extra_parameters;
   NameList ignore_startup_parameters;
-  int32_t peer_id = 0;  // 0: no peering
   bool disable_pqexec = false;
   bool application_name_add_host = false;
-  std::string conffile;
-  std::string job_name;
-  seconds stats_period{};
   int32_t max_prepared_statements = 0;
   seconds query_wait_notify{};
   int32_t scram_iterations = 0;
   std::string login_notify_message;
-  // Authentication
+};
+
+struct AuthSettings {
   AuthType auth_type = AuthType::md5;
   std::string auth_file;
   std::string auth_hba_file;
@@ -100,7 +104,9 @@ struct PoolerSettings {
   std::string auth_seed_file;  // ours: what the salts of unknown users are made of; empty: anew at each start
   NameList admin_users;
   NameList stats_users;
-  // Logging
+};
+
+struct PoolerLogSettings {
   bool syslog = false;
   std::string syslog_ident;
   std::string syslog_facility;
@@ -109,7 +115,10 @@ struct PoolerSettings {
   bool log_pooler_errors = false;
   bool log_stats = false;
   int32_t verbose = 0;
-  // Servers and timeouts; 0 switches a timeout off
+};
+
+// 0 switches a timeout off.
+struct ConnectionSettings {
   std::string server_reset_query;
   bool server_reset_query_always = false;
   microseconds server_check_delay{};
@@ -133,7 +142,9 @@ struct PoolerSettings {
   microseconds idle_transaction_timeout{};
   microseconds transaction_timeout{};
   microseconds suspend_timeout{};
-  // TLS
+};
+
+struct TlsSettings {
   SslMode client_tls_sslmode = SslMode::disable;
   std::string client_tls_key_file;
   std::string client_tls_cert_file;
@@ -150,7 +161,9 @@ struct PoolerSettings {
   TlsProtocols server_tls_protocols;
   std::string server_tls_ciphers;
   std::string server_tls13_ciphers;
-  // Network
+};
+
+struct NetworkSettings {
   int32_t pkt_buf = 0;
   uint32_t max_packet_size = 0;
   int32_t listen_backlog = 0;
@@ -163,7 +176,10 @@ struct PoolerSettings {
   int32_t tcp_keepidle = 0;      // seconds
   int32_t tcp_keepintvl = 0;     // seconds
   int32_t tcp_user_timeout = 0;  // milliseconds
-  // Not PgBouncer's: following a cluster
+};
+
+// Not PgBouncer's: following a cluster.
+struct FollowingSettings {
   DcsEndpoints cluster_dcs;
   std::string cluster_dcs_credentials;  // path of a file
   std::string cluster_dcs_ca_file;
@@ -178,13 +194,19 @@ struct PoolerSettings {
   bool workers_share_thread = false;
   NameList server_socket_dirs;
   std::optional<Address> http_listen;  // host empty: every address
-  // Not PgBouncer's: what a session has, in transaction mode
+};
+
+// Not PgBouncer's: what a session has, in transaction mode.
+struct SessionSettings {
   SessionTracking session_tracking = SessionTracking::text;
   SessionPinning session_pinning = SessionPinning::keep;  // what happens to a client that needs one server for itself
   int32_t max_pinned_servers = 0;                         // in each pool; 0: half of its size
   bool server_give_way = false;                           // to DROP DATABASE and its kin
   bool prepared_statement_refresh = false;                // a client's Parse goes to a server that has the statement, too
 };
+
+struct PoolerSettings : ProcessSettings, PoolingSettings, AuthSettings, PoolerLogSettings, ConnectionSettings, TlsSettings, NetworkSettings,
+                        FollowingSettings, SessionSettings {};
 
 // Everything at its default.
 PoolerSettings default_pooler_settings();
@@ -225,8 +247,5 @@ Result<bool> set_setting(PoolerSettings& settings, std::string_view key, std::st
 
 // A reload: what cannot change while running stays as it is in `running`.
 PoolerSettings reloaded_settings(const PoolerSettings& running, const PoolerSettings& fresh);
-
-// "| name | does | type | default | reload | mark | not done |" for each setting, without a heading.
-std::string settings_markdown();
 
 }  // namespace pgdba::conf

@@ -3,6 +3,7 @@
 // warned about. Keep it honest, and the rows sorted.
 #include <algorithm>
 #include <limits>
+#include <type_traits>
 
 #include "conf/pooler_settings.h"
 #include "conf/pooler_values.h"
@@ -25,50 +26,16 @@ constexpr std::string_view kAuthQuery =
     "SELECT rolname, CASE WHEN rolvaliduntil IS NULL OR rolvaliduntil >= pg_catalog.now() THEN rolpassword END "
     "FROM pg_catalog.pg_authid WHERE rolcanlogin AND rolname = $1";
 
-constexpr std::string_view type_word(const std::string&) {
-  return "text";
-}
-constexpr std::string_view type_word(int32_t) {
-  return "integer";
-}
-constexpr std::string_view type_word(uint32_t) {
-  return "integer";
-}
-constexpr std::string_view type_word(bool) {
-  return "0 or 1";
-}
-constexpr std::string_view type_word(seconds) {
-  return "whole seconds";
-}
-constexpr std::string_view type_word(microseconds) {
-  return "seconds";
-}
-constexpr std::string_view type_word(PoolMode) {
-  return "word";
-}
-constexpr std::string_view type_word(AuthType) {
-  return "word";
-}
-constexpr std::string_view type_word(SslMode) {
-  return "word";
-}
-constexpr std::string_view type_word(SessionTracking) {
-  return "word";
-}
-constexpr std::string_view type_word(SessionPinning) {
-  return "word";
-}
-constexpr std::string_view type_word(const NameList&) {
-  return "list";
-}
-constexpr std::string_view type_word(const TlsProtocols&) {
-  return "list";
-}
-constexpr std::string_view type_word(const Endpoints&) {
-  return "addresses";
-}
-constexpr std::string_view type_word(const std::optional<Address>&) {
-  return "address";
+template <typename Value>
+constexpr std::string_view type_word() {
+  if (std::is_same_v<Value, bool>) return "0 or 1";
+  if (std::is_integral_v<Value>) return "integer";
+  if (std::is_enum_v<Value>) return "word";
+  if (std::is_same_v<Value, seconds>) return "whole seconds";
+  if (std::is_same_v<Value, microseconds>) return "seconds";
+  if (std::is_same_v<Value, NameList> || std::is_same_v<Value, TlsProtocols>) return "list";
+  if (std::is_base_of_v<Endpoints, Value>) return "addresses";
+  return std::is_same_v<Value, std::optional<Address>> ? "address" : "text";
 }
 
 constexpr int64_t kLeast = std::numeric_limits<int64_t>::min();
@@ -102,9 +69,8 @@ void copy(const PoolerSettings& from, PoolerSettings& to) {
 }
 
 template <auto Member, int64_t Low = kLeast, int64_t High = kMost>
-SettingRow row(std::string_view name, std::optional<std::string_view> default_text, bool reloadable, Mark mark,
-               std::string_view does, std::string_view not_done = "") {
-  static const PoolerSettings kNone;
+constexpr SettingRow row(std::string_view name, std::optional<std::string_view> default_text, bool reloadable, Mark mark,
+                         std::string_view does, std::string_view not_done = "") {
   return {name,
           default_text,
           reloadable,
@@ -112,7 +78,7 @@ SettingRow row(std::string_view name, std::optional<std::string_view> default_te
           does,
           not_done,
           not_done.empty(),
-          type_word(kNone.*Member),
+          type_word<std::remove_cvref_t<decltype(std::declval<S>().*Member)>>(),
           read<Member, Low, High>,
           write<Member>,
           copy<Member>};
@@ -124,151 +90,148 @@ ReadProblem read_auth_dbname(PoolerSettings& settings, std::string_view text) {
   return std::nullopt;
 }
 
-const std::vector<SettingRow>& rows() {
-  static const std::vector<SettingRow> kRows = {
-      row<&S::admin_users>("admin_users", "", Y, E, "Users who may do everything on the console."),
-      row<&S::application_name_add_host>("application_name_add_host", "0", Y, U, "Adds a client's address and port to its application_name."),
-      {"auth_dbname", kUnset, Y, E, "Database in which auth_query runs, if not the client's own.",
-       "", true, "text", read_auth_dbname, write<&S::auth_dbname>, copy<&S::auth_dbname>},
-      row<&S::auth_file>("auth_file", kUnset, Y, E, "File with the names and passwords of users."),
-      row<&S::auth_hba_file>("auth_hba_file", "", Y, E, "Rules for auth_type=hba: who may log in from where, and how."),
-      row<&S::auth_ident_file>("auth_ident_file", kUnset, Y, U, "File that says which certificate or system user may be which user."),
-      row<&S::auth_ldap_options>("auth_ldap_options", kUnset, Y, R, "Where and how an LDAP server is asked for passwords."),
-      row<&S::auth_query>("auth_query", kAuthQuery, Y, E, "SQL that finds the password of a user whom auth_file lacks."),
-      row<&S::auth_seed_file>("auth_seed_file", "", N, U, "File with a secret that makes unknown users look like known ones."),
-      row<&S::auth_type>("auth_type", "md5", Y, E, "How clients prove who they are."),
-      row<&S::auth_user>("auth_user", kUnset, Y, E, "User who runs auth_query; without one it does not run."),
-      row<&S::autodb_idle_timeout>("autodb_idle_timeout", "3600", Y, U, "When an unused database that * has made is forgotten."),
-      row<&S::cancel_wait_timeout>("cancel_wait_timeout", "10", Y, U, "How long a cancel request may wait to be passed on."),
-      row<&S::client_idle_timeout>("client_idle_timeout", "0", Y, E, "Closes clients that have asked for nothing in this time."),
-      row<&S::client_login_timeout>("client_login_timeout", "60", Y, E, "How long a login may take."),
-      row<&S::client_tls13_ciphers>("client_tls13_ciphers", kUnset, Y, R, "Ciphers that clients may use with TLS 1.3."),
-      row<&S::client_tls_ca_file>("client_tls_ca_file", "", Y, E, "Authorities whose signature makes a client's certificate valid."),
-      row<&S::client_tls_cert_file>("client_tls_cert_file", "", Y, E, "Certificate that clients are shown."),
-      row<&S::client_tls_ciphers>("client_tls_ciphers", "default", Y, U, "Ciphers that clients may use up to TLS 1.2."),
-      row<&S::client_tls_dheparams>("client_tls_dheparams", "auto", Y, R, "Strength of the older (DHE) key exchange with clients.",
-          "DH parameters are always chosen by OpenSSL"),
-      row<&S::client_tls_ecdhcurve>("client_tls_ecdhcurve", "auto", Y, R, "Curve for the key exchange with clients."),
-      row<&S::client_tls_key_file>("client_tls_key_file", "", Y, E, "Private key of client_tls_cert_file."),
-      row<&S::client_tls_protocols>("client_tls_protocols", "secure", Y, U, "TLS versions that clients may use."),
-      row<&S::client_tls_sslmode>("client_tls_sslmode", "disable", Y, E, "Whether clients may or must use TLS, and show a certificate."),
-      row<&S::cluster_api>("cluster_api", "", N, E, "REST addresses of the cluster's agents, to find its primary by."),
-      row<&S::cluster_dcs>("cluster_dcs", "", N, E, "Addresses of the etcd that knows the cluster's primary."),
-      row<&S::cluster_dcs_ca_file>("cluster_dcs_ca_file", "", N, U, "Authorities whose signature makes etcd's certificate valid."),
-      row<&S::cluster_dcs_cert_file>("cluster_dcs_cert_file", "", N, U, "Certificate that etcd is shown, where it wants one."),
-      row<&S::cluster_dcs_credentials>("cluster_dcs_credentials", "", N, U, "File with one line, user:password, to log in to etcd."),
-      row<&S::cluster_dcs_key_file>("cluster_dcs_key_file", "", N, U, "Private key of cluster_dcs_cert_file."),
-      row<&S::cluster_namespace>("cluster_namespace", "/service/", N, U, "Beginning of the cluster's keys in etcd."),
-      row<&S::cluster_scope>("cluster_scope", "", N, E, "Name of the cluster that is followed."),
-      row<&S::conffile>("conffile", kUnset, Y, R, "File that the next reload reads."),
-      row<&S::default_pool_size>("default_pool_size", "20", Y, E, "Server connections for each pair of user and database."),
-      row<&S::disable_pqexec>("disable_pqexec", "0", N, R, "Refuses simple queries, in which SQL injection can add statements."),
-      row<&S::dns_max_ttl>("dns_max_ttl", "15", Y, E, "How long the addresses of a host name are remembered."),
-      row<&S::dns_nxdomain_ttl>("dns_nxdomain_ttl", "15", Y, U, "How long it is remembered that a host name is unknown."),
-      row<&S::dns_zone_check_period>("dns_zone_check_period", "0", Y, R, "How often DNS zones are looked at for changes.",
-                                     "zone serials are not polled; dns_max_ttl alone decides"),
-      row<&S::failover_hold_timeout>("failover_hold_timeout", "30", Y, E, "How long clients wait while there is no primary."),
-      row<&S::http_listen>("http_listen", "", Y, U, "Address at which /metrics and /health answer."),
-      row<&S::idle_transaction_timeout>("idle_transaction_timeout", "0", Y, E, "Closes clients that pause for so long within a transaction."),
-      row<&S::ignore_startup_parameters>("ignore_startup_parameters",
-          "", Y, E, "Parameters of the startup packet that are not passed on."),
-      row<&S::job_name>("job_name", "pgbouncer", N, R, "Name of the service on Windows.", "the name is not used; see syslog_ident"),
-      row<&S::listen_addr>("listen_addr", "", N, E, "Addresses to listen on; * is all, empty is the unix socket only."),
-      row<&S::listen_backlog>("listen_backlog", "128", N, U, "How many new connections may queue in the kernel."),
-      row<&S::listen_port, 0, 65535>("listen_port", "6432", N, E, "Port to listen on; the unix socket is named after it."),
-      row<&S::log_connections>("log_connections", "1", Y, E, "Logs each new connection."),
-      row<&S::log_disconnections>("log_disconnections", "1", Y, E, "Logs each connection's end, and why it ended."),
-      row<&S::log_pooler_errors>("log_pooler_errors", "1", Y, E, "Logs the errors that clients get from the pooler itself."),
-      row<&S::log_stats>("log_stats", "1", Y, E, "Logs what was done, once in each stats_period."),
-      row<&S::logfile>("logfile", "", Y, E, "File to log to."),
-      row<&S::login_notify_message>("login_notify_message", "", Y, R, "Text that each client is sent as a NOTICE when it is in."),
-      row<&S::max_client_conn>("max_client_conn", "100", Y, E, "How many clients may be connected."),
-      row<&S::max_db_client_connections>("max_db_client_connections", "0", Y, U, "How many clients one database may have; 0 is any number."),
-      row<&S::max_db_connections>("max_db_connections", "0", Y, E, "Server connections of one database, all users together; 0 is any number."),
-      row<&S::max_packet_size>("max_packet_size", "2147483647", Y, R, "Longest message that is let through, in bytes."),
-      row<&S::max_pinned_servers, 0>("max_pinned_servers", "0", Y, U, "Servers of a pool that clients may keep for themselves; 0 is half."),
-      row<&S::max_prepared_statements>("max_prepared_statements", "200", Y, E, "Prepared statements kept on each server; 0 ends support for them."),
-      row<&S::max_user_client_connections>("max_user_client_connections", "0", Y, U, "How many clients one user may have; 0 is any number."),
-      row<&S::max_user_connections>("max_user_connections", "0", Y, E, "Server connections of one user, all databases together; 0 is any number."),
-      row<&S::min_pool_size>("min_pool_size", "0", Y, E, "Server connections that stay open when there is little to do."),
-      row<&S::peer_id, 0, 16383>("peer_id", "0", Y, U, "This process's number in [peers], so that cancel requests find it."),
-      row<&S::pidfile>("pidfile", "", N, E, "File that holds the number of the process; -d needs it."),
-      row<&S::pkt_buf, 256, 16777216>("pkt_buf", "4096", N, U, "Size of a connection's buffer, in bytes.",
-          "buffers have a fixed size, and idle clients have none"),
-      row<&S::pool_idle_timeout>("pool_idle_timeout", "0", Y, R, "When a pool that nobody uses is removed."),
-      row<&S::pool_mode>("pool_mode", "session", Y, E, "A server is a client's for a session, transaction or statement."),
-      row<&S::prepared_statement_refresh>("prepared_statement_refresh",
-          "1", Y, U, "Parses a known statement again, so that changed tables are seen."),
-      row<&S::query_timeout>("query_timeout", "0", Y, E, "How long a query may run."),
-      row<&S::query_wait_notify, 0>("query_wait_notify", "5", Y, U, "After this wait for a server a client is told why."),
-      row<&S::query_wait_timeout>("query_wait_timeout", "120", Y, E, "How long a query may wait for a server."),
-      row<&S::reserve_pool_size>("reserve_pool_size", "0", Y, E, "More server connections for a pool whose clients wait too long."),
-      row<&S::reserve_pool_timeout>("reserve_pool_timeout", "5", Y, U, "How long a client waits before the reserve is used."),
-      row<&S::resolv_conf>("resolv_conf", "", N, R, "File with the settings for DNS.",
-          "the resolver of the system is used with its own configuration"),
-      row<&S::sbuf_loopcnt>("sbuf_loopcnt", "5", Y, R, "How often one connection is served before the others' turn.",
-          "how long one socket is served at a time is not adjustable"),
-      row<&S::scram_iterations, 1>("scram_iterations", "4096", Y, R, "Rounds of hashing for passwords that auth_file has in clear text."),
-      row<&S::server_check_delay>("server_check_delay", "30", Y, U, "A server that was idle for longer is checked before use."),
-      row<&S::server_check_query>("server_check_query", "<empty>", Y, U, "SQL for that check; `<empty>` is an empty query."),
-      row<&S::server_connect_timeout>("server_connect_timeout", "15", Y, E, "How long connecting to a server may take."),
-      row<&S::server_fast_close>("server_fast_close", "0", Y, U, "Sessions, too, lose a server that has to be closed."),
-      row<&S::server_give_way>("server_give_way", "1", Y, U, "Closes servers whose database a client drops, renames or copies."),
-      row<&S::server_idle_timeout>("server_idle_timeout", "600", Y, E, "Closes servers that nobody has needed in this time."),
-      row<&S::server_lifetime>("server_lifetime", "3600", Y, E, "Closes servers that are older, as soon as they are free."),
-      row<&S::server_login_retry>("server_login_retry", "15", Y, E, "Pause after a server could not be connected to."),
-      row<&S::server_reset_query>("server_reset_query", "DISCARD ALL", Y, E, "SQL that cleans up behind a client in session mode."),
-      row<&S::server_reset_query_always>("server_reset_query_always", "0", Y, U, "Runs server_reset_query in the other pool modes, too."),
-      row<&S::server_round_robin>("server_round_robin", "0", Y, U, "Servers take turns; else the one used last comes first."),
-      row<&S::server_socket_dirs>("server_socket_dirs", "", Y, U, "Folders with Unix sockets to use for servers on this host."),
-      row<&S::server_tls13_ciphers>("server_tls13_ciphers", kUnset, Y, R, "Ciphers towards servers with TLS 1.3."),
-      row<&S::server_tls_ca_file>("server_tls_ca_file", "", Y, E, "Authorities whose signature makes a server's certificate valid."),
-      row<&S::server_tls_cert_file>("server_tls_cert_file", "", Y, E, "Certificate that servers are shown."),
-      row<&S::server_tls_ciphers>("server_tls_ciphers", "default", Y, U, "Ciphers towards servers up to TLS 1.2."),
-      row<&S::server_tls_key_file>("server_tls_key_file", "", Y, E, "Private key of server_tls_cert_file."),
-      row<&S::server_tls_protocols>("server_tls_protocols", "secure", Y, U, "TLS versions towards servers."),
-      row<&S::server_tls_sslmode>("server_tls_sslmode", "prefer", Y, E, "Whether servers are reached by TLS, and their certificates checked."),
-      row<&S::session_pinning>("session_pinning", "keep", Y, U, "Whether a client may keep a server, or gets an error instead."),
-      row<&S::session_tracking>("session_tracking", "text", Y, E, "How the pooler learns what a client's session has."),
-      row<&S::so_reuseport>("so_reuseport", "0", N, E, "Several processes may listen on the same port."),
-      row<&S::stats_period, 1>("stats_period", "60", Y, U, "How long averages go back, and how often they are logged."),
-      row<&S::stats_users>("stats_users", "", Y, E, "Users who may look at everything on the console."),
-      row<&S::suspend_timeout>("suspend_timeout", "10", Y, R, "How long SUSPEND waits for data to leave.",
-                               "there is no online restart (-R); use so_reuseport and peers"),
-      row<&S::switchover_drain_timeout>("switchover_drain_timeout", "5", Y, U,
-          "How long a planned switchover lets transactions go on; unset, 2 s."),
-      row<&S::syslog>("syslog", "0", Y, U, "Logs to syslog."),
-      row<&S::syslog_facility>("syslog_facility", "daemon", Y, U, "What syslog takes the messages for, as daemon or local0."),
-      row<&S::syslog_ident>("syslog_ident", "pgbouncer", Y, U, "Name of the pooler in syslog."),
-      row<&S::tcp_defer_accept>("tcp_defer_accept", "1", Y, R, "A client is seen once it has sent something, not before."),
-      row<&S::tcp_keepalive>("tcp_keepalive", "1", Y, E, "The kernel probes silent connections and closes dead ones."),
-      row<&S::tcp_keepcnt>("tcp_keepcnt", "0", Y, E, "How many probes may stay unanswered; 0 is the system's number."),
-      row<&S::tcp_keepidle>("tcp_keepidle", "0", Y, E, "Seconds of silence before the first probe; 0 is the system's."),
-      row<&S::tcp_keepintvl>("tcp_keepintvl", "0", Y, E, "Seconds between probes; 0 is the system's."),
-      row<&S::tcp_socket_buffer>("tcp_socket_buffer", "0", Y, R, "Bytes that the kernel buffers for a connection; 0 is its choice."),
-      row<&S::tcp_user_timeout>("tcp_user_timeout", "0", Y, U, "Milliseconds that sent data may stay unconfirmed; 0 is the system's."),
-      row<&S::track_extra_parameters>("track_extra_parameters", "IntervalStyle", N, U, "More parameters that follow a client from server to server."),
-      row<&S::transaction_timeout>("transaction_timeout", "0", Y, U, "How long a transaction may take."),
-      row<&S::unix_socket_dir>("unix_socket_dir", "/tmp", N, E, "Directory of the unix socket; empty is none."),
-      row<&S::unix_socket_group>("unix_socket_group", "", N, U, "Group that owns the unix socket."),
-      row<&S::unix_socket_mode, 0, 07777>("unix_socket_mode", "0777", N, U, "Access rights of the unix socket."),
-      row<&S::user>("user", kUnset, N, E, "Who the process becomes when root starts it."),
-      row<&S::verbose>("verbose", kUnset, Y, U, "How much more is logged; 0 is the usual."),
-      row<&S::workers, 1, 64>("workers", "1", N, U, "Threads that share the work."),
-      row<&S::workers_share_thread>("workers_share_thread", "1", Y, R, "One thread serves all workers while there is little to do."),
-  };
-  return kRows;
-}
+constexpr SettingRow kRows[] = {
+    row<&S::admin_users>("admin_users", "", Y, E, "Users who may do everything on the console."),
+    row<&S::application_name_add_host>("application_name_add_host", "0", Y, U, "Adds a client's address and port to its application_name."),
+    {"auth_dbname", kUnset, Y, E, "Database in which auth_query runs, if not the client's own.",
+     "", true, "text", read_auth_dbname, write<&S::auth_dbname>, copy<&S::auth_dbname>},
+    row<&S::auth_file>("auth_file", kUnset, Y, E, "File with the names and passwords of users."),
+    row<&S::auth_hba_file>("auth_hba_file", "", Y, E, "Rules for auth_type=hba: who may log in from where, and how."),
+    row<&S::auth_ident_file>("auth_ident_file", kUnset, Y, U, "File that says which certificate or system user may be which user."),
+    row<&S::auth_ldap_options>("auth_ldap_options", kUnset, Y, R, "Where and how an LDAP server is asked for passwords."),
+    row<&S::auth_query>("auth_query", kAuthQuery, Y, E, "SQL that finds the password of a user whom auth_file lacks."),
+    row<&S::auth_seed_file>("auth_seed_file", "", N, U, "File with a secret that makes unknown users look like known ones."),
+    row<&S::auth_type>("auth_type", "md5", Y, E, "How clients prove who they are."),
+    row<&S::auth_user>("auth_user", kUnset, Y, E, "User who runs auth_query; without one it does not run."),
+    row<&S::autodb_idle_timeout>("autodb_idle_timeout", "3600", Y, U, "When an unused database that * has made is forgotten."),
+    row<&S::cancel_wait_timeout>("cancel_wait_timeout", "10", Y, U, "How long a cancel request may wait to be passed on."),
+    row<&S::client_idle_timeout>("client_idle_timeout", "0", Y, E, "Closes clients that have asked for nothing in this time."),
+    row<&S::client_login_timeout>("client_login_timeout", "60", Y, E, "How long a login may take."),
+    row<&S::client_tls13_ciphers>("client_tls13_ciphers", kUnset, Y, R, "Ciphers that clients may use with TLS 1.3."),
+    row<&S::client_tls_ca_file>("client_tls_ca_file", "", Y, E, "Authorities whose signature makes a client's certificate valid."),
+    row<&S::client_tls_cert_file>("client_tls_cert_file", "", Y, E, "Certificate that clients are shown."),
+    row<&S::client_tls_ciphers>("client_tls_ciphers", "default", Y, U, "Ciphers that clients may use up to TLS 1.2."),
+    row<&S::client_tls_dheparams>("client_tls_dheparams", "auto", Y, R, "Strength of the older (DHE) key exchange with clients.",
+        "DH parameters are always chosen by OpenSSL"),
+    row<&S::client_tls_ecdhcurve>("client_tls_ecdhcurve", "auto", Y, R, "Curve for the key exchange with clients."),
+    row<&S::client_tls_key_file>("client_tls_key_file", "", Y, E, "Private key of client_tls_cert_file."),
+    row<&S::client_tls_protocols>("client_tls_protocols", "secure", Y, U, "TLS versions that clients may use."),
+    row<&S::client_tls_sslmode>("client_tls_sslmode", "disable", Y, E, "Whether clients may or must use TLS, and show a certificate."),
+    row<&S::cluster_api>("cluster_api", "", N, E, "REST addresses of the cluster's agents, to find its primary by."),
+    row<&S::cluster_dcs>("cluster_dcs", "", N, E, "Addresses of the etcd that knows the cluster's primary."),
+    row<&S::cluster_dcs_ca_file>("cluster_dcs_ca_file", "", N, U, "Authorities whose signature makes etcd's certificate valid."),
+    row<&S::cluster_dcs_cert_file>("cluster_dcs_cert_file", "", N, U, "Certificate that etcd is shown, where it wants one."),
+    row<&S::cluster_dcs_credentials>("cluster_dcs_credentials", "", N, U, "File with one line, user:password, to log in to etcd."),
+    row<&S::cluster_dcs_key_file>("cluster_dcs_key_file", "", N, U, "Private key of cluster_dcs_cert_file."),
+    row<&S::cluster_namespace>("cluster_namespace", "/service/", N, U, "Beginning of the cluster's keys in etcd."),
+    row<&S::cluster_scope>("cluster_scope", "", N, E, "Name of the cluster that is followed."),
+    row<&S::conffile>("conffile", kUnset, Y, R, "File that the next reload reads."),
+    row<&S::default_pool_size>("default_pool_size", "20", Y, E, "Server connections for each pair of user and database."),
+    row<&S::disable_pqexec>("disable_pqexec", "0", N, R, "Refuses simple queries, in which SQL injection can add statements."),
+    row<&S::dns_max_ttl>("dns_max_ttl", "15", Y, E, "How long the addresses of a host name are remembered."),
+    row<&S::dns_nxdomain_ttl>("dns_nxdomain_ttl", "15", Y, U, "How long it is remembered that a host name is unknown."),
+    row<&S::dns_zone_check_period>("dns_zone_check_period", "0", Y, R, "How often DNS zones are looked at for changes.",
+                                   "zone serials are not polled; dns_max_ttl alone decides"),
+    row<&S::failover_hold_timeout>("failover_hold_timeout", "30", Y, E, "How long clients wait while there is no primary."),
+    row<&S::http_listen>("http_listen", "", Y, U, "Address at which /metrics and /health answer."),
+    row<&S::idle_transaction_timeout>("idle_transaction_timeout", "0", Y, E, "Closes clients that pause for so long within a transaction."),
+    row<&S::ignore_startup_parameters>("ignore_startup_parameters",
+        "", Y, E, "Parameters of the startup packet that are not passed on."),
+    row<&S::job_name>("job_name", "pgbouncer", N, R, "Name of the service on Windows.", "the name is not used; see syslog_ident"),
+    row<&S::listen_addr>("listen_addr", "", N, E, "Addresses to listen on; * is all, empty is the unix socket only."),
+    row<&S::listen_backlog>("listen_backlog", "128", N, U, "How many new connections may queue in the kernel."),
+    row<&S::listen_port, 0, 65535>("listen_port", "6432", N, E, "Port to listen on; the unix socket is named after it."),
+    row<&S::log_connections>("log_connections", "1", Y, E, "Logs each new connection."),
+    row<&S::log_disconnections>("log_disconnections", "1", Y, E, "Logs each connection's end, and why it ended."),
+    row<&S::log_pooler_errors>("log_pooler_errors", "1", Y, E, "Logs the errors that clients get from the pooler itself."),
+    row<&S::log_stats>("log_stats", "1", Y, E, "Logs what was done, once in each stats_period."),
+    row<&S::logfile>("logfile", "", Y, E, "File to log to."),
+    row<&S::login_notify_message>("login_notify_message", "", Y, R, "Text that each client is sent as a NOTICE when it is in."),
+    row<&S::max_client_conn>("max_client_conn", "100", Y, E, "How many clients may be connected."),
+    row<&S::max_db_client_connections>("max_db_client_connections", "0", Y, U, "How many clients one database may have; 0 is any number."),
+    row<&S::max_db_connections>("max_db_connections", "0", Y, E, "Server connections of one database, all users together; 0 is any number."),
+    row<&S::max_packet_size>("max_packet_size", "2147483647", Y, R, "Longest message that is let through, in bytes."),
+    row<&S::max_pinned_servers, 0>("max_pinned_servers", "0", Y, U, "Servers of a pool that clients may keep for themselves; 0 is half."),
+    row<&S::max_prepared_statements>("max_prepared_statements", "200", Y, E, "Prepared statements kept on each server; 0 ends support for them."),
+    row<&S::max_user_client_connections>("max_user_client_connections", "0", Y, U, "How many clients one user may have; 0 is any number."),
+    row<&S::max_user_connections>("max_user_connections", "0", Y, E, "Server connections of one user, all databases together; 0 is any number."),
+    row<&S::min_pool_size>("min_pool_size", "0", Y, E, "Server connections that stay open when there is little to do."),
+    row<&S::peer_id, 0, 16383>("peer_id", "0", Y, U, "This process's number in [peers], so that cancel requests find it."),
+    row<&S::pidfile>("pidfile", "", N, E, "File that holds the number of the process; -d needs it."),
+    row<&S::pkt_buf, 256, 16777216>("pkt_buf", "4096", N, U, "Size of a connection's buffer, in bytes.",
+        "buffers have a fixed size, and idle clients have none"),
+    row<&S::pool_idle_timeout>("pool_idle_timeout", "0", Y, R, "When a pool that nobody uses is removed."),
+    row<&S::pool_mode>("pool_mode", "session", Y, E, "A server is a client's for a session, transaction or statement."),
+    row<&S::prepared_statement_refresh>("prepared_statement_refresh",
+        "1", Y, U, "Parses a known statement again, so that changed tables are seen."),
+    row<&S::query_timeout>("query_timeout", "0", Y, E, "How long a query may run."),
+    row<&S::query_wait_notify, 0>("query_wait_notify", "5", Y, U, "After this wait for a server a client is told why."),
+    row<&S::query_wait_timeout>("query_wait_timeout", "120", Y, E, "How long a query may wait for a server."),
+    row<&S::reserve_pool_size>("reserve_pool_size", "0", Y, E, "More server connections for a pool whose clients wait too long."),
+    row<&S::reserve_pool_timeout>("reserve_pool_timeout", "5", Y, U, "How long a client waits before the reserve is used."),
+    row<&S::resolv_conf>("resolv_conf", "", N, R, "File with the settings for DNS.",
+        "the resolver of the system is used with its own configuration"),
+    row<&S::sbuf_loopcnt>("sbuf_loopcnt", "5", Y, R, "How often one connection is served before the others' turn.",
+        "how long one socket is served at a time is not adjustable"),
+    row<&S::scram_iterations, 1>("scram_iterations", "4096", Y, R, "Rounds of hashing for passwords that auth_file has in clear text."),
+    row<&S::server_check_delay>("server_check_delay", "30", Y, U, "A server that was idle for longer is checked before use."),
+    row<&S::server_check_query>("server_check_query", "<empty>", Y, U, "SQL for that check; `<empty>` is an empty query."),
+    row<&S::server_connect_timeout>("server_connect_timeout", "15", Y, E, "How long connecting to a server may take."),
+    row<&S::server_fast_close>("server_fast_close", "0", Y, U, "Sessions, too, lose a server that has to be closed."),
+    row<&S::server_give_way>("server_give_way", "1", Y, U, "Closes servers whose database a client drops, renames or copies."),
+    row<&S::server_idle_timeout>("server_idle_timeout", "600", Y, E, "Closes servers that nobody has needed in this time."),
+    row<&S::server_lifetime>("server_lifetime", "3600", Y, E, "Closes servers that are older, as soon as they are free."),
+    row<&S::server_login_retry>("server_login_retry", "15", Y, E, "Pause after a server could not be connected to."),
+    row<&S::server_reset_query>("server_reset_query", "DISCARD ALL", Y, E, "SQL that cleans up behind a client in session mode."),
+    row<&S::server_reset_query_always>("server_reset_query_always", "0", Y, U, "Runs server_reset_query in the other pool modes, too."),
+    row<&S::server_round_robin>("server_round_robin", "0", Y, U, "Servers take turns; else the one used last comes first."),
+    row<&S::server_socket_dirs>("server_socket_dirs", "", Y, U, "Folders with Unix sockets to use for servers on this host."),
+    row<&S::server_tls13_ciphers>("server_tls13_ciphers", kUnset, Y, R, "Ciphers towards servers with TLS 1.3."),
+    row<&S::server_tls_ca_file>("server_tls_ca_file", "", Y, E, "Authorities whose signature makes a server's certificate valid."),
+    row<&S::server_tls_cert_file>("server_tls_cert_file", "", Y, E, "Certificate that servers are shown."),
+    row<&S::server_tls_ciphers>("server_tls_ciphers", "default", Y, U, "Ciphers towards servers up to TLS 1.2."),
+    row<&S::server_tls_key_file>("server_tls_key_file", "", Y, E, "Private key of server_tls_cert_file."),
+    row<&S::server_tls_protocols>("server_tls_protocols", "secure", Y, U, "TLS versions towards servers."),
+    row<&S::server_tls_sslmode>("server_tls_sslmode", "prefer", Y, E, "Whether servers are reached by TLS, and their certificates checked."),
+    row<&S::session_pinning>("session_pinning", "keep", Y, U, "Whether a client may keep a server, or gets an error instead."),
+    row<&S::session_tracking>("session_tracking", "text", Y, E, "How the pooler learns what a client's session has."),
+    row<&S::so_reuseport>("so_reuseport", "0", N, E, "Several processes may listen on the same port."),
+    row<&S::stats_period, 1>("stats_period", "60", Y, U, "How long averages go back, and how often they are logged."),
+    row<&S::stats_users>("stats_users", "", Y, E, "Users who may look at everything on the console."),
+    row<&S::suspend_timeout>("suspend_timeout", "10", Y, R, "How long SUSPEND waits for data to leave.",
+                             "there is no online restart (-R); use so_reuseport and peers"),
+    row<&S::switchover_drain_timeout>("switchover_drain_timeout", "5", Y, U,
+        "How long a planned switchover lets transactions go on; unset, 2 s."),
+    row<&S::syslog>("syslog", "0", Y, U, "Logs to syslog."),
+    row<&S::syslog_facility>("syslog_facility", "daemon", Y, U, "What syslog takes the messages for, as daemon or local0."),
+    row<&S::syslog_ident>("syslog_ident", "pgbouncer", Y, U, "Name of the pooler in syslog."),
+    row<&S::tcp_defer_accept>("tcp_defer_accept", "1", Y, R, "A client is seen once it has sent something, not before."),
+    row<&S::tcp_keepalive>("tcp_keepalive", "1", Y, E, "The kernel probes silent connections and closes dead ones."),
+    row<&S::tcp_keepcnt>("tcp_keepcnt", "0", Y, E, "How many probes may stay unanswered; 0 is the system's number."),
+    row<&S::tcp_keepidle>("tcp_keepidle", "0", Y, E, "Seconds of silence before the first probe; 0 is the system's."),
+    row<&S::tcp_keepintvl>("tcp_keepintvl", "0", Y, E, "Seconds between probes; 0 is the system's."),
+    row<&S::tcp_socket_buffer>("tcp_socket_buffer", "0", Y, R, "Bytes that the kernel buffers for a connection; 0 is its choice."),
+    row<&S::tcp_user_timeout>("tcp_user_timeout", "0", Y, U, "Milliseconds that sent data may stay unconfirmed; 0 is the system's."),
+    row<&S::track_extra_parameters>("track_extra_parameters", "IntervalStyle", N, U, "More parameters that follow a client from server to server."),
+    row<&S::transaction_timeout>("transaction_timeout", "0", Y, U, "How long a transaction may take."),
+    row<&S::unix_socket_dir>("unix_socket_dir", "/tmp", N, E, "Directory of the unix socket; empty is none."),
+    row<&S::unix_socket_group>("unix_socket_group", "", N, U, "Group that owns the unix socket."),
+    row<&S::unix_socket_mode, 0, 07777>("unix_socket_mode", "0777", N, U, "Access rights of the unix socket."),
+    row<&S::user>("user", kUnset, N, E, "Who the process becomes when root starts it."),
+    row<&S::verbose>("verbose", kUnset, Y, U, "How much more is logged; 0 is the usual."),
+    row<&S::workers, 1, 64>("workers", "1", N, U, "Threads that share the work."),
+    row<&S::workers_share_thread>("workers_share_thread", "1", Y, R, "One thread serves all workers while there is little to do."),
+};
 
 }  // namespace
 
 std::span<const SettingRow> setting_rows() {
-  return rows();
+  return kRows;
 }
 
 const SettingRow* find_setting(std::string_view name) {
-  auto found = std::ranges::lower_bound(rows(), name, {}, &SettingRow::name);
-  return found != rows().end() && found->name == name ? &*found : nullptr;
+  const SettingRow* found = std::ranges::lower_bound(kRows, name, {}, &SettingRow::name);
+  return found != std::end(kRows) && found->name == name ? found : nullptr;
 }
 
 }  // namespace pgdba::conf

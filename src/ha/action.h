@@ -97,7 +97,7 @@ struct SkipTimelines { std::vector<uint32_t> taken; };
 struct MarkNovote {};   // durable: this data directory is about to be replaced or rewound (W9)
 struct ClearNovote {};
 struct ProbeSync {};     // commits a probe and waits until its backend shows wait event SyncRep (Y3); -> succeeded
-struct WriteWal {};      // a little WAL, flushed, so that standbys have something to confirm (Y2)
+struct WriteWal {};      // a little WAL, flushed, so that standbys have something to confirm (Y2), or a disk shows that it hangs
 struct EndWalsender { int pid; std::string why; };
 // Physical slots, and drops of any (ha/slots.h): in this order.
 struct SyncSlots { std::vector<std::string> drop; std::set<std::string> make; std::map<std::string, Lsn> advance; };

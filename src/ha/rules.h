@@ -8,8 +8,7 @@
 
 namespace pgdba::ha {
 
-struct Rules {
-  // elections (section 4)
+struct ElectionRules {
   bool w1_compare_promises = true;     // the take-over compares every promise it counts and consumes it
   bool w2_withdraw_by_cas = true;      // a promise that may be in flight is withdrawn by compare-and-swap before streaming
   bool w3_freeze_proof = true;         // a promise waits for the proof that the walreceiver is gone
@@ -23,7 +22,9 @@ struct Rules {
   bool w12_suspect_before_freeze = true;  // q + 1 suspicions, one freeze per term and ttl
   bool w13_etcd_reset = true;          // etcd wiped or restored: withdraw; no take-over before the lease path wrote
   bool w14_deadline_from_keepalive = true;  // an acquisition does not move the deadline
-  // lock (section 2)
+};
+
+struct LockRules {
   bool l1_proof_is_a_write = true;     // the proof of the lock goes through consensus
   bool l2_ttl_answered = true;         // the deadline uses the ttl that etcd answered, from the time sent
   bool l3_frozen_voters_always = true; // the lease path needs frozen voters too
@@ -31,34 +32,46 @@ struct Rules {
   bool l6_standby_cluster = true;      // nobody leads while the configuration names a remote primary
   bool l7_nobody_between = true;       // a lock that vanished is taken back only while sync and term are unchanged
   bool l8_lease_of_before = true;      // without voters a restarted agent counts the last leader's lease from its own start
-  // walls (section 3)
+};
+
+struct WallRules {
   bool g1_all_dead = true;             // hand-over and restart wait until every backend is gone
   bool g2_standby_signal_at_rest = true;
   bool g4_gate = true;                 // no client before the end of WAL is on n members
   bool g8_reads_kept = true;           // no client of a former primary without etcd before n members have the end of its WAL
   bool g7_only_unclaimed = true;       // an unwatched server goes on only where no cluster has its record
   bool h3_agent_restarts = true;       // restart_after_crash = off
-  // crash (section 5)
+};
+
+struct HandOverRules {
   bool h1_handover_covers_end = true;  // hand over only to a member that has flushed the end of the leader's WAL
   bool h2_cancel_before_restart = true;   // an unanswered hand-over is cancelled before a restart
   bool h4_not_behind_voters = true;    // restart in place only if own WAL end >= every voter's flushed position
-  // synchronous replication (section 6)
+  bool s1_abort_by_cas = true;         // to resume, the switchover key is set to aborted first
+};
+
+struct SyncRules {
   bool y1_order = true;                // |sync_standby ∪ S| <= quorum + n at every instant
   bool y2_confirm = true;              // a new SSN is believed only when n members flushed X
   bool y3_probe_checkpointer = true;   // leaving "leader only" is proved by a commit that waits
   bool y4_restart_unconfirmed = true;  // a leader agent that starts or got no answer rewrites sync first
   bool y6_sessions_of_standby = true;  // a standby's sessions outlive its promotion only if their commits will wait
-  // rejoin (section 8)
+};
+
+struct RejoinRules {
   bool r1_unique_timelines = true;     // positions compare by term; the nonce must match
   bool r2_keep_other_copy = true;      // no rewind or wipe before n other voters flushed the promotion LSN
   bool r3_rewind_past_fork = true;     // any WAL on disk past the fork means rewind
   bool r4_history_files = true;        // a primary has a history file for each timeline before its own
-  // etcd without a trace of the cluster
+};
+
+// For an etcd without a trace of the cluster.
+struct RecoveryRules {
   bool d1_data_before_initdb = true;   // no new cluster while a member has data
   bool d2_all_members = true;          // who leads by what the disks hold has heard every member that any record names
-  // switchover (section 7)
-  bool s1_abort_by_cas = true;         // to resume, the switchover key is set to aborted first
 };
+
+struct Rules : ElectionRules, LockRules, WallRules, HandOverRules, SyncRules, RejoinRules, RecoveryRules {};
 
 // Every switch by its name ("w1" … ), for the command line of the simulator and its mutation test.
 struct RuleName {

@@ -23,23 +23,20 @@ enum class PoolMode : uint8_t { session, transaction, statement };
 // or by asking the server at the end of each transaction.
 enum class Tracking : uint8_t { off, text, server };
 
-struct Settings {
-  PoolMode pool_mode = PoolMode::session;
+struct Sizes {
   int max_client_conn = 100;
   int default_pool_size = 20;
   int min_pool_size = 0;
   int reserve_pool_size = 0;
-  Micros reserve_pool_timeout = 5s;
   int max_db_connections = 0;
   int max_db_client_connections = 0;
   int max_user_connections = 0;
   int max_user_client_connections = 0;
-  bool server_round_robin = false;
-  size_t max_prepared_statements = 200;
-  std::string server_reset_query = "DISCARD ALL";
-  bool server_reset_query_always = false;
+};
+
+struct Timeouts {
+  Micros reserve_pool_timeout = 5s;
   Micros server_check_delay = 30s;
-  std::optional<std::string> server_check_query = "";  // nothing: no check; empty: an empty query
   Micros server_lifetime = 3600s;
   Micros server_idle_timeout = 600s;
   Micros server_connect_timeout = 15s;
@@ -54,6 +51,15 @@ struct Settings {
   Micros client_idle_timeout = 0s;
   Micros idle_transaction_timeout = 0s;
   Micros transaction_timeout = 0s;
+};
+
+struct Settings : Sizes, Timeouts {
+  PoolMode pool_mode = PoolMode::session;
+  bool server_round_robin = false;
+  size_t max_prepared_statements = 200;
+  std::string server_reset_query = "DISCARD ALL";
+  bool server_reset_query_always = false;
+  std::optional<std::string> server_check_query = "";  // nothing: no check; empty: an empty query
   uint32_t max_packet_size = 0x7fffffff;
   bool disable_pqexec = false;
   bool server_fast_close = false;

@@ -73,7 +73,4 @@ consteval const Metric& own_metric(std::string_view name) {
   throw "no metric has this name";
 }
 
-// The rows for the manual: name, type, labels, help.
-std::string own_metrics_markdown();
-
 }  // namespace pgdba::wire

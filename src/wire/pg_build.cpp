@@ -208,8 +208,4 @@ bool append_sasl_response(std::string& out, std::string_view data) {
   return MessageWriter(out, frontend::password).bytes(data).finish();
 }
 
-bool append_copy_fail(std::string& out, std::string_view reason) {
-  return append_text(out, frontend::copy_fail, reason);
-}
-
 }  // namespace pgdba::wire

@@ -56,6 +56,5 @@ bool append_terminate(std::string& out);
 bool append_password(std::string& out, std::string_view password);
 bool append_sasl_initial_response(std::string& out, std::string_view mechanism, Value data);
 bool append_sasl_response(std::string& out, std::string_view data);
-bool append_copy_fail(std::string& out, std::string_view reason);
 
 }  // namespace pgdba::wire

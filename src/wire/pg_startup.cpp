@@ -98,10 +98,6 @@ bool append_ssl_request(std::string& out) {
   return MessageWriter(out, 0).u32(kSslCode).finish();
 }
 
-bool append_gssenc_request(std::string& out) {
-  return MessageWriter(out, 0).u32(kGssencCode).finish();
-}
-
 bool append_cancel_request(std::string& out, const CancelKey& key) {
   if (key.secret.size() < kMinCancelKey || key.secret.size() > kMaxCancelKey) return false;
   return MessageWriter(out, 0).u32(kCancelCode).u32(key.pid).bytes(key.secret).finish();

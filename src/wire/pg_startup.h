@@ -62,7 +62,6 @@ Result<std::optional<FirstPacket>> parse_first_packet(std::string_view bytes);
 bool append_startup(std::string& out, uint16_t minor, const std::vector<StartupParameter>& parameters,
                     const std::vector<StartupParameter>& protocol_options = {});
 bool append_ssl_request(std::string& out);
-bool append_gssenc_request(std::string& out);
 bool append_cancel_request(std::string& out, const CancelKey& key);
 
 // The key "options": `-c k=v`, `-ck=v` and `--k=v`, separated by white space; a backslash takes the next character as

@@ -69,12 +69,6 @@ Result<ScramVerifier> parse_scram_verifier(std::string_view text) {
   return ScramVerifier{{std::move(*salt), *iterations}, *stored_key, *server_key};
 }
 
-std::string format_scram_verifier(const ScramVerifier& verifier) {
-  return fmt::format("{}${}:{}${}:{}", kScramSha256, verifier.challenge.iterations,
-                     base64_encode(verifier.challenge.salt), scram::encode(verifier.stored_key),
-                     scram::encode(verifier.server_key));
-}
-
 std::string normalize_password(std::string_view password) {
   const bool ascii = std::all_of(password.begin(), password.end(), [](char c) { return static_cast<unsigned char>(c) < 0x80; });
   std::string plain(password);

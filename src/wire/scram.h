@@ -56,7 +56,6 @@ struct ScramVerifier {
 
 // "SCRAM-SHA-256$4096:<salt>$<StoredKey>:<ServerKey>" with base64 for the bytes; the error repeats nothing of the text.
 Result<ScramVerifier> parse_scram_verifier(std::string_view text);
-std::string format_scram_verifier(const ScramVerifier& verifier);
 
 // The password as it is hashed. As PostgreSQL does it: by SASLprep (RFC 4013), and the bytes as they are where that fails,
 // which includes every password that is not UTF-8. ASCII is the same either way. Only longer ones than

@@ -12,6 +12,20 @@
 
 namespace pgdba::conf {
 
+namespace {
+
+std::string patroni_keys_markdown() {
+  static constexpr const char* kPlaces[] = {"file", "cluster", "both"};
+  static constexpr const char* kEffects[] = {"works", "no effect", "refused"};
+  std::string out;
+  for (const PatroniKey& key : patroni_keys()) {
+    out += fmt::format("| `{}` | {} | {} | {} |\n", key.path, kPlaces[static_cast<int>(key.place)], kEffects[static_cast<int>(key.effect)], key.note);
+  }
+  return out;
+}
+
+}  // namespace
+
 // All of these were written without a word.
 TEST(PatroniKeys, slips_of_the_keyboard_are_told) {
   EXPECT_EQ(dynamic_key_slip("synchronous_mod"), "unknown, no effect; did you mean synchronous_mode?");

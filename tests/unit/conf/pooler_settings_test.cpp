@@ -279,18 +279,5 @@ TEST(PoolerSettings, a_reload_keeps_what_is_fixed_at_start) {
   EXPECT_EQ(after.cluster_scope, "");
 }
 
-TEST(PoolerSettings, markdown_has_a_row_of_seven_cells_for_each) {
-  auto lines = split(settings_markdown(), '\n');
-  EXPECT_EQ(lines.size(), setting_rows().size() + 1);  // the last one is empty
-  EXPECT_EQ(lines[0], "| `admin_users` | Users who may do everything on the console. | list | empty | yes | E |  |");
-  for (const std::string& line : lines) {
-    if (!line.empty()) {
-      EXPECT_EQ(std::ranges::count(line, '|'), 8) << line;
-    }
-  }
-  EXPECT_NE(settings_markdown().find(" | text | empty | no | R | the resolver of"), std::string::npos);
-  EXPECT_NE(settings_markdown().find(" | text | unset | yes |"), std::string::npos);
-}
-
 }  // namespace
 }  // namespace pgdba::conf

@@ -3,6 +3,7 @@
 
 #include "unit/pool/notation.h"
 #include "unit/pool/rig.h"
+#include "unit/wire/inverses.h"
 #include "wire/pg_build.h"
 #include "wire/pg_md5.h"
 #include "wire/scram_client.h"

@@ -3,6 +3,7 @@
 #include <stdexcept>
 #include <vector>
 
+#include "unit/wire/inverses.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"

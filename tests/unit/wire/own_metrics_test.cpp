@@ -1,17 +1,34 @@
 // docs/monitoring.md has the table of our metrics as the code knows them. To write it anew: PGDBA_REWRITE=1 unit_wire --gtest_filter=OwnMetrics*
 #include "wire/own_metrics.h"
 
+#include <fmt/format.h>
 #include <gtest/gtest.h>
 
 #include <cstdlib>
 #include <fstream>
 #include <iterator>
 #include <set>
+#include <span>
 #include <string>
 
 #include "wire/rest_metrics.h"
 
 namespace pgdba::wire {
+
+namespace {
+
+std::string own_metrics_markdown() {
+  std::string out;
+  for (const std::span<const Metric> metrics : {std::span<const Metric>(kAgentMetrics), std::span<const Metric>(kPoolerMetrics)}) {
+    for (const Metric& metric : metrics) {
+      const std::string label = metric.labels.empty() ? "" : fmt::format("`{}`", metric.labels);
+      out += fmt::format("| `{}` | {} | {} | {} |\n", metric.name, metric.type, label, metric.help);
+    }
+  }
+  return out;
+}
+
+}  // namespace
 
 TEST(OwnMetrics, the_manual_has_those_that_there_are) {
   const std::string path = std::string(PGDBA_TESTS_DIR) + "/../docs/monitoring.md";

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include "base/base64.h"
+#include "unit/wire/inverses.h"
 #include "wire/scram_server.h"
 #include "wire/scram_tools.h"
 
