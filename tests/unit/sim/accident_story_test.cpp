@@ -121,6 +121,42 @@ TEST(Accident, the_only_voter_of_a_strict_cluster_loses_its_disk) {
   )");
 }
 
+// The leader opened only behind a standby, and each standby kept its data until the leader was open.
+TEST(Accident, all_standbys_of_a_strict_cluster_need_a_clone) {
+  Story story([](Plan& plan) { plan.strict = true; });
+  story.on("has another timeline of that number", [](World& world, int member) {
+    for (auto& [timeline, nonce] : world.node(member).pg.dir.nonces) nonce = "another";
+  });
+  story.on("is closed", [](World& world, int member) { EXPECT_FALSE(world.node(member).pg.takes_clients()); });
+  expect_story(story, R"(
+    b: power lost
+    c: power lost
+    a: restart asked
+    wait 5s
+    > a: writes switchover: switchover to a
+    > a: stop_pg fast: restart requested
+    > a: start_pg as primary: restart requested
+    > a: answer 1 restarted successfully: postgres was stopped and started
+    a: is closed
+    b: has another timeline of that number
+    c: has another timeline of that number
+    b: power back
+    c: power back
+    until settled
+    > a: writes sync: the last voters ask to be dropped: their data is to be replaced
+    > b: mark_novote: our timeline 3 is not the one that etcd knows by this number
+    > b: clone from a: our timeline 3 is not the one that etcd knows by this number
+    > b: start_pg as standby: following a
+    > c: mark_novote: our timeline 3 is not the one that etcd knows by this number
+    > c: clone from a: our timeline 3 is not the one that etcd knows by this number
+    > a: writes switchover: the restart is over
+    > a: writes sync: sync: leader only -> {b} quorum 0
+    > b: clear_novote: confirmed by the leader
+    > c: start_pg as standby: following a
+    > a: writes sync: sync: {b} quorum 0 -> {b,c} quorum 1
+  )");
+}
+
 TEST(Accident, a_former_leader_with_nosync_has_a_vote) {
   Story story([](Plan& plan) { plan.tags[0].nosync = true; });
   story.on("loses its power when elected", when_elected([](World& world, int member) { world.node(member).power_off(); }));
