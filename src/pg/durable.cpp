@@ -79,6 +79,7 @@ Result<void> copy_durably(int from, const std::string& to, const Draft& draft, E
     ::unlink(draft.path.c_str());
     return tl::unexpected(std::move(error));
   }
+  file = net::Fd();  // a program cannot be run while it is open for writing
   return rename_durably(draft.path, to);
 }
 
