@@ -28,6 +28,7 @@ constexpr Duration kSlow = 10min;
 constexpr Duration kJob = 48h;
 constexpr Duration kDying = 60s;   // after a kill, until the kernel has let go of everything
 constexpr Duration kArchiving = 30s;  // for WAL that waits when a primary has shut down; then this agent archives the rest
+constexpr Duration kFirstCommits = 100ms;  // of clients who have waited for a promotion; its checkpoint comes after them
 constexpr Duration kReading = 1s;  // then the reading says that the server does not answer
 
 pg::Login login(const conf::Login& from) {
@@ -213,6 +214,7 @@ ha::GuardianPage LocalPg::page() const {
 
 Task<Result<void>> LocalPg::checkpoint(bool before_hand_over) {
   if (before_hand_over) (void)co_await pg::begin_segment(server_, loop_.after(kReading));  // without it the hand-over is only slower
+  else co_await loop_.sleep_for(kFirstCommits);
   co_return co_await server_.checkpoint(loop_.after(kSlow));
 }
 

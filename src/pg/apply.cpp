@@ -13,6 +13,8 @@
 
 namespace pgdba::pg {
 
+constexpr Duration kBackendIsTold = 200ms;  // of a reload; then a new one is asked
+
 Task<Result<void>> Server::check_inputs(BootTime deadline) {
   while (!checked_ || *checked_ != inputs_.parameters) {
     const std::map<std::string, std::string> asked = inputs_.parameters;  // others may be set meanwhile
@@ -61,9 +63,7 @@ Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
   if (!postmaster || !file || file->status.empty() || file->status == "stopping") co_return out;
   if (::kill(*postmaster, SIGHUP) != 0) co_return out;
   if (file->status != "ready") co_return out;
-  if (written->access_changed) access_proved_ = false;
-  if (auto confirmed = co_await confirm_reload(written->generation, config.gate_closed && !access_proved_, deadline); !confirmed)
-    co_return tl::unexpected(confirmed.error());
+  if (auto confirmed = co_await confirm_reload(written->generation, deadline); !confirmed) co_return tl::unexpected(confirmed.error());
   out.loaded = true;
   if (config.upstream == model::PgConfig::Upstream::frozen) {
     if (auto free = co_await unblock_freeze(config.freeze_nonce, std::min(deadline, loop_.after(300ms))); !free)
@@ -72,60 +72,39 @@ Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
   co_return out;
 }
 
-// `gate_closes`: the postmaster may still let clients in by an older pg_hba.
-// A connection that shows the new generation was forked by a postmaster that has finished its reload, pg_hba included:
-// it handles the signal in one piece. An old connection that shows it was told by the postmaster, which reads its own copy
-// first; but only a new one proves that nobody comes in by the old pg_hba any more, so a closing gate waits for one (a
-// fork, which is most of what this costs).
-Task<Result<void>> Server::confirm_reload(std::string generation, bool gate_closes, BootTime deadline) {
+// A postmaster that has a signal pending, or handles one, forks for no connection that comes later, and it takes settings and pg_hba
+// in one piece. So after our signal only two things are open: whether it lives, and whether the files are good. A backend that
+// shows the new generation, and finds no wrong rule, tells both.
+Task<Result<void>> Server::confirm_reload(std::string generation, BootTime deadline) {
   confirmed_generation_.clear();
   signalled_generation_ = generation;
-  bool kept_has_it = false;
-  for (BootTime end = std::min(deadline, loop_.after(200ms)); db_ && db_->is_open() && loop_.now() < end;) {
-    auto seen = co_await db_->query("SELECT current_setting('pgdba.config_generation', true)", {}, deadline);
-    if (!seen) break;
-    if (seen->text(0, 0).value_or("") != generation) {
-      co_await loop_.sleep_for(1ms);
-      continue;
+  for (BootTime patience = loop_.after(kBackendIsTold);;) {
+    const bool kept = db_ && db_->is_open();
+    auto seen = co_await query("SELECT current_setting('pgdba.config_generation', true)", {}, deadline);
+    if (!seen && (!kept || seen.error().code == Errc::timeout)) co_return tl::unexpected(std::move(seen.error()).context("while confirming a reload"));
+    if (seen && seen->text(0, 0).value_or("") == generation) break;
+    if (seen && loop_.now() + 5ms >= deadline) co_return tl::unexpected(co_await why_not_loaded());
+    if (!seen || loop_.now() >= patience) {
+      db_.reset();
+      patience = loop_.after(kBackendIsTold);
     }
-    kept_has_it = true;
-    if (gate_closes) break;
-    auto rules = co_await db_->query("SELECT string_agg('line ' || line_number || ': ' || error, '; ') FROM pg_hba_file_rules WHERE error IS NOT NULL", {}, deadline);
-    if (!rules) break;
-    if (auto wrong = rules->text(0, 0)) co_return fail(Errc::invalid, fmt::format("PostgreSQL does not take pg_hba.conf: {}", *wrong));
-    confirmed_generation_ = generation;
-    co_return Result<void>{};
+    co_await loop_.sleep_for(1ms);
   }
-  for (;;) {
-    auto fresh = std::make_unique<net::PgConnection>(loop_);
-    auto open = co_await fresh->connect(local_target("pgdba"), deadline);
-    if (!open) co_return tl::unexpected(std::move(open.error()).context("while confirming a reload"));
-    auto now = co_await fresh->query(
-        "SELECT current_setting('pgdba.config_generation', true), (SELECT string_agg('line ' || line_number || ': ' || "
-        "error, '; ') "
-        "FROM pg_hba_file_rules WHERE error IS NOT NULL)",
-        {}, deadline);
-    if (!now) co_return tl::unexpected(std::move(now.error()).context("while confirming a reload"));
-    if (auto wrong = now->text(0, 1))
-      co_return fail(Errc::invalid, fmt::format("PostgreSQL does not take pg_hba.conf: {}", *wrong));
-    if (now->text(0, 0).value_or("") == generation) {
-      if (!kept_has_it) db_ = std::move(fresh);  // a new backend has empty caches, and a promotion may be next
-      access_proved_ = true;
-      confirmed_generation_ = generation;
-      co_return Result<void>{};
-    }
-    if (loop_.now() + 5ms >= deadline) {
-      auto why = co_await fresh->query(
-          "SELECT string_agg(name || ' in ' || sourcefile || ': ' || error, '; ') FROM pg_file_settings "
-          "WHERE error IS NOT NULL AND error <> 'setting could not be applied'",
-          {}, loop_.after(500ms));
-      std::string text = why ? std::string(why->text(0, 0).value_or("")) : std::string();
-      if (!text.empty())
-        co_return fail(Errc::invalid, fmt::format("PostgreSQL does not take the configuration: {}", text));
-      co_return fail(Errc::timeout, "PostgreSQL has not loaded the new configuration in time");
-    }
-    co_await loop_.sleep_for(2ms);
-  }
+  auto rules = co_await query(std::string(kWrongRules), {}, deadline);
+  if (!rules) co_return tl::unexpected(std::move(rules.error()).context("while confirming a reload"));
+  if (auto wrong = rules->text(0, 0)) co_return fail(Errc::invalid, fmt::format("PostgreSQL does not take pg_hba.conf: {}", *wrong));
+  confirmed_generation_ = generation;
+  co_return Result<void>{};
+}
+
+Task<Error> Server::why_not_loaded() {
+  auto why = co_await query(
+      "SELECT string_agg(name || ' in ' || sourcefile || ': ' || error, '; ') FROM pg_file_settings "
+      "WHERE error IS NOT NULL AND error <> 'setting could not be applied'",
+      {}, loop_.after(500ms));
+  const std::string_view text = why ? why->text(0, 0).value_or("") : "";
+  if (text.empty()) co_return Error{Errc::timeout, "PostgreSQL has not loaded the new configuration in time"};
+  co_return Error{Errc::invalid, fmt::format("PostgreSQL does not take the configuration: {}", text)};
 }
 
 // The startup process takes the frozen configuration only where it waits for WAL. What keeps it from getting there:

@@ -107,6 +107,7 @@ struct Observer::Impl {
   Task<Result<RawAnswers>> query(BootTime deadline);
   Task<void> ask_rare_things(const std::string& generation, bool in_recovery, BootTime deadline);
   Task<bool> outgrown(BootTime deadline);
+  Task<std::optional<uint32_t>> timeline_by_history(Lsn replayed, BootTime deadline);
   Task<std::optional<uint32_t>> replayed_timeline(Drained at, BootTime deadline);
   Task<void> conclude_standby(RawAnswers& raw, const std::optional<model::PgConfig>& loaded, const ProbeCalls& calls,
                               BootTime deadline);
@@ -286,9 +287,24 @@ Task<Result<RawAnswers>> Observer::Impl::query(BootTime deadline) {
   co_return std::move(*raw);
 }
 
-// The timeline of the last replayed record: no SQL function tells it, IDENTIFY_SYSTEM on a standby does (W4).
+// A standby replays no timeline without its history file. If the one that was seen streaming is still the newest here, after
+// `replayed` was read, then that position lies in its history.
+Task<std::optional<uint32_t>> Observer::Impl::timeline_by_history(Lsn replayed, BootTime deadline) {
+  const uint32_t streamed = learned.received_timeline;
+  if (streamed == 0) co_return std::nullopt;
+  std::function<Result<std::vector<History>>()> read = [layout = server.settings().layout] { return read_histories(layout); };
+  auto now = co_await net::with_deadline(loop, loop.offload(read), deadline);
+  if (!now || (now->empty() ? 1 : now->back().timeline) != streamed) co_return std::nullopt;
+  co_return timeline_at(*now, streamed, replayed);
+}
+
+// The timeline of the last replayed record: no SQL function tells it, IDENTIFY_SYSTEM on a standby does (W4). That costs a login.
 Task<std::optional<uint32_t>> Observer::Impl::replayed_timeline(Drained at, BootTime deadline) {
   if (learned.identified && learned.identified->at == at) co_return learned.identified->timeline;
+  if (auto timeline = co_await timeline_by_history(at.replay, deadline)) {
+    learned.identified = KnownTimeline{at, *timeline};
+    co_return timeline;
+  }
   net::PgConnection self(loop);
   net::PgTarget target = server.local_target("pgdba");
   target.replication = true;

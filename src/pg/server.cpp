@@ -111,7 +111,9 @@ std::shared_ptr<net::PgConnection> Server::take_probe_session() {
 Task<Result<void>> Server::connected(BootTime deadline) {
   if (db_ && db_->is_open()) co_return Result<void>{};
   db_ = std::make_unique<net::PgConnection>(loop_);
-  co_return co_await db_->connect(local_target("pgdba"), deadline);
+  auto open = co_await db_->connect(local_target("pgdba"), deadline);
+  if (open && db_->parameter("in_hot_standby") == "on") co_await rehearse_promotion(deadline);
+  co_return open;
 }
 
 Task<Result<net::Rows>> Server::query(std::string sql, std::vector<std::optional<std::string>> parameters,
@@ -241,7 +243,6 @@ Task<Result<void>> Server::start(bool as_primary, BootTime deadline) {
   probe_session_.reset();
   wal_end_.reset();
   confirmed_generation_.clear();
-  access_proved_ = false;
   int64_t log_start = size_of(settings_.log_file);
   std::vector<std::string> command{install_.program("postgres"), "-D", layout.data_dir, "-c",
                                    "config_file=" + layout.ha_conf()};

@@ -66,8 +66,8 @@ class Server {
   Guard& guard() { return guard_; }
   net::Loop& loop() { return loop_; }
 
-  // ApplyConfig: files written and fsynced; where a server runs, reloaded and confirmed; a closed gate by a connection made
-  // after the postmaster has taken pg_hba. Frozen, on a running standby: also resumes replay and cancels what
+  // ApplyConfig: files written and fsynced; where a server runs, reloaded and confirmed; a closed gate rejects whoever
+  // connects from then on. Frozen, on a running standby: also resumes replay and cancels what
   // blocks it until the probe was called twice, or 300 ms are over (the observation proves the freeze, not this). `done`
   // never means less than what it says; failed: what is on disk is at least as safe as before or as ordered.
   Task<Result<Applied>> apply(model::PgConfig config, BootTime deadline);
@@ -107,8 +107,7 @@ class Server {
   net::PgTarget probe_target() const;
   std::shared_ptr<net::PgConnection> take_probe_session();
 
-  // For the Observer. The configuration generation that a connection made after it was loaded has shown, pg_hba
-  // included.
+  // For the Observer. The configuration generation that is known to be loaded, pg_hba included.
   const std::string& confirmed_generation() const { return confirmed_generation_; }
   const std::string& signalled_generation() const { return signalled_generation_; }  // of the last reload, confirmed or not
   std::optional<model::Position> wal_end() const { return wal_end_; }
@@ -143,13 +142,18 @@ class Server {
   std::function<void()> on_set_aside;  // the Archiver has something to do
 
  private:
+  static constexpr std::string_view kWrongRules =
+      "SELECT string_agg('line ' || line_number || ': ' || error, '; ') FROM pg_hba_file_rules WHERE error IS NOT NULL";
+
   Task<Result<void>> connected(BootTime deadline);
   void open_probe_session();
+  Task<void> rehearse_promotion(BootTime deadline);
   Task<Result<void>> leave_recovery(BootTime deadline);
   Task<Result<void>> end_sessions_that_would_not_wait(BootTime deadline);
   Task<Result<void>> check_inputs(BootTime deadline);
   Task<StartSettings> settings_to_start_with(bool as_primary, BootTime deadline);
-  Task<Result<void>> confirm_reload(std::string generation, bool gate_closes, BootTime deadline);
+  Task<Result<void>> confirm_reload(std::string generation, BootTime deadline);
+  Task<Error> why_not_loaded();
   Task<Result<void>> unblock_freeze(std::string nonce, BootTime deadline);
   Task<Result<void>> wait_for_guardian(BootTime deadline);
   Task<Result<void>> wait_for_sockets(int64_t log_start, BootTime deadline);
@@ -172,7 +176,6 @@ class Server {
   std::optional<model::Position> wal_end_;
   std::string confirmed_generation_;
   std::string signalled_generation_;
-  bool access_proved_ = false;  // the running postmaster has taken pg_hba as it is on disk; a failed apply leaves this false
   bool had_no_sync_names_ = false;  // a checkpointer that is at work may still go by that configuration
   std::shared_ptr<std::atomic<int>> starts_ = std::make_shared<std::atomic<int>>(0);
   std::shared_ptr<std::mutex> file_work_ = std::make_shared<std::mutex>();

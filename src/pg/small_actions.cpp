@@ -38,8 +38,7 @@ Task<Result<bool>> probe_sync(Server& server, BootTime deadline) {
     net::Job probe = server.loop().start(commit_probe(session, deadline + 1s), "probe_sync");
     bool waits = false;
     while (!waits && !ended && server.loop().now() < deadline) {
-      auto seen =
-          co_await server.query("SELECT wait_event FROM pg_stat_activity WHERE pid = $1::int", with(pid), deadline);
+      auto seen = co_await server.query("SELECT wait_event FROM pg_stat_get_activity($1::int)", with(pid), deadline);
       if (!seen) {
         co_await probe.stop();
         if (seen.error().code == Errc::timeout) co_return false;

@@ -222,6 +222,22 @@ TEST_F(Cluster, AFrozenNodeStaysFrozenAcrossARestart) {
   expect_no_acknowledgement(a_, "b");
 }
 
+// W4. Between two readings a standby can follow a new timeline and lose its primary again.
+TEST_F(Cluster, AFrozenStandbyTellsATimelineThatItWasNeverSeenStreaming) {
+  ASSERT_TRUE(b_.clone_from(a_));
+  ASSERT_TRUE(b_.streams_from(a_));
+  ASSERT_EQ(b_.last.answers->streaming_timeline, 1U);
+  ASSERT_TRUE(a_.stop(Server::StopMode::fast));
+  ASSERT_TRUE(a_.start(false));
+  ASSERT_TRUE(a_.until([](const LocalPg& pg) { return pg.answers.has_value(); }));
+  ASSERT_TRUE(a_.apply(Node::primary_config(2)));
+  ASSERT_TRUE(a_.ok(a_.run(a_.server->promote(Node::primary_config(2), 2, a_.in(5s)))));
+  a_.ask("insert into public.t values (1)");
+  ASSERT_TRUE(a_.until([&](const LocalPg&) { return b_.ask("select count(*) from public.t") == "1"; }));
+  expect_frozen(b_, "n", 2s);
+  EXPECT_EQ(b_.last.answers->timeline, 2U);
+}
+
 TEST_F(Cluster, PromoteRepointRewind) {
   ASSERT_TRUE(b_.clone_from(a_));
   ASSERT_TRUE(c_.clone_from(a_));

@@ -220,6 +220,30 @@ TEST_F(Primary, ABadHbaLineDoesNotHoldTheGateOpen) {
   EXPECT_NE(a_.psql("select 1").status, 0);
 }
 
+// G4. The connection is made by hand and at once: a program that is started would give the postmaster time.
+TEST_F(Primary, AClosedGateRejectsTheVeryNextClient) {
+  ASSERT_TRUE(a_.bootstrap());
+  const auto knock = [&] {
+    net::PgTarget target = a_.server->local_target("client");
+    target.host = "127.0.0.1";
+    target.user = "nobody";
+    net::PgConnection client(loop_);
+    (void)a_.run(client.connect(target, a_.in(5s)));
+    return std::string(client.sqlstate());
+  };
+  for (int round = 0; round < 20; ++round) {
+    ASSERT_TRUE(a_.apply(Node::primary_config(1, false)));
+    ASSERT_EQ(knock(), "28P01") << "asked for its password";
+    ASSERT_TRUE(a_.apply(Node::primary_config(1, true)));
+    ASSERT_EQ(knock(), "28000") << "rejected";
+  }
+  ASSERT_TRUE(a_.apply(Node::primary_config(1, false)));
+  const pid_t postmaster = a_.guard_client->status().postmaster_pid;
+  kill(postmaster, SIGSTOP);
+  EXPECT_FALSE(a_.run(a_.server->apply(Node::primary_config(1, true), a_.in(500ms)))) << "nobody has taken the files";
+  kill(postmaster, SIGCONT);
+}
+
 TEST_F(Primary, AllConnectionsInUse) {
   a_.inputs.parameters["max_connections"] = "8";
   a_.server->set_inputs(a_.inputs);
