@@ -215,17 +215,30 @@ void Session::message(char type, std::string_view body) {
   if (!whole) world_.checkers.violate("bytes", fmt::format("{} was sent a broken message of type {}", world_.name(member_), type));
 }
 
+void Session::say_what_it_is() {
+  const std::string id = std::to_string(pg_.dir.system_id), term = std::to_string(pg_.loaded().term);
+  const bool standby = pg_.phase() != Postgres::Phase::primary && pg_.phase() != Postgres::Phase::stopping;
+  const std::array<wire::Value, 4> row{wire::Value(standby ? "t" : "f"), wire::Value(id), pg_.loaded().term > 0 ? wire::Value(term) : wire::Value(),
+                                       wire::Value(pg_.loaded().gate_closed ? "t" : "f")};
+  wire::append_row_description(out_, std::array<wire::Column, 4>{});
+  wire::append_data_row(out_, row);
+  wire::append_command_complete(out_, "SELECT 1");
+  ready();
+}
+
 // A simple query: statements one after the other, up to the first error.
 void Session::query(const std::string& sql) {
-  if (sql == pool::verify_question()) {
-    const std::string id = std::to_string(pg_.dir.system_id), term = std::to_string(pg_.loaded().term);
-    const bool standby = pg_.phase() != Postgres::Phase::primary && pg_.phase() != Postgres::Phase::stopping;
-    const std::array<wire::Value, 3> row{wire::Value(standby ? "t" : "f"), wire::Value(id),
-                                         pg_.loaded().term > 0 ? wire::Value(term) : wire::Value()};
-    wire::append_row_description(out_, std::array<wire::Column, 3>{});
-    wire::append_data_row(out_, row);
-    wire::append_command_complete(out_, "SELECT 1");
-    return ready();
+  if (sql == pool::verify_question()) return say_what_it_is();
+  if (sql.starts_with(pool::verify_question()) && sql.ends_with(pool::kAfterAPause)) {
+    stage_ = Stage::busy;
+    return world_.events.after(3ms, [self = shared_from_this()] {
+      self->pg_.server.run(self->life_, [self] {
+        if (self->over_) return;
+        self->stage_ = Stage::ready;
+        self->say_what_it_is();
+        self->work();
+      });
+    });
   }
   if (sql == "BEGIN") {
     if (status_ == 'I') status_ = 'T';
@@ -291,6 +304,7 @@ bool Session::execute(const std::string& sql, std::string_view parameter, bool d
       error("ERROR", "25006", "cannot execute INSERT in a read-only transaction");
       return false;
     }
+    if (pg_.loaded().gate_closed) world_.checkers.violate("bytes", fmt::format("{} was sent INSERT {} behind its closed gate", world_.name(member_), tag));
     writes_.emplace_back(tag);
   }
   if (describe) wire::append_row_description(out_, std::array<wire::Column, 1>{});

@@ -51,6 +51,7 @@ class Session : public std::enable_shared_from_this<Session> {
   bool describe(std::string_view body);
   bool close(std::string_view body);
   void refuse(std::string_view sqlstate, std::string_view text);  // and whatever follows, up to the next Sync
+  void say_what_it_is();
   void query(const std::string& sql);
   // What one statement does; false: an error was sent.
   bool execute(const std::string& sql, std::string_view parameter, bool describe);

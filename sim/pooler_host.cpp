@@ -306,7 +306,7 @@ std::string SimPooler::verify_query(const pool::Pool&) {
 
 std::string SimPooler::judge(const pool::Server& server, const std::vector<std::optional<std::string>>& row) {
   return pool::judge_server(server, row, {.system_identifier = follow_.system_identifier(), .number = follow_.state().number,
-                                          .term = follow_.leads().term, .own_term = follow_.leads().own_term});
+                                          .term = follow_.leads().term, .own_term = follow_.leads().own_term}, settings_.rules);
 }
 
 pool::Ledger::Verdict SimPooler::take_server(const pool::Pool& pool, int limit) {

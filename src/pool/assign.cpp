@@ -282,6 +282,7 @@ void Core::open_servers(Pool& pool, bool may_ask) {
   // who waits.
   const int size = pool_size(pool);
   if (size > 0 && (pool.share == nullptr ? pool.servers : pool.share->servers.load()) >= size) return open_reserve(pool, size);
+  if (std::ranges::any_of(pool.busy, [](const Server& server) { return server.arrival.early; })) return;  // the gate would reject others
   const bool first = pool.servers == pool.connecting;
   int at_once = pool.failure || first ? 1 : settings_.connects_at_once;
   // A server that is busy comes back in a moment.
@@ -374,16 +375,7 @@ void Core::chore_done(Server& server) {
     else resume(client);
     return;
   }
-  if (chore == Chore::verify) {
-    if (server.arrival.witness_port != 0) return witness_answered(server);
-    if (std::string why = directory_.judge(server, server.arrival.row); !why.empty()) {
-      login_failed(server, {.text = std::move(why), .sqlstate = "08006", .at = now_});
-      return;
-    }
-    server.arrival.row.clear();
-    accepted(server);
-    return;
-  }
+  if (chore == Chore::verify) return server.arrival.witness_port != 0 ? witness_answered(server) : verify_answered(server);
   if (chore == Chore::connect_query) return connect_query_done(server);
   if (chore == Chore::session) return session_known(server);
   if (chore == Chore::check) server.check.used = false;

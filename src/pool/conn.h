@@ -190,6 +190,7 @@ struct Leftovers {
 struct Arrival {
   std::vector<std::optional<std::string>> row;  // what `verify` has answered
   std::vector<ArrivalLine> lines;               // not logged yet (log_arrival())
+  bool early = false;                           // is in, and waits for the end of a promotion
   bool failed_as_before = false;                // nothing new about it: the log stays as it is
   uint32_t witness_pid = 0;                     // of its session over TCP (nearby.cpp)
   uint16_t witness_port = 0;                    // 0: this is its first connection

@@ -28,6 +28,7 @@
 #include "pool/directory.h"
 #include "pool/host.h"
 #include "pool/share.h"
+#include "wire/pg_frame.h"
 #include "wire/pg_startup.h"
 
 namespace pgdba::pool {
@@ -257,6 +258,7 @@ class Core {
   void find_keys(Server& server, const wire::ScramChallenge& challenge);
   void answer_challenge(Server& server, const wire::ScramKeys& keys);
   void logged_in(Server& server);
+  void verify_answered(Server& server);
   void accepted(Server& server);
   void connect_query_done(Server& server);
   void new_server(Server& server);
@@ -276,6 +278,7 @@ class Core {
     [[nodiscard]] size_t have() const { return static_cast<size_t>(end - at); }
     [[nodiscard]] bool whole() const { return have() >= size; }
     [[nodiscard]] std::string_view seen() const { return {at, std::min(size, have())}; }
+    [[nodiscard]] std::string_view body() const { return {at + wire::kHeadSize, std::min(size, have()) - wire::kHeadSize}; }
   };
   bool begin_requests(Client& client, const Walk& walk, bool starts_here);
   Step take_request(Client& client, Walk& walk);

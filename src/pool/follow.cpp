@@ -6,11 +6,12 @@
 namespace pgdba::pool {
 
 std::span<const RuleName> rule_names() {
-  static constexpr std::array<RuleName, 8> names{{{"newest_term_only", &Rules::newest_term_only},
+  static constexpr std::array<RuleName, 9> names{{{"newest_term_only", &Rules::newest_term_only},
                                                   {"fresh_view_only", &Rules::fresh_view_only},
                                                   {"hold_in_switchover", &Rules::hold_in_switchover},
                                                   {"owes_nothing", &Rules::owes_nothing},
                                                   {"verify_first", &Rules::verify_first},
+                                                  {"waits_for_gate", &Rules::waits_for_gate},
                                                   {"doubt_is_said", &Rules::doubt_is_said},
                                                   {"own_parameters", &Rules::own_parameters},
                                                   {"whole_messages", &Rules::whole_messages}}};
@@ -85,17 +86,19 @@ RouteState reader_route(const ClusterState& state) {
 
 std::string_view verify_question() {
   return "SELECT pg_catalog.pg_is_in_recovery(), (SELECT system_identifier FROM pg_catalog.pg_control_system()),"
-         " pg_catalog.current_setting('pgdba.term', true)";
+         " pg_catalog.current_setting('pgdba.term', true),"
+         " pg_catalog.current_setting('pgdba.ha_config', true) OPERATOR(pg_catalog.~~) '% gate=closed %'";
 }
 
-std::string judge_server(const Server& server, const std::vector<std::optional<std::string>>& row, const Expected& expected) {
-  if (row.size() != 3 || !row[0] || !row[1]) return "the server did not say what it is";
+std::string judge_server(const Server& server, const std::vector<std::optional<std::string>>& row, const Expected& expected, const Rules& rules) {
+  if (row.size() != 4 || !row[0] || !row[1]) return "the server did not say what it is";
   if (expected.system_identifier != 0 && *row[1] != std::to_string(expected.system_identifier)) return "the server belongs to another cluster";
   if (server.pool->database->route != Route::primary) return {};
-  if (*row[0] != "f") return "the server is not (yet) primary";
+  if (*row[0] != "f") return std::string(kNotYetPrimary);
   if (server.term != expected.number) return "the primary has moved";
   // Its own word for which term it serves; written before it was promoted (G5).
   if (expected.own_term && row[2] != std::to_string(expected.term)) return "the server serves another term";
+  if (expected.own_term && row[3] == "t" && rules.waits_for_gate) return std::string(kNotYetOpen);
   return {};
 }
 

@@ -82,13 +82,18 @@ RouteState reader_route(const ClusterState& state);
 
 // Asked of each new server of a cluster; judge_server() gets the row. Empty: it is the right one.
 std::string_view verify_question();
+// A leader that is being promoted has these two answers. A connection that got in before its gate closed is kept, and lent only
+// when the server itself says that the gate is open (G4). It is asked again with a pause behind the question.
+inline constexpr std::string_view kNotYetPrimary = "the server is not (yet) primary", kNotYetOpen = "the server lets no clients in yet";
+inline constexpr std::string_view kAfterAPause = " FROM pg_catalog.pg_sleep(0.003)";
+inline constexpr Micros kPromotionTakes = 2s;  // at most, or the connection is given up for another one
 struct Expected {
   uint64_t system_identifier = 0;  // 0: not known
   uint64_t number = 0;             // of the leadership
   uint64_t term = 0;
   bool own_term = false;
 };
-std::string judge_server(const Server& server, const std::vector<std::optional<std::string>>& row, const Expected& expected);
+std::string judge_server(const Server& server, const std::vector<std::optional<std::string>>& row, const Expected& expected, const Rules& rules = {});
 
 // The switchover that is in etcd, as far as poolers care.
 struct SwitchoverKey {

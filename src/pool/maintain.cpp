@@ -4,6 +4,7 @@
 
 #include "pool/client_login.h"
 #include "pool/core.h"
+#include "pool/follow.h"
 
 namespace pgdba::pool {
 
@@ -126,8 +127,9 @@ void Core::tick_servers(Pool& pool) {
   }
   // A question of ours that nobody answers. A reset may take its time.
   for (Server& server : pool.busy) {
-    if (server.chore != Chore::none && server.chore != Chore::reset && over(server.since, now_, settings_.server_connect_timeout)) {
-      server.close_reason = "server does not answer";
+    const bool late = server.arrival.early ? over(server.connected_at, now_, kPromotionTakes) : over(server.since, now_, settings_.server_connect_timeout);
+    if (server.chore != Chore::none && server.chore != Chore::reset && late) {
+      server.close_reason = server.arrival.early ? kNotYetPrimary : "server does not answer";
       ending.push_back(&server);
     }
   }

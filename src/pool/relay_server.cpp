@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "pool/core.h"
+#include "pool/server_login.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"
@@ -50,7 +51,7 @@ void Core::server_input(Server& server, std::string_view bytes) {
     done = chore_responses(server, bytes);
   } else if (server.client != nullptr) {
     if (server.ours.hidden != 0) [[unlikely]] done = hidden_responses(server, bytes);
-    if (!server.dead && server.ours.hidden == 0) done += forward_responses(server, bytes.substr(done));
+    if (!server.dead && server.ours.hidden == 0) done += forward_responses(server, {bytes.data() + done, bytes.size() - done});
   } else {
     done = idle_responses(server, bytes);
   }
@@ -119,7 +120,7 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
 Core::Response Core::take_error(Server& server, Walk& walk) {
   if (!walk.whole() && walk.size < kMaxSeen) return Response::incomplete;
   server.copying = false;
-  const std::string_view body = walk.seen().substr(wire::kHeadSize);
+  const std::string_view body = walk.body();
   const Requests::Failed failed = server.requests.error();
   const bool expected = failed.duplicate.has_value() || failed.outdated;
   undo(server, failed.undone);
@@ -155,7 +156,7 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
     case wire::backend::portal_suspended: break;
     case wire::backend::command_complete:
       if (!walk.whole() && walk.size < kMaxSeen) return Response::incomplete;
-      on_complete_tag(server, walk.seen().substr(wire::kHeadSize));
+      on_complete_tag(server, walk.body());
       server.copying = false;
       break;
     case wire::backend::ready_for_query: return walk.whole() ? take_ready(server, walk) : Response::incomplete;
@@ -163,7 +164,7 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
     case wire::backend::parameter_status:
       if (walk.size > kMaxSeen) return give_up(server, walk, "server sent a parameter that is too long");
       if (!walk.whole()) return Response::incomplete;
-      on_parameter(server, walk.seen().substr(wire::kHeadSize));
+      on_parameter(server, walk.body());
       return Response::shown;
     case wire::backend::copy_in_response:
     case wire::backend::copy_both_response: requests.copy_in(); [[fallthrough]];
@@ -214,7 +215,7 @@ size_t Core::forward_responses(Server& server, std::string_view in) {
   batch_.pass(walk.run, walk.at);
   send_batch(client);
   const auto done = static_cast<size_t>(walk.at - in.data());
-  if (response == Response::last) return done + end_transaction(server, in.substr(done));
+  if (response == Response::last) return done + end_transaction(server, {walk.at, walk.have()});
   if (response != Response::incomplete && server.naming.stalled && !names_in_doubt(server)) {
     server.naming.stalled = false;
     resume(client);
@@ -413,6 +414,11 @@ void Core::on_complete_tag(Server& server, std::string_view body) {
 void Core::on_parameter(Server& server, std::string_view body) {
   auto parsed = wire::parse_parameter_status(body);
   if (!parsed) return;
+  if (server.chore == Chore::verify) {  // its promotion has changed what it said at login
+    for (auto& [name, value] : server.login->welcome) {
+      if (name == parsed->name) value = parsed->value;
+    }
+  }
   auto index = parameters_.index_of(parsed->name);
   if (!index) return on_untracked(server, parsed->name, parsed->value);
   server.parameters = parameters_.with(server.parameters, *index, parsed->value);

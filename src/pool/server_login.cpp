@@ -5,6 +5,7 @@
 #include "base/base64.h"
 #include "pool/client_login.h"
 #include "pool/core.h"
+#include "pool/follow.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_md5.h"
@@ -74,7 +75,7 @@ size_t Core::server_login_input(Server& server, std::string_view in) {
           log_arrival(server, LogLevel::error, "S: login failed: " + severity + ": " + failure.text, false);
           server.close_reason = kLoginFailed;
         } else if (is_at_gate(server, failure)) {
-          server.close_reason = "the server lets no clients in yet";
+          server.close_reason = kNotYetOpen;
         } else {
           log_arrival(server, LogLevel::warning, "server login failed: " + severity + " " + failure.text, false);
           server.close_reason = failure.text;
@@ -205,18 +206,27 @@ void Core::logged_in(Server& server) {
   server.status = 'I';
   if (server.arrival.witness_port != 0) return ask_for_witness(server);
   const bool physical = server.replication && server.client->physical;  // takes no SQL
+  const std::string question = physical ? std::string() : directory_.verify_query(*server.pool);
+  if (!question.empty()) return start_chore(server, Chore::verify, question);
   if (server.pool->database->route == Route::primary && settings_.rules.verify_first) {
     for (const auto& [name, value] : server.login->welcome) {
       if (name != "in_hot_standby" || value != "on") continue;
       host_.suspect_leader();
-      return login_failed(server, {.text = "the server is not (yet) primary", .sqlstate = "08006", .at = now_});
+      return login_failed(server, {.text = std::string(kNotYetPrimary), .sqlstate = "08006", .at = now_});
     }
   }
-  if (std::string question = directory_.verify_query(*server.pool); !question.empty() && !physical) {
-    start_chore(server, Chore::verify, question);
-    return;
-  }
   accepted(server);
+}
+
+// A login costs the new primary more than the first commit does, so one that has succeeded waits for the promotion.
+void Core::verify_answered(Server& server) {
+  std::string why = directory_.judge(server, std::exchange(server.arrival.row, {}));
+  const bool waited = server.arrival.early;
+  server.arrival.early = (why == kNotYetPrimary || why == kNotYetOpen) && !server.replication && !over(server.connected_at, now_, kPromotionTakes);
+  if (why.empty()) return accepted(server);
+  if (!server.arrival.early) return login_failed(server, {.text = std::move(why), .sqlstate = "08006", .at = now_});
+  if (!waited) host_.suspect_leader();
+  start_chore(server, Chore::verify, directory_.verify_query(*server.pool) + std::string(kAfterAPause));
 }
 
 // The server is the right one.

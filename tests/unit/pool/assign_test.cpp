@@ -419,6 +419,38 @@ TEST(PoolAssign, first_come_first_served) {
        > a: D(a1) C(SELECT 1) Z(I)
       )",
        [](Rig& rig) { rig.directory.verify = "verify"; }, false},
+      {"a server that is being promoted is asked again, and no other one is opened meanwhile", R"(
+       a! in
+       > a: R
+       > 1! connect
+       a: Q(select 1)
+       1! up
+       > 1: Q(verify)
+       1: D(standby) C(SELECT 1) Z(I)
+       > 1: Q(verify FROM pg_catalog.pg_sleep(0.003))
+       b! in
+       > b: R
+       1: D(gated) C(SELECT 1) Z(I)
+       > 1: Q(verify FROM pg_catalog.pg_sleep(0.003))
+       b! gone
+       > b! closed
+       1: S(server_version,16) D(right) C(SELECT 1) Z(I)
+       > 1: Q(select 1)
+       > a: S(client_encoding,UTF8) S(DateStyle,ISO) S(TimeZone,UTC) S(standard_conforming_strings,on) S(application_name,) S(server_version,16) K Z(I)
+      )",
+       [](Rig& rig) { rig.directory.verify = "verify"; }, false},
+      {"one whose promotion does not end is given up", R"(
+       a! in
+       > a: R
+       > 1! connect
+       1! up
+       > 1: Q(verify)
+       wait 3
+       1: D(standby) C(SELECT 1) Z(I)
+       > 1: X
+       > 1! closed
+      )",
+       [](Rig& rig) { rig.directory.verify = "verify"; }, false},
       {"a server that does not answer when it is verified", R"(
        a! in
        > a: R

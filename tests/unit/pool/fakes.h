@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "pool/core.h"
+#include "pool/follow.h"
 #include "wire/pg_frame.h"
 
 namespace pgdba::pool::testing {
@@ -161,6 +162,7 @@ class FakeDirectory : public Directory {
   Credentials credentials(const Pool&) override { return {.secret = server_secret, .keys = {}}; }
   std::string verify_query(const Pool&) override { return verify; }
   std::string judge(const Server&, const std::vector<std::optional<std::string>>& row) override {
+    if (row.size() == 1 && (row[0] == "standby" || row[0] == "gated")) return std::string(row[0] == "standby" ? kNotYetPrimary : kNotYetOpen);
     return row.size() == 1 && row[0] == "right" ? "" : "wrong server";
   }
   std::string may_use_console(const Client&, bool) override { return {}; }
