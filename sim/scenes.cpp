@@ -336,10 +336,13 @@ class Scene {
     });
   }
 
-  // The cluster becomes a standby cluster, and somebody would take the lock.
+  // The cluster becomes a standby cluster and loses its leader, so somebody would take the lock.
   void l6() {
     set_standby_cluster(true);
-    later(draw(dice, 50ms, 500ms), [this] { delete_leader(); });
+    later(draw(dice, 50ms, 500ms), [this] {
+      delete_leader();
+      power_off(l, 6s);
+    });
     w.events.after(8s, [this] { set_standby_cluster(false); });
   }
   void set_standby_cluster(bool on) {

@@ -164,6 +164,8 @@ struct Core::Impl {
 
   // ---- member.cpp -------------------------------------------------------------------------------------------------
   [[nodiscard]] model::Member member_record() const;
+  [[nodiscard]] bool primary_changes(const model::Member& me) const;
+  bool has_news(const model::Member& me);
   void keep_member_key();
   [[nodiscard]] std::optional<model::Term> term_of(uint32_t timeline) const;
   [[nodiscard]] model::Position position_on(uint32_t timeline, Lsn lsn) const;  // of a timeline that etcd does not know: the newest term

@@ -157,6 +157,43 @@ model::Member Core::Impl::member_record() const {
   return m;
 }
 
+// Writes wait for a primary, as far as this member can tell.
+bool Core::Impl::primary_changes(const model::Member& me) const {
+  if (!c().leader || !c().term || me.term != current_term() || etcd_doubted()) return false;
+  const auto leader = c().members.find(leader_name());
+  if (leader == c().members.end() || !leader->second.value.runs_pgdba()) return false;
+  if (owner()) return me.ready_term < me.term;
+  return leader->second.value.ready_term < me.term || (running() && me.replication_state.empty());
+}
+
+// Each write to etcd holds up the next one, and all who watch. So while the primary changes, the steps that only people read
+// are left out of the member key. The term is among them, for `pgdba/term` says the same then.
+bool Core::Impl::has_news(const model::Member& me) {
+  const auto shape = [](model::Member x) {  // without what changes all the time
+    x.xlog_location = x.replay_lsn = x.receive_lsn = std::nullopt;
+    return x;
+  };
+  const auto acted_on = [&](const model::Member& whole) {
+    model::Member x = shape(whole);
+    if (x.role == model::Role::primary) return x;
+    if (x.role == model::Role::promoted) x.role = model::Role::replica;
+    if (x.state != model::PgState::running) x.state = model::PgState::stopped;
+    x.term = 0;
+    x.timeline = {};
+    x.replication_state.clear();
+    return x;
+  };
+  if (shape(me) == shape(member_key.value)) {
+    member_key.outdated_at.reset();
+    return false;
+  }
+  if (!member_key.outdated_at) member_key.outdated_at = now;
+  const BootTime latest = *member_key.outdated_at + waits::kMemberKeyLags;
+  if (!primary_changes(me) || !(acted_on(me) == acted_on(member_key.value)) || now >= latest) return true;
+  wake(latest);
+  return false;
+}
+
 void Core::Impl::keep_member_key() {
   if (lease.id() == 0) return;
   const model::Member m = member_record();
@@ -165,12 +202,8 @@ void Core::Impl::keep_member_key() {
   auto own = c().members.find(self.name);
   // Gone, or overwritten by an older write of ours that landed late.
   bool missing = c().revision >= given.seen_at_least && (own == c().members.end() || (member_key.mod != 0 && own->second.mod > member_key.mod));
-  auto shape = [](model::Member x) {  // without what changes all the time
-    x.xlog_location = x.replay_lsn = x.receive_lsn = std::nullopt;
-    return x;
-  };
-  bool shape_changed = !(shape(m) == shape(member_key.value));
-  bool due = now >= member_key.written_at + b.publish_every && !(m == member_key.value);
+  bool shape_changed = has_news(m);
+  bool due = now >= member_key.written_at + b.publish_every && !(m == member_key.value) && !member_key.outdated_at;
   // While nobody leads, and after a reset of etcd, what is said here must be known to be new.
   // Also when somebody else has seen etcd replaced, and waits for the word of all.
   const bool asked = own != c().members.end() && std::ranges::any_of(c().members, [&](const auto& other) {
@@ -184,6 +217,7 @@ void Core::Impl::keep_member_key() {
   member_key.value = m;
   member_key.lease = lease.id();
   member_key.written_at = now;
+  member_key.outdated_at.reset();
 }
 
 }  // namespace pgdba::ha

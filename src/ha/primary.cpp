@@ -232,7 +232,8 @@ void Core::Impl::lead() {
   bool leader_only = sync_active() && c().sync->value.leader == self.name && c().sync->value.standbys.empty() &&
                      pg().loaded->sync_names.kind == SyncNames::Kind::none;
   bool open = !sync_wanted() || leader_only || sync.confirmed_since_start() || (sync.commits_wait() && end_is_on(want.sync_names)) || !rules.g4_gate;
-  if (open) want.gate_closed = false;
+  if (open || tenure.opened_incarnation == pg().incarnation) want.gate_closed = false;  // also when the files are misread
+  if (ready && !want.gate_closed) tenure.opened_incarnation = pg().incarnation;
   if (want.gate_closed) observe(10ms);
 
   if (!loaded_is(want)) {

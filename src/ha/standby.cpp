@@ -164,9 +164,6 @@ PgConfig Core::Impl::follower_config() const {
   const bool streams_here = running() && pg().answers->streaming_from == leader;
   if (streams_here && kept && pg().answers->streaming_timeline >= leader_timeline()) want.gate_closed = false;
   want.awaits_timeline = !kept && (pg().on_disk.awaits_timeline || (running() && pg().answers->timeline < leader_timeline()));
-  // The next primary must have closed its gate before it is promoted (G4), and the proof of that takes a new connection:
-  // while the old primary still drains it costs nobody time.
-  if (switchover_open() && c().switchover->value.to == self.name && rules.g4_gate) want.gate_closed = true;
   return want;
 }
 

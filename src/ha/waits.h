@@ -11,6 +11,7 @@ inline constexpr Duration kLongestSleep = 10s;       // between two steps, or a 
 // ---- a new primary --------------------------------------------------------------------------------------------------
 inline constexpr Duration kPromotion = 5s;           // or the lease time; then the server is stopped
 inline constexpr Duration kGateOpens = 3s;           // then the checkpoint and the history wait for that no longer
+inline constexpr Duration kMemberKeyLags = 1s;       // in what only people read, while writes wait for the new primary
 inline constexpr Duration kClientsReturn = 1s;       // then it sees to the pooler's role, and to slots that nobody waits for
 inline constexpr Duration kOrderedRecovery = 30s;    // or three times the lease time; then a person's order to lead has failed
 

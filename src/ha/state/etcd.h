@@ -35,6 +35,7 @@ struct MemberKey {
   model::Member value;
   model::LeaseId lease = 0;
   BootTime written_at{};
+  std::optional<BootTime> outdated_at;  // in more than its positions
   model::Revision mod = 0;  // of the last write that was answered
   bool lost = false;        // the last write was refused or not answered
 };

@@ -117,34 +117,6 @@ TEST(Switchover, is_known_to_the_leader_that_has_published_it) {
   )");
 }
 
-// The proof that nobody is let in any more takes a new connection, which costs nobody time while the old primary drains.
-TEST(Switchover, closes_the_candidate_to_clients_while_the_primary_drains) {
-  Rig b("b");
-  const auto state = [](model::Switchover::State to) {
-    return [to](Rig& rig, const std::string&) {
-      model::Switchover switchover;
-      switchover.state = to;
-      switchover.from = "a";
-      switchover.to = "b";
-      switchover.term = 1;
-      switchover.hold_ms = 7000;
-      rig.put(rig.etcd.switchover, switchover);
-    };
-  };
-  b.on("drains for b", state(model::Switchover::State::draining));
-  b.on("calls it off", state(model::Switchover::State::aborted));
-  expect_story(b, R"(
-    a: drains for b
-    > configures no clients: streams on the leader's timeline: clients may read
-    a: calls it off
-    > configures clients: streams on the leader's timeline: clients may read
-    a: drains for b
-    > configures no clients: streams on the leader's timeline: clients may read
-    wait 9s
-    > configures clients: streams on the leader's timeline: clients may read
-  )");
-}
-
 // The shutdown checkpoint is when fsync errors surface: how far such a disk tells that it goes proves nothing (H4).
 TEST(Switchover, offers_no_position_after_a_panic) {
   Rig a("a");

@@ -324,5 +324,44 @@ TEST(Trouble, a_member_key_that_was_overwritten_is_written_again) {
   EXPECT_TRUE(b.etcd.members.at("b").value == written.value);
 }
 
+TEST(Trouble, an_open_gate_stays_open_when_the_files_are_misread) {
+  Rig a("a");
+  a.run("wait 5s");
+  // The leader writes `sync` anew for such a member, and after that nobody has confirmed anything.
+  a.on("saw etcd replaced", [](Rig& rig, const std::string& who) {
+    model::Member member = rig.etcd.members.at(who).value;
+    member.etcd_reset = true;
+    rig.put(rig.etcd.members, who, member);
+    rig.followers.clear();
+    rig.connect();
+  });
+  a.on("its files seem to close the gate", [](Rig& rig, const std::string&) { rig.view.pg.on_disk.gate_closed = true; });
+  a.run("b: saw etcd replaced\na: its files seem to close the gate");
+  EXPECT_FALSE(a.view.pg.loaded->gate_closed);
+}
+
+TEST(Trouble, what_only_people_read_waits_while_the_primary_changes_and_no_longer_than_a_second) {
+  Rig b("b");
+  b.run("wait 5s");
+  const auto said = [&] { return b.etcd.members.at("b").value; };
+  b.run("a: lost");
+  EXPECT_EQ(said().replication_state, "streaming");
+  b.run("wait 1s");
+  EXPECT_EQ(said().replication_state, "");
+  b.run("c: is promoted");
+  EXPECT_EQ(said().term, 1);
+  b.run("c: lets clients in");
+  EXPECT_EQ(said().term, 2);
+  EXPECT_EQ(said().replication_state, "streaming");
+}
+
+TEST(Trouble, what_others_act_on_is_said_at_once) {
+  Rig b("b");
+  b.run("wait 5s\na: lost");
+  b.view.requests.push_back({1, Request::Kind::shutdown, false});
+  b.step();
+  EXPECT_TRUE(b.etcd.members.at("b").value.leaving_sync);
+}
+
 }  // namespace
 }  // namespace pgdba::ha

@@ -20,17 +20,9 @@ TEST(Accident, an_agent_that_restarts_before_its_promotion_goes_on_with_it) {
     until settled
     > a: writes switchover: postgres died at LSN; c has it all
     > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > a: write_freeze_record: no member owns the leader lock
-    > a: writes promise: frozen at LSN on timeline 3
+    > a: start_pg as standby: waiting for c to become the primary of term 4
     > c: writes leader, sync: the former leader with its own data, term 5
-    > b: write_freeze_record: no member owns the leader lock
     > c: promote: leader of term 5
-    > b: clear_freeze_record: the reason to freeze is gone
-    > a: writes promise: term 5 has a leader by another way
-    > a: clear_freeze_record: the promise is withdrawn
-    > c: writes sync: sync: {a,b} quorum 1 -> {b} quorum 0
-    > a: start_pg as standby: following c
-    > c: writes sync: sync: {b} quorum 0 -> {a,b} quorum 1
   )");
 }
 
@@ -73,21 +65,21 @@ TEST(Accident, no_data_is_given_up_for_a_leader_that_has_lost_its_disk) {
     > b: writes promise: frozen at LSN on timeline 3
     > c: writes promise: frozen at LSN on timeline 3
     > b: writes promise, leader, sync: 2 promises of 2 needed, none ahead of LSN, term 4
-    > c: clear_freeze_record: the promise was consumed
     > b: clear_freeze_record: this member leads now
+    > c: clear_freeze_record: the promise was consumed
     > b: promote: leader of term 4
     > b: writes sync: sync: {a,c} quorum 1 -> {c} quorum 0
-    > b: writes sync: no member streams: only this leader may lead from now on
     > a: clone from b: an empty data directory
+    > b: writes sync: no member streams: only this leader may lead from now on
     > c: stop_pg fast: reinitialize requested
     > c: mark_novote: reinitialize requested
     > c: clone from b: reinitialize requested
+    > a: start_pg as standby: following b
+    > b: writes sync: sync: leader only -> {a} quorum 0
+    > a: clear_novote: confirmed by the leader
     > c: answer 1 reinitialized: clone ended
     > c: start_pg as standby: following b
-    > b: writes sync: sync: leader only -> {c} quorum 0
-    > c: clear_novote: confirmed by the leader
-    > a: start_pg as standby: following b
-    > b: writes sync: sync: {c} quorum 0 -> {a,c} quorum 1
+    > b: writes sync: sync: {a} quorum 0 -> {a,c} quorum 1
   )");
 }
 
@@ -147,13 +139,14 @@ TEST(Accident, all_standbys_of_a_strict_cluster_need_a_clone) {
     > b: mark_novote: our timeline 3 is not the one that etcd knows by this number
     > b: clone from a: our timeline 3 is not the one that etcd knows by this number
     > b: start_pg as standby: following a
+    > a: writes switchover: the restart is over
     > c: mark_novote: our timeline 3 is not the one that etcd knows by this number
     > c: clone from a: our timeline 3 is not the one that etcd knows by this number
-    > a: writes switchover: the restart is over
     > a: writes sync: sync: leader only -> {b} quorum 0
     > b: clear_novote: confirmed by the leader
     > c: start_pg as standby: following a
     > a: writes sync: sync: {b} quorum 0 -> {b,c} quorum 1
+    > c: clear_novote: confirmed by the leader
   )");
 }
 

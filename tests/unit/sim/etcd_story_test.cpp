@@ -12,9 +12,11 @@ TEST(Story, the_leader_key_vanishes) {
   expect_story(story, R"(
     a: all leases end
     wait 2s
-    > c: write_freeze_record: no member owns the leader lock
+    > b: write_freeze_record: no member owns the leader lock
     > a: writes leader: the leader key has vanished, and nobody else has led since term 3
-    > c: clear_freeze_record: the reason to freeze is gone
+    > b: clear_freeze_record: the reason to freeze is gone
+    > a: writes sync: sync: {b,c} quorum 1 -> {b} quorum 0
+    > a: writes sync: sync: {b} quorum 0 -> {b,c} quorum 1
   )");
 }
 

@@ -21,15 +21,14 @@ TEST(RecoveryStory, who_has_the_newest_data_leads_when_all_have_told) {
     c: power back
     a: power back
     wait 20s
-    > a: start_pg as standby: no leader: the data can be read
     > c: start_pg as standby: no leader: the data can be read
+    > a: start_pg as standby: no leader: the data can be read
     b: power back
     until settled
     > b: start_pg as standby: no leader: the data can be read
     > a: writes initialize, leader, sync: every member has told how far its data goes, and none has more, term 4
     > a: promote: leader of term 4
-    > a: writes sync: sync: leader only -> {c} quorum 0
-    > a: writes sync: sync: {c} quorum 0 -> {b,c} quorum 1
+    > a: writes sync: sync: leader only -> {b,c} quorum 1
   )");
 }
 
