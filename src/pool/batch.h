@@ -21,7 +21,7 @@ class Batch {
   [[nodiscard]] bool full() const { return count_ + 8 > slices_.size() || used_ + kMaxOwn > arena_.size(); }
 
   // Bytes that pass through; joins with the piece before where they touch.
-  void pass(const char* begin, const char* end) {
+  [[gnu::always_inline]] void pass(const char* begin, const char* end) {
     if (begin == end) return;
     const auto size = static_cast<size_t>(end - begin);
     if (count_ > 0) {

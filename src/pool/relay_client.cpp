@@ -108,7 +108,7 @@ void Core::pace(Conn& source, const Conn& sink) {
 }
 
 // The requests before it have been answered, if there were any. False: it waits for the session to go on.
-bool Core::begin_requests(Client& client, const Walk& walk, bool starts_here) {
+[[gnu::always_inline]] inline bool Core::begin_requests(Client& client, const Walk& walk, bool starts_here) {
   Server& server = *client.server;
   if ((client.session || client.pins != 0) && starts_here && session_waits(client, {walk.at, walk.have()})) return false;
   client.request_at = now_;
@@ -133,6 +133,68 @@ void Core::part_with(Client& client, const Walk& walk, const Farewell& farewell)
   flush_to_server(*client.server);
   emit_fakes(client);
   close_client(client, farewell);
+}
+
+[[gnu::always_inline]] inline Core::Step Core::take_query(Client& client, Walk& walk) {
+  Server& server = *client.server;
+  const bool tracked = client.tracking != Tracking::off, whole = walk.whole();
+  if (!whole && ((client.rewrite && walk.have() < kSeenOfQuery) || (tracked && walk.size <= kCollect))) return Step::incomplete;
+  if (settings_.disable_pqexec) {
+    part_with(client, walk, {.text = "PQexec disallowed"});
+    return Step::lost;
+  }
+  const std::string_view message = walk.seen(), text = text_of(message);
+  Step step = Step::passed;
+  if (!client.texts.unnamed.empty()) std::string().swap(client.texts.unnamed);  // a Query ends it
+  if (client.rewrite && forgets_statements(message)) {
+    pass_before(walk);
+    if (names_in_doubt(server) && waits_for_names(client)) return Step::incomplete;
+    server.naming.forgets = true;
+    if (const std::string_view other = whole ? deallocate(client, text) : ""; !other.empty()) {
+      append_query_of(other);
+      step = Step::taken;
+    }
+  }
+  if (tracked && leaves_traces(client, text, !whole)) [[unlikely]] {
+    pass_before(walk);
+    if (!suspect_query(client, traces_of(text, !whole))) return Step::incomplete;
+  }
+  note_use(server, text);
+  server.requests.push(Request::query);
+  if (!server.endings.may_commit) note_ending(server, ending_of_query(message, !whole));
+  return step;
+}
+
+// `lost`: the client is, too.
+[[gnu::always_inline]] inline Core::Step Core::take_request(Client& client, Walk& walk) {
+  Server& server = *client.server;
+  Requests& requests = server.requests;
+  switch (*walk.at) {
+    case wire::frontend::query: return take_query(client, walk);
+    case wire::frontend::sync:
+      requests.push(Request::sync);
+      server.naming.fresh_unnamed = false;
+      return Step::passed;
+    case wire::frontend::function_call:
+      requests.push(Request::function_call);
+      if (!server.endings.may_commit) note_ending(server, Ending::none);
+      return Step::passed;
+    case wire::frontend::execute:
+      requests.push(Request::execute);
+      if (!server.endings.may_commit) note_ending(server, ending_of_execute(server, walk.seen()));
+      return Step::passed;
+    case wire::frontend::copy_done:
+    case wire::frontend::copy_fail: requests.copy_ended_by_client(); return Step::passed;
+    case wire::frontend::bind:
+    case wire::frontend::parse:
+    case wire::frontend::describe:
+    case wire::frontend::close:
+      if (client.rewrite) return rewrite_named(client, walk);
+      pass_named(client, walk);
+      return Step::passed;
+    case wire::frontend::terminate: part_with(client, walk, {}); return Step::lost;
+    default: return Step::passed;  // Flush, CopyData
+  }
 }
 
 // How much of `in` has been dealt with; the rest begins with a message that has to be seen as a whole, or has to wait.
@@ -167,70 +229,8 @@ size_t Core::forward_requests(Client& client, std::string_view in) {
   }
   batch_.pass(walk.run, walk.at);
   flush_to_server(*client.server);
-  emit_fakes(client);
+  if (client.server->requests.fake_is_due()) emit_fakes(client);
   return static_cast<size_t>(walk.at - in.data());
-}
-
-// `lost`: the client is, too.
-Core::Step Core::take_request(Client& client, Walk& walk) {
-  Server& server = *client.server;
-  Requests& requests = server.requests;
-  switch (*walk.at) {
-    case wire::frontend::query: return take_query(client, walk);
-    case wire::frontend::sync:
-      requests.push(Request::sync);
-      server.naming.fresh_unnamed = false;
-      return Step::passed;
-    case wire::frontend::function_call:
-      requests.push(Request::function_call);
-      if (!server.endings.may_commit) note_ending(server, Ending::none);
-      return Step::passed;
-    case wire::frontend::execute:
-      requests.push(Request::execute);
-      if (!server.endings.may_commit) note_ending(server, ending_of_execute(server, walk.seen()));
-      return Step::passed;
-    case wire::frontend::copy_done:
-    case wire::frontend::copy_fail: requests.copy_ended_by_client(); return Step::passed;
-    case wire::frontend::bind:
-    case wire::frontend::parse:
-    case wire::frontend::describe:
-    case wire::frontend::close:
-      if (client.rewrite) return rewrite_named(client, walk);
-      pass_named(client, walk);
-      return Step::passed;
-    case wire::frontend::terminate: part_with(client, walk, {}); return Step::lost;
-    default: return Step::passed;  // Flush, CopyData
-  }
-}
-
-Core::Step Core::take_query(Client& client, Walk& walk) {
-  Server& server = *client.server;
-  const bool tracked = client.tracking != Tracking::off, whole = walk.whole();
-  if (!whole && ((client.rewrite && walk.have() < kSeenOfQuery) || (tracked && walk.size <= kCollect))) return Step::incomplete;
-  if (settings_.disable_pqexec) {
-    part_with(client, walk, {.text = "PQexec disallowed"});
-    return Step::lost;
-  }
-  const std::string_view message = walk.seen(), text = text_of(message);
-  Step step = Step::passed;
-  if (!client.texts.unnamed.empty()) std::string().swap(client.texts.unnamed);  // a Query ends it
-  if (client.rewrite && forgets_statements(message)) {
-    pass_before(walk);
-    if (names_in_doubt(server) && waits_for_names(client)) return Step::incomplete;
-    server.naming.forgets = true;
-    if (const std::string_view other = whole ? deallocate(client, text) : ""; !other.empty()) {
-      append_query_of(other);
-      step = Step::taken;
-    }
-  }
-  if (tracked && leaves_traces(client, text, !whole)) [[unlikely]] {
-    pass_before(walk);
-    if (!suspect_query(client, traces_of(text, !whole))) return Step::incomplete;
-  }
-  note_use(server, text);
-  server.requests.push(Request::query);
-  if (!server.endings.may_commit) note_ending(server, ending_of_query(message, !whole));
-  return step;
 }
 
 // False: a Query of ours has to go first, and that waits until what is under way has been answered.

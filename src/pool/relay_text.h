@@ -10,10 +10,11 @@
 namespace pgdba::pool {
 
 // The text of a Query or, behind its name, of a Parse; or as much of it as is here.
-inline std::string_view text_of(std::string_view message) {
-  std::string_view body = message.substr(std::min(message.size(), wire::kHeadSize));
+[[gnu::always_inline]] inline std::string_view text_of(std::string_view message) {
+  std::string_view body = message;
+  body.remove_prefix(std::min(message.size(), wire::kHeadSize));
   if (message[0] == wire::frontend::parse) body.remove_prefix(std::min(body.find('\0'), body.size() - 1) + 1);
-  return body.substr(0, body.find('\0'));
+  return {body.data(), std::min(body.find('\0'), body.size())};
 }
 
 // From here on the last value of a sequence may be the client's own.

@@ -1,8 +1,11 @@
 // A thread's loop: the rounds of its own worker, and of those that rest (crew.h).
 #include <sys/epoll.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <ctime>
+#include <span>
 
 #include "net/clock.h"
 #include "pooler/console/console.h"
@@ -22,20 +25,24 @@ int64_t process_cpu_us() {
   return used.tv_sec * 1'000'000 + used.tv_nsec / 1000;
 }
 
+// Without the C library's cancellation point, as in loop/socket.cpp.
+int wait_for_events(int epoll, std::span<epoll_event> events, int milliseconds) {
+  return static_cast<int>(::syscall(SYS_epoll_pwait, epoll, events.data(), events.size(), milliseconds, nullptr, 0));
+}
+
 }  // namespace
 
 void Worker::run() {
   std::array<epoll_event, 256> events{};
-  int64_t next_tick = 0;
+  int64_t next_tick = 0, now = 0;
   while (!mailbox_.stopping) {
-    int64_t wait_us = std::max<int64_t>(0, next_tick - net::boot_now_us());
+    int64_t wait_us = std::max<int64_t>(0, next_tick - now);  // one look at the clock a round: a tick is late by that round at most
     for (const Worker* each : on_thread_) {
       if (!each->again_.empty()) wait_us = 0;
       if (!each->held_.empty()) wait_us = std::min<int64_t>(wait_us, 1000);
     }
-    const int count =
-        ::epoll_wait(epoll_, events.data(), static_cast<int>(events.size()), static_cast<int>((wait_us + 999) / 1000));
-    const int64_t now = net::boot_now_us();
+    const int count = wait_for_events(epoll_, events, static_cast<int>((wait_us + 999) / 1000));
+    now = net::boot_now_us();
     for (Worker* each : on_thread_) {
       each->core_.set_now(now);
       each->handshakes_ = 0;

@@ -161,7 +161,7 @@ class ByteReader {
   std::string_view text() {
     const void* end = ok_ && !rest_.empty() ? std::memchr(rest_.data(), 0, rest_.size()) : nullptr;
     if (end == nullptr) return failed();
-    std::string_view found = rest_.substr(0, static_cast<size_t>(static_cast<const char*>(end) - rest_.data()));
+    const std::string_view found(rest_.data(), static_cast<const char*>(end));
     rest_.remove_prefix(found.size() + 1);
     return found;
   }

@@ -378,6 +378,25 @@ def test_a_migration_costs_who_only_binds_an_error_and_no_connection(pooler, pos
         assert old.pgconn.exec_prepared(b"anew", None).nfields == 2
 
 
+def test_an_outdated_statement_in_a_failed_transaction_gets_the_answer_that_it_gets_directly(pooler, postgres):
+    postgres.sql("create table wares (id int)", "test")
+    made = pooler()
+    direct = psycopg.connect(host="127.0.0.1", port=postgres.port, user="joe", dbname="test", autocommit=True)
+    with direct, two(made) as (old, other):
+        for each in (direct, old):
+            each.pgconn.prepare(b"s", b"select * from wares")
+            assert each.pgconn.exec_prepared(b"s", None).nfields == 1
+        postgres.sql("alter table wares add column name text", "test")
+        other.pgconn.prepare(b"s", b"select * from wares")
+        assert other.pgconn.exec_prepared(b"s", None).nfields == 2
+        for each in (direct, old):
+            each.pgconn.exec_(b"begin; savepoint p; select 1 / 0")
+            assert each.pgconn.exec_prepared(b"s", None).error_field(psycopg.pq.DiagnosticField.SQLSTATE) == b"25P02"
+            each.pgconn.exec_(b"rollback to p")
+            assert each.pgconn.exec_prepared(b"s", None).error_field(psycopg.pq.DiagnosticField.SQLSTATE) == b"0A000"
+            each.pgconn.exec_(b"rollback")
+
+
 def test_more_statements_than_the_driver_keeps(pooler):
     # psycopg frees the oldest by DEALLOCATE: "prepared statement "_pg3_0" does not exist".
     with two(pooler(max_prepared_statements=20)) as (a, b):

@@ -1,5 +1,6 @@
 #include "pooler/loop/socket.h"
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <netinet/in.h>
@@ -22,7 +23,16 @@ ssize_t quick_send(int fd, const char* data, size_t size) {
 ssize_t quick_receive(int fd, char* into, size_t size) { return ::syscall(SYS_recvfrom, fd, into, size, 0, nullptr, nullptr); }
 
 constexpr size_t kPieces = 64;  // what a Batch holds
+constexpr size_t kJoined = 512;  // so few bytes are copied sooner than the kernel reads a list of them
 ssize_t send_pieces(int fd, std::span<const pool::Slice> slices) {
+  size_t size = 0;
+  for (const pool::Slice& slice : slices) size += slice.size;
+  if (size <= kJoined) {
+    std::array<char, kJoined> joined;  // NOLINT(cppcoreguidelines-pro-type-member-init)
+    char* end = joined.data();
+    for (const pool::Slice& slice : slices) end = std::copy_n(slice.data, slice.size, end);
+    return quick_send(fd, joined.data(), size);
+  }
   std::array<iovec, kPieces> pieces;
   msghdr message{};
   message.msg_iov = pieces.data();

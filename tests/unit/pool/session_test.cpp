@@ -211,6 +211,19 @@ TEST(PoolSession, is_the_clients_own) {
        > 1! closed
        > a! closed
       )x"},
+      {"nor has the owner of a temporary table", R"x(
+       a: Q(create temp table t ())
+       > 1: Q(create temp table t ())
+       1: C(CREATE TABLE) Z(I)
+       > 1: ask(temporary)
+       > a: C(CREATE TABLE) Z(I)
+       1: has(t) C(SELECT 1) Z(I)
+       1! lost
+       > 1: X
+       > a: F(08006,server conn crashed?)
+       > 1! closed
+       > a! closed
+      )x"},
       {"what the startup packet wants", R"x(
        c! in statement_timeout=5s options=-csearch_path=q
        c: Q(select 3)

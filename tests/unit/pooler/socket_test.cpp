@@ -48,5 +48,21 @@ TEST(Socket, epoll_tells_of_room_only_while_somebody_waits_for_it) {
   ::close(socket.epoll);
 }
 
+// A few bytes are joined, more go as a list.
+TEST(Socket, pieces_arrive_whole_and_in_order) {
+  std::array<int, 2> ends{};
+  ASSERT_EQ(::socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends.data()), 0);
+  Socket socket(Kind::server, ends[0]);
+  for (size_t size = 1; size < 1200; ++size) {
+    const std::string middle(size, 'm');
+    const std::array<pool::Slice, 3> pieces{{{"ab", 2}, {middle.data(), size}, {"z", 1}}};
+    ASSERT_TRUE(socket.send(pieces));
+    std::string got(2000, '\0');
+    got.resize(static_cast<size_t>(::read(ends[1], got.data(), got.size())));
+    ASSERT_EQ(got, "ab" + middle + "z");
+  }
+  ::close(ends[1]);
+}
+
 }  // namespace
 }  // namespace pgdba::pooler
