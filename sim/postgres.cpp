@@ -58,6 +58,7 @@ void Postgres::start() {
 
 void Postgres::enter_recovery() {
   phase_ = Phase::recovery;
+  obeyed_ = loaded_;  // a reload during the start has reached the startup process, too
   dir.control = model::ControlState::in_archive_recovery;
   recovery_.replayed = std::min(dir.checkpoint + 1, dir.wal.size());
   Duration needed = world_.random.chance(world_.plan.slow_exhaust) ? draw_skewed(world_.random, 50ms, world_.plan.slow_exhaust_max)
