@@ -167,6 +167,11 @@ bool Core::Impl::request_is_due(const model::FailoverRequest& r) {
     clear_failover_key("I am already the leader");
     return false;
   }
+  const bool called_off = draining.first.first == c().failover->mod && c().switchover && c().switchover->value.state == State::aborted;
+  if (called_off && now >= draining.first.second + waits::kSwitchoverBeginsAgain) {
+    clear_failover_key("the switchover was called off");
+    return false;
+  }
   if (r.scheduled_at) {
     if (config().pause) return false;
     if (*r.scheduled_at > v->wall) {
@@ -292,6 +297,7 @@ void Core::Impl::begin_switchover(const std::string& candidate, bool by_failover
   s.term = newest_term;
   s.reason = fmt::format("switchover: the agent of {} was stopped", self.name);
   if (by_failover_key) {
+    if (draining.first.first != c().failover->mod) draining.first = {c().failover->mod, now};
     const std::string& who = c().failover->value.asked_by;
     s.reason = fmt::format("switchover from {}, as {} asked", self.name, who.empty() ? "an operator" : who);
   }

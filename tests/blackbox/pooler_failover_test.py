@@ -94,6 +94,17 @@ def test_transactions_have_the_time_that_is_set(cluster, folder):
     cluster.wait_healthy()
 
 
+def test_a_switchover_that_an_open_transaction_outlasts_ends_and_says_why(cluster):
+    old = cluster.primary()
+    with psycopg.connect(cluster.pooled().conninfo()) as client:
+        client.execute("select 1")
+        answer = cluster.run("cluster", "switchover", "--name", cluster.name, "--yes", code=1)
+        assert "transactions were still open" in answer.err
+        client.commit()
+    time.sleep(3)
+    assert cluster.primary() is old
+
+
 @contextlib.contextmanager
 def another_pooler(cluster, folder, name="second", **settings):
     """One more pooler beside that of `up`, with its file and these settings: its endpoints."""

@@ -69,6 +69,7 @@ struct Draining {
   BootTime to_reach_at{};          // 0: nobody is looked for
   bool behind = false;             // somebody could take over, but for this
   BootTime since{};                // it was published
+  std::pair<model::Revision, BootTime> first;  // the request that it was published for, and when for the first time
   Duration grace{};                // so long transactions may go on
   std::set<std::string> poolers;   // registered then
   BootTime offered_at{};           // postgres is stopped, and the candidate may take the lock

@@ -65,6 +65,23 @@ TEST(Switchover, is_called_off_when_transactions_last_too_long) {
   )");
 }
 
+// One open transaction stalled all other clients for as long as it lasted, and the primary moved long after the command had failed.
+TEST(Switchover, is_given_up_when_transactions_outlast_three_drains) {
+  Rig a("a");
+  a.run("p: is there\nb: asked to lead");
+  for (int drain = 0; drain < 3; ++drain) {
+    ASSERT_EQ(a.etcd.switchover->value.state, model::Switchover::State::draining) << drain;
+    const model::Revision began = a.etcd.switchover->mod;
+    a.run("p: holds");
+    while (a.etcd.switchover->mod == began) a.step();
+    a.run("p: is there");
+  }
+  a.run("wait 5s");
+  EXPECT_EQ(a.etcd.switchover->value.state, model::Switchover::State::aborted);
+  EXPECT_FALSE(a.etcd.failover->value.present());
+  EXPECT_EQ(a.given["stop_pg"], 0);
+}
+
 // Transactions had two seconds, whatever switchover_drain_timeout of the pooler said.
 TEST(Switchover, waits_for_transactions_as_long_as_the_poolers_want) {
   Rig a("a");
