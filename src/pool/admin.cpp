@@ -110,8 +110,8 @@ void Core::set_mode(Pool& pool, PoolMode mode) {
   }
 }
 
-// Somebody wants to drop or rename this database of the server, or takes it for a template: PostgreSQL waits five seconds for
-// those who have a connection to it. Ours that nobody uses go.
+// Somebody wants to make, drop or rename this database of the server, or takes it for a template: PostgreSQL waits five seconds for
+// those who have a connection to it. Ours that nobody uses go, and whether it exists is left to the next login.
 void Core::make_way(std::string_view server_database) {
   constexpr Moment kPatience = 6'000'000;
   for (size_t i = 0; i < pools_.size(); ++i) {
@@ -119,6 +119,8 @@ void Core::make_way(std::string_view server_database) {
     if (pool.database->server_name != server_database) continue;
     pool.times.makes_way_until = now_ + kPatience;
     while (!pool.idle.empty()) close_server(pool.idle.front(), "the database is wanted for itself");
+    pool.failure.reset();
+    if (pool.servers == 0) pool.welcome.known = false;
     for (ServerList* list : {&pool.busy, &pool.lent}) {
       for (Server& server : *list) {
         server.close_when_free = true;

@@ -169,21 +169,23 @@ class Reading {
     found_.guess(text);
   }
 
-  // The one that is dropped or changed, or the template.
+  // The one that is made, dropped or changed; its new name; the template.
   void database(bool create) {
     found_.kinds |= trace::database;
     Lexer ahead = lexer_;
     ahead.next();
     Token name = ahead.next();
     if (name.is("if") && ahead.next().is("exists")) name = ahead.next();
+    found_.databases.push_back(name_of(name));
+    if (!create && ahead.next().is("rename") && ahead.next().is("to")) found_.databases.push_back(name_of(ahead.next()));
     if (create) {
       for (name = {Token::Kind::word, "template1"}; ahead.peek().kind != Token::Kind::end && !ahead.peek().is(';');) {
         if (!ahead.next().is("template")) continue;
         name = ahead.next();
         if (name.is('=')) name = ahead.next();
       }
+      found_.databases.push_back(name_of(name));
     }
-    found_.databases.push_back(name_of(name));
   }
 
   // Its body is a literal, and may hold any statement.

@@ -424,6 +424,23 @@ def test_a_database_can_be_dropped_renamed_and_copied_after_a_visit(pooler):
             assert time.monotonic() - began < 4, order
 
 
+@pytest.mark.parametrize("workers", [1, 2])
+def test_a_login_finds_a_database_as_soon_as_it_is_made_and_not_after_it_has_gone(pooler, workers):
+    made = pooler(workers=workers)
+    with made.connect("postgres") as admin:
+        for order, there, gone in (("create database first", "first", "second"), ("alter database first rename to second", "second", "first"),
+                                   ("drop database second", "test", "second")):
+            for _ in range(4):  # on both workers
+                with contextlib.suppress(psycopg.OperationalError):
+                    made.connect(there).close()
+            admin.execute(order)
+            for _ in range(4):
+                with made.connect(there) as guest:
+                    assert value(guest, "select current_database()") == there
+                with pytest.raises(psycopg.OperationalError, match=f'database "{gone}" does not exist'):
+                    made.connect(gone)
+
+
 @pytest.mark.parametrize("gives_way", [0, 1])
 def test_giving_way_has_a_switch(pooler, gives_way):
     made = pooler(server_give_way=gives_way)

@@ -120,10 +120,10 @@ TEST(Traces, NameDatabases) {
   using Names = std::vector<std::string>;
   EXPECT_EQ(named("drop database if exists Shop"), Names{"shop"});
   EXPECT_EQ(named("drop database \"Shop\" with (force)"), Names{"Shop"});
-  EXPECT_EQ(named("alter database a rename to b"), Names{"a"});
-  EXPECT_EQ(named("create database a"), Names{"template1"});
-  EXPECT_EQ(named("create database a owner b template = c;"), Names{"c"});
-  EXPECT_EQ(named("create database a template c"), Names{"c"});
+  EXPECT_EQ(named("alter database a rename to b"), (Names{"a", "b"}));
+  EXPECT_EQ(named("create database a"), (Names{"a", "template1"}));
+  EXPECT_EQ(named("create database a owner b template = c;"), (Names{"a", "c"}));
+  EXPECT_EQ(named("create database a template c"), (Names{"a", "c"}));
 }
 
 TEST(Traces, SayWhichStatementIsDeallocated) {
