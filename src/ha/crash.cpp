@@ -156,6 +156,14 @@ bool Core::Impl::abort_switchover(const std::string& why) {
   return false;
 }
 
+// Whatever leads to a start as a primary: a candidate that still could take the lock would lack all that is written then (H2, S1).
+bool Core::Impl::no_offer_stands() {
+  if ((tenure.handover_tried || draining.offered_at != BootTime{}) && !dcs_ready()) return false;
+  const bool offered = c().switchover && c().switchover->value.state == State::stopped && c().switchover->value.from == self.name &&
+                       c().switchover->value.term == newest_term;
+  return (!offered && !tenure.offer_uncertain) || abort_switchover("the primary starts again");
+}
+
 // On the same timeline, so only when our WAL is whole: not behind any voter, and never after a PANIC on the WAL (H4).
 void Core::Impl::restart_in_place(const std::string& why) {
   if (rules.h4_not_behind_voters) {

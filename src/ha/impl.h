@@ -342,6 +342,7 @@ struct Core::Impl {
   void handle_crash();
   void restart_in_place(const std::string& why);
   bool abort_switchover(const std::string& why);  // true when no switchover of ours is open any more
+  bool no_offer_stands();
 
   // ---- serving.cpp ------------------------------------------------------------------------------------------------
   void note_service();

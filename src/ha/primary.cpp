@@ -163,7 +163,7 @@ void Core::Impl::start_as_primary(const std::string& why) {
   observe(20ms);
   if (!may_become_primary() || !local_ready() || pg().process != PgProcess::stopped) return;
   if (!pg().all_dead && rules.g1_all_dead) return;
-  if (!may_start()) return;
+  if (!may_start() || !no_offer_stands()) return;
   PgConfig want = standby_config(PgConfig::Upstream::none);
   want.gate_closed = rules.g4_gate;
   want.term = newest_term;

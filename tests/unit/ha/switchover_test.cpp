@@ -82,6 +82,24 @@ TEST(Switchover, is_given_up_when_transactions_outlast_three_drains) {
   EXPECT_EQ(a.given["stop_pg"], 0);
 }
 
+// S1, H2. An offer outlived an outage of etcd, and a restart that had been asked for meanwhile started the primary under it.
+TEST(Switchover, an_offer_is_taken_back_before_a_restart_too) {
+  Rig a("a");
+  a.on("is being restarted", [](Rig& rig, const std::string& who) {
+    rig.events.at("restart asked")(rig, who);
+    while (rig.view.pg.process != model::PgProcess::stopped) rig.step();
+    model::Switchover offer;
+    offer.state = model::Switchover::State::stopped;
+    offer.from = who;
+    offer.to = "b";
+    offer.term = 1;
+    rig.put(rig.etcd.switchover, offer);
+  });
+  a.run("a: is being restarted\nwait 3s");
+  EXPECT_EQ(a.view.pg.process, model::PgProcess::running);
+  EXPECT_EQ(a.etcd.switchover->value.state, model::Switchover::State::aborted);
+}
+
 // Transactions had two seconds, whatever switchover_drain_timeout of the pooler said.
 TEST(Switchover, waits_for_transactions_as_long_as_the_poolers_want) {
   Rig a("a");
