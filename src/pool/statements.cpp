@@ -89,7 +89,7 @@ void ServerStatements::remove(const StatementId& id) {
 
 void ServerStatements::restore(const StatementId& id) {
   if (index_.contains(id)) return;
-  order_.push_back({id});
+  order_.push_back({id, kNoShape});
   index_.emplace(id, std::prev(order_.end()));
 }
 

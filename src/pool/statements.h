@@ -118,7 +118,7 @@ class ServerStatements {
   // The least recently used one, when there are more than `capacity`: it has been removed here and is to be closed.
   std::optional<StatementId> overflow(size_t capacity);
   void remove(const StatementId& id);
-  // Back in, as the next to go: a Close that the server skipped.
+  // Back in, as the next to go: a Close that the server skipped. Its columns were forgotten, so it is `old` for who expects any.
   void restore(const StatementId& id);
   void clear();
   [[nodiscard]] size_t size() const { return index_.size(); }
@@ -128,6 +128,7 @@ class ServerStatements {
     StatementId id;
     size_t shape = 0;  // Statement::shape when this server prepared it; 0: not known
   };
+  static constexpr size_t kNoShape = 2;  // those of statements are odd
   static bool is_old(const Known& known, size_t shape) { return shape != 0 && known.shape != 0 && known.shape != shape; }
 
   std::list<Known> order_;  // most recently used first
