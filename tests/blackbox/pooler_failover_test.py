@@ -154,19 +154,16 @@ class SessionWriter(threading.Thread):
         self.written, self.errors, self.stop = [], [], threading.Event()
 
     def run(self):
-        connection, notices = None, []  # libpq takes an error that comes between two statements for a notice
+        connection = None
         for attempt in range(self.number * 1_000_000, (self.number + 1) * 1_000_000):
             if self.stop.is_set():
                 break
             try:
-                if connection is None:
-                    connection = psycopg.connect(self.conninfo, autocommit=True)
-                    connection.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+                connection = connection or psycopg.connect(self.conninfo, autocommit=True)
                 connection.execute("insert into sessions select %s from pg_sleep(0.03)", (attempt,))
                 self.written.append(attempt)
             except psycopg.Error as error:
-                self.errors.append((attempt, " ".join([*notices, str(error).strip()])))
-                notices.clear()
+                self.errors.append((attempt, str(error).strip()))
                 connection = None
 
 
@@ -357,16 +354,8 @@ class Primary:
 TIED = re.compile("listen|temporary|cursor|lock|session", re.I)
 
 
-def only_sequences_have_jumped(wanted, got):
-    """A promoted standby goes on behind the 32 numbers that a sequence has logged ahead; these programs draw a few, and meet two moves."""
-    before, after = (re.split(r"(\d+)", "\n".join(lines)) for lines in (wanted, got))
-    return before[::2] == after[::2] and all(x == y or 20 <= int(y) - int(x) <= 64 for x, y in zip(before[1::2], after[1::2]))
-
-
 def as_good_with_a_move(name, wanted, got):
     """What is tied to the old primary may end, in words that say so, and not before."""
-    if only_sequences_have_jumped(wanted, got):
-        return True
     ended = next((number for number, line in enumerate(got) if re.search(ENDED, line)), None)
     return drivers.as_good(name, wanted, got) or (TIED.search(name) is not None and ended is not None and got[:ended] == wanted[:ended])
 
