@@ -110,6 +110,16 @@ std::map<uint32_t, Lsn> timeline_starts(const std::vector<History>& histories) {
   return out;
 }
 
+uint32_t timeline_at(const std::vector<History>& histories, uint32_t newest, Lsn at) {
+  for (const History& history : histories) {
+    if (history.timeline != newest) continue;
+    for (const auto& [timeline, end] : history.ends) {
+      if (at <= end) return timeline;
+    }
+  }
+  return newest;
+}
+
 Result<void> write_history_stubs(const Layout& layout, const std::vector<uint32_t>& taken) {
   for (uint32_t timeline : taken) {
     if (exists(path_of(layout, timeline))) continue;

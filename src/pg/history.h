@@ -40,6 +40,8 @@ class KnownHistories {
 
 // timeline -> where it begins: 1 -> 0, and for each file the end of its parent.
 std::map<uint32_t, Lsn> timeline_starts(const std::vector<History>& histories);
+// On which timeline a record ends that ends at `at`, in the history of `newest`.
+uint32_t timeline_at(const std::vector<History>& histories, uint32_t newest, Lsn at);
 
 std::string history_file_name(uint32_t timeline);
 Result<void> write_history_stubs(const Layout& layout, const std::vector<uint32_t>& taken);

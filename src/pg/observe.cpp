@@ -15,6 +15,7 @@
 #include "pg/log_tail.h"
 #include "pg/probe_file.h"
 #include "pg/processes.h"
+#include "pg/replay_timeline.h"
 #include "pg/start_settings.h"
 
 namespace pgdba::pg {
@@ -31,17 +32,6 @@ constexpr Duration kConnecting = 1s;
 constexpr Duration kLongestConnecting = 8s;
 constexpr Duration kReloadConfirmed = 50ms;  // the Server is at it, and its answer saves a new connection
 constexpr Duration kRareThings = 2s;  // settings that wait for a restart; pg_control of a running server
-
-// On which timeline a record ends that ends at `at`, in the history of `newest`.
-uint32_t timeline_at(const std::vector<History>& histories, uint32_t newest, Lsn at) {
-  for (const History& history : histories) {
-    if (history.timeline != newest) continue;
-    for (const auto& [timeline, end] : history.ends) {
-      if (at <= end) return timeline;
-    }
-  }
-  return newest;
-}
 
 }  // namespace
 
@@ -107,7 +97,6 @@ struct Observer::Impl {
   Task<Result<RawAnswers>> query(BootTime deadline);
   Task<void> ask_rare_things(const std::string& generation, bool in_recovery, BootTime deadline);
   Task<bool> outgrown(BootTime deadline);
-  Task<std::optional<uint32_t>> timeline_by_history(Lsn replayed, BootTime deadline);
   Task<std::optional<uint32_t>> replayed_timeline(Drained at, BootTime deadline);
   Task<void> conclude_standby(RawAnswers& raw, const std::optional<model::PgConfig>& loaded, const ProbeCalls& calls,
                               BootTime deadline);
@@ -287,36 +276,11 @@ Task<Result<RawAnswers>> Observer::Impl::query(BootTime deadline) {
   co_return std::move(*raw);
 }
 
-// A standby replays no timeline without its history file. If the one that was seen streaming is still the newest here, after
-// `replayed` was read, then that position lies in its history.
-Task<std::optional<uint32_t>> Observer::Impl::timeline_by_history(Lsn replayed, BootTime deadline) {
-  const uint32_t streamed = learned.received_timeline;
-  if (streamed == 0) co_return std::nullopt;
-  std::function<Result<std::vector<History>>()> read = [layout = server.settings().layout] { return read_histories(layout); };
-  auto now = co_await net::with_deadline(loop, loop.offload(read), deadline);
-  if (!now || (now->empty() ? 1 : now->back().timeline) != streamed) co_return std::nullopt;
-  co_return timeline_at(*now, streamed, replayed);
-}
-
-// The timeline of the last replayed record: no SQL function tells it, IDENTIFY_SYSTEM on a standby does (W4). That costs a login.
 Task<std::optional<uint32_t>> Observer::Impl::replayed_timeline(Drained at, BootTime deadline) {
   if (learned.identified && learned.identified->at == at) co_return learned.identified->timeline;
-  if (auto timeline = co_await timeline_by_history(at.replay, deadline)) {
-    learned.identified = KnownTimeline{at, *timeline};
-    co_return timeline;
-  }
-  net::PgConnection self(loop);
-  net::PgTarget target = server.local_target("pgdba");
-  target.replication = true;
-  target.settings.clear();
-  auto open = co_await self.connect(std::move(target), deadline);
-  if (!open) co_return std::nullopt;
-  auto rows = co_await self.query("IDENTIFY_SYSTEM", {}, deadline);
-  if (!rows) co_return std::nullopt;
-  auto timeline = rows->integer(0, "timeline");
-  if (!timeline || *timeline <= 0) co_return std::nullopt;
-  learned.identified = KnownTimeline{at, static_cast<uint32_t>(*timeline)};
-  co_return learned.identified->timeline;
+  auto timeline = co_await timeline_of_replay(server, learned.received_timeline, at.replay, deadline);
+  if (timeline) learned.identified = KnownTimeline{at, *timeline};
+  co_return timeline;
 }
 
 std::string Observer::Impl::streaming_from(const RawAnswers& raw, const std::optional<model::PgConfig>& loaded) const {
