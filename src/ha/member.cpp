@@ -189,6 +189,7 @@ bool Core::Impl::has_news(const model::Member& me) {
   }
   if (!member_key.outdated_at) member_key.outdated_at = now;
   const BootTime latest = *member_key.outdated_at + waits::kMemberKeyLags;
+  if (orders.shutdown) return true;  // an agent that ends has no later chance
   if (!primary_changes(me) || !(acted_on(me) == acted_on(member_key.value)) || now >= latest) return true;
   wake(latest);
   return false;

@@ -363,5 +363,18 @@ TEST(Trouble, what_others_act_on_is_said_at_once) {
   EXPECT_TRUE(b.etcd.members.at("b").value.leaving_sync);
 }
 
+TEST(Trouble, an_agent_that_ends_while_the_primary_changes_says_that_it_has_stopped) {
+  Rig b("b");
+  b.run("wait 5s\na: lost\nc: is promoted");
+  b.view.pg.process = model::PgProcess::stopping;
+  b.view.requests.push_back({1, Request::Kind::shutdown, false});
+  b.step();
+  b.step();
+  ASSERT_EQ(b.etcd.members.at("b").value.state, model::PgState::stopping);
+  b.postgres_ends(false);
+  b.run("wait 2s");
+  EXPECT_EQ(b.etcd.members.at("b").value.state, model::PgState::stopped);
+}
+
 }  // namespace
 }  // namespace pgdba::ha
