@@ -71,6 +71,7 @@ void Core::Impl::promote(const PgConfig& want, const std::optional<RecordTimelin
   }
   if (!taken.empty()) emit(SkipTimelines{taken}, "numbers that other nodes have used");
   tenure.promote_given = true;
+  tenure.gate_shut = want.gate_closed;
   tenure.promote_incarnation = pg().incarnation;
   tenure.promote_since = now;
   emit(Promote{want, rules.r1_unique_timelines ? term.timeline : 0}, fmt::format("leader of term {}", term.term));
@@ -171,6 +172,7 @@ void Core::Impl::start_as_primary(const std::string& why) {
   if (!sync_wanted()) want.sync_names = {};
   if (!configured(want, why)) return;
   tenure.led = true;
+  tenure.gate_shut = want.gate_closed;
   tenure.crashed = tenure.planned_stop = false;
   sync.restart(SyncDuty::Postmaster::fresh);
   emit(StartPg{true}, why);
@@ -228,12 +230,12 @@ void Core::Impl::lead() {
   keep_sync(want);
   bool names_change = before && want.sync_names != pg().on_disk.sync_names;
 
-  // The gate, once open, stays open as long as this postmaster lives.
+  // The gate, once open, stays open as long as this postmaster lives. What this agent has done counts before what the files seem to say.
   bool leader_only = sync_active() && c().sync->value.leader == self.name && c().sync->value.standbys.empty() &&
                      pg().loaded->sync_names.kind == SyncNames::Kind::none;
   bool open = !sync_wanted() || leader_only || sync.confirmed_since_start() || (sync.commits_wait() && end_is_on(want.sync_names)) || !rules.g4_gate;
-  if (open || tenure.opened_incarnation == pg().incarnation) want.gate_closed = false;  // also when the files are misread
-  if (ready && !want.gate_closed) tenure.opened_incarnation = pg().incarnation;
+  want.gate_closed = (want.gate_closed || tenure.gate_shut) && !open && tenure.opened_incarnation != pg().incarnation;
+  if (ready && !want.gate_closed) tenure.opened_incarnation = pg().incarnation, tenure.gate_shut = false;
   if (want.gate_closed) observe(10ms);
 
   if (!loaded_is(want)) {

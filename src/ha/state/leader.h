@@ -31,6 +31,7 @@ struct Tenure {
   bool promote_given = false;
   BootTime promote_since{};
   uint64_t promote_incarnation = 0;
+  bool gate_shut = false;                      // this agent has closed it, and not opened it since
   std::optional<uint64_t> opened_incarnation;  // the postmaster whose gate is open
   bool promotion_failed = false;  // the lock goes as soon as postgres is stopped
   bool reads_only = false;        // etcd is silent, and our PostgreSQL serves reads (G8)

@@ -340,6 +340,19 @@ TEST(Trouble, an_open_gate_stays_open_when_the_files_are_misread) {
   EXPECT_FALSE(a.view.pg.loaded->gate_closed);
 }
 
+TEST(Trouble, a_closed_gate_stays_closed_when_the_files_are_misread) {
+  Rig b("b");
+  b.followers.clear();
+  b.run("wait 5s\na: lost\nc: suspects the leader\nc: promises");
+  ASSERT_EQ(b.etcd.leader->value, "b");
+  ASSERT_TRUE(b.view.pg.loaded->gate_closed);
+  b.on("its files seem to be open", [](Rig& rig, const std::string&) { rig.view.pg.on_disk.gate_closed = rig.view.pg.loaded->gate_closed = false; });
+  b.run("b: its files seem to be open");
+  EXPECT_TRUE(b.view.pg.loaded->gate_closed);
+  b.run("c: follows");
+  EXPECT_FALSE(b.view.pg.loaded->gate_closed);
+}
+
 TEST(Trouble, what_only_people_read_waits_while_the_primary_changes_and_no_longer_than_a_second) {
   Rig b("b");
   b.run("wait 5s");
