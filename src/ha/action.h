@@ -119,7 +119,7 @@ struct Exit { int code = 0; };
 // ---- probe lane (all at once, each with its own deadline) -----------------------------------------------------------
 struct ProbePeer { std::string name; std::string conn_url; std::string api_url; };  // -> Peer in the next view
 // Takes as long as the disk wants, so nothing may wait behind it. Standbys stream a new timeline from the start of its WAL segment,
-// while clients wait: so `before_hand_over` it leaves a segment that is well filled.
+// while clients wait: so `before_hand_over` it leaves a segment that is not nearly empty.
 struct Checkpoint { bool before_hand_over = false; };
 // The leader's timeline, term and history -> View::upstream; with `next` also whether it still has the WAL from there on.
 struct FetchHistory { std::string from; std::string conn_url; Lsn next{}; };

@@ -114,7 +114,7 @@ TEST_F(Cluster, LeavesOnlyASegmentThatIsWellFilled) {
   const std::string first = a_.ask(segment);
   ASSERT_TRUE(a_.ok(a_.run(begin_segment(*a_.server, a_.in(10s)))));
   EXPECT_EQ(a_.ask(segment), first);
-  a_.ask("select pg_logical_emit_message(true, 'test', repeat('x', 5000000))");
+  a_.ask("select pg_logical_emit_message(true, 'test', repeat('x', 1500000))");
   ASSERT_TRUE(a_.ok(a_.run(begin_segment(*a_.server, a_.in(10s)))));
   EXPECT_GT(a_.ask(segment), first);
   EXPECT_EQ(a_.ask("select pg_walfile_name(flush_lsn) from pg_stat_replication"), a_.ask(segment));
