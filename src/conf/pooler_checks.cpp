@@ -97,6 +97,15 @@ void check_cluster(const PoolerSettings& settings, std::vector<Contradiction>& o
   }
 }
 
+// PgBouncer starts with such a file, so this is no error.
+void check_sizes(const PoolerSettings& settings, std::vector<Contradiction>& out) {
+  for (const auto& [name, size] : {std::pair{"default_pool_size", settings.default_pool_size},
+                                   {"max_db_connections", settings.max_db_connections},
+                                   {"max_user_connections", settings.max_user_connections}}) {
+    if (size < 0) out.push_back({name, fmt::format("{} is negative and counts as 0, which is no limit", name), false});
+  }
+}
+
 }  // namespace
 
 std::vector<Contradiction> check_pooler(const PoolerConfig& config) {
@@ -105,6 +114,7 @@ std::vector<Contradiction> check_pooler(const PoolerConfig& config) {
   check_authentication(config, out);
   check_databases(config, out);
   check_cluster(settings, out);
+  check_sizes(settings, out);
   if (settings.client_tls_sslmode != SslMode::disable &&
       (settings.client_tls_key_file.empty() || settings.client_tls_cert_file.empty())) {
     out.push_back({"client_tls_sslmode", "client_tls_sslmode needs client_tls_key_file and client_tls_cert_file"});

@@ -64,7 +64,7 @@ Result<DcsLogin> load_dcs_login(const std::string& path);
 // auth_seed_file: what it holds, or what was written to it when it was not there.
 Result<std::string> load_seed(const std::string& path);
 
-// switchover_drain_timeout, if somebody has set it: the agents' own patience is another one than its default.
+// switchover_drain_timeout, if somebody has set it: a default must not outweigh a shorter time that another pooler has set.
 std::optional<std::chrono::microseconds> drain_timeout(const conf::PoolerConfig& config);
 
 pool::Settings core_settings(const conf::PoolerSettings& settings);

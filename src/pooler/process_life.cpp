@@ -126,7 +126,7 @@ Result<void> Process::reload() {
   if (!fresh) {
     for (const std::string& error : fresh.error().errors) log::error("pooler", "{}", error);
     log::error("pooler", "config file loading failed; the configuration stays as it was");
-    return fail(Errc::invalid, "config file loading failed");
+    return fail(Errc::invalid, fresh.error().errors.front());
   }
   for (const std::string& warning : fresh->warnings) log::warning("pooler", "{}", warning);
   const conf::PoolerSettings& wanted = fresh->config.settings;

@@ -362,6 +362,8 @@ def test_a_reload_with_mistakes_changes_nothing(pooler):
     pooler.wait_logged("ERROR config file loading failed")
     for name in ("pool_mode", "max_client_conn", "query_timeout"):
         assert re.search(rf"ERROR invalid value .* parameter {name} in configuration \({re.escape(pooler.file)}:\d+\)", pooler.logged())
+    with pooler.connect("pgbouncer") as console, pytest.raises(psycopg.Error, match=r"RELOAD failed, .*: invalid value .* parameter \w+"):
+        console.execute("RELOAD")
     assert pooler.value() == 1
 
 

@@ -412,7 +412,7 @@ void Console::reload(Worker& home, uint64_t client) {
         Outcome outcome;
         if (!problem->empty()) {
           log::error("pooler", "RELOAD Failed, see logs for more details: {}", *problem);
-          refuse(outcome, "RELOAD failed, see logs for additional details", "F0000");
+          refuse(outcome, "RELOAD failed, see logs for additional details: " + *problem, "F0000");
         }
         finish(home, client, std::move(outcome));
       });

@@ -57,6 +57,7 @@ INSTANTIATE_TEST_SUITE_P(
         Row{"role_and_host", "[pgbouncer]\ncluster_dcs = etcd://e\ncluster_scope = s\n[databases]\na = role=primary host=h\n", "host= is not used", false},
         Row{"dcs_without_scope", "[pgbouncer]\ncluster_dcs = etcd://e\n", "cluster_dcs needs cluster_scope", true},
         Row{"scope_without_dcs", "[pgbouncer]\ncluster_scope = s\n", "cluster_scope has no effect", false},
+        Row{"negative_size", "[pgbouncer]\ndefault_pool_size = -5\n", "default_pool_size is negative and counts as 0", false},
         Row{"client_tls", "[pgbouncer]\nclient_tls_sslmode = require\n", "needs client_tls_key_file", true}),
     [](const auto& one) { return std::string(one.param.name); });
 

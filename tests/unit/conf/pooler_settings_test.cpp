@@ -100,7 +100,7 @@ TEST(PoolerSettings, defaults) {
   EXPECT_TRUE(s.track_extra_parameters.contains("IntervalStyle"));
   EXPECT_TRUE(s.client_tls_protocols.v1_2 && s.client_tls_protocols.v1_3 && !s.client_tls_protocols.v1_1);
   EXPECT_EQ(s.failover_hold_timeout, 30s);
-  EXPECT_EQ(s.switchover_drain_timeout, 5s);
+  EXPECT_EQ(s.switchover_drain_timeout, 2s);
   EXPECT_EQ(s.session_tracking, SessionTracking::text);
   EXPECT_EQ(s.session_pinning, SessionPinning::keep);
   EXPECT_EQ(s.max_pinned_servers, 0);

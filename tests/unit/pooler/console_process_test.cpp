@@ -151,7 +151,7 @@ class ConsoleProcess : public testing::Test {
 TEST_F(ConsoleProcess, ReloadSetAndShutdownGoToTheProcess) {
   EXPECT_EQ(ask("RELOAD"), "RELOAD");
   process_.reload_works = false;
-  EXPECT_EQ(ask("RELOAD"), "F0000 RELOAD failed, see logs for additional details");
+  EXPECT_EQ(ask("RELOAD"), "F0000 RELOAD failed, see logs for additional details: pgbouncer.ini:3: no");
   EXPECT_EQ(ask("SET stats_period = 30"), "SET stats_period=30");
   EXPECT_EQ(ask("SET bad = 1"), "08P01 SET failed: unknown parameter");
   EXPECT_EQ(ask("SET odd = 1"), "NOTICE not yet, SET odd=1");
