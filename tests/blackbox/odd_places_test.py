@@ -1,13 +1,14 @@
 """`up` where it is not comfortable: a clone that others may not read, a deep folder, hard deaths before a purge, a log that fills."""
 import glob
 import os
+import pathlib
 import pwd
 import shutil
 import subprocess
 
 import pytest
 
-from harness import ports, processes
+from harness import ports
 from harness.servers import kill_everything_below
 from harness.waiting import wait_until
 
@@ -152,10 +153,10 @@ def shared_memory():
 def test_purge_after_kill_9_of_everything_leaves_nothing(make_cluster):
     cluster = make_cluster(nodes=1)
     cluster.up()
-    ours = {process.pid for process in processes.below(cluster.data_dir)}
-    out = subprocess.run(["ipcs", "-mp"], capture_output=True, text=True, check=True).stdout
-    segments = {line.split()[0] for line in out.splitlines() if line.split()[2:3] and line.split()[2].isdigit() and int(line.split()[2]) in ours}
-    assert segments, f"which segment is the cluster's cannot be told: {out}"
+    # Not by its creator's pid: the segment of a server that another test has killed may bear the same.
+    pid_files = glob.glob(f"{cluster.data_dir}/**/postmaster.pid", recursive=True)
+    segments = {pathlib.Path(path).read_text().splitlines()[6].split()[1] for path in pid_files}
+    assert len(segments) == 1 and segments <= shared_memory()
     kill_everything_below(cluster.data_dir)
     cluster.purge()
     assert not segments & shared_memory(), "a segment of shared memory is left"

@@ -22,11 +22,13 @@ JDBC = "/usr/share/java/postgresql.jar"
 NODE_PACKAGES = ["pg@8.23.1", "postgres@4.3.0"]
 COPIES = ("1", "2")
 ROLES = "".join(f'create role "clerk {number}"; ' for number in COPIES)
-# What a copy finds. A table in `public`, so that only what is about search_path needs it.
+# What a copy finds. A table in `public`, so that only what is about search_path needs it. setval() puts each number into the WAL:
+# nextval() alone logs 32 ahead, which a new primary skips.
 PREPARED = """
 drop schema if exists "we ird,Schema {0}" cascade;
 drop table if exists orders_{0};
 create table orders_{0}(id serial primary key, note text unique);
+alter table orders_{0} alter id set default setval('orders_{0}_id_seq', nextval('orders_{0}_id_seq'));
 create schema "we ird,Schema {0}";
 create table "we ird,Schema {0}".places(name text);
 insert into "we ird,Schema {0}".places values ('place {0}');
