@@ -71,7 +71,7 @@ soak: ## An hour of random traffic through the pooler, every answer checked, mem
 bench: ## Failover times next to Patroni 4.0.7's, the pooler's cost next to PgBouncer 1.24.1's (root, an hour)
 	@tools/setup all
 	@tools/build release
-	@tools/debian-tree 13 > /dev/null
+	@tools/debian-tree 13 --packages "peers valgrind" > /dev/null
 	@code=0; /usr/bin/python3 bench/run.py $(ARGS) || code=$$?; /usr/bin/python3 bench/waits.py $(WAITS_ARGS) || code=$$?; \
 	/usr/bin/python3 bench/pooler.py $(POOLER_ARGS) || code=$$?; exit $$code
 

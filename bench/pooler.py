@@ -4,7 +4,7 @@
     bench/pooler.py [--only syscalls,instructions,cpu,kinds,workers,latency,memory,connect] [--repeat 3] [--seconds 5] [--json FILE]
                     [--kinds WORD,…] [--released PROGRAM]
 
-Needs root (the rival runs in the Debian 13 tree), strace and valgrind. Counts are exact; times are medians with their spread.
+Needs root, strace, valgrind, and a tree for the rival: tools/debian-tree 13 --packages "peers valgrind". Counts are exact; times are medians with their spread.
 """
 import argparse
 import contextlib
