@@ -99,6 +99,7 @@ def what_clients_saw(journal: typing.Any, began: float) -> Round:
 
 def one_round(system: typing.Any, event: str, writers: int) -> Round:
     system.wait_ready()
+    os.sync()  # what the round before has left unwritten, perhaps of the other cluster, is not this one's to wait for
     leader = system.leader()
     said = None
     with system.beside_clients(leader), Traffic(writers=writers, **system.clients()) as journal:

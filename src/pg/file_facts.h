@@ -11,7 +11,7 @@
 #include "base/error.h"
 #include "model/local.h"
 #include "model/newcomer.h"
-#include "pg/history.h"
+#include "pg/known_histories.h"
 #include "pg/layout.h"
 #include "pg/marks.h"
 
@@ -21,7 +21,7 @@ namespace pgdba::pg {
 struct FileFacts {
   model::DataDir data = model::DataDir::empty;
   std::string unusable_why;
-  std::vector<History> histories;
+  std::shared_ptr<const Histories> histories;
   std::map<uint32_t, std::string> nonces;
   bool novote = false;
   bool users_missing = false;

@@ -2,8 +2,6 @@
 
 #include <dirent.h>
 #include <fmt/format.h>
-#include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -27,6 +25,8 @@ std::optional<uint32_t> timeline_of(std::string_view name) {
   return value;
 }
 
+}  // namespace
+
 std::vector<uint32_t> timelines_with_file(const Layout& layout) {
   std::vector<uint32_t> out;
   DIR* folder = ::opendir(layout.in_data("pg_wal").c_str());
@@ -39,11 +39,9 @@ std::vector<uint32_t> timelines_with_file(const Layout& layout) {
   return out;
 }
 
-std::string path_of(const Layout& layout, uint32_t timeline) {
+std::string history_path(const Layout& layout, uint32_t timeline) {
   return layout.in_data("pg_wal/" + history_file_name(timeline));
 }
-
-}  // namespace
 
 std::string history_file_name(uint32_t timeline) {
   return fmt::format("{:08X}.history", timeline);
@@ -64,31 +62,19 @@ std::map<uint32_t, Lsn> parse_history(std::string_view text) {
   return out;
 }
 
-Result<std::vector<History>> KnownHistories::read(const Layout& layout) {
-  struct stat folder {};
-  const bool there = ::stat(layout.in_data("pg_wal").c_str(), &folder) == 0;
-  const int64_t changed = there ? folder.st_mtim.tv_sec * 1'000'000'000 + folder.st_mtim.tv_nsec : -1;
-  if (there && changed == changed_ns_ && folder.st_ino == inode_) return known_;
-  auto fresh = read_histories(layout);
-  if (!fresh) return fresh;
-  // A file that comes within the clock's tick of the last change leaves the folder's time as it is.
-  timespec now{};
-  ::clock_gettime(CLOCK_REALTIME, &now);
-  const bool settled = there && now.tv_sec * 1'000'000'000 + now.tv_nsec > changed + 1'000'000'000;
-  changed_ns_ = settled ? changed : -1;
-  inode_ = folder.st_ino;
-  known_ = *fresh;
-  return fresh;
+Result<std::optional<History>> read_history(const Layout& layout, uint32_t timeline) {
+  auto text = read_file(history_path(layout, timeline), 1 << 20);
+  if (!text && text.error().code != Errc::not_found) return tl::unexpected(text.error());
+  if (!text || *text == kStub) return std::nullopt;
+  return History{timeline, parse_history(*text)};
 }
 
 Result<std::vector<History>> read_histories(const Layout& layout) {
   std::vector<History> out;
   for (uint32_t timeline : timelines_with_file(layout)) {
-    auto text = read_file(path_of(layout, timeline), 1 << 20);
-    if (!text && text.error().code == Errc::not_found) continue;  // removed meanwhile
-    if (!text) return tl::unexpected(text.error());
-    if (*text == kStub) continue;
-    out.push_back({timeline, parse_history(*text)});
+    auto read = read_history(layout, timeline);
+    if (!read) return tl::unexpected(read.error());
+    if (std::optional<History>& history = *read) out.push_back(std::move(*history));
   }
   return out;
 }
@@ -122,17 +108,17 @@ uint32_t timeline_at(const std::vector<History>& histories, uint32_t newest, Lsn
 
 Result<void> write_history_stubs(const Layout& layout, const std::vector<uint32_t>& taken) {
   for (uint32_t timeline : taken) {
-    if (exists(path_of(layout, timeline))) continue;
-    if (auto written = write_durably(path_of(layout, timeline), kStub); !written) return written;
+    if (exists(history_path(layout, timeline))) continue;
+    if (auto written = write_durably(history_path(layout, timeline), kStub); !written) return written;
   }
   return {};
 }
 
 Result<void> remove_history_stubs(const Layout& layout) {
   for (uint32_t timeline : timelines_with_file(layout)) {
-    auto text = read_file(path_of(layout, timeline), 1 << 20);
+    auto text = read_file(history_path(layout, timeline), 1 << 20);
     if (!text || *text != kStub) continue;
-    if (auto removed = remove_durably(path_of(layout, timeline)); !removed) return removed;
+    if (auto removed = remove_durably(history_path(layout, timeline)); !removed) return removed;
   }
   return {};
 }

@@ -7,6 +7,7 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -26,17 +27,9 @@ struct History {
 };
 // Every history file of the data directory, by rising timeline, stubs left out. An error: one of them cannot be read.
 Result<std::vector<History>> read_histories(const Layout& layout);
-
-// The same, read again only when pg_wal has changed. For one reader at a time.
-class KnownHistories {
- public:
-  Result<std::vector<History>> read(const Layout& layout);
-
- private:
-  std::vector<History> known_;
-  int64_t changed_ns_ = -1;  // of the folder when they were read; -1: not known, or too fresh to be believed
-  uint64_t inode_ = 0;
-};
+// One of them. None: it is a stub, or gone.
+Result<std::optional<History>> read_history(const Layout& layout, uint32_t timeline);
+std::vector<uint32_t> timelines_with_file(const Layout& layout);  // rising; stubs, too
 
 // timeline -> where it begins: 1 -> 0, and for each file the end of its parent.
 std::map<uint32_t, Lsn> timeline_starts(const std::vector<History>& histories);
@@ -44,6 +37,7 @@ std::map<uint32_t, Lsn> timeline_starts(const std::vector<History>& histories);
 uint32_t timeline_at(const std::vector<History>& histories, uint32_t newest, Lsn at);
 
 std::string history_file_name(uint32_t timeline);
+std::string history_path(const Layout& layout, uint32_t timeline);
 Result<void> write_history_stubs(const Layout& layout, const std::vector<uint32_t>& taken);
 Result<void> remove_history_stubs(const Layout& layout);
 

@@ -72,11 +72,7 @@ struct Observer::Impl {
   PostmasterFacts learned;
 
   std::optional<FileFacts> last_files;  // when they cannot be read in time, they are what they were
-  struct Known {
-    std::mutex reading;
-    KnownHistories histories;
-  };
-  std::shared_ptr<Known> histories = std::make_shared<Known>();
+  std::shared_ptr<std::mutex> reading_files = std::make_shared<std::mutex>();
   std::string unreadable;               // why, as it was logged last
   std::string denied;                   // the same, of PostgreSQL not letting us in
   int64_t control_ns = 0;
@@ -111,11 +107,12 @@ void Observer::Impl::forget_postmaster() {
 
 Task<void> Observer::Impl::read_data_dir(LocalPg& out, BootTime deadline) {
   auto fresh_files = std::make_shared<std::optional<FileFacts>>();
-  std::function<Result<void>()> read = [fresh_files, layout = server.settings().layout, known = histories]() -> Result<void> {
+  std::function<Result<void>()> read = [fresh_files, layout = server.settings().layout, known = server.histories(),
+                                        reading = reading_files]() -> Result<void> {
     // A reading that was given up may still be under way on a disk that hangs.
-    std::unique_lock lock(known->reading, std::try_to_lock);
+    std::unique_lock lock(*reading, std::try_to_lock);
     if (!lock.owns_lock()) return fail(Errc::timeout, "the last reading has not ended");
-    auto facts = read_files(layout, known->histories);
+    auto facts = read_files(layout, *known);
     if (!facts) return tl::unexpected(facts.error());
     fresh_files->emplace(std::move(*facts));
     return {};
@@ -136,7 +133,7 @@ Task<void> Observer::Impl::read_data_dir(LocalPg& out, BootTime deadline) {
   const FileFacts& files = *last_files;
   out.data = files.data;
   out.unusable_why = files.unusable_why;
-  out.timeline_starts = timeline_starts(files.histories);
+  out.timeline_starts = files.histories->starts;
   out.timeline_nonces = files.nonces;
   out.novote = files.novote;
   out.users_missing = files.users_missing;
@@ -321,7 +318,7 @@ Task<void> Observer::Impl::conclude_standby(RawAnswers& raw, const std::optional
     auto timeline = co_await replayed_timeline(at, deadline);
     answers.timeline = timeline.value_or(0);
   } else if (learned.received_timeline != 0) {
-    answers.timeline = timeline_at(last_files->histories, learned.received_timeline, answers.flush_lsn);
+    answers.timeline = timeline_at(last_files->histories->all, learned.received_timeline, answers.flush_lsn);
   } else if (learned.exhausted && raw.receive_lsn <= answers.replay_lsn) {
     auto timeline = co_await replayed_timeline(at, deadline);
     answers.timeline = timeline.value_or(0);

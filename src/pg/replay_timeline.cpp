@@ -1,6 +1,6 @@
 #include "pg/replay_timeline.h"
 
-#include "pg/history.h"
+#include "pg/known_histories.h"
 
 namespace pgdba::pg {
 
@@ -10,10 +10,14 @@ namespace {
 // the position lies in its history.
 Task<std::optional<uint32_t>> timeline_by_history(Server& server, uint32_t streamed, Lsn replayed, BootTime deadline) {
   if (streamed == 0) co_return std::nullopt;
-  std::function<Result<std::vector<History>>()> read = [layout = server.settings().layout] { return read_histories(layout); };
+  std::function<Result<std::shared_ptr<const Histories>>()> read = [layout = server.settings().layout, known = server.histories()] {
+    return known->read(layout);
+  };
   auto now = co_await net::with_deadline(server.loop(), server.loop().offload(read), deadline);
-  if (!now || (now->empty() ? 1 : now->back().timeline) != streamed) co_return std::nullopt;
-  co_return timeline_at(*now, streamed, replayed);
+  if (!now) co_return std::nullopt;
+  const std::vector<History>& all = (*now)->all;
+  if ((all.empty() ? 1 : all.back().timeline) != streamed) co_return std::nullopt;
+  co_return timeline_at(all, streamed, replayed);
 }
 
 // This costs a login.

@@ -459,10 +459,10 @@ Task<Result<WalEnd>> Server::last_record(ControlData control, BootTime deadline)
     std::shared_ptr<std::atomic<bool>> flag;
     ~StopAtEnd() { *flag = true; }
   } stop_at_end{stop};
-  std::function<Result<WalEnd>()> find = [layout = settings_.layout, data = control, stop]() -> Result<WalEnd> {
-    auto histories = read_histories(layout);
+  std::function<Result<WalEnd>()> find = [layout = settings_.layout, data = control, stop, known = histories_]() -> Result<WalEnd> {
+    auto histories = known->read(layout);
     if (!histories) return tl::unexpected(histories.error());
-    return find_wal_end(layout, data, *histories, *stop);
+    return find_wal_end(layout, data, (*histories)->all, *stop);
   };
   auto found = co_await net::with_deadline(loop_, loop_.offload(find), deadline);
   if (!found) co_return tl::unexpected(std::move(found.error()).context("while measuring WAL"));

@@ -32,6 +32,7 @@
 #include "pg/conninfo.h"
 #include "pg/guard.h"
 #include "pg/install.h"
+#include "pg/known_histories.h"
 #include "pg/settings.h"
 #include "pg/start_settings.h"
 #include "pg/wal_end.h"
@@ -61,6 +62,7 @@ class Server {
   void set_inputs(FileInputs inputs) { inputs_ = std::move(inputs); }
 
   const Settings& settings() const { return settings_; }
+  std::shared_ptr<KnownHistories> histories() const { return histories_; }  // a helper thread may outlive the server
   const FileInputs& inputs() const { return inputs_; }
   const Install& install() const { return install_; }
   Guard& guard() { return guard_; }
@@ -166,6 +168,7 @@ class Server {
 
   net::Loop& loop_;
   Settings settings_;
+  std::shared_ptr<KnownHistories> histories_ = std::make_shared<KnownHistories>();
   FileInputs inputs_;
   Guard& guard_;
   Install install_;
