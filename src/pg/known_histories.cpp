@@ -3,21 +3,26 @@
 #include <sys/stat.h>
 
 #include <algorithm>
-#include <ctime>
+#include <chrono>
 #include <optional>
+
+#include "base/time.h"
 
 namespace pgdba::pg {
 
 namespace {
 
 // Of a file or folder: its inode and when it was changed last.
-using Stamp = std::tuple<ino_t, time_t, long>;
+using Stamp = std::pair<ino_t, std::chrono::nanoseconds>;
 
 // None: it cannot be seen, or has just changed. A second change within one tick of the clock would leave the stamp as it is.
 std::optional<Stamp> settled_stamp(const std::string& path) {
   struct stat info {};
-  if (::stat(path.c_str(), &info) != 0 || info.st_ctim.tv_sec + 1 >= ::time(nullptr)) return std::nullopt;
-  return Stamp{info.st_ino, info.st_ctim.tv_sec, info.st_ctim.tv_nsec};
+  if (::stat(path.c_str(), &info) != 0) return std::nullopt;
+  const std::chrono::nanoseconds changed = std::chrono::seconds(info.st_ctim.tv_sec) + std::chrono::nanoseconds(info.st_ctim.tv_nsec);
+  const Duration tick = info.st_ctim.tv_nsec == 0 ? 2000ms : 30ms;  // some file systems count whole seconds
+  if (std::chrono::system_clock::now().time_since_epoch() < changed + tick) return std::nullopt;
+  return Stamp{info.st_ino, changed};
 }
 
 struct KnownFile {

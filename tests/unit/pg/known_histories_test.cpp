@@ -41,7 +41,7 @@ TEST_F(Remembered, FilesThatSayTheSameAreNotGatheredAgain) {
   const auto first = read();
   segment_comes();
   EXPECT_EQ(read(), first);
-  std::this_thread::sleep_for(2s);  // from now on their stamps are believed
+  std::this_thread::sleep_for(100ms);  // from now on their stamps are believed
   EXPECT_EQ(read(), first);
   segment_comes();
   EXPECT_EQ(read(), first);
