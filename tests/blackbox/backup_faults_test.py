@@ -17,7 +17,7 @@ from harness.cluster import PROGRAM
 from harness.journal import Journal
 from harness.lone import Lone
 from harness.servers import http
-from harness.waiting import wait_until
+from harness.waiting import TimedOut, wait_until
 
 pytestmark = [NEEDS_PGBACKREST, pytest.mark.long, pytest.mark.timeout(600)]
 AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="mounts and namespaces need root")
@@ -60,7 +60,11 @@ def test_a_restore_in_place_survives_the_loss_of_its_command_and_of_all_members(
     moment = now(fresh)
     fresh.primary().sql("drop table orders")
     running = fresh.popen("restore", "--to", moment, "--in-place", "--confirm", fresh.name)
-    wait_until("a member has moved its data", 100, lambda: glob.glob(f"{fresh.data_dir}/*/data.pgdba/backup.before/*/data"), every=0.001)
+    try:
+        wait_until("a member has moved its data", 100, lambda: glob.glob(f"{fresh.data_dir}/*/data.pgdba/backup.before/*/data"), every=0.001)
+    except TimedOut as late:
+        running.kill()
+        raise AssertionError(f"the command has said: {running.communicate()}\n{fresh.describe()}") from late
     running.kill()
     for node in fresh.nodes.values():
         node.signal_all(signal.SIGKILL)

@@ -183,6 +183,8 @@ def empty(server):
     typed(server, manual("sudo systemctl disable --now pgdba-prod-agent pgdba-prod-pooler pgdba-prod-keeper pgdba-prod-etcd"))
     typed(server, manual("sudo rm -r /etc/pgdba/prod /var/lib/pgdba/prod"))
     server.plug()
+    # A connection that joins a lookup of a neighbour from while the cable was out fails with it.
+    server.command("ip", "neighbour", "flush", "all")
 
 
 @pytest.mark.parametrize("line", [manual("sudo pgdba node replace db2") + " --yes", manual("sudo pgdba node leave db2") + " --yes; pgdba node token"],
