@@ -109,6 +109,8 @@ TEST_F(Cluster, CloneAndFollow) {
 TEST_F(Cluster, LeavesOnlyASegmentThatIsWellFilled) {
   ASSERT_TRUE(b_.clone_from(a_));
   ASSERT_TRUE(b_.streams_from(a_));
+  // A standby that the primary sees catching up is not waited for.
+  ASSERT_TRUE(a_.until([&](const LocalPg&) { return a_.ask("select count(flush_lsn) from pg_stat_replication where state = 'streaming'") == "1"; }));
   const std::string segment = "select pg_walfile_name(pg_current_wal_insert_lsn())";
   a_.ask("select pg_switch_wal()");
   const std::string first = a_.ask(segment);
