@@ -69,7 +69,7 @@ Task<Result<void>> write_wal(Server& server, BootTime deadline) {
 Task<Result<void>> begin_segment(Server& server, BootTime deadline) {
   net::PgConnection db(server.loop());
   if (auto open = co_await db.connect(server.local_target("pgdba"), deadline); !open) co_return open;
-  // The rest of the segment is streamed as zeros, which pays from a sixteenth on. A server that archives switches at its shutdown anyway.
+  // The rest of the segment is streamed as zeros, but while traffic flows. A server that archives switches at its shutdown anyway.
   auto left = co_await db.query(
       "SELECT pg_switch_wal() FROM pg_walfile_name_offset(pg_current_wal_lsn()) "
       "WHERE file_offset > pg_size_bytes(current_setting('wal_segment_size')) / 16 AND current_setting('archive_mode') = 'off'", {}, deadline);
