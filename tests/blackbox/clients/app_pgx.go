@@ -137,7 +137,7 @@ func listen(db, other *pgx.Conn) {
 	if heard, err := db.WaitForNotification(soon); err == nil {
 		fmt.Println(heard.Channel, heard.Payload)
 	} else {
-		fmt.Println("heard nothing")
+		fmt.Println("heard nothing:", err)
 	}
 }
 

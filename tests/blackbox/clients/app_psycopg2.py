@@ -97,7 +97,10 @@ def listen(db, other):
     print(run(db, "select 'in between'"))
     run(other, f"notify {orders}, 'hello'")
     select.select([db], [], [], 3)
-    db.poll()
+    try:
+        db.poll()
+    finally:
+        print(*db.notices, sep="", end="")  # libpq takes an error that nobody has asked for as a notice
     print([(note.channel, note.payload) for note in db.notifies])
 
 

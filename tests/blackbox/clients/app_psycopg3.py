@@ -77,6 +77,8 @@ def cancel(db, other):
 
 
 def listen(db, other):
+    # libpq hands an error that nobody has asked for to the notice handler.
+    db.add_notice_handler(lambda notice: print("told:", notice.sqlstate, notice.message_primary))
     db.execute(sql.SQL("listen {}").format(orders))
     print(db.execute("select 'in between'").fetchone())
     other.execute("select pg_notify(%s, 'hello')", (f"orders_{number}",))
