@@ -31,6 +31,7 @@ GOALS = {"postmaster": 0.5, "node": 0.7, "switchover": 0.4}  # seconds, of 95 in
 # What happens one after the other, by the first line of any member's log that says so.
 PHASES = (
     ("noticed", r"ha: (postgres ended unexpectedly|.*replication ended|txn .*put suspect|.*switchover to \S+: draining|txn .*switchover to )"),
+    ("held", r"holding new transactions"),
     ("decided", r"ha: txn .*put switchover: (postgres died|stopped at)|ha: write_freeze_record"),
     ("frozen", r"ha: txn .*put promise"),
     ("lock", r"ha: becoming the primary of term"),

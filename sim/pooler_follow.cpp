@@ -157,11 +157,13 @@ void PoolerFollow::tell() {
     using Step = pool::SwitchoverKey::Step;
     const Step step = value.handover ? Step::over : value.state == State::draining ? Step::draining
                       : value.state == State::stopped ? Step::stopped : Step::over;
-    switchover = pool::SwitchoverKey{view_.switchover->mod, static_cast<uint64_t>(value.term), value.from, step, value.hold_ms * 1000};
+    switchover = pool::SwitchoverKey{view_.switchover->mod, static_cast<uint64_t>(value.term), value.from, step, value.hold_ms * 1000,
+                                     value.notice_ms * 1000, value.to};
   }
   const auto change = hold_.follow(switchover, owner, term ? term->term : 0, micros(now));
   if (change == pool::SwitchoverHold::Change::begins) holding_since_ = now;
-  if (change != pool::SwitchoverHold::Change::none) world_.note("{}: {}", id_, holding() ? "holds for a switchover" : "holds no more");
+  if (change == pool::SwitchoverHold::Change::announced) run(pool::Micros(switchover->notice), [this] { tell(); });
+  else if (change != pool::SwitchoverHold::Change::none) world_.note("{}: {}", id_, holding() ? "holds for a switchover" : "holds no more");
   leads_ = pool::leadership_of(leader, term);
   if (view_.initialize) system_identifier_ = static_cast<uint64_t>(std::strtoull(view_.initialize->value.c_str(), nullptr, 10));
   state_.number = succession_.number_of(leads_, generation_, system_identifier_);
@@ -173,6 +175,8 @@ void PoolerFollow::tell() {
   state_.leader_reachable = !leads_.leader.empty() && view_.members.contains(leads_.leader);
   state_.any_member = !view_.members.empty();
   state_.switching = holding();
+  state_.leader = leads_.leader;
+  state_.candidate = hold_.candidate();
   const pool::Micros lock_ttl = lock_ttl_.follow(std::chrono::duration_cast<pool::Micros>(ttl()), view_.leader ? view_.leader->mod : 0);
   state_.fresh_until = micros(as_of_ + lock_ttl / 2);
   news_();

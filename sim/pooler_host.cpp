@@ -225,7 +225,7 @@ void SimPooler::connect(pool::Server& server) {
     auto found = sockets_.find(id);
     if (found != sockets_.end()) core_->server_lost(static_cast<pool::Server&>(*found->second.conn), why);
   };
-  const std::string target = target_of(*server.pool);
+  const std::string target = server.arrival.ahead ? server.member : target_of(*server.pool);
   const int member = world_.find(target);
   if (member < 0) return later(Duration{}, [lost] { lost("no member of the cluster is known to lead there"); });
   server.member = target;

@@ -2,7 +2,7 @@
 //
 // Invariant: after our primary was stopped for a switchover, either the candidate takes the lock in a transaction that
 // compares the switchover key, or we set that key to `aborted` by compare-and-swap first and only then start again (S1).
-// Order: checks, CHECKPOINT while traffic flows, publish, poolers drain, fast stop (only if it fits the time that
+// Order: checks, CHECKPOINT while traffic flows, publish, poolers prepare and drain, fast stop (only if it fits the time that
 // poolers hold, S3), shutdown LSN, the candidate takes the lock. The stop of a leader's agent goes the same way, except that
 // nothing calls it off: what is still open after the grace ends with the server.
 #include <algorithm>
@@ -132,7 +132,8 @@ bool Core::Impl::drain() {
   }
   std::string refusal;
   // Whoever ends a service kills it after a while.
-  const BootTime grace_ends = draining.since + (orders.shutdown ? std::min(draining.grace, b.switchover_grace) : draining.grace);
+  const BootTime held_from = draining.since + std::chrono::milliseconds(s.notice_ms);
+  const BootTime grace_ends = held_from + (orders.shutdown ? std::min(draining.grace, b.switchover_grace) : draining.grace);
   const bool grace_over = now >= grace_ends;
   if (pick_candidate(s.to, refusal).empty()) {
     if (draining.behind && !grace_over) return true;
@@ -302,7 +303,8 @@ void Core::Impl::begin_switchover(const std::string& candidate, bool by_failover
     s.reason = fmt::format("switchover from {}, as {} asked", self.name, who.empty() ? "an operator" : who);
   }
   draining.grace = std::max(v->drain_timeout.value_or(b.switchover_grace), waits::kPoolersHold);
-  s.hold_ms = to_ms(draining.grace + b.fast_stop + waits::kHoldAfterStop);
+  s.notice_ms = to_ms(waits::kPoolersPrepare);
+  s.hold_ms = s.notice_ms + to_ms(draining.grace + b.fast_stop + waits::kHoldAfterStop);
   draining.poolers.clear();
   for (const auto& [id, pooler] : c().poolers) draining.poolers.insert(id);
   draining.since = now;
@@ -315,8 +317,8 @@ void Core::Impl::begin_switchover(const std::string& candidate, bool by_failover
 }
 
 // One that was registered at publication, is not gone with its lease and has not said that it is drained. After the grace one
-// that has said nothing at all since the publication is not counted: a pooler that lives says within milliseconds that it
-// holds, and the key of one that was killed stays until its lease ends, which may be long after.
+// that has said nothing at all since the publication is not counted: a pooler that lives says that it holds when the notice is
+// over, and the key of one that was killed stays until its lease ends, which may be long after.
 std::optional<std::string> Core::Impl::undrained_pooler(bool grace_over) {
   for (const std::string& id : draining.poolers) {
     auto pooler = c().poolers.find(id);

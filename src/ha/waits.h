@@ -30,6 +30,7 @@ inline constexpr Duration kRealRecovery = 1s;        // a start that has lasted 
 
 // ---- a planned change -----------------------------------------------------------------------------------------------
 inline constexpr Duration kCandidateCatchesUp = 3s;  // to where the primary was; as long as a stop may send the rest
+inline constexpr Duration kPoolersPrepare = 200ms;   // they connect to the candidate; then all begin to hold at the same time
 inline constexpr Duration kPoolersHold = 500ms;      // they say so within milliseconds; no drain is shorter
 inline constexpr Duration kSwitchoverBeginsAgain = 5s;  // after its first drain; each one stalls all clients
 inline constexpr Duration kCandidateTakesLock = 3s;  // then the old primary starts again

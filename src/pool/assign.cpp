@@ -32,6 +32,7 @@ void Core::want_input(Conn& conn, bool wanted) {
 void Core::set_route(Route which, RouteState state) {
   RouteState& known = routes_[static_cast<size_t>(which)];
   const bool newer = state.term > known.term;
+  const bool other_candidate = newer || state.candidate != known.candidate;
   if (state.term < known.term) state.open = false;  // news of the past: nobody is lent on it
   state.term = std::max(state.term, known.term);
   known = std::move(state);
@@ -42,6 +43,7 @@ void Core::set_route(Route which, RouteState state) {
       pool.failure.reset();  // what failed with the old leader says nothing about the new one
       pool.logged_failures.clear();
       pool.gated_since.clear();
+      keep_servers_ahead(pool);
       std::vector<Server*> old;
       for (ServerList* list : {&pool.idle, &pool.lent, &pool.busy, &pool.arriving}) {
         for (Server& server : *list) {
@@ -49,10 +51,13 @@ void Core::set_route(Route which, RouteState state) {
         }
       }
       for (Server* server : old) close_server(*server, "the primary has moved");
+      rouse_servers(pool, Rouse::one);
     }
     serve_queue(pool);
+    if (other_candidate) expect_candidate(pool);
     open_servers(pool);
     resume_sessions(pool);
+    trade_servers(pool);
   }
 }
 
@@ -226,6 +231,7 @@ void Core::now_free(Server& server) {
   move(server, ServerState::idle, pool.idle);
   publish(pool);  // before the others' sides are looked at, see share.h
   if (!hand_over(pool) && !pool.waiting.empty()) serve_queue(pool);
+  if (pool.to_trade != 0) [[unlikely]] trade_servers(pool);
 }
 
 void Core::serve_queue(Pool& pool) {
@@ -324,22 +330,28 @@ Ledger::Verdict Core::launch(Pool& pool, int limit, Evict evict, Client* dedicat
     verdict = ledger_.take_server(pool, limit);
   }
   if (verdict != Ledger::Verdict::taken) return verdict;
+  Server& server = add_server(pool);
+  if (dedicated != nullptr) {
+    server.replication = true;
+    server.client = dedicated;
+    dedicated->server = &server;
+  }
+  host_.connect(server);
+  return verdict;
+}
+
+// One that the ledger has counted.
+Server& Core::add_server(Pool& pool) {
   auto* server = new Server;  // tidy() deletes it
   server->id = ledger_.new_id();
   server->pool = &pool;
-  server->connected_at = now_;
+  server->connected_at = server->arrival.since = now_;
   server->check.losses = losses_of(pool);
   server->parameters = parameters_.empty();
-  if (dedicated != nullptr) {
-    server->replication = true;
-    server->client = dedicated;
-    dedicated->server = server;
-  }
   ++pool.servers;
   ++pool.connecting;
   move(*server, ServerState::connecting, pool.arriving);
-  host_.connect(*server);
-  return verdict;
+  return *server;
 }
 
 // Closes the server that has been idle longest in another pool of the same database or user.

@@ -190,6 +190,8 @@ struct Leftovers {
 struct Arrival {
   std::vector<std::optional<std::string>> row;  // what `verify` has answered
   std::vector<ArrivalLine> lines;               // not logged yet (log_arrival())
+  Moment since = 0;                             // of its attempt, or of its member's leadership where it was opened ahead
+  bool ahead = false;                           // goes to the candidate of a switchover, which does not lead yet (ahead.cpp)
   bool early = false;                           // is in, and waits for the end of a promotion
   bool failed_as_before = false;                // nothing new about it: the log stays as it is
   uint32_t witness_pid = 0;                     // of its session over TCP (nearby.cpp)
@@ -316,6 +318,7 @@ struct Pool {
   Published shown;
   bool asked = false;            // another worker, for a server; it has not answered
   int pinned = 0;                // servers that a client keeps, of this worker
+  int to_trade = 0;              // idle servers that may still make room for one at the candidate of a switchover
   uint32_t losses = 0;           // grows when a server of a cluster ends by itself
   bool paused = false;
   bool serving = false;          // serve_queue() is at work

@@ -238,6 +238,7 @@ void Core::close_server(Server& server, std::string_view why) {
     else close_client(*client, in_the_middle(server, settings_) ? Farewell{} : farewell_of(server));
   }
   publish(pool);
+  if (server.login) rouse_servers(pool, Rouse::one);
   open_servers(pool);
   if (server_gone_) server_gone_();
 }

@@ -70,6 +70,8 @@ struct RouteState {
   uint64_t term = 0;        // the number of the leadership known (follow.h); servers of an older one are closed
   Moment fresh_until = 0;   // beyond it this is too old to lend on; 0: does not age
   std::string why;          // closed: what it waits for
+  std::string leader = {};     // the member of that leadership
+  std::string candidate = {};  // the member that a switchover is to make the next one; empty: there is none
 };
 
 class Core {
@@ -246,6 +248,14 @@ class Core {
   void witness_answered(Server& server);
   void stay_with_tcp(Server& server, const std::string& why);
 
+  // ahead.cpp: servers that are in before their member is the primary.
+  void expect_candidate(Pool& pool);
+  void trade_servers(Pool& pool);
+  void keep_servers_ahead(Pool& pool);
+  void wait_for_promotion(Server& server);
+  enum class Rouse : uint8_t { one, all };
+  void rouse_servers(Pool& pool, Rouse which);
+
   // replication.cpp: connections with a server of their own.
   void admit_replication(Client& client, Pool& pool);
   void open_replication(Pool& pool);
@@ -394,6 +404,7 @@ class Core {
   bool too_early(const Pool& pool) const;
   enum class Evict : uint8_t { no, others, ours_too };
   Ledger::Verdict launch(Pool& pool, int limit, Evict evict, Client* dedicated = nullptr);
+  Server& add_server(Pool& pool);
   bool evict_for(const Pool& pool);
   void start_chore(Server& server, Chore chore, std::string_view sql);
   void chore_done(Server& server);

@@ -6,15 +6,16 @@
 namespace pgdba::pool {
 
 std::span<const RuleName> rule_names() {
-  static constexpr std::array<RuleName, 9> names{{{"newest_term_only", &Rules::newest_term_only},
-                                                  {"fresh_view_only", &Rules::fresh_view_only},
-                                                  {"hold_in_switchover", &Rules::hold_in_switchover},
-                                                  {"owes_nothing", &Rules::owes_nothing},
-                                                  {"verify_first", &Rules::verify_first},
-                                                  {"waits_for_gate", &Rules::waits_for_gate},
-                                                  {"doubt_is_said", &Rules::doubt_is_said},
-                                                  {"own_parameters", &Rules::own_parameters},
-                                                  {"whole_messages", &Rules::whole_messages}}};
+  static constexpr std::array<RuleName, 10> names{{{"newest_term_only", &Rules::newest_term_only},
+                                                   {"fresh_view_only", &Rules::fresh_view_only},
+                                                   {"hold_in_switchover", &Rules::hold_in_switchover},
+                                                   {"owes_nothing", &Rules::owes_nothing},
+                                                   {"verify_first", &Rules::verify_first},
+                                                   {"waits_for_gate", &Rules::waits_for_gate},
+                                                   {"verify_after_promotion", &Rules::verify_after_promotion},
+                                                   {"doubt_is_said", &Rules::doubt_is_said},
+                                                   {"own_parameters", &Rules::own_parameters},
+                                                   {"whole_messages", &Rules::whole_messages}}};
   return names;
 }
 
@@ -73,6 +74,8 @@ RouteState primary_route(const ClusterState& state, const Rules& rules) {
   const bool switching = state.switching && rules.hold_in_switchover;
   route.term = state.number;
   route.fresh_until = state.fresh_until;
+  route.leader = state.leader;
+  route.candidate = state.candidate;
   route.open = state.known && state.leader_reachable && !switching;
   if (!route.open) route.why = !state.known ? "the cluster is not known yet" : switching ? kSwitchover : "no leader";
   return route;
@@ -110,8 +113,15 @@ SwitchoverHold::Change SwitchoverHold::follow(const std::optional<SwitchoverKey>
   const bool holds = seen_ != 0 && seen_ != given_up_ && leader && *leader == key->from;
   Change change = Change::none;
   if (holds && draining_ != seen_) {
+    // Our key may still say "drained" for the one before, and be taken for an answer to this one: who holds goes on with it.
+    holds_from_ = holding_for() != 0 ? now : now + key->notice;
     draining_ = seen_;
     until_ = now + key->hold;
+    candidate_ = key->to;
+    change = Change::announced;
+  }
+  if (holds && holds_from_ && (now >= *holds_from_ || key->step == SwitchoverKey::Step::stopped)) {
+    holds_from_.reset();
     change = Change::begins;
   }
   // While nobody owns the key, the switchover is in its last step: the route is closed anyway.
@@ -123,6 +133,10 @@ SwitchoverHold::Change SwitchoverHold::follow(const std::optional<SwitchoverKey>
     given_up_ = draining_;
     draining_ = 0;
     change = Change::gives_up;
+  }
+  if (draining_ == 0) {
+    holds_from_.reset();
+    candidate_.clear();
   }
   return change;
 }

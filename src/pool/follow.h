@@ -4,7 +4,8 @@
 // Pure functions of plain values, and small machines. Invariants: who leads is only what the key `leader` and the newest
 // term say together; leaderships are numbered in the order in which they followed each other; "drained" is said only while
 // nothing is in flight, in a key written after the switchover that it answers; lending begins again when the switchover is
-// over, or when the time to hold is.
+// over, or when the time to hold is. Each pooler holds when the notice is over, however early it is ready: its clients would only wait
+// for the others.
 #pragma once
 
 #include <cstdint>
@@ -76,6 +77,8 @@ struct ClusterState {
   bool switching = false;
   uint64_t number = 0;            // of the leadership
   Moment fresh_until = 0;
+  std::string leader = {};
+  std::string candidate = {};     // of a switchover that is announced or under way
 };
 RouteState primary_route(const ClusterState& state, const Rules& rules);
 RouteState reader_route(const ClusterState& state);
@@ -102,23 +105,30 @@ struct SwitchoverKey {
   uint64_t term = 0;
   std::string from;
   Step step = Step::over;
-  Moment hold = 0;  // microseconds
+  Moment hold = 0;    // microseconds, from the moment at which it is seen
+  Moment notice = 0;  // the first of them, in which clients are still served
+  std::string to = {};
 };
 
 class SwitchoverHold {
  public:
-  enum class Change : uint8_t { none, begins, over, gives_up };
+  enum class Change : uint8_t { none, announced, begins, over, gives_up };
   // `leader`: the value of the key; nothing: absent. `term`: the newest of ours.
   Change follow(const std::optional<SwitchoverKey>& key, const std::optional<std::string>& leader, uint64_t term, Moment now);
   // The revision that began the switchover that we hold for; 0: none. The key is written over by the next switchover, so its
   // create revision names none.
-  [[nodiscard]] int64_t holding_for() const { return draining_; }
+  [[nodiscard]] int64_t holding_for() const { return holds_from_ ? 0 : draining_; }
+  // While a switchover is only announced: when follow() has to be called again.
+  [[nodiscard]] std::optional<Moment> holds_from() const { return holds_from_; }
+  [[nodiscard]] const std::string& candidate() const { return candidate_; }  // empty: no switchover is announced or under way
 
  private:
   int64_t draining_ = 0;
   int64_t seen_ = 0;      // the one that the key told of last
   int64_t given_up_ = 0;  // the one that we held for long enough
   Moment until_ = 0;
+  std::optional<Moment> holds_from_;
+  std::string candidate_;
 };
 
 // What our key says.

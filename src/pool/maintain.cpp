@@ -127,7 +127,7 @@ void Core::tick_servers(Pool& pool) {
   }
   // A question of ours that nobody answers. A reset may take its time.
   for (Server& server : pool.busy) {
-    const bool late = server.arrival.early ? over(server.connected_at, now_, kPromotionTakes) : over(server.since, now_, settings_.server_connect_timeout);
+    const bool late = server.arrival.early ? over(server.arrival.since, now_, kPromotionTakes) : over(server.since, now_, settings_.server_connect_timeout);
     if (server.chore != Chore::none && server.chore != Chore::reset && late) {
       server.close_reason = server.arrival.early ? kNotYetPrimary : "server does not answer";
       ending.push_back(&server);

@@ -15,6 +15,7 @@ struct Rules {
   bool owes_nothing = true;       // a server goes back only when every answer has come
   bool verify_first = true;       // what a new server says of itself, and answers, is looked at before it is lent
   bool waits_for_gate = true;     // a connection that is older than the promotion is not lent while the gate is closed
+  bool verify_after_promotion = true;  // what a connection to the candidate has answered before it led counts for nothing
   bool doubt_is_said = true;      // a lost COMMIT is 08007, not 08006
   bool own_parameters = true;     // a server gets its client's parameters before the client's requests
   bool whole_messages = true;     // nothing of ours is said in the middle of a server's message

@@ -221,12 +221,13 @@ void Core::logged_in(Server& server) {
 // A login costs the new primary more than the first commit does, so one that has succeeded waits for the promotion.
 void Core::verify_answered(Server& server) {
   std::string why = directory_.judge(server, std::exchange(server.arrival.row, {}));
+  if (server.arrival.ahead) return trade_servers(*server.pool);  // it has only been asked so that its next answer is quick
   const bool waited = server.arrival.early;
-  server.arrival.early = (why == kNotYetPrimary || why == kNotYetOpen) && !server.replication && !over(server.connected_at, now_, kPromotionTakes);
+  server.arrival.early = (why == kNotYetPrimary || why == kNotYetOpen) && !server.replication && !over(server.arrival.since, now_, kPromotionTakes);
   if (why.empty()) return accepted(server);
   if (!server.arrival.early) return login_failed(server, {.text = std::move(why), .sqlstate = "08006", .at = now_});
   if (!waited) host_.suspect_leader();
-  start_chore(server, Chore::verify, directory_.verify_query(*server.pool) + std::string(kAfterAPause));
+  wait_for_promotion(server);
 }
 
 // The server is the right one.
@@ -234,6 +235,7 @@ void Core::accepted(Server& server) {
   Pool& pool = *server.pool;
   pool.failure.reset();
   pool.gated_since.erase(server.address);
+  rouse_servers(pool, Rouse::all);
   if (server.replication) return replication_accepted(server);
   if (go_nearby(server)) return;
   if (!pool.database->connect_query.empty()) {
@@ -265,6 +267,10 @@ void Core::login_failed(Server& server, Failure failure) {
   if (server.arrival.witness_port != 0) return stay_with_tcp(server, failure.text);
   Pool& pool = *server.pool;
   if (!failure.from_server) log_arrival(server, LogLevel::warning, failure.text);  // else it has been said
+  if (server.arrival.ahead) {
+    pool.to_trade = 0;
+    return close_server(server, failure.text);
+  }
   server.arrival.failed_as_before = is_logged(pool, server.address + " " + failure.text);
   const std::string why = failure.from_server ? server.close_reason : failure.text;
   // In a cluster it may be the server that is wrong, not the user: the next one decides.

@@ -38,7 +38,7 @@ bool Core::drop_pool(Pool& pool) {
 
 void Core::retire(Server& server, std::string_view why) {
   if (server.dead) return;
-  if (server.client == nullptr && server.state != ServerState::busy) {
+  if (server.client == nullptr && (server.state != ServerState::busy || server.arrival.ahead)) {
     close_server(server, why);
     return;
   }

@@ -61,6 +61,7 @@ class ClientDirectory : public pool::Directory {
   [[nodiscard]] bool is_real(std::string_view name) const { return real_names_.contains(name); }
   // The address of the next server for this entry; hosts take turns.
   Result<Target> target_of(const pool::Pool& pool);
+  [[nodiscard]] Result<Target> candidate_target(const std::string& name) const;
 
   // What a client of our own gets (auth_query), and that it has ended.
   void own_output(pool::Client& own, std::string_view bytes);

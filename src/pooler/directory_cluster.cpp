@@ -75,13 +75,20 @@ Result<Target> ClientDirectory::cluster_target(const pool::Pool& pool, const Ent
                 .term = route == pool::Route::primary ? news_.leadership() : 0};
 }
 
+Result<Target> ClientDirectory::candidate_target(const std::string& name) const {
+  const auto member = std::ranges::find(news_.members, name, &ClusterMember::name);
+  if (member == news_.members.end() || member->host.empty()) return fail(Errc::unavailable, "no address of " + name + " is known");
+  return Target{.host = member->host, .port = member->port, .member = name, .term = news_.leadership()};
+}
+
 void ClientDirectory::apply(const ClusterNews& news) {
   const bool moved = news.leadership() != news_.leadership();
   news_ = news;
   bool leader_known = false;
   for (const ClusterMember& member : news.members) leader_known = leader_known || (member.leader && !member.host.empty());
   const pool::ClusterState state{.known = news.known, .leader_reachable = leader_known, .any_member = !news.members.empty(),
-                                 .switching = news.switching, .number = news.leadership(), .fresh_until = news.fresh_until_us};
+                                 .switching = news.switching, .number = news.leadership(), .fresh_until = news.fresh_until_us,
+                                 .leader = news.leader, .candidate = news.candidate};
   const pool::RouteState readers = pool::reader_route(state);
   pool::Core& core = worker_->core();
   if (moved) log::info("pooler", "the primary is {} term={}", news.leader.empty() ? "not known" : news.leader, news.term);

@@ -140,8 +140,11 @@ struct LeaderWatch::Impl {
       out.members.push_back(std::move(one));
     }
     out.switching = hold.holding_for() != 0;
+    out.candidate = hold.candidate();
     return out;
   }
+
+  pool::Moment moment() const { return std::chrono::duration_cast<pool::Micros>(loop.now().time_since_epoch()).count(); }
 
   void follow_switchover(const model::ClusterView& view) {
     using State = model::Switchover::State;
@@ -153,11 +156,15 @@ struct LeaderWatch::Impl {
       using Step = pool::SwitchoverKey::Step;
       const Step step = value.handover ? Step::over : value.state == State::draining ? Step::draining
                         : value.state == State::stopped ? Step::stopped : Step::over;
-      key = pool::SwitchoverKey{view.switchover->mod, static_cast<uint64_t>(value.term), value.from, step, value.hold_ms * 1000};
+      key = pool::SwitchoverKey{view.switchover->mod, static_cast<uint64_t>(value.term), value.from, step, value.hold_ms * 1000,
+                                value.notice_ms * 1000, value.to};
     }
-    const auto now = std::chrono::duration_cast<std::chrono::microseconds>(loop.now().time_since_epoch()).count();
-    switch (hold.follow(key, leader, view.term ? static_cast<uint64_t>(view.term->value.term) : 0, now)) {
+    switch (hold.follow(key, leader, view.term ? static_cast<uint64_t>(view.term->value.term) : 0, moment())) {
       case pool::SwitchoverHold::Change::none: return;
+      case pool::SwitchoverHold::Change::announced:
+        log::info("pooler", "connecting to the next primary: switchover from={} to={}", key->from, key->to);
+        changed.notify();  // teller() wakes up when the notice is over
+        return;
       case pool::SwitchoverHold::Change::begins:
         log::info("pooler", "holding new transactions: switchover from={} to={} hold_ms={}", key->from, view.switchover->value.to,
                   view.switchover->value.hold_ms);
@@ -203,7 +210,9 @@ struct LeaderWatch::Impl {
 
   Task<void> teller() {
     for (;;) {
-      co_await changed.wait_for(loop.now() < lively_until ? kLivelyPause : std::min<Duration>(ttl() / 10, 200ms));
+      Duration pause = loop.now() < lively_until ? kLivelyPause : std::min<Duration>(ttl() / 10, 200ms);
+      if (const auto from = hold.holds_from()) pause = std::min<Duration>(pause, std::max<Duration>(pool::Micros(*from - moment()), 1ms));
+      co_await changed.wait_for(pause);
       tell();
     }
   }

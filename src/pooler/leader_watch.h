@@ -46,6 +46,7 @@ struct ClusterNews {
   std::string leader;        // empty: nobody
   std::string leader_url;    // of its REST API, where that is what was asked
   bool switching = false;    // a planned switchover drains
+  std::string candidate;     // of one that is announced or drains
   int64_t as_of_us = 0;        // when this was proved current, on CLOCK_BOOTTIME
   int64_t fresh_until_us = 0;  // on CLOCK_BOOTTIME
   std::vector<ClusterMember> members;

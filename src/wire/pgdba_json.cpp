@@ -169,6 +169,7 @@ Result<model::Switchover> parse_switchover(std::string_view text) {
     s.handover = f.boolean("handover");
     s.refused = f.boolean("refused");
     s.hold_ms = f.integer("hold_ms");
+    s.notice_ms = f.integer("notice_ms");
     s.shutdown_lsn = f.lsn("shutdown_lsn");
     s.reason = f.text("reason");
     return s;
@@ -182,6 +183,7 @@ std::string format_switchover(const model::Switchover& s) {
   if (s.handover) w.boolean("handover", true);
   if (s.refused) w.boolean("refused", true);
   w.integer("hold_ms", s.hold_ms);
+  if (s.notice_ms != 0) w.integer("notice_ms", s.notice_ms);
   if (s.shutdown_lsn) w.text("shutdown_lsn", format_lsn(*s.shutdown_lsn));
   if (!s.reason.empty()) w.text("reason", s.reason);
   w.end_object();

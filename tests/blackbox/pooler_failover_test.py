@@ -39,6 +39,35 @@ def test_planned_switchover_costs_no_client_an_error(cluster):
         assert journal.errors() == [] and journal.refusals == 0
 
 
+def test_the_pool_is_at_the_candidate_before_the_primary_stops(cluster, folder):
+    """An open transaction keeps the switchover in its drain. The sessions that are there by then serve the first clients."""
+    old = cluster.primary()
+    new = next(node for node in cluster.nodes.values() if node is not old)
+    sessions = "select coalesce(string_agg(pid::text, ','), '') from pg_stat_activity where query like '%pg_control_system%' and pid <> pg_backend_pid()"
+    with another_pooler(cluster, folder, switchover_drain_timeout=30, min_pool_size=0) as endpoints, contextlib.ExitStack() as stack:
+        others = stack.enter_context(ThreadPoolExecutor())
+        clients = [stack.enter_context(psycopg.connect(endpoints.conninfo())) for _ in range(4)]
+        for client in clients:
+            client.execute("select 1")
+        before = set(new.sql(sessions)[0].split(","))
+        moves = others.submit(cluster.run, "cluster", "switchover", "--candidate", new.name, "--name", cluster.name, "--yes")
+        with open(os.path.join(folder, "second.log")) as log:
+            wait_until("the switchover drains", 60, lambda: "holding new transactions" in log.read())
+        for client in clients[1:]:
+            client.commit()
+        wait_until("three sessions at the candidate", 20, lambda: len(set(new.sql(sessions)[0].split(",")) - before - {""}) >= 3)
+        ahead = set(new.sql(sessions)[0].split(","))
+        assert new.sql("select pg_is_in_recovery()")[0] == "t"
+        clients[0].commit()
+        moves.result(60)
+        for client in clients[1:]:
+            pid, standby = client.execute("select pg_backend_pid()::text, pg_is_in_recovery()").fetchone()
+            assert pid in ahead and not standby
+            assert client.info.parameter_status("in_hot_standby") in ("off", None)
+            client.execute("select pg_current_xact_id()")
+    cluster.wait_healthy()
+
+
 def test_several_switchovers_in_a_row(cluster):
     with traffic(cluster, "three switchovers") as journal:
         for _ in range(3):

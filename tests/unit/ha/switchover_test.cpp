@@ -118,6 +118,20 @@ TEST(Switchover, waits_for_transactions_as_long_as_the_poolers_want) {
   EXPECT_GE(a.etcd.switchover->value.hold_ms, 5000);
 }
 
+TEST(Switchover, counts_the_time_of_transactions_from_the_end_of_the_notice) {
+  Rig a("a");
+  a.put(a.etcd.poolers, "p", model::PoolerRecord{});
+  a.put(a.etcd.failover, model::FailoverRequest{"", "b", {}});
+  for (int i = 0; i < 100 && !a.etcd.switchover; ++i) a.step();
+  ASSERT_TRUE(a.etcd.switchover);
+  const BootTime published = a.view.now;
+  EXPECT_EQ(a.etcd.switchover->value.notice_ms, 200);
+  a.put(a.etcd.poolers, "p", model::PoolerRecord{.state = model::PoolerRecord::State::holding});
+  while (a.etcd.switchover->value.state == model::Switchover::State::draining && a.view.now < published + 5s) a.step();
+  EXPECT_EQ(a.etcd.switchover->value.state, model::Switchover::State::aborted);
+  EXPECT_GT(a.view.now - published, 2150ms);
+}
+
 // The agent's service is killed when it does not end in time.
 TEST(Switchover, of_an_agent_that_ends_does_not_wait_so_long) {
   Rig a("a");

@@ -69,7 +69,7 @@ class FakeHost : public Host {
     peer.fresh = true;
     server.socket = &peer;
     server.term = term;
-    noted.push_back("> " + peer.name + "! connect");
+    noted.push_back("> " + peer.name + "! connect" + (server.arrival.ahead ? " to " + server.member : ""));
   }
   void send_cancel(Server& server) override { noted.push_back("> " + of(server).name + "! cancel"); }
   void derive_scram_keys(Conn& whom, std::string_view password, const wire::ScramChallenge& challenge) override {

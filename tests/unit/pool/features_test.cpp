@@ -178,7 +178,7 @@ Said last_error(std::string_view bytes, char type = 'E') {
   return said;
 }
 
-struct Features : testing::Test {
+struct Features : ::testing::Test {
   FakeHost host;
   FakeDirectory directory;
   FakeLedger ledger;

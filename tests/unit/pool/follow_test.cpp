@@ -164,6 +164,30 @@ TEST(SwitchoverHold, GivesUpOnOneSwitchoverAndNotOnTheNext) {
   EXPECT_EQ(hold.follow(key(64, Step::draining), "a", 4, 4500), Change::gives_up);
 }
 
+TEST(SwitchoverHold, ServesUntilTheNoticeIsOver) {
+  using Change = SwitchoverHold::Change;
+  using Step = SwitchoverKey::Step;
+  SwitchoverHold hold;
+  const auto key = [](int64_t mod, Step step) { return SwitchoverKey{mod, 4, "a", step, 1000, 200, "b"}; };
+  EXPECT_EQ(hold.follow(key(50, Step::draining), "a", 4, 10), Change::announced);
+  EXPECT_EQ(hold.follow(key(50, Step::draining), "a", 4, 209), Change::none);
+  EXPECT_EQ(hold.holding_for(), 0);
+  EXPECT_EQ(hold.holds_from(), 210);
+  EXPECT_EQ(hold.candidate(), "b");
+  EXPECT_EQ(hold.follow(key(50, Step::draining), "a", 4, 210), Change::begins);
+  EXPECT_EQ(hold.holding_for(), 50);
+  EXPECT_EQ(hold.follow(key(54, Step::draining), "a", 4, 300), Change::begins) << "its key may say that it is drained";
+  EXPECT_EQ(hold.follow(key(55, Step::over), "a", 4, 310), Change::over);
+  EXPECT_EQ(hold.candidate(), "");
+
+  EXPECT_EQ(hold.follow(key(60, Step::draining), "a", 4, 2000), Change::announced);
+  EXPECT_EQ(hold.follow(key(61, Step::over), "a", 4, 2010), Change::over);
+  EXPECT_EQ(hold.holds_from(), std::nullopt);
+
+  EXPECT_EQ(hold.follow(key(70, Step::draining), "a", 4, 3000), Change::announced);
+  EXPECT_EQ(hold.follow(key(71, Step::stopped), "a", 4, 3010), Change::begins) << "the leader has not known of this pooler";
+}
+
 TEST(Follow, DrainedIsSaidOnceAndNewerThanTheSwitchover) {
   EXPECT_EQ(part_of(0, 3), Part::open);
   EXPECT_EQ(part_of(50, 3), Part::holding);

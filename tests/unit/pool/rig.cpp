@@ -111,7 +111,9 @@ void Rig::step(std::string_view line) {
   if (head == "route") {
     RouteState state;
     state.open = verb == "open";
-    if (state.open) state.term = host.term = std::stoul(words.at(2));
+    if (words.size() > 2) state.term = host.term = std::stoul(words[2]);
+    if (words.size() > 3) state.leader = words[3];
+    if (words.size() > 4) state.candidate = words[4];
     core().set_route(Route::primary, state);
     return;
   }

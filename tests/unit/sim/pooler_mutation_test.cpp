@@ -42,10 +42,11 @@ TEST_P(PoolerMutation, IsCaught) {
 INSTANTIATE_TEST_SUITE_P(Rules, PoolerMutation,
                          testing::Values(Broken{"newest_term_only", 60, "B"}, Broken{"fresh_view_only", 25, "B"}, Broken{"hold_in_switchover", 10, "C"},
                                          Broken{"owes_nothing", 5, "bytes"}, Broken{"verify_first", 15, "bytes"}, Broken{"doubt_is_said", 10, "bytes"},
-                                         Broken{"waits_for_gate", 15, "bytes"}, Broken{"own_parameters", 5, "bytes"}, Broken{"whole_messages", 30, "bytes"}),
+                                         Broken{"waits_for_gate", 15, "bytes"}, Broken{"verify_after_promotion", 15, "bytes"},
+                                         Broken{"own_parameters", 5, "bytes"}, Broken{"whole_messages", 30, "bytes"}),
                          [](const auto& each) { return std::string(each.param.rule); });
 
-TEST(PoolerMutation, EveryRuleHasOne) { EXPECT_EQ(pool::rule_names().size(), 9u); }
+TEST(PoolerMutation, EveryRuleHasOne) { EXPECT_EQ(pool::rule_names().size(), 10u); }
 
 }  // namespace
 }  // namespace pgdba::sim

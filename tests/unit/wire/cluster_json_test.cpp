@@ -187,6 +187,7 @@ TEST(ClusterJson, our_keys_round_trip) {
     s.term = 9;
     s.handover = state == Switchover::State::stopped;
     s.hold_ms = 1500;
+    if (state == Switchover::State::draining) s.notice_ms = 200;
     if (state == Switchover::State::stopped) s.shutdown_lsn = Lsn{0x3000028};
     s.reason = "\"quoted\" and ü";
     EXPECT_EQ(value(parse_switchover(format_switchover(s))), s);
