@@ -39,7 +39,7 @@ PHASES = (
     ("gate open", r"ha: apply_config upstream=none .*gate=open"),
 )
 SEEN = ("first commit", "all served")  # by the clients: one has had an answer of the new primary, and the one that waited longest
-Round = dict[str, typing.Any]  # wait, errors, acknowledged, lost, phases, and what the command line said
+Round = dict[str, typing.Any]  # wait, errors, acknowledged, lost, phases, what the command line said, and the log of a slow one
 Results = dict[str, dict[str, list[Round]]]  # by event, then by setting and program
 STAMP = re.compile(r"^(?:\S+ +\| )?(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)\.(\d{3})")
 
@@ -120,7 +120,10 @@ def one_round(system: typing.Any, event: str, writers: int) -> Round:
             system.start_node(leader)
         system.wait_ready()
         out = what_clients_saw(journal, began)
-    out["phases"].update(phases(logged(system.log(), wall, out["phases"]["first commit"])))
+    lines = logged(system.log(), wall, out["phases"]["first commit"])
+    out["phases"].update(phases(lines))
+    if out["wait"] > GOALS[event]:
+        out["log"] = [f"{moment:.3f} {line}" for moment, line in lines]
     return {**out, "said": float(said[1]) if said else None}
 
 
