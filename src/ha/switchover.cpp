@@ -303,7 +303,7 @@ void Core::Impl::begin_switchover(const std::string& candidate, bool by_failover
     s.reason = fmt::format("switchover from {}, as {} asked", self.name, who.empty() ? "an operator" : who);
   }
   draining.grace = std::max(v->drain_timeout.value_or(b.switchover_grace), waits::kPoolersHold);
-  s.notice_ms = to_ms(waits::kPoolersPrepare);
+  if (candidate != self.name) s.notice_ms = to_ms(waits::kPoolersPrepare);  // no connection outlives a restart
   s.hold_ms = s.notice_ms + to_ms(draining.grace + b.fast_stop + waits::kHoldAfterStop);
   draining.poolers.clear();
   for (const auto& [id, pooler] : c().poolers) draining.poolers.insert(id);

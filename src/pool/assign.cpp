@@ -291,13 +291,13 @@ void Core::open_servers(Pool& pool, bool may_ask) {
   if (std::ranges::any_of(pool.busy, [](const Server& server) { return server.arrival.early; })) return;  // the gate would reject others
   const bool first = pool.servers == pool.connecting;
   int at_once = pool.failure || first ? 1 : settings_.connects_at_once;
-  // A server that is busy comes back in a moment.
-  int wanted = -static_cast<int>(pool.busy.size());
+  // A server that is busy comes back in a moment, unless it is at the candidate of a switchover.
+  int wanted = -static_cast<int>(std::ranges::count_if(pool.busy, [](const Server& server) { return !server.arrival.ahead; }));
   for (const ClientQueue* queue : {&pool.waiting, &pool.newcomers}) {
     for (auto client = queue->begin(); client != queue->end() && wanted < at_once; ++client) ++wanted;
   }
   for (const Server& server : pool.arriving) {
-    if (server.replication) ++wanted, ++at_once;  // is for nobody else
+    if (server.replication || server.arrival.ahead) ++wanted, ++at_once;  // is for none of them
   }
   while (pool.connecting < std::min(wanted, at_once)) {
     const Ledger::Verdict verdict = launch(pool, size, Evict::others);

@@ -117,7 +117,7 @@ SwitchoverHold::Change SwitchoverHold::follow(const std::optional<SwitchoverKey>
     holds_from_ = holding_for() != 0 ? now : now + key->notice;
     draining_ = seen_;
     until_ = now + key->hold;
-    candidate_ = key->to;
+    candidate_ = key->to == key->from ? std::string() : key->to;  // a restart in place has none
     change = Change::announced;
   }
   if (holds && holds_from_ && (now >= *holds_from_ || key->step == SwitchoverKey::Step::stopped)) {

@@ -266,11 +266,12 @@ void Core::login_failed(Server& server, Failure failure) {
   if (server.dead) return;
   if (server.arrival.witness_port != 0) return stay_with_tcp(server, failure.text);
   Pool& pool = *server.pool;
-  if (!failure.from_server) log_arrival(server, LogLevel::warning, failure.text);  // else it has been said
-  if (server.arrival.ahead) {
+  if (server.arrival.ahead) {  // no warning: a standby may refuse what it takes as the primary
     pool.to_trade = 0;
-    return close_server(server, failure.text);
+    server.arrival.lines.clear();
+    return close_server(server, "no connection in advance: " + failure.text);
   }
+  if (!failure.from_server) log_arrival(server, LogLevel::warning, failure.text);  // else it has been said
   server.arrival.failed_as_before = is_logged(pool, server.address + " " + failure.text);
   const std::string why = failure.from_server ? server.close_reason : failure.text;
   // In a cluster it may be the server that is wrong, not the user: the next one decides.
@@ -295,11 +296,11 @@ void Core::login_failed(Server& server, Failure failure) {
   }
 }
 
-// Whether a server of ours is in and comes back for the next client. One that is marked, as after RECONNECT, does not.
+// Whether a server of ours is in and comes back for the next client, perhaps after a promotion. One that is marked, as after RECONNECT, does not.
 bool Core::others_serve(const Pool& pool) {
   for (const ServerList* list : {&pool.idle, &pool.lent, &pool.busy}) {
     for (const Server& server : *list) {
-      if (!server.login && !server.replication && !server.close_when_free) return true;
+      if ((!server.login || server.arrival.early) && !server.replication && !server.close_when_free) return true;
     }
   }
   return false;

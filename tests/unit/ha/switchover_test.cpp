@@ -201,6 +201,7 @@ TEST(Switchover, to_itself_is_a_restart) {
     > configures 1 of b,c confirms commits, clients: synchronous_standby_names
     > writes switchover aborted: the restart is over
   )");
+  EXPECT_EQ(a.etcd.switchover->value.notice_ms, 0) << "it would be taken from the time that transactions have";
 }
 
 TEST(Restart, is_answered_by_what_became_of_the_start) {

@@ -67,6 +67,12 @@ TEST(PoolAhead, idle_servers_are_traded_for_some_at_the_candidate) {
        > 4: Q(select 2)
        > a: D(a1) C(SELECT 1) Z(I)
       )", four_idle, false},
+      {"who finds no idle server meanwhile gets a new one at the old primary", R"(
+       a: Q(begin)
+       > 4: Q(begin)
+       b: Q(select 2)
+       > 8! connect
+      )", [](Rig& rig) { three_ahead(rig), rig.settings.default_pool_size = 5; }, false},
       {"a server that somebody waits for is not traded", R"(
        a: Q(begin)
        > 4: Q(begin)
@@ -151,6 +157,29 @@ TEST(PoolAhead, they_are_lent_only_on_the_word_of_the_new_primary) {
        > 7: X
        > 7! closed
       )", three_ahead, false},
+      {"a login that is refused after the change ends no client while others wait for the promotion", R"(
+       route closed 1 x y
+       > 1: X
+       > 2: X
+       > 3: X
+       > 1! closed
+       > 5! connect to y
+       > 2! closed
+       > 6! connect to y
+       > 3! closed
+       > 7! connect to y
+       5! up
+       > 5: Q(verify)
+       a: Q(select 1)
+       route open 2 y
+       > 4: X
+       > 4! closed
+       6! connected
+       6: E(53300)
+       > 6! closed
+       5: D(right) C(SELECT 1) Z(I)
+       > 5: Q(select 1)
+      )", four_idle, false},
       {"the switchover is called off", R"(
        route closed 1 x y
        a: Q(select 1)

@@ -186,6 +186,9 @@ TEST(SwitchoverHold, ServesUntilTheNoticeIsOver) {
 
   EXPECT_EQ(hold.follow(key(70, Step::draining), "a", 4, 3000), Change::announced);
   EXPECT_EQ(hold.follow(key(71, Step::stopped), "a", 4, 3010), Change::begins) << "the leader has not known of this pooler";
+
+  EXPECT_EQ(hold.follow(SwitchoverKey{80, 4, "a", Step::draining, 1000, 0, "a"}, "a", 4, 3020), Change::begins);
+  EXPECT_EQ(hold.candidate(), "") << "a restart in place";
 }
 
 TEST(Follow, DrainedIsSaidOnceAndNewerThanTheSwitchover) {
