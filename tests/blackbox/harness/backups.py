@@ -2,6 +2,7 @@
 import os
 import shutil
 import subprocess
+import time
 
 import pytest
 
@@ -35,7 +36,8 @@ def gaps(cluster):
 
 
 def now(cluster):
-    """The moment, as the primary's clock has it."""
+    """The moment, as the primary's clock has it. It lies in a new second: a backup leads to none within the second in which it has ended."""
+    time.sleep(1 - time.time() % 1)
     return cluster.primary().sql("select clock_timestamp()")[0]
 
 
