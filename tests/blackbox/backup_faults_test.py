@@ -11,7 +11,7 @@ import subprocess
 import pytest
 
 from harness import nodes
-from harness.backups import NEEDS_PGBACKREST, Restored, Store, backup, enable, gaps, now, pgbackrest_at_work, wait_status
+from harness.backups import NEEDS_PGBACKREST, Restored, Store, backup, enable, gaps, next_second, now, pgbackrest_at_work, wait_status
 from harness.client import ask
 from harness.cluster import PROGRAM
 from harness.journal import Journal
@@ -241,6 +241,7 @@ def test_three_servers(servers, folder):
     made = db2.pgdba("backup", "enable", "--repo", folder, "--yes", "-o", "json", seconds=200)
     assert made.json()["read_from"] != db1.pgdba("status", "-o", "json").json()["leader"], made
     nodes.write(db1)
+    next_second()
     moment = db1.psql("select clock_timestamp()").out.strip()
     db1.psql("delete from t")
     db3.pgdba("restore", "--to", moment, "--as", "scratch", seconds=200)

@@ -35,9 +35,14 @@ def gaps(cluster):
     return [span["missing"] for span in listed(cluster)["restorable"] if span["missing"]]
 
 
-def now(cluster):
-    """The moment, as the primary's clock has it. It lies in a new second: a backup leads to none within the second in which it has ended."""
+def next_second():
+    """A backup leads to no moment within the second in which it has ended."""
     time.sleep(1 - time.time() % 1)
+
+
+def now(cluster):
+    """The moment, as the primary's clock has it."""
+    next_second()
     return cluster.primary().sql("select clock_timestamp()")[0]
 
 
