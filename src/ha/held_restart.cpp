@@ -40,6 +40,7 @@ bool Core::Impl::restart_held() {
   }
   const BootTime until = draining.since + draining.grace;
   if (held_for_restart() && now < until && undrained_pooler(false)) {
+    release_commits();
     wake(until);
     return true;
   }

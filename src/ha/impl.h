@@ -362,6 +362,7 @@ struct Core::Impl {
   bool request_is_due(const model::FailoverRequest& r);
   void refuse_switchover(const std::string& candidate, const std::string& refusal);
   void begin_switchover(const std::string& candidate, bool by_failover_key);
+  void release_commits();
   std::optional<std::string> undrained_pooler(bool grace_over);
   void note_switching();
   bool hand_over_to_leave();         // this agent ends, and its primary serves; true: it has the step

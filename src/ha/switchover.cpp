@@ -120,6 +120,12 @@ void Core::Impl::clear_failover_key(const std::string& why) {
        why, TxnFor::upkeep);
 }
 
+// A transaction that poolers drain cannot end while its commit waits for names that nobody has (Y3), as under an agent that has just started.
+void Core::Impl::release_commits() {
+  if (!sync_wanted() || !pg().loaded) return;
+  if (!sync.confirmed() || pg().loaded->sync_names.names.contains(std::string(model::kSyncPlaceholder))) lead();
+}
+
 // Our switchover is published: poolers drain, then our primary stops. True: it has the step.
 bool Core::Impl::drain() {
   const model::Switchover& s = c().switchover->value;
@@ -142,6 +148,7 @@ bool Core::Impl::drain() {
   if (auto waits_for = undrained_pooler(grace_over)) {
     if (!grace_over || !orders.shutdown) {
       if (grace_over) abort_switchover(fmt::format("transactions were still open after the grace, through pooler {}", *waits_for));
+      else release_commits();
       wake(grace_ends);
       return true;
     }

@@ -132,6 +132,20 @@ TEST(Switchover, counts_the_time_of_transactions_from_the_end_of_the_notice) {
   EXPECT_GT(a.view.now - published, 2150ms);
 }
 
+// A new agent lets commits wait for a moment (Y3). Told to stop just then, it left them so: the drain ended them with an unknown outcome.
+TEST(Switchover, releases_the_commits_that_its_drain_waits_for) {
+  for (const std::string order : {"a: told to stop", "a: restart asked"}) {
+    Rig a("a");
+    a.run("p: is there\n" + order + "\np: holds");
+    ASSERT_EQ(a.etcd.switchover->value.state, model::Switchover::State::draining);
+    const model::SyncNames names = a.view.pg.loaded->sync_names;
+    a.view.pg.on_disk.sync_names.names = a.view.pg.loaded->sync_names.names = {std::string(model::kSyncPlaceholder)};
+    for (int i = 0; i < 30 && a.view.pg.loaded && a.view.pg.loaded->sync_names != names; ++i) a.step();
+    EXPECT_EQ(a.given["stop_pg"], 0) << order;
+    EXPECT_EQ(a.view.pg.on_disk.sync_names, names) << order;
+  }
+}
+
 // The agent's service is killed when it does not end in time.
 TEST(Switchover, of_an_agent_that_ends_does_not_wait_so_long) {
   Rig a("a");
