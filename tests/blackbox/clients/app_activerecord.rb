@@ -19,7 +19,7 @@ end
 
 def attempt
   yield
-rescue ActiveRecord::ActiveRecordError => e
+rescue ActiveRecord::ActiveRecordError, PG::Error => e
   p [e.class, e.message]
 end
 
@@ -117,5 +117,6 @@ PARTS = {
 
 PARTS.each do |name, part|
   puts "== #{name}"
+  Order.connection.verify! # as before each request of Rails: a session may have ended with its primary
   attempt { part.call(Order.connection) }
 end
