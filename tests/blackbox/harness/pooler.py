@@ -21,6 +21,8 @@ from .wire import Wire
 
 BIN = max((path for path in [f"/usr/lib/postgresql/{major}/bin" for major in range(13, 19)] if os.path.exists(f"{path}/postgres")),
           default="")
+# For the tests that compare the pooler with direct connections, which can run on any PostgreSQL version.
+CHOSEN_BIN = os.environ.get("PGDBA_POSTGRES_BIN") or BIN
 USER = "postgres" if os.geteuid() == 0 else None
 SUPERUSER = "postgres"
 # For [pgbouncer]. Root starts the pooler, which then gives it up: the clone may lie where this user may not read.
@@ -63,13 +65,13 @@ def cancel_running_query(postgres, connection):
 class Postgres(Server):
     """Trust on loopback and on a unix socket in its folder; a user `postgres` and a database of the same name."""
 
-    def __init__(self, folder, *settings):
+    def __init__(self, folder, *settings, binaries=BIN):
         self.folder, self.data, [self.port] = str(folder), f"{folder}/data", ports.free_ports(1)
         give(folder)
-        subprocess.run([f"{BIN}/initdb", "-D", self.data, "-U", SUPERUSER, "-A", "trust", "-N", "--no-locale", "-E", "UTF8"],
+        subprocess.run([f"{binaries}/initdb", "-D", self.data, "-U", SUPERUSER, "-A", "trust", "-N", "--no-locale", "-E", "UTF8"],
                        check=True, capture_output=True, cwd="/", **as_user(USER))
         options = ["listen_addresses=127.0.0.1", f"unix_socket_directories={folder}", "shared_buffers=16MB", "fsync=off", "max_connections=120", *settings]
-        super().__init__("postgres", [f"{BIN}/postgres", "-D", self.data, "-p", self.port, *[word for option in options for word in ("-c", option)]],
+        super().__init__("postgres", [f"{binaries}/postgres", "-D", self.data, "-p", self.port, *[word for option in options for word in ("-c", option)]],
                          f"{folder}/postgres.log", USER)
 
     def start(self):
@@ -117,9 +119,9 @@ def open_folder():
 
 
 @contextlib.contextmanager
-def running_postgres(*settings):
+def running_postgres(*settings, binaries=BIN):
     with open_folder() as folder:
-        server = Postgres(folder, *settings)
+        server = Postgres(folder, *settings, binaries=binaries)
         try:
             yield server.start()
         finally:

@@ -1,0 +1,61 @@
+"""Compares the answers to one step."""
+import dataclasses
+import itertools
+import re
+
+from .program import Send, abbreviated
+from .session import CLOSED, TIMEOUT
+
+LOGIN_REFUSED = re.compile(r"permission denied for database|is not permitted to log in|too many connections for (role|database)")
+
+
+@dataclasses.dataclass(frozen=True)
+class Difference:
+    kind: str  # short and independent of values; the shrinker preserves it
+    direct: tuple
+    pooled: tuple
+
+    def __str__(self):
+        def lines(title, items):
+            return [f"  {title if number == 0 else '':8}{abbreviated(str(item))[:400]}" for number, item in enumerate(items or ["nothing"])]
+        return "\n".join(lines("direct:", self.direct) + lines("pooled:", self.pooled))
+
+
+def ends_comparison(step, pooled):
+    """Whether the answer is a permitted difference after which the two runs are no longer comparable (login-revoked)."""
+    return isinstance(step, Send) and any(event[0] == "error" and LOGIN_REFUSED.search(event[3]) for event in pooled.events)
+
+
+def label(event):
+    if event is None:
+        return "nothing"
+    return f"{event[0]} {event[1]}" if event[0] in ("error", "notice") else event[0]
+
+
+def compare_events(direct, pooled):
+    index, (first, second) = next((index, pair) for index, pair in enumerate(itertools.zip_longest(direct, pooled)) if pair[0] != pair[1])
+    if TIMEOUT in pooled:
+        kind = "no answer"
+    elif label(first) == label(second):
+        kind = f"different {label(first)}"
+    else:
+        kind = " instead of ".join(label(event) if event in (None, CLOSED) or event[0] in ("error", "notice", "row") else "success"
+                                   for event in (second, first))
+    shown = [[" ".join(map(str, event)) if event[0] != "row" else f"row {list(event[1:])}" for event in events[index : index + 4]]
+             for events in (direct, pooled)]
+    return Difference(kind, *map(tuple, shown))
+
+
+def compare(direct, pooled):
+    """The first difference, or None."""
+    if direct.events != pooled.events:
+        return compare_events(direct.events, pooled.events)
+    if direct.parameters != pooled.parameters:
+        names = sorted(name for name in direct.parameters | pooled.parameters if direct.parameters.get(name) != pooled.parameters.get(name))
+        shown = (tuple(f"ParameterStatus {name} = {answer.parameters.get(name)!r}" for name in names) for answer in (direct, pooled))
+        return Difference(f"different ParameterStatus {names[0]}", *shown)
+    if direct.notifications != pooled.notifications:
+        return Difference("different notifications", tuple(direct.notifications), tuple(pooled.notifications))
+    if direct.held != pooled.held:
+        return Difference("different resources after a disconnection", tuple(direct.held), tuple(pooled.held))
+    return None

@@ -1,0 +1,272 @@
+"""Turns a seed into a program. The same seed, families and PostgreSQL version give the same program."""
+import random
+import struct
+
+from . import statements, syntax
+from .program import (FLUSH, SYNC, Administer, Bind, Connect, CopyIn, Disconnect, Parse, Program, Query, Send, close, describe_portal,
+                      describe_statement, execute, role_of)
+from .schema import DATABASE, LOGIN_ROLES, SUPERUSER, create_role
+
+# Each of these is a method of Generator that returns steps.
+STEP_FAMILIES = {
+    "transactions": "transaction blocks, rollbacks and savepoints",
+    "prepared": "named statements, with the same text in several clients",
+    "unnamed": "the unnamed statement, bound in a later request",
+    "portals": "named portals that are read in parts",
+    "pipelines": "several statements or requests that are sent at once",
+    "copy": "COPY FROM STDIN and COPY TO STDOUT",
+    "ddl": "DDL between statements",
+    "alter_role": "ALTER ROLE and ALTER DATABASE between statements, after the affected clients have disconnected",
+    "alter_role_live": "the same while they are connected",
+    "login_rights": "DROP ROLE, NOLOGIN, REVOKE CONNECT and CONNECTION LIMIT 0, after the affected clients have disconnected",
+    "login_rights_live": "the same, except for DROP ROLE, while they are connected",
+}
+# These change the steps of other families.
+MODIFIERS = {
+    "startup": "parameters and options in the startup packet",
+    "role_defaults": "ALTER ROLE SET and ALTER DATABASE SET before the first login",
+    "extended": "ordinary statements in the extended protocol",
+    "binary": "binary parameters and results",
+    "syntax": "all forms of strings, identifiers and comments",
+    "encodings": "multibyte client encodings",
+    "long": "very long statements",
+}
+FAMILIES = statements.FAMILIES | STEP_FAMILIES | MODIFIERS
+WEIGHTS = {"observe": 5, "write": 1.5, "reconnect": 1.5, "settings": 4, "transactions": 3, "prepared": 5, "roles": 2, "functions": 2, "sequences": 2,
+           "locks": 2, "temp": 2, "listen": 2, "cursors": 2, "sql_prepare": 2, "mixed_prepare": 2, "discard": 0.5, "copy": 0.5, "shadowing": 0.5,
+           "login_rights": 0.3, "login_rights_live": 0.3, "alter_role": 0.5, "alter_role_live": 0.5}
+ESSENTIAL = ("settings", "transactions", "prepared", "extended")
+DDL = (
+    *(f"alter table public.items alter amount type {name} using amount::{name}" for name in ("real", "bigint", "int", "numeric")),
+    "alter table public.items alter stamp type timestamp", "alter table public.items add extra int default 7",
+    "alter table public.items drop if exists extra", "alter table public.items rename note to remark", "truncate public.items",
+    "create table ann.items (like public.items including defaults)", "drop table if exists ann.items", "create index on public.items (client)",
+    "alter sequence public.tickets restart", "drop sequence public.tickets; create sequence public.tickets",
+    "create or replace function public.varying_effect() returns text language sql as $$select set_config('DateStyle', 'German', false)$$",
+)
+INT4 = 23
+
+
+class Generator:
+    def __init__(self, seed, families, catalog):
+        self.random = random.Random(seed)
+        # A subset per program exercises each family more deeply than all of them together would.
+        share = 1 if len(families) <= 6 else self.random.choice([0.15, 0.3, 0.5])
+        self.families = [name for name in FAMILIES if name in families and self.chance(max(share, 0.8) if name in ESSENTIAL else share)]
+        self.pool_size = self.random.choice([2, 2, 3])
+        main, *others = self.random.sample(LOGIN_ROLES, 3)
+        self.clients = [f"{main}{number}" for number in range(1, self.pool_size + self.random.choice([2, 3]))]
+        self.clients += [f"{role}1" for role in others if self.chance(0.4)]
+        self.sql = statements.Statements(self.random, self.families, catalog, f"{SUPERUSER}1" in self.clients)
+        # What the steps so far suggest. It only guides the choices: any step is valid in any state.
+        self.connected, self.in_transaction, self.parsed = set(), set(), {}
+        self.later = []  # steps that undo an earlier one
+
+    def chance(self, probability, family=None):
+        return (family is None or family in self.families) and self.random.random() < probability
+
+    def program(self):
+        steps = [Administer(self.default_change()[0], "role_defaults") for _ in range(3) if self.chance(0.7, "role_defaults")]
+        actions = ["observe", "write", "reconnect", *(name for name in self.families if name not in MODIFIERS)]
+        weights = [WEIGHTS.get(name, 1) for name in actions]
+        for action in self.random.choices(actions, weights, k=self.random.choice([40, 80, 120])):
+            client = self.random.choice([*self.clients, self.clients[0]])
+            if client not in self.connected:
+                steps.append(self.connect(client))
+            if client in self.in_transaction and self.chance(0.25):
+                steps += self.transactions(client)
+            if self.later and self.chance(0.2):
+                steps += self.later.pop()()
+            if action in STEP_FAMILIES or action == "reconnect":
+                steps += getattr(self, action)(client)
+            else:
+                steps.append(self.send(client, action, self.statement(client, action)))
+        return Program(self.pool_size, tuple(steps))
+
+    # Connections.
+
+    def connect(self, client):
+        self.connected.add(client)
+        self.in_transaction.discard(client)
+        self.parsed[client] = {}
+        parameters, options = {}, []
+        for _ in range(self.random.choice([0, 1, 2, 3]) if "startup" in self.families else 0):
+            name, value = ("role", "reader") if self.chance(0.1, "roles") else self.sql.any_assignment(client)
+            if self.chance(0.5):
+                parameters[self.random.choice([name, name.lower(), name.upper()])] = value
+            else:
+                options.append(syntax.startup_option(self.random, name, value))
+        if self.chance(0.03, "startup"):
+            options.append(self.random.choice(["-e", "-S 2048", "-fs"]))  # DateStyle, work_mem and enable_seqscan
+        return Connect(client, tuple(parameters.items()), tuple(options))
+
+    def reconnect(self, client):
+        return [Disconnect(client, self.chance(0.8)), self.connect(client)]
+
+    def reconnect_all(self, roles):
+        return [step for client in self.clients if role_of(client) in roles for step in self.reconnect(client)]
+
+    # Statements and their messages.
+
+    def statement(self, client, family=None):
+        """Only the first client of each role may be pinned, which stays within the default max_pinned_servers."""
+        while True:
+            name = family or self.random.choice(["observe", "observe", "write", *(name for name in self.families if name in statements.FAMILIES)])
+            statement = getattr(self.sql, name)(client)
+            if not statement.pins or client.endswith("1"):
+                return statement
+
+    def text(self, statement):
+        return syntax.padded(self.random, statement.sql) if self.chance(0.1, "long") else statement.sql
+
+    def bind(self, name, statement, portal=""):
+        def encoded(value):
+            if isinstance(value, int):
+                return struct.pack("!i", value) if self.chance(0.7, "binary") else str(value)
+            return value.encode() if value and "/" not in value and self.chance(0.3, "binary") else value
+        return Bind(name, tuple(map(encoded, statement.values)), portal, self.chance(0.2, "binary"))
+
+    def run(self, name, statement):
+        return [self.bind(name, statement), *([describe_portal()] if self.chance(0.6) else []), execute()]
+
+    def parse(self, name, statement):
+        types = tuple(INT4 if isinstance(value, int) else 0 for value in statement.values) if self.chance(0.2) else ()
+        return [Parse(name, self.text(statement), types), *([describe_statement(name)] if self.chance(0.5) else [])]
+
+    def request(self, statement):
+        if statement.values or self.chance(0.3, "extended"):
+            return [*self.parse("", statement), *self.run("", statement), SYNC]
+        if self.chance(0.3, "encodings"):
+            return [Query(syntax.disguised(self.random, statement.sql, syntax.MULTIBYTE_TEXTS))]
+        if self.chance(0.3, "syntax"):
+            return [Query(syntax.disguised(self.random, statement.sql, syntax.TEXTS))]
+        if self.chance(0.05, "long"):
+            return [Query((f"select length('{'x' * self.random.choice(syntax.PADDING_SIZES)}')", statement.sql))]
+        return [Query((self.text(statement),))]
+
+    def send(self, client, family, statement):
+        return Send(client, tuple(self.request(statement)), family, statement.pins)
+
+    # The families.
+
+    def transactions(self, client):
+        if client in self.in_transaction:
+            sql = self.random.choice(["commit", "commit", "end", "rollback", "rollback", "abort", "commit and chain", "savepoint point",
+                                      "savepoint point", "rollback to point", "release point", "set transaction isolation level repeatable read"])
+            if " " not in sql:
+                self.in_transaction.remove(client)
+        else:
+            sql = self.random.choice(["begin", "begin", "BEGIN", "start transaction read only", "begin isolation level repeatable read"])
+            self.in_transaction.add(client)
+        steps = [self.send(client, "transactions", statements.Statement(sql))]
+        if sql.startswith("savepoint") and self.chance(0.6):
+            steps += [self.send(client, "transactions", each) for each in (self.statement(client), statements.Statement("rollback to point"))]
+        return steps
+
+    def use_statement(self, client, name, family):
+        known = self.parsed[client]
+        if name not in known and self.chance(0.95) or self.chance(0.05 if name else 0.3):
+            statement = known[name] = self.sql.shared(client) if self.chance(0.75) else self.statement(client)
+            messages = self.parse(name, statement) + (self.run(name, statement) if self.chance(0.5) else [])
+            return Send(client, (*messages, SYNC), family, statement.pins)
+        if self.chance(0.1):
+            known.pop(name, None)
+            return Send(client, (close(name), SYNC), family)
+        if self.chance(0.15):
+            return Send(client, (describe_statement(name), SYNC), family)
+        return Send(client, (*self.run(name, known.get(name, statements.Statement(""))), SYNC), family)
+
+    def prepared(self, client):
+        return [self.use_statement(client, self.random.choice(statements.STATEMENT_NAMES), "prepared")]
+
+    def unnamed(self, client):
+        """Another client runs in between. Any other request of this client would replace the statement."""
+        self.parsed[client].pop("", None)
+        other = self.random.choice(self.clients)
+        return [self.use_statement(client, "", "unnamed"), self.send(other, "observe", self.statement(other, "observe")),
+                self.use_statement(client, "", "unnamed")]
+
+    def portals(self, client):
+        statement = statements.Statement("select n, date '01/02/03' from generate_series(1, 5) n")
+        first = (*self.parse("", statement), self.bind("", statement, "rows"), execute("rows", 2), SYNC)
+        return [Send(client, first, "portals"), Send(client, (describe_portal("rows"), execute("rows", 2), SYNC), "portals")]
+
+    def pipelines(self, client):
+        parts = [self.statement(client) for _ in range(self.random.choice([2, 3, 4]))]
+        if self.chance(0.3, "transactions"):
+            parts = [statements.Statement("begin"), *parts, statements.Statement(self.random.choice(["commit", "rollback"])), self.sql.observe(client)]
+            self.in_transaction.add(client)  # an error skips the end of the block
+        form = self.random.choice(["one query", "one sync", "many requests"])
+        if form == "one query":
+            messages = [Query(tuple(part.sql for part in parts if not part.values))]
+        elif form == "one sync":
+            messages = [message for part in parts for message in (*self.parse("", part), *self.run("", part), *[FLUSH] * self.chance(0.2))]
+            for name, statement in self.parsed[client].items():
+                messages += self.run(name, statement) if name and self.chance(0.5) else []
+            messages.append(SYNC)
+        else:
+            messages = [message for part in parts for message in self.request(part)]
+        return [Send(client, tuple(messages), "pipelines", any(part.pins for part in parts))]
+
+    def copy(self, client):
+        rows = f"{client}\t01/02/2024 10:00\n" + (f"{client}\tinvalid\n" if self.chance(0.2) else "")
+        message = self.random.choice([CopyIn("copy public.items (client, stamp) from stdin", rows),
+                                      Query(("copy (select * from public.items order by id) to stdout",))])
+        return [Send(client, (message,), "copy")]
+
+    def administer(self, sql, family, disconnects=()):
+        """The runner skips such a step while a transaction is open, so the transactions end first."""
+        steps = [Send(client, (Query(("commit",)),), "transactions") for client in sorted(self.in_transaction)]
+        self.in_transaction.clear()
+        self.connected -= {client for client in self.clients if role_of(client) in disconnects}
+        if not disconnects and f"{SUPERUSER}1" in self.connected and self.chance(0.5):
+            return [*steps, Send(f"{SUPERUSER}1", (Query((sql,)),), family, exclusive=True)]
+        return [*steps, Administer(sql, family, disconnects)]
+
+    def ddl(self, _client):
+        return self.administer(self.random.choice(DDL), "ddl")
+
+    def default_change(self):
+        """A command that changes the settings of later logins, and the roles that it affects."""
+        role = role_of(self.random.choice(self.clients))
+        target, roles = self.random.choice([(f"role {role}", (role,)), (f"role {role} in database {DATABASE}", (role,)),
+                                            (f"database {DATABASE}", LOGIN_ROLES), ("role all", LOGIN_ROLES)])
+        name, value = ("role", "reader") if self.chance(0.25) else self.sql.any_assignment(SUPERUSER)
+        action = self.random.choice([f"set {name} = {syntax.quoted(value)}"] * 5 + [f"reset {name}", "reset all"])
+        return f"alter {target} {action}", roles
+
+    def role_change(self, client):
+        if self.chance(0.8) or role_of(client) == SUPERUSER:
+            return self.default_change()
+        command = self.random.choice(["alter role {} superuser", "alter role {} nosuperuser", "alter role {} bypassrls", "revoke reader from {}"])
+        return command.format(role_of(client)), (role_of(client),)
+
+    def alter_role(self, client):
+        sql, roles = self.role_change(client)
+        return self.administer(sql, "alter_role", roles)
+
+    def alter_role_live(self, client):
+        return self.administer(self.role_change(client)[0], "alter_role_live")
+
+    def block_logins(self, client, family, live):
+        """Only the limit 0 is used (connection-limits)."""
+        role = "ann" if role_of(client) == SUPERUSER else role_of(client)
+        choices = [(f"alter role {role} nologin", f"alter role {role} login", (role,)),
+                   (f"alter role {role} connection limit 0", f"alter role {role} connection limit -1", (role,)),
+                   (f"revoke connect on database {DATABASE} from public", f"grant connect on database {DATABASE} to public", ("ann", "bob")),
+                   (f"alter database {DATABASE} connection limit 0", f"alter database {DATABASE} connection limit -1", ("ann", "bob"))]
+        # A session of a dropped role cannot be continued on another server connection (login-revoked).
+        choices += [] if live else [(f"drop role {role}", create_role(role), (role,))]
+        block, allow, roles = self.random.choice(choices)
+        self.later.append(lambda: self.administer(allow, family) + self.reconnect_all(roles))
+        return self.administer(block, family, () if live else roles) + self.reconnect(client)
+
+    def login_rights(self, client):
+        return self.block_logins(client, "login_rights", live=False)
+
+    def login_rights_live(self, client):
+        return self.block_logins(client, "login_rights_live", live=True)
+
+
+def generate(seed, families, catalog):
+    return Generator(seed, families, catalog).program()

@@ -1,0 +1,43 @@
+"""Random programs give the same answers through the pooler as on direct connections. The machinery is in differential/.
+
+PGDBA_POSTGRES_BIN selects the PostgreSQL version.
+"""
+import itertools
+import re
+
+import pytest
+
+from differential.allowed import ALLOWED
+from differential.search import search
+from differential.testbed import running_testbed
+from harness.tree import ROOT
+
+
+def check_seeds(first, seconds, pooled=True):
+    with running_testbed(pooled=pooled) as testbed:
+        findings = search(testbed, itertools.count(first), seconds)
+    if findings.groups:
+        command = "/usr/bin/python3 tests/blackbox/differential --seeds SEED" + ("" if pooled else " --direct")
+        pytest.fail(f"{findings}\nTo repeat it: {command}", pytrace=False)
+    print(findings.summary())
+    assert findings.steps > 0
+
+
+def test_one_minute(program):
+    check_seeds(1, 60)
+
+
+@pytest.mark.timeout(4000)
+def test_one_hour(program):
+    check_seeds(1_000_000, 3600)
+
+
+def test_two_direct_runs_are_equal():
+    """Otherwise a difference would not prove a fault of the pooler."""
+    check_seeds(1, 60, pooled=False)
+
+
+def test_the_manual_lists_the_allowed_differences():
+    section = re.search(r"^#+ Allowed differences\n(.*?)^#", (ROOT / "docs/pooler.md").read_text(), re.M | re.S)
+    assert section, "docs/pooler.md has no section 'Allowed differences'"
+    assert dict(re.findall(r"^\| `([a-z-]+)` \| (.*) \|$", section[1], re.M)) == ALLOWED

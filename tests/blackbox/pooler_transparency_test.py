@@ -1,0 +1,547 @@
+"""Through the pooler in transaction mode, an application receives PostgreSQL's answer or a clear error, never a different answer.
+
+Most tests run a scenario on direct connections and through the pooler. PGDBA_POSTGRES_BIN selects the PostgreSQL version.
+"""
+import contextlib
+import socket
+import struct
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import pytest
+
+from differential.program import Bind
+from harness.pooler import CHOSEN_BIN, Pooler, open_folder, running_postgres
+from harness.proxy import Proxy
+from harness.waiting import stays, wait_until
+from harness.wire import CANCEL, SYNC, Failed, Wire, bind, execute, message, parse, query
+
+MAX_CONNECTIONS = 30
+TENANTS = [f"tenant{number}" for number in range(5)]
+USERS = "".join(f'"{name}" ""\n' for name in ("postgres", "shop", "other", *TENANTS))
+OTHER_SESSIONS = "from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid()"
+RESET = """
+drop schema if exists public cascade; create schema public; grant all on schema public to public;
+delete from pg_db_role_setting;
+drop role if exists shop, other, reader;
+create role reader; create role shop login in role reader; create role other login;
+grant connect on database test to public; alter database test connection limit -1;
+create table orders (id serial, v int); grant all on orders, orders_id_seq to public;
+create table notes as select unnest(array['a', 'b']) as tenant; grant select on notes to public;
+alter table notes enable row level security;
+create policy own on notes using (tenant = current_setting('app.tenant', true));
+create function enter(tenant text) returns text language sql as $$select set_config('app.tenant', tenant, false)$$;
+create procedure enter_procedure(tenant text) language sql as $$select set_config('app.tenant', tenant, false)$$;
+create function run(command text) returns void language plpgsql as $$begin execute command; end$$;
+create function take(key int) returns bool language sql as $$select pg_try_advisory_lock(key)$$;
+"""
+
+
+class Site:
+    """Opens clients on one port, and closes them at the end of a scenario."""
+
+    def __init__(self, postgres, port, stack):
+        self.postgres, self.port, self.stack = postgres, port, stack
+
+    def connect(self, user="shop", **parameters):
+        return self.stack.enter_context(Wire(self.port, user, "test", seconds=20, **parameters))
+
+    def administer(self, sql):
+        return self.postgres.sql(sql, "test")
+
+    def occupy_server(self):
+        """Starts a transaction on the server connection that was used last, so that the next statement needs another one."""
+        client = self.connect()
+        client.sql("begin; select 1")
+        return client
+
+
+@pytest.fixture(scope="module")
+def postgres():
+    with running_postgres("autovacuum=off", f"max_connections={MAX_CONNECTIONS}", binaries=CHOSEN_BIN) as server:
+        server.sql("create database test")
+        server.sql("".join(f"create role {name} login;" for name in TENANTS))
+        yield server
+
+
+@contextlib.contextmanager
+def site(postgres, pooled, **settings):
+    wait_until("earlier sessions have ended", 30, lambda: postgres.sql(f"select count(pg_terminate_backend(pid)) {OTHER_SESSIONS}") == [(0,)])
+    postgres.sql(RESET, "test")
+    with contextlib.ExitStack() as stack:
+        port = stack.enter_context(running_pooler(postgres.port, **settings)).port if pooled else postgres.port
+        yield Site(postgres, port, stack)
+
+
+@contextlib.contextmanager
+def running_pooler(server_port, users=USERS, **settings):
+    with open_folder() as folder:
+        pooler = Pooler(folder, {"*": f"host=127.0.0.1 port={server_port}"}, users, pool_mode="transaction", **settings)
+        try:
+            yield pooler.start()
+        finally:
+            print(pooler.tail(30))
+            pooler.stop_and_check()
+
+
+@pytest.fixture
+def same(postgres, program):
+    """same(scenario, expected): both runs return `expected`. Checking the direct run shows that the scenario does what it claims."""
+    def check(scenario, expected, **settings):
+        with site(postgres, pooled=False) as direct:
+            assert scenario(direct) == expected, "the scenario is wrong: this is PostgreSQL's own answer"
+        with site(postgres, pooled=True, **settings) as pooled:
+            assert scenario(pooled) == expected
+    return check
+
+
+def outcome(client, *messages):
+    """The first value of the last row, None without rows, or the SQLSTATE. A string is sent as a simple query."""
+    try:
+        rows = client.rows(*(query(each) if isinstance(each, str) else each for each in messages))
+    except Failed as error:
+        return f"error {error.sqlstate}"
+    return rows[-1][0] if rows else None
+
+
+def login_outcome(at, user="shop"):
+    try:
+        at.connect(user)
+    except Failed as error:
+        return f"error {error.sqlstate}"
+    return "logged in"
+
+
+def run(name, *values):
+    return Bind(name, values).encode("utf-8") + execute() + SYNC
+
+
+def login_pid(client):
+    return struct.unpack_from("!i", client.key)[0]
+
+
+# Prepared statements.
+
+@pytest.mark.parametrize("old, new, value, stored", [
+    ("int", "real", struct.pack("!i", 9), "9"),
+    ("int", "bigint", struct.pack("!i", 9), "9"),
+    ("timestamp", "timestamptz", struct.pack("!q", 0), "2000-01-01 00:00:00+09"),
+], ids=["real", "bigint", "timestamptz"])
+@pytest.mark.parametrize("cause", ["another client", "another server"])
+def test_statement_keeps_its_parameter_types_after_a_migration(same, cause, old, new, value, stored):
+    def scenario(at):
+        at.administer(f"create table t (v {old}); grant all on t to public; alter database test set timezone = 'Asia/Tokyo'")
+        first, prepare = at.connect(), parse("put", "insert into t values ($1)") + SYNC
+        first.rows(prepare)
+        at.administer(f"alter table t alter v type {new}")
+        if cause == "another client":
+            at.connect().rows(prepare)
+        else:
+            at.occupy_server()
+        return outcome(first, run("put", value)), outcome(first, "table t")
+    same(scenario, (None, stored))
+
+
+PARSE_SETTINGS = {
+    "TimeZone": ("select (timestamptz '2024-02-01 00:00' at time zone 'UTC')::text", {"Asia/Tokyo": "2024-01-31 15:00:00", "UTC": "2024-02-01 00:00:00"}),
+    "DateStyle": ("select date '01/02/2024'", {"ISO, DMY": "2024-02-01", "ISO, MDY": "2024-01-02"}),
+    "IntervalStyle": ("select extract(epoch from interval '-1 1:00:00')::int", {"sql_standard": "-90000", "postgres": "-82800"}),
+    "timezone_abbreviations": ("select extract(hour from timestamptz '2024-02-01 12:00 EST' at time zone 'UTC')", {"Australia": "2", "Default": "17"}),
+    "standard_conforming_strings": (r"select length('a\\b')", {"off": "3", "on": "4"}),
+    "array_nulls": ("select ('{NULL}'::text[])[1] is null", {"off": "f", "on": "t"}),
+    "transform_null_equals": ("select null::int = null", {"on": "t", "off": None}),
+    "client_encoding": ("select length('é')", {"LATIN1": "2", "UTF8": "1"}),
+}
+
+
+@pytest.mark.parametrize("name", PARSE_SETTINGS)
+def test_clients_with_different_settings_do_not_share_a_statement(same, name):
+    sql, results = PARSE_SETTINGS[name]
+
+    def scenario(at):
+        clients = {value: at.connect(**{name: value}) for value in results}
+        for client in clients.values():
+            client.rows(parse("s", sql), run("s"))
+        return {value: outcome(client, run("s")) for value, client in clients.items()}
+    same(scenario, results)
+
+
+def test_statement_keeps_the_settings_of_its_parse_on_another_server(same):
+    def scenario(at):
+        client = at.connect(TimeZone="Asia/Tokyo")
+        client.rows(parse("s", PARSE_SETTINGS["TimeZone"][0]), SYNC)
+        client.sql("set timezone = 'UTC'")
+        at.occupy_server()
+        return outcome(client, run("s")), outcome(client, "show timezone")
+    same(scenario, ("2024-01-31 15:00:00", "UTC"))
+
+
+@pytest.mark.parametrize("sql, results", [
+    ("execute answer", ("42", "42")),
+    ("explain (costs off) execute answer", ("Result", "42")),
+    ("create table copied as execute answer; table copied", ("42", "42")),
+    ("select 1; deallocate answer", ("1", "error 26000")),
+    ("prepare answer as select 1", ("error 42P05", "42")),
+], ids=["execute", "explain", "create table", "deallocate", "prepare"])
+def test_sql_can_name_a_statement_that_the_driver_prepared(same, sql, results):
+    def scenario(at):
+        client = at.connect()
+        client.rows(parse("answer", "select 42"), SYNC)
+        at.occupy_server()
+        return outcome(client, sql), outcome(client, run("answer"))
+    same(scenario, results)
+
+
+# A used server connection behaves like a new one.
+
+def test_set_role_none_does_not_reach_the_next_client(same):
+    def scenario(at):
+        at.administer("alter role shop set role = reader")
+        first = at.connect()
+        first.sql("set role none")
+        return [outcome(client, "select current_user") for client in (at.connect(), first)]
+    same(scenario, ["reader", "shop"], default_pool_size=1)
+
+
+@pytest.mark.parametrize("first, second, shown", [("German", "YMD", "ISO, YMD"), ("DMY", "SQL", "SQL, MDY")])
+def test_partial_datestyle_is_not_completed_by_the_previous_client(same, first, second, shown):
+    def scenario(at):
+        at.connect(DateStyle=first).sql("select 1")
+        return outcome(at.connect(DateStyle=second), "show datestyle")
+    same(scenario, shown, default_pool_size=1)
+
+
+def test_temp_buffers_can_be_set_after_another_client_used_a_temporary_table(same):
+    def scenario(at):
+        at.connect().sql("begin; create temp table t on commit drop as select 1; commit")
+        return outcome(at.connect(), "set temp_buffers = '2MB'; show temp_buffers")
+    same(scenario, "2MB")
+
+
+def test_seed_stays_with_its_client(same):
+    def scenario(at):
+        seeded = at.administer("select random()::text from setseed(0.5)")[0][0]
+        first = at.connect()
+        first.sql("select setseed(0.5)")
+        return [outcome(client, "select random()") == seeded for client in (at.connect(), first)]
+    same(scenario, [False, True])
+
+
+@pytest.mark.parametrize("before, change, sql, result", [
+    ("", "alter role shop set work_mem = '9MB'", "show work_mem", "9MB"),
+    ("", "alter database test set timezone = 'Asia/Tokyo'", "show timezone", "Asia/Tokyo"),
+    ("", "alter role shop set app.tenant = 'b'", "table notes", "b"),
+    ("alter role shop set role = reader", "alter role shop reset role", "select current_user", "shop"),
+    ("alter role shop superuser", "alter role shop nosuperuser", "show is_superuser", "off"),
+    ("", "drop role shop; create role shop login", "select current_user", "shop"),
+], ids=["role setting", "database setting", "custom setting", "role", "superuser", "role created again"])
+def test_new_client_sees_a_changed_role(same, before, change, sql, result):
+    def scenario(at):
+        at.administer(before)
+        with at.connect() as first:
+            first.sql("select 1")
+        at.administer(change)
+        return outcome(at.connect(), sql)
+    same(scenario, result)
+
+
+@pytest.mark.parametrize("block, allow, sqlstate", [
+    ("revoke connect on database test from public", "grant connect on database test to public", "42501"),
+    ("alter role shop connection limit 0", "alter role shop connection limit -1", "53300"),
+    ("alter database test connection limit 0", "alter database test connection limit -1", "53300"),
+    ("alter role shop nologin", "alter role shop login", "28000"),
+    ("drop role shop", "create role shop login", "28000"),
+], ids=["revoke connect", "role limit", "database limit", "nologin", "drop role"])
+def test_blocked_role_cannot_log_in_until_it_is_allowed_again(same, block, allow, sqlstate):
+    def scenario(at):
+        with at.connect() as first:
+            first.sql("select 1")
+        at.administer(block)
+        blocked = login_outcome(at)
+        at.administer(allow)
+        return blocked, login_outcome(at)
+    same(scenario, (f"error {sqlstate}", "logged in"))
+
+
+# State that a function sets.
+
+CALLS = {
+    "select": query("select enter('a')"),
+    "from": query("select * from public.\"enter\" /* comment */ ('a')"),
+    "call": query("call enter_procedure('a')"),
+    "do": query("do $$begin perform enter('a'); end$$"),
+    "transaction": query("begin; select enter('a'); commit"),
+    "prepared": parse("s", "select enter($1)") + bind("s", "a") + execute() + SYNC,
+    "long text": query(f"select /* {'x' * 300000} */ enter('a')"),
+}
+
+
+@pytest.mark.parametrize("call", CALLS)
+def test_tenant_set_by_a_function_does_not_reach_the_next_client(same, call):
+    def scenario(at):
+        at.connect().rows(CALLS[call])
+        return outcome(at.connect(), "select count(*) from notes")
+    same(scenario, "0")
+
+
+@pytest.mark.parametrize("command, sql, own, foreign", [
+    ("set work_mem = 9000", "show work_mem", "9000kB", "4MB"),
+    ("set role reader", "select current_user", "reader", "shop"),
+    ("create temp table mine as select 1", "table mine", "1", "error 42P01"),
+    ("listen news", "select pg_listening_channels()", "news", None),
+], ids=["setting", "role", "temporary table", "listen"])
+def test_state_set_by_a_function_stays_with_its_client(same, command, sql, own, foreign):
+    def scenario(at):
+        at.administer(f"create function change() returns void language sql as $$select run('{command}')$$")
+        client = at.connect()
+        client.sql("select change()")
+        seen_by_another = outcome(at.connect(), sql)
+        at.occupy_server()
+        return outcome(client, sql), seen_by_another
+    same(scenario, (own, foreign))
+
+
+def test_lock_taken_by_a_function_is_granted_once(same):
+    same(lambda at: [outcome(at.connect(), "select take(7)") for _ in range(2)], ["t", "f"])
+
+
+def test_transactions_without_function_calls_cause_no_extra_query(postgres, program):
+    statements = ["select count(*), now(), lower('A') from orders", "update orders set v = coalesce(v, 0) + 1 where id in (1, 2)"] * 3
+    with site(postgres, pooled=True, default_pool_size=1) as at:
+        at.administer("alter role shop set log_statement = 'all'")
+        clients = [at.connect(), at.connect()]
+        for client in clients:
+            client.sql("select 1")
+        with open(postgres.log) as log:
+            log.read()
+            for number, sql in enumerate(statements):
+                clients[number % 2].sql(sql)
+            assert [line.partition("LOG:  ")[2].strip() for line in log] == [f"statement: {sql}" for sql in statements]
+
+
+# Pinned clients.
+
+def notifications(client):
+    """The senders of the notifications that arrive before the answer to one more query."""
+    client.send(query("select 1"))
+    return [struct.unpack_from("!i", body)[0] for kind, body in client.finish() if kind == "A"]
+
+
+def test_twelve_listeners_work_by_default(same):
+    def scenario(at):
+        listeners = [at.connect() for _ in range(12)]
+        for listener in listeners:
+            listener.sql("listen jobs")
+        locks = [outcome(at.connect(), "select pg_try_advisory_lock(7)") for _ in range(2)]
+        at.connect().sql("notify jobs")
+        return locks, [len(notifications(listener)) for listener in listeners]
+    same(scenario, (["t", "f"], [1] * 12))
+
+
+@pytest.mark.parametrize("settings", [{"max_pinned_servers": 1}, {"session_pinning": "refuse"}], ids=["limit", "refuse"])
+@pytest.mark.parametrize("sql", ["select pg_try_advisory_lock(7)", "select take(7)"], ids=["built-in", "function"])
+def test_granted_lock_is_not_taken_away(postgres, program, sql, settings):
+    with site(postgres, pooled=True, **settings) as at:
+        if "max_pinned_servers" in settings:
+            at.connect().sql("listen jobs")
+        answer = outcome(at.connect(), sql)
+        if answer == "t":
+            stays("the granted lock is held", 1, lambda: at.administer("select count(*) from pg_locks where locktype = 'advisory'") == [(1,)])
+        else:
+            assert answer in ("error 53300", "error 0A000")
+
+
+# The process ID that a client receives at login.
+
+SLOW_INSERT = "insert into orders (v) select 1 from pg_sleep(10)"
+SLEEPING = "select count(*) from pg_stat_activity where wait_event = 'PgSleep'"
+SIGNAL_FORMS = {
+    "literal": lambda function, pid: query(f"select {function}({pid})"),
+    "quoted literal": lambda function, pid: query(f"SELECT pg_catalog.{function.upper()}( '{pid}' );"),
+    "text parameter": lambda function, pid: parse("", f"select {function}($1)") + run("", str(pid)),
+    "binary parameter": lambda function, pid: parse("", f"select {function}($1)") + run("", struct.pack("!i", pid)),
+    "named statement": lambda function, pid: parse("s", f"select {function}($1::int)") + message(b"D", b"Ss\0") + run("s", str(pid)),
+}
+
+
+def start_slow_insert(at):
+    client = at.connect()
+    client.send(query(SLOW_INSERT))
+    at.postgres.wait_sleeping(SLOW_INSERT)
+    return client
+
+
+@pytest.mark.parametrize("form", SIGNAL_FORMS)
+@pytest.mark.parametrize("function, sqlstate", [("pg_cancel_backend", "57014"), ("pg_terminate_backend", "57P01")], ids=["cancel", "terminate"])
+def test_login_pid_stops_a_running_statement(same, function, sqlstate, form):
+    def scenario(at):
+        slow = start_slow_insert(at)
+        assert outcome(at.connect(), SIGNAL_FORMS[form](function, login_pid(slow))) == "t"
+        return outcome(slow), at.administer("select count(*) from orders")
+    same(scenario, (f"error {sqlstate}", [(0,)]))
+
+
+@pytest.mark.parametrize("function", ["pg_cancel_backend", "pg_terminate_backend"])
+def test_role_without_the_privilege_cannot_signal(same, function):
+    def scenario(at):
+        slow = start_slow_insert(at)
+        answer = outcome(at.connect("other"), f"select {function}({login_pid(slow)})")
+        return answer, at.administer(SLEEPING)
+    same(scenario, ("error 42501", [(1,)]))
+
+
+def test_cancel_of_an_idle_client_does_not_hit_the_next_user_of_its_server(same):
+    def scenario(at):
+        idle = at.connect()
+        idle.sql("select 1")
+        start_slow_insert(at)
+        answer = outcome(at.connect(), f"select pg_cancel_backend({login_pid(idle)})")
+        stays("the other client's statement runs", 0.3, lambda: at.administer(SLEEPING) == [(1,)])
+        return answer, outcome(idle, "select 1")
+    same(scenario, ("t", "1"))
+
+
+def test_terminate_closes_an_idle_client(same):
+    def scenario(at):
+        idle = at.connect()
+        idle.sql("select 1")
+        assert outcome(at.connect(), f"select pg_terminate_backend({login_pid(idle)})") == "t"
+        return outcome(idle)
+    same(scenario, "error 57P01")
+
+
+def test_unknown_pid_returns_false(same):
+    def scenario(at):
+        return [outcome(at.connect(), f"select {function}(2147483001)") for function in ("pg_cancel_backend", "pg_terminate_backend")]
+    same(scenario, ["f", "f"])
+
+
+def test_listener_recognizes_its_own_notifications(same):
+    def scenario(at):
+        listener = at.connect()
+        listener.sql("listen news")
+        listener.send(query("notify news"))
+        senders = [struct.unpack_from("!i", body)[0] for kind, body in listener.finish() if kind == "A"]
+        at.connect().sql("notify news")
+        return [sender == login_pid(listener) for sender in senders + notifications(listener)]
+    same(scenario, [True, False])
+
+
+def test_login_pids_are_distinct_and_cannot_belong_to_a_backend(postgres, program):
+    """Linux assigns process IDs below 2^22. A random 31-bit number is in that range once in 512 times."""
+    pids = []
+    with site(postgres, pooled=True, log_connections=0, log_disconnections=0) as at:
+        connected = [login_pid(at.connect()) for _ in range(50)]
+        for _ in range(2000):
+            with Wire(at.port, "shop", "test") as client:
+                pids.append(login_pid(client))
+    assert len(set(connected)) == len(connected) and not set(connected) & set(pids)
+    assert min(connected + pids) >= 2**22
+
+
+# Errors that a direct connection would not give.
+
+def test_idle_servers_of_other_pools_give_way(same):
+    def scenario(at):
+        served = []
+        for name in TENANTS:
+            clients = [at.connect(name) for _ in range(MAX_CONNECTIONS // 3)]
+            served.append(sum(outcome(client, "begin; select 1") == "1" for client in clients))
+            for client in clients:
+                client.sql("commit")
+                client.close()
+        return served
+    same(scenario, [MAX_CONNECTIONS // 3] * len(TENANTS))
+
+
+def test_connected_client_continues_or_fails_at_once_after_a_password_change(program):
+    with running_postgres(binaries=CHOSEN_BIN) as server, contextlib.ExitStack() as stack:
+        server.sql("create role shop login password 'first'; alter role postgres password 'secret'")
+        server.rules("host all all 127.0.0.1/32 scram-sha-256")
+        threads = stack.enter_context(ThreadPoolExecutor())
+        pooler = stack.enter_context(running_pooler(server.port, '"postgres" "secret"\n', auth_type="scram-sha-256", auth_user="postgres"))
+        busy, waiting = (pooler.connect(user="shop", password="first") for _ in range(2))
+        busy.execute("begin; select 1")
+        server.sql("alter role shop password 'second'")
+        answer = threads.submit(lambda: waiting.execute("select 1").fetchone())
+        wait_until("an answer long before query_wait_timeout", 20, answer.done)
+        if error := answer.exception():
+            assert isinstance(error, psycopg.Error) and "password" in str(error)
+        else:
+            assert answer.result() == (1,)
+        busy.execute("commit")
+        assert pooler.value(user="shop", password="second") == 1
+
+
+@pytest.mark.parametrize("parameters, name, value", [
+    ({"options": "-c datestyle=iso"}, "DateStyle", "ISO, MDY"),
+    ({"datestyle": "german"}, "DateStyle", "German, DMY"),
+    ({"options": "-c timezone=asia/tokyo"}, "TimeZone", "Asia/Tokyo"),
+    ({"client_encoding": "unicode"}, "client_encoding", "UTF8"),
+    ({"client_encoding": "utf-8"}, "client_encoding", "UTF8"),
+    ({"options": "--intervalstyle=ISO_8601"}, "IntervalStyle", "iso_8601"),
+    ({"standard_conforming_strings": "no"}, "standard_conforming_strings", "off"),
+], ids=["iso", "german", "timezone", "unicode", "utf-8", "intervalstyle", "boolean"])
+def test_startup_settings_are_reported_in_postgresqls_spelling(same, parameters, name, value):
+    def scenario(at):
+        at.connect().sql("select 1")
+        return at.connect(**parameters).parameters[name]
+    same(scenario, value)
+
+
+@pytest.mark.parametrize("sql", ["select lastval()", "select currval('orders_id_seq')"], ids=["lastval", "currval"])
+def test_sequence_value_is_the_clients_own(same, sql):
+    def scenario(at):
+        clients = [at.connect() for _ in range(4)]
+        for client in clients:
+            client.sql("insert into orders default values")
+        return [outcome(client, sql) for client in (*clients, at.connect())]
+    same(scenario, ["1", "2", "3", "4", "error 55000"])
+
+
+@pytest.mark.parametrize("privilege", [
+    "execute on function set_config", "execute on function current_setting(text), current_setting(text, bool)", "select on pg_settings",
+    "execute on function pg_show_all_settings", "select on pg_locks", "execute on function pg_lock_status",
+    "select on pg_prepared_statements, pg_cursors", "execute on function pg_listening_channels", "select on pg_class, pg_namespace, pg_proc",
+    "select on pg_roles, pg_database, pg_db_role_setting, pg_stat_activity", "execute on function pg_advisory_unlock_all",
+    "usage on language plpgsql",
+])
+def test_pooler_needs_no_privilege_that_administrators_revoke(postgres, same, privilege):
+    def scenario(at):
+        first, second = at.connect(options="-c work_mem=9MB"), at.connect()
+        for sql in ("set search_path = public, extra", "set role reader", "select run('set lock_timeout = 7000')", "select pg_try_advisory_lock(7)",
+                    "select pg_advisory_unlock(7)", "create temp table t ()", "drop table t", "listen news", "unlisten news"):
+            first.sql(sql)
+        names = ("work_mem", "search_path", "role", "lock_timeout")
+        shown = [[outcome(client, f"show {name}") for name in names] for client in (second, first)]
+        first.sql("reset all")
+        return shown, outcome(first, "show work_mem")
+    postgres.sql(f"revoke {privilege} from public", "test")
+    try:
+        same(scenario, ([["4MB", '"$user", public', "none", "0"], ["9MB", "public, extra", "reader", "7s"]], "9MB"))
+    finally:
+        postgres.sql(f"grant {privilege} to public", "test")
+
+
+# Messages.
+
+def test_cancel_request_that_timed_out_is_not_logged_as_sent(postgres, program):
+    """The proxy keeps its existing link, but its port then belongs to a listener that never answers."""
+    proxy = Proxy(postgres.port)
+    with site(postgres, pooled=False), contextlib.ExitStack() as stack:
+        stack.callback(proxy.cut, "rst")
+        pooler = stack.enter_context(running_pooler(proxy.port, cancel_wait_timeout=1))
+        client = start_slow_insert(Site(postgres, pooler.port, stack))
+        proxy.listener.shutdown(socket.SHUT_RDWR)
+        proxy.listener.close()
+        stack.enter_context(wait_until("the port is free", 10, lambda: socket.create_server(("127.0.0.1", proxy.port))))
+        with socket.create_connection(("127.0.0.1", pooler.port), 30) as requester:
+            requester.sendall(struct.pack("!ii", 16, CANCEL) + client.key)
+            pooler.wait_logged(rf":{requester.getsockname()[1]} closing because")
+        assert "successfully sent cancel request" not in pooler.logged()
+
+
+def test_unknown_user_under_trust_is_named_as_in_pgbouncer(postgres, program):
+    """PgBouncer answers "no such user" when auth_query finds no row. Without auth_user it answers that trust authentication failed."""
+    with site(postgres, pooled=True, auth_user="postgres") as at, pytest.raises(Failed, match="no such user"):
+        at.connect("stranger")
