@@ -353,7 +353,7 @@ def test_granted_lock_is_not_taken_away(postgres, program, sql, settings):
 
 # The process ID that a client receives at login.
 
-SLOW_INSERT = "insert into orders (v) select 1 from pg_sleep(10)"
+SLOW_INSERT = "insert into orders (v) select 1 from pg_sleep(60)"
 SLEEPING = "select count(*) from pg_stat_activity where wait_event = 'PgSleep'"
 SIGNAL_FORMS = {
     "literal": lambda function, pid: query(f"select {function}({pid})"),
