@@ -7,9 +7,14 @@
 # docs/deploy-docker.md explains it. Works from Docker 20.10 and Compose 2.7 on.
 name: pgdba
 
+x-logging: &logging
+  driver: json-file
+  options: {max-size: 20m, max-file: "5"}
+
 x-etcd: &etcd
   image: ${ETCD_IMAGE:-quay.io/coreos/etcd:v3.5.16}
   restart: unless-stopped
+  logging: *logging
   networks: [pgdba-net]
   stop_grace_period: 10s
   depends_on:
@@ -31,6 +36,7 @@ x-node: &node
   <<: *image
   command: [node]
   restart: unless-stopped
+  logging: *logging
   networks: [pgdba-net]
   shm_size: 256mb
   # A clean stop hands the primary over and archives what is left; then the shutdown checkpoint.
@@ -65,6 +71,7 @@ x-monitoring: &monitoring
   image: pgdba-monitoring:latest
   pull_policy: never
   restart: unless-stopped
+  logging: *logging
   networks: [pgdba-net]
 
 x-exporter: &exporter
@@ -182,6 +189,7 @@ services:
     hostname: pgbouncer
     command: [pooler]
     restart: unless-stopped
+    logging: *logging
     networks: [pgdba-net]
     depends_on: [pg-primary]
     stop_grace_period: 10s
@@ -261,6 +269,7 @@ services:
     profiles: [monitoring]
     image: ${GRAFANA_IMAGE:-grafana/grafana:11.6.0}
     restart: unless-stopped
+    logging: *logging
     networks: [pgdba-net]
     depends_on: [prometheus]
     environment:

@@ -10,7 +10,9 @@ nodes=(pg-primary pg-replica-1 pg-replica-2)
 role() {
   [ -s $secret ] || od -An -N24 -tx1 /dev/urandom | tr -d ' \n' > $secret
   PGPASSWORD=$POSTGRES_PASSWORD PGCONNECT_TIMEOUT=60 psql -Xq -v ON_ERROR_STOP=1 -h pgbouncer -p 6432 -U postgres -d postgres <<SQL
-BEGIN;
+BEGIN READ WRITE;
+SET LOCAL statement_timeout = 0;
+SET LOCAL lock_timeout = 0;
 SET LOCAL log_statement = 'none';
 SET LOCAL log_min_duration_statement = -1;
 SET LOCAL log_min_error_statement = 'panic';
@@ -39,7 +41,7 @@ watch() {
   mkdir -p targets
   targets "" 8008 "${nodes[@]}" > targets/pgdba.yml
   targets exporter- 9187 "${nodes[@]}" > targets/postgres.yml
-  targets "" 9127 pgbouncer > targets/pooler.yml
+  targets "" 9127 pgbouncer | sed 's/, member: /, pooler: /' > targets/pooler.yml
   targets "" 2379 etcd1 etcd2 etcd3 > targets/etcd.yml
   exec prometheus --config.file="$PWD/prometheus.yml" --storage.tsdb.path=/var/lib/monitoring/data \
     --storage.tsdb.retention.time=15d --storage.tsdb.retention.size=1GB --log.level=warn

@@ -20,7 +20,7 @@ groups:
         expr: 'up{job="pooler"} == 0'
         for: 30s
         labels: {severity: critical}
-        annotations: {summary: "The pooler {{ $labels.member }} of {{ $labels.cluster }} does not answer"}
+        annotations: {summary: "The pooler {{ or $labels.pooler $labels.member }} of {{ $labels.cluster }} does not answer"}
       - alert: PgdbaMemberDown
         expr: 'up{job="pgdba"} == 0 or patroni_postgres_running == 0'
         for: 1m
@@ -60,6 +60,19 @@ groups:
         expr: time() - max by (cluster) (pgdba_backup_end_time) > 2 * 86400
         labels: {severity: warning}
         annotations: {summary: "The newest backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old"}
+      - alert: PgdbaArchiveGap
+        expr: max by (cluster) (pgdba_backup_gaps) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The WAL archive of {{ $labels.cluster }} has a gap"}
+      - alert: PgdbaBackupDamaged
+        expr: max by (cluster) (pgdba_backup_damaged) == 1
+        labels: {severity: critical}
+        annotations: {summary: "The newest backup of {{ $labels.cluster }} has damaged pages"}
+      - alert: PgdbaDrillFailed
+        expr: min by (cluster) (pgdba_backup_drill_ok) == 0
+        labels: {severity: critical}
+        annotations: {summary: "The last restore test of {{ $labels.cluster }} failed"}
       - alert: PgdbaDiskFull
         expr: pgdba_disk_free_bytes < 0.1 * pgdba_disk_size_bytes
         for: 30s
@@ -73,7 +86,7 @@ groups:
         expr: pgbouncer_pools_client_maxwait_seconds > 5
         for: 15s
         labels: {severity: warning}
-        annotations: {summary: "Clients of {{ $labels.database }} wait {{ $value | humanizeDuration }} for a server of the pooler {{ $labels.member }} in {{ $labels.cluster }}"}
+        annotations: {summary: "Clients of {{ $labels.database }} wait {{ $value | humanizeDuration }} for a server of the pooler {{ or $labels.pooler $labels.member }} in {{ $labels.cluster }}"}
       - alert: PgdbaConnectionsFull
         expr: sum by (cluster, member) (pg_stat_activity_count) > on (cluster, member) 0.8 * pg_settings_max_connections
         for: 1m

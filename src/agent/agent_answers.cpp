@@ -33,7 +33,7 @@ wire::NodeStatus Agent::status() const {
   in.situation = log_.state();
   in.config_revision = config_shown_;
   const wire::JsonValue backups = backups_.standing();
-  if (const std::string problem = backups.text("problem"); !problem.empty()) in.warnings.push_back(problem);
+  for (std::string& warning : backups_.warnings()) in.warnings.push_back(std::move(warning));
   wire::NodeStatus out = make_status(in);
   if (out.pgdba && !backups.is_null()) out.pgdba->backup = wire::format_json_value(backups, JsonStyle::compact);
   if (planned_) {

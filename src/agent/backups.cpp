@@ -4,15 +4,18 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <random>
 
 #include "agent/replacement.h"
 #include "agent/rest/access.h"
 #include "agent/rest/api.h"
 #include "base/text.h"
 #include "net/log.h"
+#include "pg/archive_queue.h"
 #include "pg/conninfo.h"
 #include "pg/durable.h"
 #include "pg/replacement.h"
+#include "wire/archive_settings.h"
 
 namespace pgdba::agent {
 
@@ -29,6 +32,25 @@ constexpr Duration kResultKept = 1min;  // for whoever asked
 constexpr Duration kStuck = 10s;        // for one WAL file
 constexpr Duration kListen = 400ms;
 constexpr long kMostJobs = 16;
+constexpr Duration kOverrideShown = 5min;
+
+std::string unguessable_job_id() {
+  std::random_device random;
+  return fmt::format("{:08x}{:08x}{:08x}{:08x}", random(), random(), random(), random());
+}
+
+// `damage` is a figure of the survey job.
+std::string damage_warning(const JsonValue& figures) {
+  const JsonValue& damage = figures["damage"];
+  if (damage.is_null()) return {};
+  const std::string member = damage.text("member");
+  const std::string what = fmt::format("backup {} is damaged: it has pages with invalid checksums{}",
+                                       damage.text("label"), member.empty() ? "" : ", read from " + member);
+  if (figures.boolean("newest_damaged"))
+    return what + "; no backup expires until the data is repaired and `pgdba backup` succeeds";
+  return fmt::format("{}; another member provided a valid backup: pgdba cluster reinit {}, then pgdba backup", what,
+                     member);
+}
 
 JsonValue refusal_of(const Error& error) {
   return JsonValue().set("error", error.text).set("refused", error.code == Errc::denied);
@@ -36,10 +58,11 @@ JsonValue refusal_of(const Error& error) {
 
 // With the arguments that Patroni gives it.
 net::ProcessSpec command_of(const conf::ReplicaMethod& method, const pg::Settings& settings,
-                            const std::string& conn_url) {
+                            const std::string& conn_url, int major) {
   net::ProcessSpec spec;
   spec.argv = {"/bin/sh", "-c", fmt::format("exec {} \"$@\"", trim(method.command)), "create_replica_methods"};
-  spec.env = {{"PGPASSWORD", settings.replication.password.reveal()}};
+  spec.env = {{"PGPASSWORD", settings.replication.password.reveal()},
+              {"PGOPTIONS", pg::unlimited_session_options(major)}};
   spec.parent_death_signal = SIGKILL;
   if (method.no_params) return spec;
   const std::string source = pg::conninfo_for(pg::parse_conn_url(conn_url).value_or(pg::HostPort()),
@@ -59,7 +82,7 @@ Backups::Backups(net::Loop& loop, rest::Node& node, LocalPg& local)
     if (pg::exists(pg::restored_origin(local_.settings().layout)))
       out.push_back(jobs_.command(JsonValue().set("job", "clone_origin").set("conn_url", conn_url), JsonValue()));
     for (const conf::ReplicaMethod& method : node_.settings().postgresql.replica_methods)
-      out.push_back(command_of(method, local_.settings(), conn_url));
+      out.push_back(command_of(method, local_.settings(), conn_url, local_.install().major()));
     if (plan_ && plan_->enabled && plan_->clone)
       out.push_back(jobs_.command(JsonValue().set("job", "clone"), json_of(*plan_)));
     return out;
@@ -70,11 +93,18 @@ void Backups::take(const model::ClusterView& view, const dcs::KeyValue& replacem
   replacement_ = replacement;
   if (!view.config || view.config_json == config_) return;
   config_ = view.config_json;
+  auto ignored = wire::archive_setting_warnings(config_, view.config->value.postgresql.parameters);
+  for (const std::string& warning : ignored) {
+    if (std::ranges::count(ignored_settings_, warning) == 0) log::warning("backup", "{}", warning);
+  }
+  ignored_settings_ = std::move(ignored);
   auto plan = wire::parse_backup_plan(wire::parse_json_value(config_).value_or(JsonValue())[wire::kBackupKey]);
   if (plan == plan_) return;
   plan_ = std::move(plan);
   settling_ = serving_ = {};
   leading_ = {};
+  queue_ = {};
+  overrides_.absent_at.reset();
   behind_ = {loop_.now(), std::nullopt};
   changed_.notify();
 }
@@ -87,6 +117,7 @@ Task<void> Backups::run() {
       (void)co_await tend(settling_, "settle", true, kSoon);
       (void)co_await tend(serving_, "serve", true, kSoon);
       co_await lead();
+      co_await undo_archive_overrides();
       co_await watch_archiver();
       co_await note_behind();
     }
@@ -95,13 +126,14 @@ Task<void> Backups::run() {
   }
 }
 
-Task<std::optional<JsonValue>> Backups::tend(Duty& duty, const char* kind, bool wanted, Duration retry) {
+Task<std::optional<JsonValue>> Backups::tend(Duty& duty, const char* kind, bool wanted, Duration retry,
+                                             JsonValue order) {
   JsonValue report;
   if (const auto job = duty.job; job && job->done()) {
     report = co_await job->report(loop_.after(1s));
     if (duty.job != job) co_return std::nullopt;  // the plan has changed meanwhile
   } else if (!job && wanted && plan_ && loop_.now() >= duty.next) {
-    auto started = jobs_.start(JsonValue().set("job", kind), json_of(*plan_));
+    auto started = jobs_.start(order.set("job", kind), json_of(*plan_));
     if (started) duty.job = std::move(*started);
     if (!started) report = refusal_of(started.error());
   }
@@ -143,21 +175,50 @@ Task<void> Backups::lead() {
   }
 }
 
-// pgBackRest tries a silent store for minutes before PostgreSQL counts a failure.
+// Enforces the queue limit, and detects a stalled archiver: pgBackRest tries a silent store for minutes before
+// PostgreSQL counts a failure. A standby has a queue only with archive_mode=always.
 Task<void> Backups::watch_archiver() {
-  if (!node_.believes_leader() || loop_.now() < leading_.looked_at + 2s) co_return;
-  const std::function<std::string()> look = [folder = local_.settings().layout.in_data("pg_wal/archive_status")] {
-    std::string oldest;
-    std::error_code error;
-    for (std::filesystem::directory_iterator at(folder, error), end; !error && at != end; at.increment(error)) {
-      if (at->path().extension() == ".ready" && (oldest.empty() || at->path().stem().string() < oldest))
-        oldest = at->path().stem();
-    }
-    return oldest;
+  if (!local_.reading().answers) queue_ = {};
+  if (!plan_ || !local_.reading().answers || loop_.now() < queue_.looked_at + 1s) co_return;
+  const std::function<pg::ArchiveQueue()> limit = [layout = local_.settings().layout, plan = *plan_] {
+    std::error_code unknown;  // the capacity is then the largest number
+    const uint64_t disk = std::filesystem::space(layout.in_data("pg_wal"), unknown).capacity;
+    return pg::limit_archive_queue(layout, wire::archive_queue_limit(plan, disk));
   };
-  const std::string next = co_await loop_.offload(look);
-  leading_.looked_at = loop_.now();
-  if (std::exchange(leading_.next_wal, next) != next || next.empty()) leading_.next_wal_since = leading_.looked_at;
+  const pg::ArchiveQueue queue = co_await loop_.offload(limit);
+  queue_.looked_at = loop_.now();
+  if (std::exchange(queue_.next_wal, queue.oldest) != queue.oldest || queue.oldest.empty())
+    queue_.next_wal_since = queue_.looked_at;
+  if (queue.discarded.empty()) co_return;
+  discarded_.text = fmt::format("unarchived WAL exceeded its limit (--most-waiting), so {} to {} were discarded",
+                                queue.discarded.front(), queue.discarded.back());
+  discarded_.until = loop_.after(kSurveyEach);  // by then the survey reports the gap
+  log::error("backup", "{}", discarded_.text);
+}
+
+Task<void> Backups::undo_archive_overrides() {
+  const WallTime now = loop_.wall_now();
+  const std::function<std::vector<std::string>()> read = [layout = local_.settings().layout] {
+    return pg::archive_overrides(layout);
+  };
+  const std::vector<std::string> names = co_await loop_.offload(read);
+  if (names.empty() && !overrides_.undo.job) {
+    overrides_ = {{}, now};
+    co_return;
+  }
+  JsonValue order;
+  if (overrides_.absent_at) order.set("since", wire::epoch_seconds(*overrides_.absent_at));
+  const bool running = plan_ && plan_->enabled && local_.reading().answers.has_value();
+  const auto undone = co_await tend(overrides_.undo, "undo_overrides", running, kSoon, std::move(order));
+  if (!undone) co_return;
+  overrides_.undo = {};
+  if (undone->text("settings").empty()) co_return;
+  overridden_.text = fmt::format(
+      "ALTER SYSTEM SET {} was undone, because backups are enabled; to archive elsewhere, run pgdba backup disable "
+      "first",
+      undone->text("settings"));
+  overridden_.until = loop_.after(kOverrideShown);
+  log::warning("backup", "{}", overridden_.text);
 }
 
 // The file lets restore_command answer PostgreSQL (backup/repository.h).
@@ -198,7 +259,7 @@ Task<JsonValue> Backups::begin(JsonValue order) {
     co_return refusal_of({Errc::denied, "too many backup jobs are under way"});
   auto job = jobs_.start(order, plan_ ? json_of(*plan_) : JsonValue());
   if (!job) co_return refusal_of(job.error());
-  const std::string id = fmt::format("{}-{}", (*job)->process->pid(), (*job)->process->start_time());
+  const std::string id = unguessable_job_id();
   asked_[id].job = std::move(*job);
   changed_.notify();
   co_return JsonValue().set("id", id);
@@ -212,6 +273,10 @@ Task<net::Response> Backups::answer(const net::Request& request, const net::Peer
     auto order = wire::parse_json_value(request.body);
     if (!order) co_return rest::json_response(R"({"message": "the order is not JSON"})", 400);
     log::info("rest", "backup job {} from {}", log::quoted(order->text("job")), peer.ip);
+    // refuse() has verified what the settings require.
+    const conf::RestapiSettings& rest = node_.settings().restapi;
+    order->set("authenticated",
+               !rest.username.empty() || (peer.tls && rest.verify_client != conf::RestapiSettings::VerifyClient::none));
     report = co_await begin(std::move(*order));
   } else {
     const auto found = asked_.find(request.target.substr(request.target.rfind('/') + 1));
@@ -227,10 +292,12 @@ JsonValue Backups::standing() const {
   if (!plan_ || !plan_->enabled) return {};
   JsonValue out = node_.believes_leader() ? leading_.figures : JsonValue();
   if (!settling_.problem.empty()) return out.set("problem", "it cannot archive: " + settling_.problem);
+  if (!overrides_.undo.problem.empty())
+    return out.set("problem", "could not undo ALTER SYSTEM for the archive settings: " + overrides_.undo.problem);
   if (!node_.believes_leader()) return out;
-  if (leading_.looked_at > leading_.next_wal_since + kStuck)
+  if (queue_.looked_at > queue_.next_wal_since + kStuck)
     return out.set("problem", fmt::format("the repository does not take {}, so it has nothing newer: pgdba logs {}",
-                                          leading_.next_wal, node_.settings().name));
+                                          queue_.next_wal, node_.settings().name));
   if (!leading_.survey.problem.empty())
     return out.set("problem", "the repository cannot be read: " + leading_.survey.problem);
   if (!leading_.backup.problem.empty())
@@ -243,6 +310,23 @@ JsonValue Backups::standing() const {
             missing));
   if (!out["drill"].boolean("ok", true))
     return out.set("problem", "the last drill failed: pgdba backup --full, then pgdba backup drill");
+  return out;
+}
+
+std::vector<std::string> Backups::warnings() const {
+  if (!plan_ || !plan_->enabled) return {};
+  const JsonValue figures = standing();
+  std::vector<std::string> out = {figures.text("problem"), damage_warning(figures)};
+  for (const Notice* notice : {&discarded_, &overridden_}) {
+    if (loop_.now() < notice->until) out.push_back(notice->text);
+  }
+  if (node_.believes_leader()) {
+    for (const std::string& warning : ignored_settings_) out.push_back(warning + ": pgdba backup enable resets it");
+  }
+  for (const std::string& name :
+       wire::conflicting_archive_settings(node_.settings().postgresql.parameters, plan_->stanza))
+    out.push_back(name + " in this member's configuration file has no effect while backups are enabled");
+  std::erase(out, "");
   return out;
 }
 

@@ -25,12 +25,15 @@ class Backups {
   Task<void> run();  // until cancelled
 
   // POST kBackupJobs starts one, GET kBackupJobs/ID waits a moment for its end. Both are for those who may change the
-  // configuration: they can run any command as the database's user anyway.
+  // configuration. A job learns whether the caller has authenticated, and its ID cannot be guessed
+  // (backup/key_access.h).
   static bool takes(const net::Request& request) { return request.target.starts_with(wire::kBackupJobs); }
   Task<net::Response> answer(const net::Request& request, const net::PeerAddress& peer);
 
   // `pgdba.backup` of GET /patroni; null without backups, and on a replica that has no problem with them.
   [[nodiscard]] wire::JsonValue standing() const;
+  // The problem of standing(), and others that can exist at the same time.
+  [[nodiscard]] std::vector<std::string> warnings() const;
 
  private:
   // A job that the agent starts by itself.
@@ -40,9 +43,11 @@ class Backups {
     std::string problem;  // of its last run
   };
   // Starts it when its time has come. Returns its result once, after it has succeeded.
-  Task<std::optional<wire::JsonValue>> tend(Duty& duty, const char* kind, bool wanted, Duration retry);
+  Task<std::optional<wire::JsonValue>> tend(Duty& duty, const char* kind, bool wanted, Duration retry,
+                                            wire::JsonValue order = wire::JsonValue());
   Task<void> lead();
   Task<void> watch_archiver();
+  Task<void> undo_archive_overrides();
   Task<void> note_behind();
   void review_asked();
   Task<wire::JsonValue> begin(wire::JsonValue order);
@@ -59,9 +64,22 @@ class Backups {
   struct Leading {
     Duty survey, backup;
     wire::JsonValue figures;  // of the last survey that succeeded
-    std::string next_wal;     // the oldest file that waits for the archiver
-    BootTime next_wal_since{}, looked_at{};
   } leading_;
+  struct Queue {
+    std::string next_wal;  // the oldest file that waits for the archiver
+    BootTime next_wal_since{}, looked_at{};
+  } queue_;
+  struct Overrides {
+    Duty undo;
+    std::optional<WallTime> absent_at;  // when postgresql.auto.conf last had none
+  } overrides_;
+  // A warning about an event, which is shown for a limited time.
+  struct Notice {
+    std::string text;
+    BootTime until{};
+  };
+  Notice discarded_, overridden_;
+  std::vector<std::string> ignored_settings_;  // warnings about the cluster configuration
   struct Asked {
     std::shared_ptr<BackupJob> job;
     std::optional<BootTime> ended;

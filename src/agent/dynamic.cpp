@@ -9,6 +9,7 @@
 #include "net/log.h"
 #include "pg/config_files.h"
 #include "pg/durable.h"
+#include "wire/archive_settings.h"
 #include "wire/config_json.h"
 
 namespace pgdba::agent {
@@ -56,6 +57,12 @@ void Dynamic::set(const model::DynamicConfig& config, std::string json, bool pat
   in_force_.timings = model::adjust(wanted_.timings, patroni_members);
 }
 
+pg::FileInputs Dynamic::current_inputs(std::vector<std::string>& warnings) const {
+  pg::FileInputs inputs = file_inputs(settings_, in_force_, local_.install().version, warnings);
+  wire::enforce_archive_settings(json_, local_.install().version, inputs.parameters);
+  return inputs;
+}
+
 void Dynamic::load() {
   const std::string path = local_.settings().layout.in_data(kCopy);
   std::string json = settings_.bootstrap.dcs_json;
@@ -70,12 +77,12 @@ void Dynamic::load() {
   }
   set(reading->config, json, false);
   std::vector<std::string> told_by_run;
-  local_.set_inputs(file_inputs(settings_, in_force_, local_.install().version, told_by_run));
+  local_.set_inputs(current_inputs(told_by_run));
 }
 
 void Dynamic::replace_defaults() {
   std::vector<std::string> told_by_run;
-  if (copied_.empty()) local_.set_inputs(file_inputs(settings_, in_force_, local_.install().version, told_by_run));
+  if (copied_.empty()) local_.set_inputs(current_inputs(told_by_run));
 }
 
 void Dynamic::take(const model::ClusterView& view) {
@@ -131,9 +138,8 @@ Task<void> Dynamic::run() {
 }
 
 Task<std::optional<bool>> Dynamic::compute_inputs() {
-  const int version = local_.install().version;
   std::vector<std::string> warnings;
-  pg::FileInputs inputs = file_inputs(settings_, in_force_, version, warnings);
+  pg::FileInputs inputs = current_inputs(warnings);
   pg::FileInputs before = local_.server().inputs();
   if (inputs_before_check_ && *inputs_before_check_ == inputs) co_return false;
   pg::FileInputs unchecked = inputs;

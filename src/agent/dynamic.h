@@ -49,6 +49,7 @@ class Dynamic {
  private:
   Task<std::optional<bool>> compute_inputs();  // whether they differ from those before; nullopt: they could not be checked
   Task<void> keep_copy();
+  [[nodiscard]] pg::FileInputs current_inputs(std::vector<std::string>& warnings) const;
   void tell_adjusted();
   void set(const model::DynamicConfig& config, std::string json, bool patroni_members);
 

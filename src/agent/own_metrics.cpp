@@ -77,6 +77,8 @@ void add_backups(const OwnFigures& in, OwnList& out) {
   add(own_metric("pgdba_backup_gaps"), in.backups["gaps"]);
   add(own_metric("pgdba_backup_stored_bytes"), in.backups["bytes"]);
   add(own_metric("pgdba_backup_drill_time"), in.backups["drill"]["at"]);
+  if (const auto damaged = in.backups["newest_damaged"].as_boolean())
+    out.flag(own_metric("pgdba_backup_damaged"), *damaged);
   if (const auto passed = in.backups["drill"]["ok"].as_boolean())
     out.flag(own_metric("pgdba_backup_drill_ok"), *passed);
 }

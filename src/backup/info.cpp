@@ -63,4 +63,13 @@ Result<std::vector<Stanza>> parse_info(std::string_view json) {
   return out;
 }
 
+std::optional<int64_t> full_backups_to_retain(const std::vector<Backup>& backups, int64_t keep) {
+  if (backups.empty() || backups.back().damaged) return std::nullopt;
+  int64_t undamaged = 0, damaged = 0;
+  for (auto backup = backups.rbegin(); backup != backups.rend() && undamaged < keep; ++backup) {
+    if (backup->type == "full") ++(backup->damaged ? damaged : undamaged);
+  }
+  return keep + damaged;
+}
+
 }  // namespace pgdba::backup

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -31,5 +32,9 @@ struct Stanza {
 };
 
 Result<std::vector<Stanza>> parse_info(std::string_view json);
+
+// How many of the newest full backups must stay so that `keep` undamaged ones are among them. nullopt: nothing may
+// expire, because the newest backup is damaged.
+std::optional<int64_t> full_backups_to_retain(const std::vector<Backup>& backups, int64_t keep);
 
 }  // namespace pgdba::backup

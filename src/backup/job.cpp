@@ -8,11 +8,12 @@
 #include <filesystem>
 #include <map>
 
+#include "backup/key_access.h"
 #include "backup/main.h"
 #include "base/human.h"
 #include "base/text.h"
 #include "net/log.h"
-#include "pg/own_files.h"
+#include "pg/archive_queue.h"
 
 namespace pgdba::backup {
 
@@ -30,7 +31,11 @@ Answer catalog_job(Job& job) {
 }
 
 Answer keys_job(Job& job) {
-  return job.repository().map([](const Repository& repository) { return json_of(repository.keys); });
+  const auto repository = job.repository();
+  if (!repository) return tl::unexpected(repository.error());
+  return keys_for_caller(*repository, job.order, job.login("superuser").password).map([](const Keys& keys) {
+    return json_of(keys);
+  });
 }
 
 // A job that was killed leaves its folder, perhaps with a whole database in it.
@@ -44,12 +49,16 @@ void remove_orphans(const pg::Layout& layout) {
 
 Answer carry_out(const wire::JsonValue& given) {
   static const std::map<std::string, Answer (*)(Job&)> kJobs = {
-      {"examine", examine_job}, {"mark", mark_job},       {"create", create_job},
-      {"settle", settle_job},   {"keys", keys_job},       {"catalog", catalog_job},
-      {"backup", backup_job},   {"serve", serve_job},     {"flush", flush_job},
-      {"survey", survey_job},   {"drill", drill_job},     {"drilled", drilled_job},
-      {"clone", clone_job},     {"movable", movable_job}, {"stage", stage_job},
-      {"discard", discard_job}, {"origin", origin_job},   {"clone_origin", clone_origin_job}};
+      {"examine", examine_job},     {"mark", mark_job},
+      {"create", create_job},       {"settle", settle_job},
+      {"keys", keys_job},           {"catalog", catalog_job},
+      {"backup", backup_job},       {"serve", serve_job},
+      {"flush", flush_job},         {"survey", survey_job},
+      {"drill", drill_job},         {"drilled", drilled_job},
+      {"clone", clone_job},         {"movable", movable_job},
+      {"stage", stage_job},         {"discard", discard_job},
+      {"origin", origin_job},       {"clone_origin", clone_origin_job},
+      {"uri_style", uri_style_job}, {"undo_overrides", undo_overrides_job}};
   const auto found = kJobs.find(given["order"].text("job"));
   if (found == kJobs.end())
     return fail(Errc::denied, fmt::format("this pgdba knows no job '{}'", given["order"].text("job")));
@@ -66,7 +75,9 @@ Job::Job(net::Loop& loop, const wire::JsonValue& given)
       member(given["member"]),
       layout{member.text("data_dir"), member.text("state_dir"), member.text("run_dir")},
       runner(loop, local::current_identity()),
-      scratch(layout.in_state(fmt::format("backup.job.{}", ::getpid()))) {}
+      scratch(layout.in_state(fmt::format("backup.job.{}", ::getpid()))) {
+  runner.set_postgres_major(static_cast<int>(member.integer("postgres")));
+}
 
 pg::Login Job::login(const char* role) const {
   pg::Login out{member[role].text("user"), Secret(member[role].text("password")), {}};
@@ -83,7 +94,6 @@ pg::HostPort Job::socket() const {
 Result<net::Rows> Job::ask(const pg::HostPort& server, std::string sql, Duration patience) {
   net::PgTarget target = pg::target_for(server, login("superuser"), "postgres", "pgdba_backup");
   if (server == socket()) target.sslmode = "disable";
-  target.settings = pg::unlimited_session_settings(static_cast<int>(member.integer("postgres")));
   return runner.ask(std::move(target), std::move(sql), patience);
 }
 
@@ -91,7 +101,9 @@ Result<Repository> Job::repository() {
   const bool own = order["plan"].is_null();
   const auto plan = wire::parse_backup_plan(own ? member["plan"] : order["plan"]);
   if (!plan) return fail(Errc::denied, "this cluster has no backups");
-  auto keys = order["keys"].is_null() ? find_keys(*this, plan->keys) : keys_of(order["keys"]);
+  // The cluster's keys are never used for a repository that the caller names.
+  if (!own && order["keys"].is_null()) return fail(Errc::denied, "an order that names a repository must have its keys");
+  auto keys = own ? find_keys(*this, plan->keys) : keys_of(order["keys"]);
   if (!keys) return tl::unexpected(keys.error());
   Repository out{*plan, std::move(*keys), own ? work() : scratch.path};
   if (auto written = own ? keep_repository(out) : write_settings(out); !written) return tl::unexpected(written.error());
@@ -118,8 +130,9 @@ Result<void> Job::check_no_own_archive() const {
   if (member.boolean("own_archive"))
     return fail(Errc::denied,
                 "its own settings file has an archive_command: move that into `pgdba cluster config`, and reload");
-  if (pg::setting_in(local::read_file(layout.auto_conf()).value_or(""), "archive_command"))
-    return fail(Errc::denied, "ALTER SYSTEM has given it an archive_command: move that into `pgdba cluster config`");
+  if (const auto names = pg::archive_overrides(layout); !names.empty())
+    return fail(Errc::denied, fmt::format("ALTER SYSTEM has set its {}: move that into `pgdba cluster config`",
+                                          join(names, " and ")));
   return {};
 }
 

@@ -47,18 +47,28 @@ inline Answer answer_of(const Result<void>& done) {
 // job_setup.cpp
 Result<Keys> find_keys(Job& job, const std::string& name);  // a member that lacks them reads them from another one
 Result<void> keep_repository(const Repository& repository);
-Answer examine_job(Job& job);  // whether this member can use the repository; changes nothing
-Answer mark_job(Job& job);     // puts, finds or removes a file that shows whether all members see the same folder
-Answer create_job(Job& job);   // the stanza
-Answer settle_job(Job& job);   // this member keeps plan and keys, and archives by them
+Answer examine_job(Job& job);    // whether this member can use the repository; changes nothing
+Answer uri_style_job(Job& job);  // detects it for an S3 repository
+Answer mark_job(Job& job);       // puts, finds or removes a file that shows whether all members see the same folder
+Answer create_job(Job& job);     // the stanza
+Answer settle_job(Job& job);     // this member keeps plan and keys, and archives by them
 
 // job_backup.cpp
 Answer backup_job(Job& job);  // of the leader
 Answer serve_job(Job& job);   // lets the leader read this member for a backup; runs for weeks
-Answer flush_job(Job& job);   // of the leader: the archive has everything until now, and the drill's `word`
 Answer survey_job(Job& job);  // the figures of `status`
 
+// job_archive.cpp
+// Of the leader: the repository has all WAL until now. The result's `xid` is a transaction that committed in it.
+Answer flush_job(Job& job);
+Answer undo_overrides_job(Job& job);  // resets archive settings of ALTER SYSTEM, and archives again what they diverted
+void wait_for_archive_command(Job& job, const std::string& stanza);  // until the server uses it, at most 10 s
+// Of the leader: the catalog, after history files that it lacked were archived. If PostgreSQL considers a segment
+// archived that the repository does not have, the last span reports it as missing.
+Result<Catalog> verify_archive(Job& job, const Repository& repository);
+
 // job_drill.cpp
+// Only for the command line of an earlier release, which sends a `word` and has it looked up in this relation.
 inline constexpr const char* kDrillTable = "public.pgdba_backup_drill";
 Answer drill_job(Job& job);
 Answer drilled_job(Job& job);  // notes how it ended

@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <thread>
 
 #include "backup/job.h"
 #include "base/text.h"
@@ -17,7 +16,6 @@ using Arguments = std::vector<std::string>;
 
 constexpr Duration kFullEach =
     7 * 24h - 1h;  // in between only what has changed; the hour keeps a nightly one on its weekday
-constexpr Duration kArchiving = 60s;
 constexpr Duration kServing = 90 * 24h;  // the agent starts it again, with a new certificate
 constexpr int kServerPort = 8432;        // pgBackRest's own
 constexpr const char* kClientName = "pgdba-backup";
@@ -86,49 +84,75 @@ Result<Arguments> replica_options(Job& job, const Repository& repository, const 
   return out;
 }
 
-// The member that was read.
-Result<std::string> copy_database(Job& job, const Repository& repository, bool full) {
-  const auto copy = [&](Arguments arguments) {
-    const Arguments leader = server_options(job, 1, job.layout.data_dir, job.socket());
-    arguments.insert(arguments.end(), leader.begin(), leader.end());
-    // A clone's mark would make the backup look like a clone to the agent of whoever restores it by hand.
-    arguments.insert(arguments.end(), {full ? "--type=full" : "--type=incr", "--exclude=pgdba.novote",
-                                       "--log-level-console=detail", "backup"});
-    return pgbackrest(job.runner, repository, arguments, kLongWork, say_percent(say, "copied"));
-  };
+// The last backup of one run, and the first damaged one.
+struct BackupRun {
+  Catalog catalog;
+  std::string source;      // the member that was read; empty until a backup is complete
+  wire::JsonValue damage;  // {"label", "member"}, or null
+
+  [[nodiscard]] bool newest_damaged() const {
+    return !catalog.stanza.backups.empty() && catalog.stanza.backups.back().damaged;
+  }
+};
+
+Result<void> copy_from(Job& job, const Repository& repository, const std::string& member, Arguments arguments,
+                       BackupRun& run) {
+  const Arguments leader = server_options(job, 1, job.layout.data_dir, job.socket());
+  arguments.insert(arguments.end(), leader.begin(), leader.end());
+  // Compares checksums instead of timestamps, so that a damaged file is copied again if this member's differs.
+  if (run.newest_damaged()) arguments.emplace_back("--delta");
+  // A clone's mark would make the backup look like a clone to the agent of whoever restores it by hand.
+  arguments.insert(arguments.end(),
+                   {"--exclude=pgdba.novote", "--no-expire-auto", "--log-level-console=detail", "backup"});
+  const auto copied = pgbackrest(job.runner, repository, arguments, kLongWork, say_percent(say, "copied"));
+  auto catalog = copied.and_then([&](const std::string&) { return ask_catalog(job.runner, repository); });
+  if (!catalog) return tl::unexpected(catalog.error());
+  run.catalog = std::move(*catalog);
+  run.source = member;
+  if (!run.newest_damaged()) return {};
+  const std::string& label = run.catalog.stanza.backups.back().label;
+  say(fmt::format("{} is damaged: {} has pages with invalid checksums", label, member));
+  if (run.damage.is_null()) run.damage.set("label", label).set("member", member);
+  return {};
+}
+
+// Reads one member after the other until a backup is undamaged. The leader is the last.
+Result<void> copy_database(Job& job, const Repository& repository, bool full, BackupRun& run) {
+  const std::string type = full ? "--type=full" : "--type=incr";
   for (const wire::JsonValue& other : *job.member["others"].as_list()) {
-    const auto options = replica_options(job, repository, other.text("conn_url"));
-    const auto done = options.and_then(copy);
-    if (done) return other.text("name");
+    auto options = replica_options(job, repository, other.text("conn_url"));
+    if (options) options->push_back(type);
+    const auto done = options.and_then(
+        [&](const Arguments& given) { return copy_from(job, repository, other.text("name"), given, run); });
+    if (done && !run.newest_damaged()) return {};
+    if (done) continue;
     say(fmt::format("not from {}: {}", other.text("name"), done.error().text));
-    if (options) break;  // the leader has the last try
+    if (options) break;
   }
-  return copy({}).map([&](const std::string&) { return job.member.text("name"); });
+  return copy_from(job, repository, job.member.text("name"), {type}, run);
 }
 
-// pgBackRest refuses a server that still has the archive_command of before.
-void wait_for_command(Job& job, const std::string& stanza) {
-  for (const BootTime enough = job.runner.loop().after(10s); job.runner.loop().now() < enough;
-       std::this_thread::sleep_for(100ms)) {
-    auto rows = job.ask(job.socket(), "SHOW archive_command", 2s);
-    if (!rows || rows->text(0, "archive_command").value_or("").find(stanza) != std::string_view::npos) return;
-  }
+Result<void> expire_backups(Job& job, const Repository& repository, const Catalog& catalog) {
+  const auto retention = full_backups_to_retain(catalog.stanza.backups, repository.plan.keep);
+  if (!retention) return {};
+  const auto done =
+      pgbackrest(job.runner, repository, {fmt::format("--repo1-retention-full={}", *retention), "expire"}, kLongWork);
+  if (done) return {};
+  return fail(Errc::invalid, "the backup is complete, but older backups could not be expired: " + done.error().text);
 }
 
-// What a lost leader had not archived comes from its agent, or within two minutes from this one (pg/archive_gap.h).
-void wait_for_earlier_timelines(Job& job, const std::string& newest_segment) {
-  const auto repository = job.repository();
-  const std::string timeline = newest_segment.substr(0, 8);
-  if (!repository || timeline == "00000001") return;
-  std::string told;
-  for (const BootTime enough = job.runner.loop().after(150s); job.runner.loop().now() < enough;
-       std::this_thread::sleep_for(2s)) {
-    const auto catalog = ask_catalog(job.runner, *repository);
-    const std::string missing = catalog && !catalog->spans.empty() ? catalog->spans.back().missing : "";
-    if (missing.empty() || missing.starts_with(timeline)) return;
-    if (std::exchange(told, missing) != missing)
-      say(fmt::format("waiting until {} of an earlier leader is archived", missing));
-  }
+std::string damage_file(const Job& job, const std::string& stanza) {
+  return job.work() + "/damage." + stanza;
+}
+
+// The damage that the latest run found, as in BackupRun. Only the member that ran it knows which member was read.
+wire::JsonValue latest_damage(const Job& job, const Stanza& stanza) {
+  if (stanza.backups.empty()) return {};
+  const Backup& newest = stanza.backups.back();
+  const auto noted = local::read_file(damage_file(job, stanza.name)).and_then(wire::parse_json_value);
+  const bool current = noted && noted->text("newest") == newest.label;
+  if (!newest.damaged) return current ? (*noted)["damage"] : wire::JsonValue();
+  return wire::JsonValue().set("label", newest.label).set("member", current ? noted->text("source") : "");
 }
 
 }  // namespace
@@ -141,15 +165,22 @@ Answer backup_job(Job& job) {
   auto before = ask_catalog(job.runner, *repository);
   if (!before) return tl::unexpected(before.error());
   if (auto written = write_passfile(job, *repository); !written) return tl::unexpected(written.error());
-  wait_for_command(job, repository->plan.stanza);
+  wait_for_archive_command(job, repository->plan.stanza);
   const auto recent = [now = job.runner.loop().wall_now()](const Backup& b) {
     return b.type == "full" && now - b.start < kFullEach;
   };
-  const auto source = copy_database(job, *repository,
-                                    job.order.boolean("full") || std::ranges::none_of(before->stanza.backups, recent));
-  if (!source) return tl::unexpected(source.error());
+  const bool full = job.order.boolean("full") || std::ranges::none_of(before->stanza.backups, recent);
+  BackupRun run{std::move(*before), {}, {}};
+  auto done = copy_database(job, *repository, full, run);
+  if (done && !run.damage.is_null()) {
+    wire::JsonValue note;
+    note.set("newest", run.catalog.stanza.backups.back().label).set("source", run.source).set("damage", run.damage);
+    done = local::write_atomic(damage_file(job, repository->plan.stanza), wire::format_json_value(note));
+  }
+  if (done) done = expire_backups(job, *repository, run.catalog);
+  if (!done) return tl::unexpected(done.error());
   return ask_catalog(job.runner, *repository).map([&](const Catalog& after) -> wire::JsonValue {
-    return json_of(after).set("read_from", *source);
+    return json_of(after).set("read_from", run.source).set("damage", run.damage);
   });
 }
 
@@ -170,33 +201,16 @@ Answer serve_job(Job& job) {
   return fail(Errc::unavailable, ended ? "pgbackrest server was ended" : ended.error().text);
 }
 
-Answer flush_job(Job& job) {
-  // A commit behind the moment that is wanted: at it a recovery to a time knows that it has arrived.
-  std::string sql = "SELECT pg_logical_emit_message(true, 'pgdba', 'archived until here')";
-  if (const std::string word = job.order.text("word"); !word.empty())
-    sql = fmt::format("CREATE TABLE IF NOT EXISTS {0} (word text); INSERT INTO {0} VALUES ({1})", kDrillTable,
-                      net::quote_literal(word));
-  auto file = job.ask(job.socket(), sql);
-  if (file) file = job.ask(job.socket(), "SELECT pg_walfile_name(pg_switch_wal()) AS name");
-  if (!file) return fail(Errc::unavailable, file.error().text);
-  const std::string name(file->text(0, "name").value_or(""));
-  const std::string waiting = job.layout.in_data(fmt::format("pg_wal/archive_status/{}.ready", name));
-  for (const BootTime enough = job.runner.loop().after(kArchiving); local::exists(waiting);
-       std::this_thread::sleep_for(20ms)) {
-    if (job.runner.loop().now() >= enough)
-      return fail(Errc::timeout, fmt::format("archiving does not keep up: {} still waits", name));
-  }
-  wait_for_earlier_timelines(job, name);
-  return wire::JsonValue::object();
-}
-
 Answer survey_job(Job& job) {
   auto catalog =
-      job.repository().and_then([&](const Repository& repository) { return ask_catalog(job.runner, repository); });
+      job.repository().and_then([&](const Repository& repository) { return verify_archive(job, repository); });
   if (!catalog) return tl::unexpected(catalog.error());
   wire::JsonValue out;
-  if (!catalog->stanza.backups.empty())
-    out.set("newest_backup", wire::epoch_seconds(catalog->stanza.backups.back().stop));
+  if (!catalog->stanza.backups.empty()) {
+    const Backup& newest = catalog->stanza.backups.back();
+    out.set("newest_backup", wire::epoch_seconds(newest.stop)).set("newest_damaged", newest.damaged);
+  }
+  if (auto damage = latest_damage(job, catalog->stanza); !damage.is_null()) out.set("damage", std::move(damage));
   if (catalog->newest_wal) out.set("newest_wal", wire::epoch_seconds(*catalog->newest_wal));
   out.set("gaps", std::ranges::count_if(catalog->spans, [](const Span& span) { return !span.missing.empty(); }))
       .set("bytes", catalog->stored);

@@ -1,63 +1,147 @@
 // Proves that the newest backup and the WAL behind it come back, in a scratch folder that is removed again.
 #include <fmt/format.h>
 
+#include <algorithm>
+
 #include "backup/job.h"
 #include "backup/private_server.h"
 #include "backup/restore.h"
+#include "base/text.h"
 
 namespace pgdba::backup {
 
 namespace {
 
+constexpr std::string_view kNoSpace = "No space left on device";
+
 tl::unexpected<Error> drill_failed(std::string_view what, const Error& error) {
   return fail(Errc::invalid, fmt::format("{}: {}", what, error.text));
 }
 
-Result<void> check_contents(Job& job, const PrivateServer& server) {
-  std::string options;
-  for (const auto& [name, value] : pg::unlimited_session_settings(static_cast<int>(job.member.integer("postgres"))))
-    options += fmt::format(" -c {}={}", name, value);
-  const auto check = [&](std::vector<std::string> argv) {
-    argv.insert(argv.end(),
-                {"--host=" + server.socket_dir(), "--port=5432", "--username=" + job.login("superuser").user});
-    return job.runner.run(std::move(argv), kLongWork, {{"PGOPTIONS", options}});
-  };
-  if (auto read = check({server.program("pg_dumpall"), "--file=/dev/null", "--no-sync"}); !read)
-    return drill_failed("a table cannot be read", read.error());
-  say("every table reads to its end");
-  if (!local::exists(server.program("pg_amcheck"))) {
-    say("indexes are not checked: this PostgreSQL has no pg_amcheck");
-    return {};
-  }
-  auto whole = check({server.program("pg_amcheck"), "--all", "--install-missing", "--heapallindexed"});
-  if (!whole) return drill_failed("tables or indexes are damaged", whole.error());
-  say("all tables and indexes are whole");
-  return {};
+bool contains_any(std::string_view text, std::initializer_list<std::string_view> phrases) {
+  return std::ranges::any_of(phrases, [&](std::string_view phrase) { return text.find(phrase) != std::string::npos; });
 }
 
-Result<void> look_inside(Job& job, const std::string& data) {
-  PrivateServer server(job.runner, job.member.text("bin_dir"), data, job.layout.in_run("d"),
-                       job.login("superuser").user);
-  if (auto started = server.start(kLongWork); !started) return drill_failed("it does not start", started.error());
-  say("it starts and has replayed the archived WAL");
-  if (const std::string word = job.order.text("word"); !word.empty()) {
-    const auto rows =
-        server.ask(fmt::format("SELECT word FROM {} WHERE word = {}", kDrillTable, net::quote_literal(word)));
-    if (!rows || rows->empty())
-      return fail(Errc::invalid, "the row that was archived a moment ago is not in it: WAL is missing or broken");
-    say("the row that was archived a moment ago is in it");
-  }
-  if (auto whole = check_contents(job, server); !whole) return whole;
-  const auto checksums = server.ask("SHOW data_checksums");
-  if (auto stopped = server.stop(); !stopped) return drill_failed("it does not stop cleanly", stopped.error());
-  if (checksums && checksums->text(0, "data_checksums") == "off") {
-    say("pages are not checked: this database has no checksums");
+// Class XX is corruption or an internal error. A missing or short data file has a generic SQLSTATE.
+bool log_shows_damage(std::string_view log) {
+  return contains_any(log, {" XX000 ERROR:", " XX001 ERROR:", " XX002 ERROR:", " XX000 FATAL:", " XX001 FATAL:",
+                            " XX002 FATAL:", "could not access status of transaction", "could not read block",
+                            "58P01 ERROR:  could not open file \"base/", "58P01 ERROR:  could not open file \"global/",
+                            "58P01 ERROR:  could not open file \"pg_tblspc/", "was terminated by signal 11"});
+}
+
+// Runs the checks of a restored server. A check that could not run is neither damage nor a pass.
+class ContentChecks {
+ public:
+  ContentChecks(Job& job, PrivateServer& server) : job_(job), server_(server) {}
+
+  // These fail only if they find damage.
+  Result<void> read_tables() {
+    const auto read = run_client({server_.program("pg_dumpall"), "--file=/dev/null", "--no-sync"});
+    if (!read && log_shows_damage(server_.server_log())) return drill_failed("a table cannot be read", read.error());
+    note(read, "every table reads to its end", "read all tables");
     return {};
   }
-  auto pages = job.runner.run({server.program("pg_checksums"), "--check", "--pgdata=" + data}, kLongWork);
-  if (!pages) return drill_failed("pages are damaged", pages.error());
-  say("the checksums of all pages are right");
-  return {};
+
+  Result<void> check_indexes() {
+    if (!local::exists(server_.program("pg_amcheck"))) {
+      say("indexes are not checked: this PostgreSQL has no pg_amcheck");
+      return {};
+    }
+    const auto whole = run_client({server_.program("pg_amcheck"), "--all", "--install-missing", "--heapallindexed"});
+    // Damage in a table is a result row, which pg_amcheck prints with its block number.
+    if (!whole && (log_shows_damage(server_.server_log()) || contains_any(output_, {"\", block "})))
+      return drill_failed("tables or indexes are damaged", whole.error());
+    note(whole, "all tables and indexes are whole", "check tables and indexes");
+    return {};
+  }
+
+  // Stops the server.
+  Result<void> check_pages(const std::string& data) {
+    const auto checksums = server_.ask("SHOW data_checksums");
+    if (auto stopped = server_.stop(); !stopped) {
+      note(tl::unexpected(stopped.error()), "", "stop the server to verify page checksums");
+      return {};
+    }
+    if (checksums && checksums->text(0, "data_checksums") == "off") {
+      say("pages are not checked: this database has no checksums");
+      return {};
+    }
+    const auto pages = job_.runner.run({server_.program("pg_checksums"), "--check", "--pgdata=" + data}, kLongWork);
+    if (!pages && contains_any(pages.error().text, {"checksum verification failed", "could not read block"}))
+      return drill_failed("pages are damaged", pages.error());
+    note(pages, "the checksums of all pages are right", "verify page checksums");
+    return {};
+  }
+
+  [[nodiscard]] Result<void> all_ran() const {
+    if (not_run_.empty()) return {};
+    return fail(Errc::denied, "the backup was restored, but the test is incomplete: " + join(not_run_, "; "));
+  }
+
+ private:
+  Result<std::string> run_client(std::vector<std::string> argv) {
+    argv.insert(argv.end(),
+                {"--host=" + server_.socket_dir(), "--port=5432", "--username=" + job_.login("superuser").user});
+    // The users' event triggers must not fire for, or reject, CREATE EXTENSION amcheck.
+    return job_.runner.run(std::move(argv), kLongWork, {{"PGOPTIONS", "-c session_replication_role=replica"}},
+                           [this](const std::string& output) { output_ = output; });
+  }
+
+  void note(const Result<std::string>& result, const std::string& passed, std::string_view task) {
+    if (!result) not_run_.push_back(fmt::format("could not {}: {}", task, result.error().text));
+    say(result ? passed : not_run_.back());
+  }
+
+  Job& job_;
+  PrivateServer& server_;
+  std::string output_;  // of the last client
+  std::vector<std::string> not_run_;
+};
+
+// Returns whether the order names a commit to look for.
+Result<bool> find_latest_commit(const Job& job, PrivateServer& server) {
+  std::string sql;
+  if (const auto xid = job.order["xid"].as_integer()) {
+    sql = fmt::format(
+        "SELECT 1 WHERE CASE WHEN {0} < txid_snapshot_xmax(txid_current_snapshot()) THEN txid_status({0}) = "
+        "'committed' END",
+        *xid);
+  } else if (const std::string word = job.order.text("word"); !word.empty()) {
+    sql = fmt::format("SELECT word FROM {} WHERE word = {}", kDrillTable, net::quote_literal(word));
+  } else {
+    return false;
+  }
+  const auto rows = server.ask(sql);
+  if (!rows && !contains_any(rows.error().text, {"SQLSTATE 42P01"}))
+    return fail(Errc::denied, "could not look for the latest commit in the restored data: " + rows.error().text);
+  if (!rows || rows->empty())
+    return fail(Errc::invalid, "the commit that was archived a moment ago is not in it: WAL is missing or broken");
+  say("the commit that was archived a moment ago is in it");
+  return true;
+}
+
+// Returns whether the latest commit was verified.
+Result<bool> look_inside(Job& job, const std::string& data) {
+  PrivateServer server(job.runner, job.member.text("bin_dir"), data, job.layout.in_run("d"),
+                       job.login("superuser").user);
+  if (const auto live = job.ask(job.socket(), "SHOW shared_preload_libraries", 5s))
+    server.also_preload(std::string(live->text(0, 0).value_or("")));
+  if (auto started = server.start(kLongWork); !started) {
+    if (!server.was_launched() || contains_any(started.error().text, {kNoSpace}))
+      return fail(Errc::denied, "could not run the test on this member: " + started.error().text);
+    return drill_failed("it does not start", started.error());
+  }
+  if (!server.preload_error().empty()) say("shared_preload_libraries are not loaded: " + server.preload_error());
+  say("it starts and has replayed the archived WAL");
+  const auto verified = find_latest_commit(job, server);
+  if (!verified) return verified;
+  ContentChecks checks(job, server);
+  auto good = checks.read_tables();
+  if (good) good = checks.check_indexes();
+  if (good) good = checks.check_pages(data);
+  if (good) good = checks.all_ran();
+  return good.map([&] { return *verified; });
 }
 
 }  // namespace
@@ -76,16 +160,26 @@ Answer drill_job(Job& job) {
   const auto grown = static_cast<uint64_t>(today ? today->integer(0, "bytes").value_or(0) : 0);
   if (auto room = job.check_room(std::max(newest.size, grown)); !room) return tl::unexpected(room.error());
   const RestoreOrder order{newest.label, {}, job.scratch.path + "/data"};
-  if (auto done = restore_files(job.runner, *repository, order, say_percent(say, "restored")); !done)
+  if (auto done = restore_files(job.runner, *repository, order, say_percent(say, "restored")); !done) {
+    if (contains_any(done.error().text, {kNoSpace}))
+      return fail(Errc::denied, "could not run the test on this member: " + done.error().text);
     return drill_failed("it cannot be restored", done.error());
+  }
   say(fmt::format("{} is restored on {}", newest.label, job.member.text("name")));
-  if (auto good = look_inside(job, order.data_dir); !good) return tl::unexpected(good.error());
-  return wire::JsonValue().set("label", newest.label).set("bytes", newest.size);
+  const auto verified = look_inside(job, order.data_dir);
+  if (!verified) return tl::unexpected(verified.error());
+  return wire::JsonValue().set("label", newest.label).set("bytes", newest.size).set("commit_verified", *verified);
 }
 
 Answer drilled_job(Job& job) {
-  if (job.member.boolean("leads"))
-    (void)job.ask(job.socket(), fmt::format("DROP TABLE IF EXISTS {}", kDrillTable), 10s);
+  if (job.member.boolean("leads")) {
+    // An earlier release created a table. Even DROP IF EXISTS would fire event triggers, so look first.
+    const auto left = job.ask(
+        job.socket(), fmt::format("SELECT relkind FROM pg_class WHERE oid = to_regclass('{}')", kDrillTable), 10s);
+    if (left && !left->empty())
+      (void)job.ask(job.socket(),
+                    fmt::format("DROP {} {}", left->text(0, "relkind") == "v" ? "VIEW" : "TABLE", kDrillTable), 10s);
+  }
   if (job.order["ok"].is_null()) return wire::JsonValue::object();
   wire::JsonValue result;
   result.set("at", wire::epoch_seconds(job.runner.loop().wall_now())).set("ok", job.order.boolean("ok"));

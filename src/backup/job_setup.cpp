@@ -70,7 +70,10 @@ Result<Keys> find_keys(Job& job, const std::string& name) {
 Result<void> keep_repository(const Repository& repository) {
   if (!is_word(repository.plan.keys)) return fail(Errc::denied, "the plan names no keys");
   const auto kept = read_repository(repository.work);
-  if (kept && kept->plan == repository.plan && local::exists(repository.settings_file())) return {};
+  // Another version of pgdba may have written other settings for the same plan.
+  const std::string settings = local::read_file(repository.settings_file()).value_or("");
+  if (kept && kept->plan == repository.plan && !settings.empty() && settings == settings_text(repository).value_or(""))
+    return {};
   auto done = write_settings(repository);
   if (done)
     done = local::write_atomic(keys_file(repository.work, repository.plan.keys),
@@ -97,6 +100,14 @@ Answer examine_job(Job& job) {
   if (good && (plan.in_s3() || !local::list_folder(plan.repo).empty())) good = check_not_wal_g(job.runner, *repository);
   if (good && !plan.in_s3()) good = check_folder(job, plan.repo);
   return answer_of(good);
+}
+
+Answer uri_style_job(Job& job) {
+  auto repository = job.repository();
+  if (!repository) return tl::unexpected(repository.error());
+  repository->work = job.scratch.path;
+  if (auto detected = detect_uri_style(job.runner, *repository); !detected) return tl::unexpected(detected.error());
+  return wire::JsonValue().set("uri_style", repository->plan.uri_style);
 }
 
 Answer mark_job(Job& job) {

@@ -2,13 +2,16 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <csignal>
 
+#include "backup/backup_settings.h"
 #include "base/text.h"
 #include "local/files.h"
 #include "pg/conninfo.h"
 #include "pg/install.h"
 #include "pg/layout.h"
+#include "pg/own_files.h"
 
 namespace pgdba::backup {
 
@@ -16,11 +19,13 @@ namespace {
 
 constexpr uint16_t kPort = 5432;  // only a part of its socket's name
 
-net::PgTarget private_target(const std::string& socket_dir, const std::string& user, int major) {
+net::PgTarget private_target(const std::string& socket_dir, const std::string& user, const std::string& database,
+                             int major) {
   net::PgTarget target;
   target.host = socket_dir;
   target.port = kPort;
   target.user = user;
+  target.dbname = database;
   target.settings = pg::unlimited_session_settings(major);
   target.application_name = "pgdba_backup";
   target.sslmode = "disable";
@@ -64,7 +69,7 @@ std::vector<std::string> PrivateServer::command(const Settings& more) const {
   std::vector<std::string> out = {program("postgres"), "-D", data_dir_};
   // On the command line they win over what came with the data.
   Settings settings = {
-      {"config_file", "/dev/null"},
+      {"config_file", socket_dir_ + "/conf"},
       {"data_directory", data_dir_},
       {"hba_file", socket_dir_ + "/hba"},
       {"ident_file", socket_dir_ + "/ident"},
@@ -73,7 +78,6 @@ std::vector<std::string> PrivateServer::command(const Settings& more) const {
       {"unix_socket_directories", socket_dir_},
       {"port", std::to_string(kPort)},
       {"hot_standby", "off"},  // nobody reads before its end, and so its settings may be smaller than its primary's
-      {"max_prepared_transactions", "1000"},
       {"archive_mode", "off"},
       {"recovery_target_action", "promote"},
       {"primary_conninfo", ""},
@@ -82,6 +86,7 @@ std::vector<std::string> PrivateServer::command(const Settings& more) const {
       {"ssl", "off"},
       {"logging_collector", "off"},
       {"log_destination", "stderr"},
+      {"log_line_prefix", "%m [%p] %e "},
       {"log_statement", "none"},
       {"log_min_messages", "warning"},
       {"lc_messages", "C"},
@@ -102,9 +107,32 @@ Result<void> PrivateServer::launch(const Settings& more) {
   if (auto made = local::make_private_folder(socket_dir_); !made) return made;
   if (auto written = local::write_atomic(socket_dir_ + "/hba", "local all all trust\n"); !written) return written;
   if (auto written = local::write_atomic(socket_dir_ + "/ident", ""); !written) return written;
+  const auto control = runner_.run({program("pg_controldata"), data_dir_}, kQuestion, {{"LANGUAGE", ""}});
+  if (!control) return tl::unexpected(control.error());
+  const pg::Layout layout = pg::Layout::beside(data_dir_);
+  const std::string configuration =
+      pg::with_includes(layout.postgresql_conf()).value_or(local::read_file(layout.postgresql_conf()).value_or(""));
+  const Preloaded preloaded =
+      preloaded_libraries(configuration + "\n" + local::read_file(layout.auto_conf()).value_or(""), more_libraries_);
+  if (auto written = local::write_atomic(socket_dir_ + "/conf", preloaded.settings); !written) return written;
+  Settings settings = control_file_settings(*control);
+  settings.insert(settings.end(), more.begin(), more.end());
+  // A hot standby needs as many worker slots as its primary had, so the libraries' workers could not be kept out.
+  const bool hot_standby = std::ranges::count(more, Settings::value_type("hot_standby", "on")) > 0;
+  if (preloaded.libraries.empty() || hot_standby) return spawn(settings);
+  Settings with_libraries = settings;
+  with_libraries.insert(with_libraries.end(),
+                        {{"shared_preload_libraries", preloaded.libraries}, {"max_worker_processes", "0"}});
+  const auto spawned = spawn(with_libraries);
+  if (spawned || spawned.error().code == Errc::timeout) return spawned;
+  preload_error_ = spawned.error().text;
+  return spawn(settings);
+}
+
+Result<void> PrivateServer::spawn(const Settings& settings) {
   net::forget_libpq_environment();
   net::ProcessSpec spec;
-  spec.argv = command(more);
+  spec.argv = command(settings);
   spec.cwd = data_dir_;
   spec.capture_bytes = 4 * 1024 * 1024;
   spec.parent_death_signal = SIGQUIT;  // an immediate shutdown: the directory is thrown away or recovered again
@@ -120,6 +148,18 @@ Result<void> PrivateServer::launch(const Settings& more) {
     if (!started) return tl::unexpected(std::move(started.error()).context(program("postgres")));
     process_ = std::move(*started);
   }
+  // The postmaster loads its libraries and allocates shared memory before it creates the socket.
+  net::Loop& loop = runner_.loop();
+  const std::string socket = fmt::format("{}/.s.PGSQL.{}", socket_dir_, kPort);
+  for (const BootTime deadline = loop.after(kQuestion); !local::exists(socket);) {
+    if (net::run_blocking(loop, wait_for(*process_, loop.after(10ms)), loop.after(2s))) {
+      // A short recovery may have ended, and removed the socket, between two polls.
+      if (process_->output().find("listening on Unix socket") != std::string::npos) break;
+      return fail(Errc::invalid, "could not start PostgreSQL: " + fatal_lines(process_->output()));
+    }
+    if (loop.now() >= deadline) return fail(Errc::timeout, "PostgreSQL did not create its socket in time");
+  }
+  launched_ = true;
   return {};
 }
 
@@ -156,6 +196,10 @@ Result<void> PrivateServer::wait_ready(BootTime deadline) {
                               problem_in(process_->output().substr(unread, 600))));
     }
     if (rows) return {};
+    if (rows.error().text.find("database \"postgres\" does not exist") != std::string::npos) {
+      database_ = "template1";
+      continue;
+    }
     // A role or database that the backup lacks will not come.
     if (rows.error().text.find("\" does not exist") != std::string::npos) return tl::unexpected(rows.error());
     auto ended =
@@ -168,7 +212,7 @@ Result<void> PrivateServer::wait_ready(BootTime deadline) {
 }
 
 Result<net::Rows> PrivateServer::ask(const std::string& sql, Duration patience) {
-  return runner_.ask(private_target(socket_dir_, superuser_, pg::data_dir_major(data_dir_)), sql, patience);
+  return runner_.ask(private_target(socket_dir_, superuser_, database_, pg::data_dir_major(data_dir_)), sql, patience);
 }
 
 Result<void> PrivateServer::stop() {

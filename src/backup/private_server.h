@@ -1,6 +1,9 @@
 // PostgreSQL on a restored data directory, for us alone: it finishes the recovery, answers questions, and is gone with
 // this object. It listens on no address, its socket lies in a private folder, and it archives nothing. It syncs nothing
 // either: who keeps the data does that once, at the end.
+//
+// It runs with the settings in the backup's pg_control, and preloads the backup's libraries without starting their
+// background workers, which could act on the outside world. If it cannot start with the libraries, it starts without.
 #pragma once
 
 #include <memory>
@@ -25,6 +28,9 @@ class PrivateServer {
   PrivateServer(const PrivateServer&) = delete;
   PrivateServer& operator=(const PrivateServer&) = delete;
 
+  // Before start(): libraries that the cluster may have added since the backup.
+  void also_preload(std::string libraries) { more_libraries_ = std::move(libraries); }
+
   // Until it has recovered to its target and takes connections; invalid with what PostgreSQL said if it does not get
   // there.
   Result<void> start(Duration patience);
@@ -37,16 +43,26 @@ class PrivateServer {
 
   // What the recovery said was the last transaction that it replayed; nullopt: there was none.
   [[nodiscard]] std::optional<WallTime> last_transaction() const;
+  // Why the libraries were left out; empty if they were not.
+  [[nodiscard]] const std::string& preload_error() const { return preload_error_; }
+  // False after a failed start(): PostgreSQL rejected its settings or lacked resources, and did not read the data.
+  [[nodiscard]] bool was_launched() const { return launched_; }
+  // The end of the server's log. The SQLSTATE precedes the severity: "XX001 ERROR:  invalid page".
+  [[nodiscard]] std::string server_log() const { return process_ ? process_->output() : std::string(); }
   [[nodiscard]] const std::string& socket_dir() const { return socket_dir_; }
   [[nodiscard]] std::string program(const std::string& name) const { return bin_dir_ + "/" + name; }
 
  private:
   [[nodiscard]] std::vector<std::string> command(const Settings& more) const;
   Result<void> launch(const Settings& more);
+  Result<void> spawn(const Settings& settings);  // returns when the postmaster has created its socket
   Result<void> wait_ready(BootTime deadline);
 
   Runner& runner_;
   std::string bin_dir_, data_dir_, socket_dir_, superuser_;
+  std::string more_libraries_, preload_error_;
+  std::string database_ = "postgres";
+  bool launched_ = false;
   std::unique_ptr<net::Process> process_;
 };
 

@@ -1,9 +1,9 @@
 #include "backup/repository.h"
 
+#include <arpa/inet.h>
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <filesystem>
 #include <random>
 
 #include "local/files.h"
@@ -15,30 +15,45 @@ namespace {
 using Options = std::vector<std::pair<std::string_view, std::string>>;
 
 constexpr size_t kWordLength = 8;
-constexpr uint64_t kMostWaiting = uint64_t{4} << 30;
+
+std::string s3_endpoint(const wire::BackupPlan& plan) {
+  if (!plan.endpoint.empty()) return plan.endpoint;
+  return fmt::format("s3.{}.amazonaws.com{}", plan.region, plan.region.starts_with("cn-") ? ".cn" : "");
+}
+
+std::string s3_uri_style(const wire::BackupPlan& plan, const std::string& bucket) {
+  if (!plan.uri_style.empty()) return plan.uri_style;
+  // Amazon's wildcard certificate does not cover a bucket name with dots.
+  return plan.endpoint.empty() && bucket.find('.') == std::string::npos ? "host" : "path";
+}
+
+// BUCKET.ENDPOINT is no host name for these.
+bool is_address_endpoint(const std::string& endpoint) {
+  const std::string host = endpoint.substr(0, endpoint.find(':'));
+  in_addr address{};
+  return endpoint.starts_with('[') || host == "localhost" || ::inet_pton(AF_INET, host.c_str(), &address) == 1;
+}
 
 Options place_of(const Repository& repository) {
   const wire::BackupPlan& plan = repository.plan;
   if (!plan.in_s3()) return {{"repo1-path", plan.repo}};
   const std::string rest = plan.repo.substr(plan.repo.find("//") + 2);
   const size_t slash = rest.find('/');
-  Options out = {
-      {"repo1-type", "s3"},
-      {"repo1-s3-bucket", rest.substr(0, slash)},
-      {"repo1-path", slash == std::string::npos ? "/" : rest.substr(slash)},
-      {"repo1-s3-region", plan.region},
-      {"repo1-s3-endpoint", plan.endpoint.empty() ? fmt::format("s3.{}.amazonaws.com", plan.region) : plan.endpoint},
-      // Other stores seldom have a host name for each bucket.
-      {"repo1-s3-uri-style", plan.endpoint.empty() ? "host" : "path"},
-      {"repo1-s3-key", repository.keys.s3_key.reveal()},
-      {"repo1-s3-key-secret", repository.keys.s3_secret.reveal()}};
+  const std::string bucket = rest.substr(0, slash);
+  Options out = {{"repo1-type", "s3"},
+                 {"repo1-s3-bucket", bucket},
+                 {"repo1-path", slash == std::string::npos ? "/" : rest.substr(slash)},
+                 {"repo1-s3-region", plan.region},
+                 {"repo1-s3-endpoint", s3_endpoint(plan)},
+                 {"repo1-s3-uri-style", s3_uri_style(plan, bucket)}};
+  if (plan.instance_role) {
+    out.emplace_back("repo1-s3-key-type", "auto");
+  } else {
+    out.emplace_back("repo1-s3-key", repository.keys.s3_key.reveal());
+    out.emplace_back("repo1-s3-key-secret", repository.keys.s3_secret.reveal());
+  }
   if (!repository.keys.store_ca.empty()) out.emplace_back("repo1-storage-ca-file", repository.work + "/store.crt");
   return out;
-}
-
-std::string command_begin(const std::string& stanza) {
-  return fmt::format(R"(pgbackrest --config="$PWD.pgdba/backup/pgbackrest.conf" --stanza={} --pg1-path="$PWD")",
-                     stanza);
 }
 
 }  // namespace
@@ -66,11 +81,10 @@ Result<Repository> read_repository(const std::string& work) {
   return Repository{*plan, keys_of(*keys), work};
 }
 
-Result<std::string> settings_text(const Repository& repository, uint64_t disk_bytes) {
+// There is no archive-push-queue-max, with which pgBackRest would also discard history files. The agent limits the
+// queue (pg/archive_queue.h).
+Result<std::string> settings_text(const Repository& repository) {
   const wire::BackupPlan& plan = repository.plan;
-  // Beyond this much WAL that cannot be archived pgBackRest gives it up: a gap in the archive instead of a full disk.
-  const uint64_t most_waiting =
-      plan.most_waiting > 0 ? static_cast<uint64_t>(plan.most_waiting) : std::min(kMostWaiting, disk_bytes / 10);
   Options options = place_of(repository);
   if (!repository.keys.cipher.empty()) {
     options.insert(options.end(),
@@ -81,7 +95,6 @@ Result<std::string> settings_text(const Repository& repository, uint64_t disk_by
                                  {"compress-type", "zst"},
                                  {"start-fast", "y"},
                                  {"process-max", "2"},
-                                 {"archive-push-queue-max", std::to_string(most_waiting)},
                                  {"io-timeout", "10"},  // a standby that is behind waits for the answer
                                  {"lock-path", repository.work + "/lock"},
                                  {"log-path", repository.work + "/log"},
@@ -99,8 +112,7 @@ Result<std::string> settings_text(const Repository& repository, uint64_t disk_by
 
 Result<void> write_settings(const Repository& repository) {
   if (auto made = local::make_private_folder(repository.work); !made) return made;
-  std::error_code unknown;  // then the capacity is the largest number
-  auto text = settings_text(repository, std::filesystem::space(repository.work, unknown).capacity);
+  auto text = settings_text(repository);
   if (!text) return tl::unexpected(text.error());
   if (!repository.keys.store_ca.empty()) {
     if (auto written = local::write_atomic(repository.work + "/store.crt", repository.keys.store_ca); !written)
@@ -109,21 +121,30 @@ Result<void> write_settings(const Repository& repository) {
   return local::write_atomic(repository.settings_file(), *text);
 }
 
-std::string archive_command(const std::string& stanza) {
-  // pgBackRest cannot measure a queue outside of the data directory, where an agent keeps a former primary's WAL
-  // (pg/archive.h).
-  return command_begin(stanza) + R"( $(case "%p" in /*) echo --reset-archive-push-queue-max;; esac) archive-push "%p")";
+Result<void> detect_uri_style(Runner& runner, Repository& repository) {
+  wire::BackupPlan& plan = repository.plan;
+  if (!plan.in_s3() || !plan.uri_style.empty() || plan.endpoint.empty() || is_address_endpoint(plan.endpoint))
+    return {};
+  std::string errors;
+  for (const char* style : {"path", "host"}) {
+    Repository trial = repository;
+    trial.plan.uri_style = style;
+    trial.plan.stanza.clear();
+    const auto listed = write_settings(trial).and_then([&] { return ask_pgbackrest(runner, trial, {"repo-ls"}); });
+    if (listed) {
+      plan.uri_style = style;
+      return {};
+    }
+    errors += fmt::format("; with --uri-style {}: {}", style, listed.error().text);
+  }
+  return fail(Errc::unavailable, fmt::format("could not list {} at {}{}", plan.repo, plan.endpoint, errors));
 }
 
 std::string restore_command(const std::string& stanza) {
   // PostgreSQL ends when this command is not found, so each failure becomes "the archive does not have it".
   return fmt::format(
       R"(case "%p" in pg_wal/*) test -e "$PWD.pgdba/backup/behind";; esac && {} archive-get %f "%p" || exit 1)",
-      command_begin(stanza));
-}
-
-bool is_our_command(std::string_view command) {
-  return command.find("/backup/pgbackrest.conf\" --stanza=") != std::string_view::npos;
+      wire::pgbackrest_command(stanza));
 }
 
 std::string random_word() {

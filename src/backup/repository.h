@@ -9,6 +9,7 @@
 #include "backup/runner.h"
 #include "base/error.h"
 #include "base/secret.h"
+#include "wire/archive_settings.h"
 #include "wire/backup_plan.h"
 
 namespace pgdba::backup {
@@ -44,15 +45,17 @@ inline std::string plan_file(const std::string& work) {
 Result<Repository> read_repository(const std::string& work);
 
 // invalid: a value cannot stand in that file.
-Result<std::string> settings_text(const Repository& repository, uint64_t disk_bytes);
+Result<std::string> settings_text(const Repository& repository);
 Result<void> write_settings(const Repository& repository);
+// For a store with an endpoint and no URI style yet: sets the style with which the bucket can be listed.
+Result<void> detect_uri_style(Runner& runner, Repository& repository);
 
 // They hold on every member: PostgreSQL and the agents call them in the data directory.
-std::string archive_command(const std::string& stanza);
+using wire::archive_command;
 // PostgreSQL asks the archive before each new upstream and waits for the answer, so a silent repository would hold up
 // failovers. It gets an answer only while its agent says that it is behind (agent/backups.h).
 std::string restore_command(const std::string& stanza);
-bool is_our_command(std::string_view command);
+using wire::is_our_command;
 
 // "shop-a1b2c3d4", another one each time; and back.
 std::string new_stanza(const std::string& cluster);

@@ -8,6 +8,7 @@
 #include "backup/restore.h"
 #include "base/text.h"
 #include "net/process.h"
+#include "pg/conninfo.h"
 
 namespace pgdba::backup {
 
@@ -29,6 +30,7 @@ Task<Result<Ran>> run_to_end(net::Loop& loop, net::ProcessSpec& spec, const Runn
       Ran out;
       out.status = *ended;
       out.output = (*process)->output();
+      if (progress && !ended->success()) progress(out.output);
       co_return out;
     }
     if (ended.error().code != Errc::timeout) co_return tl::unexpected(ended.error());
@@ -54,8 +56,16 @@ Result<std::string> Runner::run(std::vector<std::string> argv, Duration patience
   const std::string name = argv.front().substr(argv.front().rfind('/') + 1);
   net::ProcessSpec spec;
   spec.argv = std::move(argv);
-  spec.env = {{"LC_ALL", "C.UTF-8"}, {"PGPASSWORD", ""}, {"PGOPTIONS", ""}, {"PGSERVICE", ""}};
-  for (auto& variable : environment) spec.env.push_back(std::move(variable));
+  spec.env = {{"LC_ALL", "C.UTF-8"}, {"PGPASSWORD", ""}, {"PGSERVICE", ""}};
+  std::string options = pg::unlimited_session_options(postgres_major_);
+  for (auto& variable : environment) {
+    if (variable.first == "PGOPTIONS") {
+      options += " " + variable.second;
+    } else {
+      spec.env.push_back(std::move(variable));
+    }
+  }
+  spec.env.emplace_back("PGOPTIONS", std::move(options));
   spec.cwd = "/";
   spec.capture_bytes = size_t{256} << 20;  // the list of two million WAL files
   spec.parent_death_signal = SIGTERM;
@@ -75,6 +85,8 @@ Result<std::string> Runner::run(std::vector<std::string> argv, Duration patience
 }
 
 Result<net::Rows> Runner::ask(net::PgTarget server, std::string sql, Duration patience) {
+  auto unlimited = pg::unlimited_session_settings(postgres_major_);
+  server.settings.insert(server.settings.begin(), unlimited.begin(), unlimited.end());
   const BootTime deadline = loop_.after(patience);
   return net::run_blocking(loop_, ask_once(loop_, std::move(server), std::move(sql), deadline), deadline + 100ms);
 }

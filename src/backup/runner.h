@@ -21,12 +21,16 @@ class Runner {
   Runner(net::Loop& loop, local::Identity identity) : loop_(loop), identity_(std::move(identity)) {}
 
   // Everything that it printed; invalid with what it said if it failed. `progress` gets the output so far, twice a
-  // second.
+  // second and after a failure. A PGOPTIONS in `environment` is appended to the default one.
   using Progress = std::function<void(const std::string&)>;
   Result<std::string> run(std::vector<std::string> argv, Duration patience,
                           std::vector<std::pair<std::string, std::string>> environment = {},
                           const Progress& progress = {});
   Result<net::Rows> ask(net::PgTarget server, std::string sql, Duration patience = 30s);  // on a connection of its own
+
+  // Programs and sessions ignore the limits that are set for the server, a role or a database. Some of these settings
+  // exist only in newer versions, so they are overridden only after this call.
+  void set_postgres_major(int major) { postgres_major_ = major; }
 
   [[nodiscard]] net::Loop& loop() const { return loop_; }
   [[nodiscard]] const local::Identity& identity() const { return identity_; }
@@ -34,6 +38,7 @@ class Runner {
  private:
   net::Loop& loop_;
   local::Identity identity_;
+  int postgres_major_ = 0;
 };
 
 // What a failed pgbackrest means to a person: its errors and hints without their numbers, else the end of the output.

@@ -12,6 +12,8 @@ struct RepositoryOptions {
   std::string repo;  // a folder or s3://bucket/prefix; empty: the cluster's own
   std::string endpoint, region, store_ca;
   std::string stanza;
+  std::string uri_style;    // "host", "path" or "auto"
+  std::string credentials;  // "keys" or "instance-role"
 };
 
 struct BackupOptions {

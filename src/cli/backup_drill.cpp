@@ -1,7 +1,7 @@
 // `pgdba backup drill`: a member restores the newest backup and checks all of it (backup/job_drill.cpp).
 //
-// A row is written on the leader and archived first, and looked for in what was restored: so it is not only some old
-// state that starts.
+// The leader first commits and archives a transaction that changes no data. The restored server must know that commit,
+// which proves that all WAL was replayed.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -13,13 +13,13 @@ namespace pgdba::cli {
 namespace {
 
 // On a replica, which has less to do; on the next member if one is lost.
-Outcome<wire::JsonValue> drill_somewhere(const BackupSite& site, const std::string& word) {
+Outcome<wire::JsonValue> drill_somewhere(const BackupSite& site, const wire::JsonValue& xid) {
   Sight sight = site.action->look_again(2s);
   std::ranges::stable_partition(sight.members, [&](const MemberSight& member) { return sight.leader != member.name; });
   Outcome<wire::JsonValue> done = give_up(Exit::unreachable, "no member answers", site.action->status_command());
   for (const MemberSight& member : sight.members) {
     if (!member.status) continue;
-    done = site.run(member, job("drill").set("word", word));
+    done = site.run(member, job("drill").set("xid", xid));
     if (done || done.error().exit != Exit::unreachable) break;
     site.action->context.terminal.phase(done.error().text);
   }
@@ -32,9 +32,8 @@ Done backup_drill(Context& context, const BackupOptions& options) {
   const auto site = BackupSite::find_enabled(context, options.target);
   if (!site) return tl::unexpected(site.error());
   context.terminal.restart_clock();
-  const std::string word = backup::random_word();
-  auto done = site->run_on_leader(job("flush").set("word", word));
-  if (done) done = drill_somewhere(*site, word);
+  auto done = site->run_on_leader(job("flush"));
+  if (done) done = drill_somewhere(*site, (*done)["xid"]);
   // Every member notes the result, since any may lead next. A drill that did not take place has none.
   wire::JsonValue note = job("drilled");
   if (done || done.error().exit == Exit::failed) note.set("ok", done.has_value());
@@ -44,6 +43,8 @@ Done backup_drill(Context& context, const BackupOptions& options) {
   if (!done && done.error().exit == Exit::failed && done.error().next.empty())
     done.error().next = fmt::format("pgdba backup{} --full   makes one that does not rest on older ones", site->flag());
   if (!done) return tl::unexpected(done.error());
+  if (!done->boolean("commit_verified"))
+    context.terminal.warn("the latest commit was not verified, because a member runs an earlier version of pgdba");
   context.terminal.say(fmt::format("{} restores: {}, checked in {}", done->text("label"),
                                    human_bytes(static_cast<uint64_t>(done->integer("bytes"))),
                                    human_seconds(context.terminal.elapsed_seconds())));

@@ -49,9 +49,14 @@ Outcome<void> make_keys(const BackupOptions& options, Setup& setup) {
 
 Outcome<Setup> plan_setup(Context& context, const BackupOptions& options, const BackupSite& site) {
   std::optional<backup::Repository> known;
-  if (site.plan) known = site.repository().value_or(backup::Repository{*site.plan, {}, {}});
+  if (site.plan) {
+    auto own = site.repository();
+    if (!own) context.terminal.warn("could not read the current keys: " + own.error().text);
+    known = own.value_or(backup::Repository{*site.plan, {}, {}});
+  }
   auto named = name_repository(options.place, &site.action->target, known);
   if (!named) return tl::unexpected(named.error());
+  if (auto detected = site.detect_uri_style(*named); !detected) return tl::unexpected(detected.error());
   Setup out{std::move(*named), !options.place.stanza.empty()};
   if (auto made = make_keys(options, out); !made) return tl::unexpected(made.error());
   wire::BackupPlan& plan = out.repository.plan;
@@ -67,8 +72,9 @@ Outcome<Setup> plan_setup(Context& context, const BackupOptions& options, const 
   const auto waits = [](const MemberSight& member) {
     return member.status && member.status->pending_restart_reason.contains("archive_mode");
   };
-  out.restarts =
-      (mode != "on" && mode != "always" && mode != true) || std::ranges::any_of(site.action->before.members, waits);
+  const bool enforced = site.plan && site.plan->enabled;
+  out.restarts = (!enforced && mode != "on" && mode != "always" && mode != true) ||
+                 std::ranges::any_of(site.action->before.members, waits);
   return out;
 }
 
@@ -87,6 +93,11 @@ Outcome<void> check_setup(const BackupSite& site, const Setup& setup) {
   if (site.plan && site.plan->enabled && (site.plan->repo != plan.repo || site.plan->stanza != plan.stanza))
     return give_up(Exit::refused, fmt::format("backups of {} go to {} already", site.name(), site.plan->repo),
                    "pgdba backup disable" + site.flag());
+  // While backups are enabled, other archive settings have no effect.
+  if (site.plan && site.plan->enabled) return site.run_on_all(job("examine", setup.repository));
+  if (const std::string library = site.config["postgresql"]["parameters"].text("archive_library"); !library.empty())
+    return give_up(Exit::refused, fmt::format("{} already archives with archive_library = {}", site.name(), library),
+                   fmt::format("pgdba cluster config set{} postgresql.parameters.archive_library=null", site.flag()));
   const std::string command = site.config["postgresql"]["parameters"].text("archive_command", kNoArchive);
   const bool by_hand = command.find("pgbackrest") != std::string::npos;
   if (!command.empty() && command != kNoArchive && !backup::is_our_command(command) && !(by_hand && setup.takes_over)) {
@@ -208,7 +219,8 @@ Done backup_disable(Context& context, const BackupOptions& options) {
     return tl::unexpected(sure.error());
   const wire::JsonValue& before = site->config["postgresql"]["parameters"];
   wire::JsonValue parameters = wire::JsonValue::object();
-  if (backup::is_our_command(before.text("archive_command"))) {
+  // With an empty command, PostgreSQL would keep all WAL.
+  if (const std::string command = before.text("archive_command"); command.empty() || backup::is_our_command(command)) {
     parameters.set("archive_command", kNoArchive).set("restore_command", nullptr);
     if (before.integer("archive_timeout") == kArchiveTimeout) parameters.set("archive_timeout", nullptr);
   }

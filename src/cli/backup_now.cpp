@@ -37,8 +37,13 @@ Done backup_now(Context& context, const BackupOptions& options) {
   }
   if (made.damaged)
     return give_up(Exit::partly,
-                   fmt::format("{} has pages with a wrong checksum: the disk of {} is at fault", made.label, source),
+                   fmt::format("{} is damaged: {} has pages with a wrong checksum, and no other member provided a "
+                               "valid backup; older backups were not expired",
+                               made.label, source),
                    "pgdba doctor" + site->flag());
+  if (const wire::JsonValue& damage = (*done)["damage"]; !damage.is_null())
+    terminal.warn(fmt::format("{0} has damaged pages (see backup {1}): pgdba cluster reinit {0}{2}",
+                              damage.text("member"), damage.text("label"), site->flag()));
   return Exit::done;
 }
 

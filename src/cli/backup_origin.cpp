@@ -46,9 +46,9 @@ Outcome<Origin> ask_here(Context& context, Origin origin) {
   const backup::ScratchFolder scratch("/tmp/pgdba-backup-" + backup::random_word());
   origin.repository.work = scratch.path;
   backup::Runner runner(context.loop, origin.identity);
-  auto catalog = backup::write_settings(origin.repository).and_then([&] {
-    return backup::ask_catalog(runner, origin.repository, origin.name);
-  });
+  auto catalog = backup::detect_uri_style(runner, origin.repository)
+                     .and_then([&] { return backup::write_settings(origin.repository); })
+                     .and_then([&] { return backup::ask_catalog(runner, origin.repository, origin.name); });
   if (!catalog)
     return give_up(catalog.error().code == Errc::denied ? Exit::refused : Exit::failed, catalog.error().text);
   origin.catalog = std::move(*catalog);
@@ -64,11 +64,16 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
   Origin out;
   out.target = site.action->target;
   auto own = site.repository();
-  if (!own && place.repo.empty()) return tl::unexpected(own.error());
   const bool plain = place.repo.empty() && place.stanza.empty();
+  // A member can list the backups for a caller that has no access to the keys.
+  const bool keyless = !own && site.plan && plain && !flush;
+  if (keyless) own = backup::Repository{*site.plan, {}, {}};
+  if (!own && place.repo.empty()) return tl::unexpected(own.error());
   auto named = plain ? own : name_repository(place, &*out.target, own ? std::optional(*own) : std::nullopt);
   if (!named) return tl::unexpected(named.error());
   out.repository = std::move(*named);
+  if (auto style = plain ? Outcome<void>() : site.detect_uri_style(out.repository); !style)
+    return tl::unexpected(style.error());
   const bool its_own =
       own && own->plan.repo == out.repository.plan.repo && own->plan.stanza == out.repository.plan.stanza;
   out.grows = its_own && own->plan.enabled && site.action->before.leader_answers;
@@ -78,7 +83,7 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
     out.grows = archived.has_value();
     out.lags = !archived;
   }
-  auto catalog = site.run(site.any_member(), job("catalog", out.repository));
+  auto catalog = site.run(site.any_member(), keyless ? job("catalog") : job("catalog", out.repository));
   if (!catalog) return tl::unexpected(catalog.error());
   out.catalog = backup::catalog_of(*catalog);
   out.repository.plan.stanza = out.catalog.stanza.name;

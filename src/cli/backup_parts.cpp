@@ -3,6 +3,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cstdlib>
+
+#include "backup/key_access.h"
+#include "base/text.h"
+#include "local/files.h"
+#include "local/secrets.h"
 
 namespace pgdba::cli {
 
@@ -29,6 +35,34 @@ Outcome<wire::JsonValue> call_jobs(ClusterAction& action, const MemberSight& mem
     return give_up(Exit::unreachable, fmt::format("{} was lost: {}", member.name, json.error().text),
                    action.status_command());
   return std::move(*json);
+}
+
+// From the password file of a cluster that `pgdba up` manages.
+Secret stored_superuser_password(const Target& target) {
+  if (!target.local) return {};
+  const std::string user = fmt::format(":*:{}:", local::kSuperuser);
+  for (const std::string& line : split(local::read_file(target.local->passfile()).value_or(""), '\n')) {
+    const size_t at = line.find(user);
+    if (at == std::string::npos) continue;
+    std::string password;
+    for (size_t i = at + user.size(); i < line.size(); ++i)
+      password += line[line[i] == '\\' && i + 1 < line.size() ? ++i : i];
+    return Secret(std::move(password));
+  }
+  return {};
+}
+
+// See backup/key_access.h. POSTGRES_PASSWORD is set inside the containers.
+wire::JsonValue key_access_proofs(const Target& target, const std::string& keys_name) {
+  std::vector<Secret> passwords = {stored_superuser_password(target)};
+  for (const char* name : {"PGPASSWORD", "POSTGRES_PASSWORD"}) {
+    if (const char* value = std::getenv(name)) passwords.emplace_back(value);
+  }
+  wire::JsonValue out = wire::JsonValue::list();
+  for (const Secret& password : passwords) {
+    if (!password.empty()) out.add(backup::key_access_proof(password, keys_name));
+  }
+  return out;
 }
 
 }  // namespace
@@ -138,9 +172,19 @@ Outcome<void> BackupSite::patch_config(const wire::JsonValue& patch) const {
 
 Outcome<backup::Repository> BackupSite::repository() const {
   if (!plan) return tl::unexpected(no_backups());
-  return run(any_member(), job("keys")).map([&](const wire::JsonValue& keys) {
+  const wire::JsonValue order = job("keys").set("proofs", key_access_proofs(action->target, plan->keys));
+  return run(any_member(), order).map([&](const wire::JsonValue& keys) {
     return backup::Repository{*plan, backup::keys_of(keys), {}};
   });
+}
+
+Outcome<void> BackupSite::detect_uri_style(backup::Repository& repository) const {
+  if (!repository.plan.in_s3() || !repository.plan.uri_style.empty()) return {};
+  const auto detected = run(any_member(), job("uri_style", repository));
+  if (detected) repository.plan.uri_style = detected->text("uri_style");
+  // A member of an earlier release refuses the job, and supports only the default style.
+  if (detected || detected.error().exit == Exit::refused) return {};
+  return tl::unexpected(detected.error());
 }
 
 wire::JsonValue parameters_patch(wire::JsonValue parameters) {
@@ -148,7 +192,8 @@ wire::JsonValue parameters_patch(wire::JsonValue parameters) {
 }
 
 wire::JsonValue archiving_patch(const wire::BackupPlan& plan, wire::JsonValue parameters) {
-  parameters.set("archive_command", backup::archive_command(plan.stanza))
+  parameters.set("archive_library", nullptr)
+      .set("archive_command", backup::archive_command(plan.stanza))
       .set("restore_command", backup::restore_command(plan.stanza));
   return parameters_patch(std::move(parameters)).set(wire::kBackupKey, json_of(plan));
 }

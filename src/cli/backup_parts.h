@@ -42,7 +42,8 @@ struct BackupSite {
 
   Outcome<void> read_config();
   [[nodiscard]] Outcome<void> patch_config(const wire::JsonValue& patch) const;
-  [[nodiscard]] Outcome<backup::Repository> repository() const;  // with its keys
+  [[nodiscard]] Outcome<backup::Repository> repository() const;                        // with its keys
+  [[nodiscard]] Outcome<void> detect_uri_style(backup::Repository& repository) const;  // unless it has one
 };
 
 wire::JsonValue parameters_patch(wire::JsonValue parameters);

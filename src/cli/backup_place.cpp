@@ -56,6 +56,14 @@ Outcome<void> name_store(const RepositoryOptions& options, const Target* target,
   if (endpoint.ends_with('/')) endpoint.pop_back();
   if (endpoint.find('/') != std::string::npos)
     return give_up(Exit::usage, "--endpoint has to be HOST or HOST:PORT; pgBackRest speaks S3 over TLS only");
+  const std::string style = first_of({options.uri_style, variable(target, "PGDBA_S3_URI_STYLE")});
+  if (!style.empty() && style != "auto" && style != "host" && style != "path")
+    return give_up(Exit::usage, "--uri-style must be auto, host or path");
+  if (!style.empty() || endpoint != out.plan.endpoint) out.plan.uri_style = style == "auto" ? "" : style;
+  const std::string credentials = first_of({options.credentials, variable(target, "PGDBA_S3_CREDENTIALS")});
+  if (!credentials.empty() && credentials != "keys" && credentials != "instance-role")
+    return give_up(Exit::usage, "--credentials must be keys or instance-role");
+  if (!credentials.empty()) out.plan.instance_role = credentials == "instance-role";
   out.plan.endpoint = endpoint;
   out.plan.region = first_of({options.region, variable(target, "PGDBA_S3_REGION"), out.plan.region});
   if (!options.store_ca.empty()) {
@@ -63,13 +71,18 @@ Outcome<void> name_store(const RepositoryOptions& options, const Target* target,
     if (!text) return give_up(Exit::usage, "--store-ca: " + text.error().text);
     out.keys.store_ca = std::move(*text);
   }
+  if (out.plan.instance_role) {
+    out.keys.s3_key = out.keys.s3_secret = {};
+    return {};
+  }
   for (const auto& [key, name, question] : {std::tuple{&out.keys.s3_key, "PGDBA_S3_KEY", "Access key of the store: "},
                                             {&out.keys.s3_secret, "PGDBA_S3_SECRET", "Its secret: "}}) {
     *key = Secret(first_of({variable(target, name), key->reveal()}));
     if (key->empty()) *key = Secret(Terminal::ask(question, true).value_or(""));
     if (key->empty())
       return give_up(Exit::usage, "the store's keys are missing",
-                     "the same command with PGDBA_S3_KEY and PGDBA_S3_SECRET in its environment");
+                     "the same command with PGDBA_S3_KEY and PGDBA_S3_SECRET in its environment, or with "
+                     "--credentials instance-role");
   }
   return {};
 }
@@ -91,8 +104,9 @@ Outcome<backup::Repository> name_repository(const RepositoryOptions& options, co
     return give_up(Exit::usage, "--stanza takes letters, digits, '_', '.' and '-'");
   out.keys.cipher = Secret(first_of({variable(target, "PGDBA_BACKUP_KEY"), out.keys.cipher.reveal()}));
   if (out.plan.in_s3()) return name_store(options, target, out).map([&] { return out; });
-  if (!first_of({options.endpoint, options.region, options.store_ca}).empty())
-    return give_up(Exit::usage, "--endpoint, --region and --store-ca are for --repo s3://bucket/prefix");
+  if (!first_of({options.endpoint, options.region, options.store_ca, options.uri_style, options.credentials}).empty())
+    return give_up(Exit::usage,
+                   "--endpoint, --region, --store-ca, --uri-style and --credentials are for --repo s3://bucket/prefix");
   return out;
 }
 

@@ -33,6 +33,10 @@ void add_place(CLI::App& command, RepositoryOptions& place, const std::string& r
   command.add_option("--region", place.region, "Of the bucket (us-east-1)")->type_name("NAME");
   command.add_option("--store-ca", place.store_ca, "Certificate of a store that the system does not trust")
       ->type_name("FILE");
+  command.add_option("--uri-style", place.uri_style, "Address the bucket as a host name or as a path (auto)")
+      ->type_name("auto|host|path");
+  command.add_option("--credentials", place.credentials, "Source of the S3 credentials (keys)")
+      ->type_name("keys|instance-role");
 }
 
 void add_origin(CLI::App& command, RepositoryOptions& place) {

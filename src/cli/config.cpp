@@ -11,6 +11,7 @@
 #include "conf/patroni_keys.h"
 #include "conf/patroni_yaml.h"
 #include "local/files.h"
+#include "wire/archive_settings.h"
 #include "wire/config_json.h"
 
 namespace pgdba::cli {
@@ -98,6 +99,7 @@ std::vector<std::string> idle_changes(const Sight& cluster, const std::string& b
     if (!reading) return std::vector<std::string>{};
     std::vector<std::string> warnings = conf::effective_parameters({}, reading->config, kNewestPostgres).warnings;
     for (std::string& times : wire::adjusted_times(reading->config.timings, patroni)) warnings.push_back(std::move(times));
+    for (std::string& ignored : wire::archive_setting_warnings(json, reading->config.postgresql.parameters)) warnings.push_back(std::move(ignored));
     return warnings;
   };
   const std::vector<std::string> known = replaced(before);

@@ -9,13 +9,16 @@
 #include "local/secrets.h"
 #include "net/clock.h"
 #include "net/pq.h"
+#include "wire/probe_sql.h"
 
 namespace pgdba::cli {
 
 namespace {
 
 // Null where nobody can write: an error each time would fill that node's log.
-constexpr const char* kWrite = "select case when not pg_is_in_recovery() then pg_logical_emit_message(true, 'pgdba.probe', '') end";
+std::string probe_write() {
+  return wire::probe_transaction("SELECT CASE WHEN NOT pg_is_in_recovery() THEN pg_logical_emit_message(true, 'pgdba', '') END");
+}
 
 bool wrote(const Result<net::Rows>& rows) { return rows && rows->text(0, 0).has_value(); }
 
@@ -31,7 +34,7 @@ Task<Result<void>> connect_and_write(net::Loop& loop, net::PgTarget target, Boot
   net::PgConnection db(loop);
   auto connected = co_await log_in_to(db, std::move(target), deadline);
   if (!connected) co_return connected;
-  auto rows = co_await db.query(kWrite, {}, deadline);
+  auto rows = co_await db.query(probe_write(), {}, deadline);
   if (!rows) co_return tl::unexpected(rows.error());
   if (!wrote(rows)) co_return fail(Errc::unavailable, "the node is a standby");
   co_return Result<void>{};
@@ -81,7 +84,8 @@ struct WriteProbe::Impl {
           continue;
         }
       }
-      auto rows = co_await db.query(kWrite, {}, loop.after(patience));
+      auto rows = co_await db.query(probe_write(), {}, loop.after(patience));
+      if (!rows) db.close();  // it may be in a failed transaction
       if (wrote(rows)) note(loop.now());
       co_await loop.sleep_for(wrote(rows) ? 10ms : 20ms);
     }

@@ -2,7 +2,7 @@
 // or, where none answers, to whichever node takes it, each 10 ms, from a thread of its own.
 // What counts is the longest time between two acknowledged ones.
 //
-// Works where this user has the cluster's password (made by `up`). It writes pg_logical_emit_message: WAL, no table.
+// Works where this user has the cluster's password (made by `up`). It writes only WAL (wire/probe_sql.h).
 #pragma once
 
 #include <memory>

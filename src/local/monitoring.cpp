@@ -18,9 +18,10 @@ std::string prometheus_folder(const ClusterFile& cluster) {
   return cluster.node_folder(kPrometheus);
 }
 
-std::string target_line(uint16_t port, const ClusterFile& cluster, const std::string& member) {
-  return fmt::format("- targets: [\"127.0.0.1:{}\"]\n  labels: {{cluster: \"{}\", member: \"{}\"}}\n", port,
-                     cluster.name, member);
+std::string target_line(uint16_t port, const ClusterFile& cluster, const std::string& name,
+                        std::string_view label = "member") {
+  return fmt::format("- targets: [\"127.0.0.1:{}\"]\n  labels: {{cluster: \"{}\", {}: \"{}\"}}\n", port, cluster.name,
+                     label, name);
 }
 
 Spec prometheus_spec(const ClusterFile& cluster) {
@@ -105,7 +106,8 @@ std::string targets_text(const ClusterFile& cluster, std::string_view job) {
     if (job == "pgdba") out += target_line(node.rest_port, cluster, node.name);
     if (job == "postgres") out += target_line(cluster.monitoring->exporter_ports.at(i), cluster, node.name);
   }
-  if (job == "pooler") out += target_line(cluster.monitoring->pooler_port, cluster, kPooler);
+  // The pooler's own metrics have a label `member`.
+  if (job == "pooler") out += target_line(cluster.monitoring->pooler_port, cluster, kPooler, "pooler");
   if (job == "etcd") {
     for (const auto& member : cluster.etcd) out += target_line(member.client_port, cluster, member.name);
   }

@@ -227,6 +227,7 @@ Task<Result<void>> Archiver::archive(std::string name) {
 void Archiver::give_up_old(const std::vector<std::string>& names) {
   const Layout& layout = server_.settings().layout;
   for (const std::string& name : names) {
+    if (name.ends_with(".history")) continue;  // small, and no recovery reaches its timeline without it
     struct stat mark {};
     if (::stat(fmt::format("{}/archive_status/{}.ready", folder(layout), name).c_str(), &mark) != 0) continue;
     if (std::time(nullptr) - mark.st_mtime < std::chrono::duration_cast<std::chrono::seconds>(kKept).count()) continue;

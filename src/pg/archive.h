@@ -33,7 +33,7 @@ namespace pgdba::pg {
 
 class Server;
 
-// Then a file that archive_command refuses is given up: the disk is needed for the living.
+// Then a segment that archive_command refuses is given up: the disk is needed for the living.
 inline constexpr Duration kKept = 7 * 24h;
 
 // What follows: a start as a standby reads pg_wal, pg_rewind also writes into the files that are there.

@@ -130,15 +130,23 @@ net::PgTarget target_for(const HostPort& at, const Login& login, std::string dat
   target.sslcert = option(login, "sslcert", "");
   target.sslkey = option(login, "sslkey", "");
   target.sslcrl = option(login, "sslcrl", "");
+  target.settings = unlimited_session_settings(kOldestMajor);
   return target;
 }
 
 std::vector<std::pair<std::string, std::string>> unlimited_session_settings(int major) {
   std::vector<std::pair<std::string, std::string>> out = {
       {"statement_timeout", "0"}, {"lock_timeout", "0"}, {"default_transaction_read_only", "off"}, {"idle_in_transaction_session_timeout", "0"}};
+  out.emplace_back("default_transaction_isolation", "read committed");  // a standby rejects "serializable"
   if (major >= 14) out.emplace_back("idle_session_timeout", "0");
   if (major >= 17) out.emplace_back("transaction_timeout", "0");
   return out;
+}
+
+std::string unlimited_session_options(int major) {
+  std::vector<std::string> options;
+  for (const auto& [name, value] : unlimited_session_settings(major)) options.push_back(fmt::format("-c {}={}", name, escape(value, " ")));
+  return join(options, " ");
 }
 
 std::vector<std::pair<std::string, std::string>> own_session_settings(int major) {

@@ -246,8 +246,9 @@ Task<Result<void>> source_checkpoint(Server& server, HostPort source, uint32_t t
   if (server.install().major() >= 16) co_return Result<void>{};
   const Settings& settings = server.settings();
   net::PgConnection db(server.loop());
-  auto open = co_await db.connect(
-      target_for(source, settings.rewind_login(), settings.database, "pgdba_clone_" + settings.name), deadline);
+  net::PgTarget target = target_for(source, settings.rewind_login(), settings.database, "pgdba_clone_" + settings.name);
+  target.settings = unlimited_session_settings(server.install().major());
+  auto open = co_await db.connect(std::move(target), deadline);
   if (!open) co_return tl::unexpected(std::move(open.error()).context("the source of the rewind"));
   for (;;) {
     auto rows = co_await db.query("SELECT timeline_id FROM pg_control_checkpoint()", {}, deadline);
@@ -275,7 +276,8 @@ Task<Result<void>> run_basebackup(Server& server, HostPort source, std::vector<s
   SecretFile passfile(settings, "clone.pass");
   if (auto written = passfile.write(passfile_line(source, settings.replication)); !written) co_return written;
   // The name must not be the member's: a base backup acknowledges what it has streamed (W9).
-  std::string dsn = conninfo_for(source, settings.replication, passfile.path(), "pgdba_clone_" + settings.name);
+  std::string dsn = conninfo_for(source, settings.replication, passfile.path(), "pgdba_clone_" + settings.name,
+                                 {{"options", unlimited_session_options(server.install().major())}});
   std::vector<std::string> argv{server.install().program("pg_basebackup"), "--pgdata=" + settings.layout.data_dir, "--dbname=" + dsn,
                                 "--wal-method=stream", "--no-password", "--no-sync", "--progress"};
   if (given(options, "--checkpoint").empty() && given(options, "-c").empty()) argv.push_back("--checkpoint=fast");
@@ -470,7 +472,7 @@ Task<Result<void>> rewind(Server& server, std::string conn_url, Progress* progre
   SecretFile passfile(settings, "rewind.pass");
   if (auto written = passfile.write(passfile_line(*source, settings.rewind_login())); !written) co_return written;
   std::string dsn = conninfo_for(*source, settings.rewind_login(), passfile.path(), "pgdba_clone_" + settings.name,
-                                 {{"dbname", settings.database}});
+                                 {{"dbname", settings.database}, {"options", unlimited_session_options(server.install().major())}});
   std::vector<std::string> argv{server.install().program("pg_rewind"), "--target-pgdata=" + layout.data_dir,
                                 "--source-server=" + dsn, "--no-ensure-shutdown"};
   argv.insert(argv.end(), settings.rewind_options.begin(), settings.rewind_options.end());

@@ -9,6 +9,7 @@
 #include <atomic>
 
 #include "base/text.h"
+#include "pg/archive_queue.h"
 #include "pg/archive_gap.h"
 #include "net/log.h"
 #include "pg/control.h"
@@ -20,6 +21,7 @@
 #include "pg/probe_file.h"
 #include "pg/processes.h"
 #include "pg/wal_end.h"
+#include "wire/archive_settings.h"
 
 namespace pgdba::pg {
 
@@ -224,7 +226,9 @@ Task<Result<void>> Server::start(bool as_primary, BootTime deadline) {
   }
   std::string socket_dirs;
   if (auto given = inputs_.parameters.find("unix_socket_directories"); given != inputs_.parameters.end()) socket_dirs = given->second;
-  std::function<Result<void>()> tidy = [layout, port = inputs_.port, socket_dirs, as_primary]() -> Result<void> {
+  const bool backups = inputs_.parameters.contains("archive_command") && wire::is_our_command(inputs_.parameters.at("archive_command"));
+  std::function<Result<void>()> tidy = [layout, port = inputs_.port, socket_dirs, as_primary, backups]() -> Result<void> {
+    if (auto removed = backups ? remove_archive_overrides(layout) : Result<void>(); !removed) return removed;
     if (auto removed = remove_history_stubs(layout); !removed) return removed;
     if (as_primary) {
       if (auto removed = clear_initdb(layout); !removed) return removed;

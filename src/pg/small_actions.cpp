@@ -5,6 +5,7 @@
 #include "pg/actions.h"
 #include "pg/conninfo.h"
 #include "pg/history.h"
+#include "wire/probe_sql.h"
 
 namespace pgdba::pg {
 
@@ -17,7 +18,7 @@ struct ProbeSession {
   std::optional<Result<net::Rows>> ended;
 };
 Task<void> commit_probe(std::shared_ptr<ProbeSession> session, BootTime deadline) {
-  session->ended = co_await session->db->query("SELECT pg_logical_emit_message(true, 'pgdba', 'probe')", {}, deadline);
+  session->ended = co_await session->db->query(wire::probe_transaction(), {}, deadline);
 }
 
 }  // namespace
@@ -61,9 +62,10 @@ Task<Result<bool>> probe_sync(Server& server, BootTime deadline) {
 
 Task<Result<void>> write_wal(Server& server, BootTime deadline) {
   // A transaction, since only a commit flushes; under synchronous_commit = local it waits for nobody.
-  auto done = co_await server.query("SELECT pg_logical_emit_message(true, 'pgdba', '')", {}, deadline);
-  if (!done) co_return tl::unexpected(std::move(done.error()).context("while writing a little WAL"));
-  co_return Result<void>{};
+  auto done = co_await server.query(wire::probe_transaction(), {}, deadline);
+  if (done) co_return Result<void>{};
+  if (done.error().code != Errc::timeout) (void)co_await server.query("ROLLBACK", {}, deadline);  // the session is shared
+  co_return tl::unexpected(std::move(done.error()).context("while writing a little WAL"));
 }
 
 Task<Result<void>> begin_segment(Server& server, BootTime deadline) {
@@ -75,7 +77,7 @@ Task<Result<void>> begin_segment(Server& server, BootTime deadline) {
       "WHERE file_offset > pg_size_bytes(current_setting('wal_segment_size')) / 16 AND current_setting('archive_mode') = 'off'", {}, deadline);
   if (!left) co_return tl::unexpected(std::move(left.error()));
   if (left->empty()) co_return Result<void>{};
-  auto begun = co_await db.query("SELECT pg_logical_emit_message(true, 'pgdba', '')", {}, deadline);
+  auto begun = co_await db.query(wire::probe_transaction(), {}, deadline);
   if (!begun) co_return tl::unexpected(std::move(begun.error()));
   const std::string first(begun->text(0, 0).value_or(""));
   for (;;) {

@@ -100,7 +100,7 @@ Task<Result<void>> run_post_bootstrap(Server& server) {
                                      {"dbname", settings.database}});
   spec.argv = {"/bin/sh", "-c", settings.post_bootstrap + " \"$1\"", "post_bootstrap", dsn};
   spec.env = {{"PGPASSFILE", passfile},
-              {"PGOPTIONS", fmt::format("-c synchronous_commit=local -c statement_timeout=0{}", server.install().major() >= 17 ? " -c transaction_timeout=0" : "")},
+              {"PGOPTIONS", "-c synchronous_commit=local " + unlimited_session_options(server.install().major())},
               {"PGPASSWORD", ""}};
   auto ran = co_await net::run_process(server.loop(), std::move(spec), server.loop().after(30 * 24h));
   auto removed = remove_durably(passfile);

@@ -15,6 +15,8 @@ std::optional<BackupPlan> parse_backup_plan(const JsonValue& json) {
   out.enabled = json.boolean("enabled", true);
   out.endpoint = json.text("endpoint");
   out.region = json.text("region", out.region);
+  out.uri_style = json.text("uri_style");
+  out.instance_role = json.boolean("instance_role");
   out.stanza = json.text("stanza");
   out.keys = json.text("keys");
   out.keep = std::max<int64_t>(1, json.integer("keep", out.keep));
@@ -29,6 +31,7 @@ std::optional<BackupPlan> parse_backup_plan(const JsonValue& json) {
 JsonValue json_of(const BackupPlan& plan) {
   JsonValue out;
   out.set("enabled", plan.enabled).set("repo", plan.repo).set("endpoint", plan.endpoint).set("region", plan.region);
+  out.set("uri_style", plan.uri_style).set("instance_role", plan.instance_role);
   out.set("stanza", plan.stanza)
       .set("keys", plan.keys)
       .set("keep", plan.keep)

@@ -20,7 +20,9 @@ struct BackupPlan {
   std::string repo;      // a folder, or s3://bucket/prefix
   std::string endpoint;  // host[:port]; empty: Amazon's
   std::string region = "us-east-1";
-  std::string stanza;  // the cluster's place in the repository
+  std::string uri_style;       // "host" or "path"; empty: derived from the endpoint and the bucket name
+  bool instance_role = false;  // S3 credentials come from the machine's role, not from the file of keys
+  std::string stanza;          // the cluster's place in the repository
   std::string keys;
   int64_t keep = 4;                  // full backups
   std::chrono::seconds every = 24h;  // 0: no schedule

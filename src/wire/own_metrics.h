@@ -38,6 +38,7 @@ inline constexpr Metric kAgentMetrics[] = {
     {"pgdba_backup_wal_time", "gauge", "",
      "Epoch seconds at which the newest WAL reached the repository; of the leader"},
     {"pgdba_backup_gaps", "gauge", "", "Gaps in the archived WAL behind the oldest backup; of the leader"},
+    {"pgdba_backup_damaged", "gauge", "", "1 if the newest backup has pages with invalid checksums; of the leader"},
     {"pgdba_backup_stored_bytes", "gauge", "", "Size of backups and WAL in the repository; of the leader"},
     {"pgdba_backup_drill_time", "gauge", "", "Epoch seconds at which the last drill ended; of the leader"},
     {"pgdba_backup_drill_ok", "gauge", "", "1 if the last drill has passed; of the leader"},

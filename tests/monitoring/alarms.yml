@@ -57,3 +57,27 @@ tests:
         exp_alerts:
           - exp_labels: {job: postgres, cluster: prod, member: db2, severity: warning}
             exp_annotations: {summary: "Nothing is measured inside of PostgreSQL of db2 in prod"}
+
+  - name: a lasting gap, a damaged backup and a failed restore test
+    interval: 1m
+    input_series:
+      - {series: 'pgdba_backup_gaps{cluster="prod", member="db1"}', values: "1x8"}
+      - {series: 'pgdba_backup_damaged{cluster="prod", member="db1"}', values: "1x8"}
+      - {series: 'pgdba_backup_drill_ok{cluster="prod", member="db1"}', values: "0x8"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: PgdbaArchiveGap, exp_alerts: []}
+      - eval_time: 6m
+        alertname: PgdbaArchiveGap
+        exp_alerts:
+          - exp_labels: {cluster: prod, severity: warning}
+            exp_annotations: {summary: "The WAL archive of prod has a gap"}
+      - eval_time: 6m
+        alertname: PgdbaBackupDamaged
+        exp_alerts:
+          - exp_labels: {cluster: prod, severity: critical}
+            exp_annotations: {summary: "The newest backup of prod has damaged pages"}
+      - eval_time: 6m
+        alertname: PgdbaDrillFailed
+        exp_alerts:
+          - exp_labels: {cluster: prod, severity: critical}
+            exp_annotations: {summary: "The last restore test of prod failed"}

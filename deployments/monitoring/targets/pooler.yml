@@ -1,6 +1,6 @@
 - targets: ["db1:9127"]
-  labels: {cluster: prod, member: db1}
+  labels: {cluster: prod, pooler: db1}
 - targets: ["db2:9127"]
-  labels: {cluster: prod, member: db2}
+  labels: {cluster: prod, pooler: db2}
 - targets: ["db3:9127"]
-  labels: {cluster: prod, member: db3}
+  labels: {cluster: prod, pooler: db3}

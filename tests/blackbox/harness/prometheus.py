@@ -48,7 +48,7 @@ class Prometheus:
     def targets(self):
         """(job, member) -> whether it answers."""
         active = self.get("targets", state="active")["activeTargets"]
-        return {(target["labels"]["job"], target["labels"]["member"]): target["health"] == "up" for target in active}
+        return {(one["labels"]["job"], one["labels"]["pooler" if one["labels"]["job"] == "pooler" else "member"]): one["health"] == "up" for one in active}
 
     def firing(self):
         return {alert["labels"]["alertname"] for alert in self.get("alerts")["alerts"] if alert["state"] == "firing"}

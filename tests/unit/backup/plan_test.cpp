@@ -28,9 +28,9 @@ TEST(Schedule, ABackupIsDueOnceAfterEachMomentAlsoAMissedOne) {
 TEST(Settings, ASmallDiskLowersTheLimitAndNoValueAddsALine) {
   Repository repository;
   repository.plan.repo = "/backup";
-  EXPECT_NE(settings_text(repository, 5'000'000'000)->find("archive-push-queue-max=500000000\n"), std::string::npos);
+  EXPECT_EQ(archive_queue_limit(repository.plan, 5'000'000'000), 500'000'000U);
   repository.keys.cipher = Secret("hidden\nrepo1-path=/elsewhere");
-  const auto text = settings_text(repository, 0);
+  const auto text = settings_text(repository);
   ASSERT_FALSE(text);
   EXPECT_EQ(text.error().text.find("hidden"), std::string::npos);
 }

@@ -1,0 +1,182 @@
+// Jobs that make sure that the WAL is in the repository. A successful archive_command is not taken as proof.
+#include <fmt/format.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <csignal>
+#include <thread>
+
+#include "backup/job.h"
+#include "base/text.h"
+#include "pg/archive_queue.h"
+#include "pg/history.h"
+#include "pg/processes.h"
+#include "wire/probe_sql.h"
+
+namespace pgdba::backup {
+
+namespace {
+
+constexpr Duration kArchiving = 60s;
+constexpr Duration kRequeueing = 5s;  // for the agent to undo an ALTER SYSTEM
+
+// Of a primary.
+uint32_t current_timeline(const pg::Layout& layout) {
+  const auto histories = pg::read_histories(layout);
+  return histories && !histories->empty() ? histories->back().timeline : 1;
+}
+
+std::string archive_directory(const Stanza& stanza) {
+  return fmt::format("archive/{}/{}", stanza.name, stanza.archive_id);
+}
+
+bool is_queued(const Job& job, const std::string& name) {
+  return local::exists(job.layout.in_data(fmt::format("pg_wal/archive_status/{}.ready", name)));
+}
+
+Result<bool> repository_has_segment(Job& job, const Repository& repository, const Stanza& stanza,
+                                    const std::string& segment) {
+  const auto names = list_repository(job.runner, repository, archive_directory(stanza) + "/" + segment.substr(0, 16));
+  if (!names) return tl::unexpected(names.error());
+  return std::ranges::any_of(
+      *names, [&](const std::string& name) { return name.starts_with(segment + "-") && !name.ends_with(".tmp"); });
+}
+
+// PostgreSQL archives a history file only on the member that created it, which may have been lost before it could.
+// Returns whether any file was archived. One that cannot be archived remains a gap in the catalog.
+bool archive_missing_histories(Job& job, const Repository& repository, const Stanza& stanza) {
+  const auto histories = pg::read_histories(job.layout);
+  if (!histories || histories->empty() || stanza.backups.empty()) return false;
+  const auto present = list_repository(job.runner, repository, archive_directory(stanza));
+  if (!present) return false;
+  bool archived = false;
+  for (const pg::History& history : *histories) {
+    const std::string name = pg::history_file_name(history.timeline);
+    const bool needed = name.substr(0, 8) > stanza.backups.front().wal_start.substr(0, 8);
+    if (!needed || is_queued(job, name) || std::ranges::count(*present, name) > 0) continue;
+    const auto pushed = ask_pgbackrest(
+        job.runner, repository,
+        {"--pg1-path=" + job.layout.data_dir, "archive-push", pg::history_path(job.layout, history.timeline)});
+    say(pushed ? "archived the missing " + name : fmt::format("could not archive {}: {}", name, pushed.error().text));
+    archived = archived || pushed.has_value();
+  }
+  return archived;
+}
+
+// What a lost leader had not archived comes from its agent, or within two minutes from this one (pg/archive_gap.h).
+void wait_for_earlier_timelines(Job& job, const Repository& repository, const std::string& newest_segment) {
+  const std::string timeline = newest_segment.substr(0, 8);
+  if (timeline == "00000001") return;
+  std::string told;
+  for (const BootTime enough = job.runner.loop().after(150s); job.runner.loop().now() < enough;
+       std::this_thread::sleep_for(2s)) {
+    const auto catalog = ask_catalog(job.runner, repository);
+    const std::string missing = catalog && !catalog->spans.empty() ? catalog->spans.back().missing : "";
+    if (missing.empty() || missing.starts_with(timeline)) return;
+    if (std::exchange(told, missing) != missing)
+      say(fmt::format("waiting until {} of an earlier leader is archived", missing));
+  }
+}
+
+Result<void> wait_until_archived(Job& job, const Repository& repository, const std::string& segment) {
+  net::Loop& loop = job.runner.loop();
+  const BootTime deadline = loop.after(kArchiving);
+  std::optional<Catalog> catalog;
+  for (std::optional<BootTime> give_up;; std::this_thread::sleep_for(500ms)) {
+    for (; is_queued(job, segment); std::this_thread::sleep_for(20ms)) {
+      if (loop.now() >= deadline)
+        return fail(Errc::timeout, fmt::format("archiving does not keep up: {} still waits", segment));
+    }
+    if (!catalog) {
+      auto read = ask_catalog(job.runner, repository);
+      if (!read) return tl::unexpected(read.error());
+      catalog = std::move(*read);
+      archive_missing_histories(job, repository, catalog->stanza);
+    }
+    const auto found = repository_has_segment(job, repository, catalog->stanza, segment);
+    if (!found) return tl::unexpected(found.error());
+    if (*found) return {};
+    if (!give_up) give_up = loop.after(kRequeueing);
+    if (loop.now() >= *give_up && !is_queued(job, segment))
+      return fail(Errc::unavailable,
+                  fmt::format("{} is not in the repository, although PostgreSQL has nothing left to archive; check "
+                              "archive_mode and archive_command",
+                              segment));
+  }
+}
+
+void reload_postgres(const pg::Layout& layout) {
+  if (const auto postmaster = pg::living_postmaster(layout)) ::kill(*postmaster, SIGHUP);
+}
+
+}  // namespace
+
+// pgBackRest refuses a server that still has the previous archive_command.
+void wait_for_archive_command(Job& job, const std::string& stanza) {
+  for (const BootTime enough = job.runner.loop().after(10s); job.runner.loop().now() < enough;
+       std::this_thread::sleep_for(100ms)) {
+    const auto rows = job.ask(job.socket(),
+                              "SELECT current_setting('archive_command') AS command, "
+                              "current_setting('archive_library', true) AS library",
+                              2s);
+    if (!rows || (rows->text(0, "command").value_or("").find(stanza) != std::string_view::npos &&
+                  rows->text(0, "library").value_or("").empty()))
+      return;
+  }
+}
+
+Result<Catalog> verify_archive(Job& job, const Repository& repository) {
+  // Before the repository is listed, so that the segment must be in the listing.
+  const std::string segment = pg::newest_archived_segment(job.layout, current_timeline(job.layout));
+  auto catalog = ask_catalog(job.runner, repository);
+  if (catalog && archive_missing_histories(job, repository, catalog->stanza))
+    catalog = ask_catalog(job.runner, repository);
+  if (!catalog || catalog->spans.empty() || !catalog->spans.back().missing.empty() ||
+      segment <= catalog->stanza.backups.back().wal_stop)
+    return catalog;
+  const auto found = repository_has_segment(job, repository, catalog->stanza, segment);
+  if (!found) return tl::unexpected(found.error());
+  if (!*found && !is_queued(job, segment)) catalog->spans.back().missing = segment;
+  return catalog;
+}
+
+Answer flush_job(Job& job) {
+  const auto repository = job.repository();
+  if (!repository) return tl::unexpected(repository.error());
+  // A commit after the recovery target, by which a recovery to a time detects that it has arrived.
+  std::string sql = wire::probe_transaction(wire::kProbeWrite, "SELECT txid_current() AS xid");
+  // A view, because publications do not include views.
+  if (const std::string word = job.order.text("word"); !word.empty())
+    sql = fmt::format("CREATE OR REPLACE VIEW {} AS SELECT {}::text AS word; COMMIT; {}", kDrillTable,
+                      net::quote_literal(word), sql);
+  const auto commit = job.ask(job.socket(), sql);
+  if (!commit) return fail(Errc::unavailable, commit.error().text);
+  const auto file = job.ask(job.socket(), "SELECT pg_walfile_name(pg_switch_wal()) AS name");
+  if (!file) return fail(Errc::unavailable, file.error().text);
+  const std::string segment(file->text(0, "name").value_or(""));
+  if (auto archived = wait_until_archived(job, *repository, segment); !archived)
+    return fail(Errc::unavailable, archived.error().text);
+  wait_for_earlier_timelines(job, *repository, segment);
+  return wire::JsonValue().set("xid", commit->integer(0, "xid"));
+}
+
+Answer undo_overrides_job(Job& job) {
+  const std::vector<std::string> names = pg::archive_overrides(job.layout);
+  struct stat file {};
+  if (names.empty() || ::stat(job.layout.auto_conf().c_str(), &file) != 0) return wire::JsonValue::object();
+  const int64_t since = std::min<int64_t>(file.st_mtime, job.order.integer("since", file.st_mtime)) - 1;
+  // SQL cannot lose a concurrent ALTER SYSTEM. The file is edited only if that fails, as with allow_alter_system=off.
+  for (const std::string& name : names) (void)job.ask(job.socket(), "ALTER SYSTEM RESET " + name, 5s);
+  if (auto removed = pg::remove_archive_overrides(job.layout); !removed) return tl::unexpected(removed.error());
+  reload_postgres(job.layout);
+  if (job.member.boolean("leads")) {
+    wait_for_archive_command(job, job.member["plan"].text("stanza"));
+    std::this_thread::sleep_for(500ms);  // for a command that is still running
+    // pgBackRest accepts a segment that it already has. The reload wakes the archiver.
+    if (!pg::requeue_segments(job.layout, current_timeline(job.layout), wire::at_epoch_second(since)).empty())
+      reload_postgres(job.layout);
+  }
+  return wire::JsonValue().set("settings", join(names, ", "));
+}
+
+}  // namespace pgdba::backup

@@ -1,0 +1,34 @@
+// The PostgreSQL settings that pgdba controls while backups are enabled.
+#pragma once
+
+#include <array>
+#include <cstdint>
+#include <map>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "wire/backup_plan.h"
+
+namespace pgdba::wire {
+
+using PostgresParameters = std::map<std::string, std::string>;
+
+inline constexpr std::array<const char*, 3> kArchiveSettings = {"archive_command", "archive_library", "archive_mode"};
+
+// pgbackrest with its settings file and stanza. It is valid on every member, if run in the data directory.
+std::string pgbackrest_command(const std::string& stanza);
+std::string archive_command(const std::string& stanza);
+bool is_our_command(std::string_view command);
+
+// The names of the parameters that would keep WAL from reaching this stanza.
+std::vector<std::string> conflicting_archive_settings(const PostgresParameters& parameters, const std::string& stanza);
+// A warning for each of them. Empty unless the cluster configuration `config_json` has backups enabled.
+std::vector<std::string> archive_setting_warnings(std::string_view config_json, const PostgresParameters& parameters);
+// Replaces them if backups are enabled. `version` is a server_version_num.
+void enforce_archive_settings(std::string_view config_json, int version, PostgresParameters& parameters);
+
+// Unarchived WAL beyond this size is discarded, because a gap in the archive is better than a full disk.
+uint64_t archive_queue_limit(const BackupPlan& plan, uint64_t disk_bytes);
+
+}  // namespace pgdba::wire
