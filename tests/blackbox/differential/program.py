@@ -14,7 +14,7 @@ def without_each(items):
 
 def abbreviated(text):
     """On one line, with the padding of long statements replaced by its length."""
-    return re.sub(r"(.)\1{63,}", lambda run: f"<{len(run[0])} times {run[1]}>", text).replace("\n", "<LF>").replace("\r", "<CR>")
+    return re.sub(r"(.)\1{63,}", lambda run: f"<{len(run[0])} times {run[1]}>", text).replace("\n", "<LF>").replace("\r", "<CR>").replace("\f", "<FF>")
 
 
 def role_of(client):
