@@ -6,6 +6,7 @@ import re
 from .program import Send, abbreviated
 from .session import CLOSED, TIMEOUT
 
+NO_ANSWER, NOT_RELEASED = "no answer", "different resources after a disconnection"
 LOGIN_REFUSED = re.compile(r"permission denied for database|is not permitted to log in|too many connections for (role|database)")
 
 
@@ -35,7 +36,7 @@ def label(event):
 def compare_events(direct, pooled):
     index, (first, second) = next((index, pair) for index, pair in enumerate(itertools.zip_longest(direct, pooled)) if pair[0] != pair[1])
     if TIMEOUT in pooled:
-        kind = "no answer"
+        kind = NO_ANSWER
     elif label(first) == label(second):
         kind = f"different {label(first)}"
     else:
@@ -57,5 +58,5 @@ def compare(direct, pooled):
     if direct.notifications != pooled.notifications:
         return Difference("different notifications", tuple(direct.notifications), tuple(pooled.notifications))
     if direct.held != pooled.held:
-        return Difference("different resources after a disconnection", tuple(direct.held), tuple(pooled.held))
+        return Difference(NOT_RELEASED, tuple(direct.held), tuple(pooled.held))
     return None

@@ -1,7 +1,12 @@
-"""Reduces a failing program while it keeps failing with the same kind of difference."""
+"""Reduces a failing program while it keeps failing with the same kind of difference.
+
+The pooler's choice of a server connection can depend on timing, so a difference that was observed once may not appear in every run.
+"""
 import time
 
-# Each attempt that reproduces a hang costs the whole time limit, so attempts use a short one. The result is confirmed with the full limit.
+from .comparison import NO_ANSWER, NOT_RELEASED
+
+# Each attempt that reproduces a hang costs the whole time limit, so attempts use a short one. A hang is then confirmed with the full limit.
 ATTEMPT_SECONDS = 1.5
 
 
@@ -60,4 +65,7 @@ class Shrinker:
 
 def shrink(check, failure, seconds):
     """`check(program, seconds=None)` returns a Failure or None. The result is the smallest failure found within the time."""
-    return check(Shrinker(check, failure, seconds).run().program) or failure
+    best = Shrinker(check, failure, seconds).run()
+    if best.difference.kind in (NO_ANSWER, NOT_RELEASED):
+        return check(best.program) or failure
+    return best
