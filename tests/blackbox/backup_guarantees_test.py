@@ -1,0 +1,39 @@
+"""Backups under settings and faults that once broke them silently."""
+import glob
+import os
+
+from harness.backups import backup, enable, gaps, listed, repository, wait_status
+from harness.waiting import wait_until
+
+SWITCH = "select txid_current(), pg_switch_wal()"
+
+
+def test_limits_overrides_queue_and_damage(make_cluster):
+    cluster = make_cluster(nodes=1)
+    cluster.up()
+    primary = cluster.primary()
+    primary.sql("create table t as select generate_series(1, 2000) as id")
+    primary.sql("vacuum freeze t")
+    primary.sql("alter role postgres set idle_session_timeout = '300ms'")
+    primary.sql("alter role postgres set default_transaction_read_only = on")
+    first = enable(cluster, "--keep", "1", "--most-waiting", "64MB")["label"]
+
+    primary.sql("alter system set archive_command = '/bin/true'")
+    primary.sql("select pg_reload_conf()")
+    primary.sql(SWITCH)
+    wait_status(cluster, "was undone")
+    backup(cluster, "drill")
+    assert not gaps(cluster)
+
+    with open(f"{primary.data}/" + primary.sql("select pg_relation_filepath('t')")[0], "r+b") as file:
+        file.seek(12000)
+        file.write(b"garbage!")
+    assert "is damaged" in backup(cluster, "--full", code=None).err
+    assert [one["label"] for one in listed(cluster)["backups"] if not one["damaged"]] == [first]
+    wait_status(cluster, "is damaged")
+
+    os.rename(repository(cluster), repository(cluster) + ".away")
+    for _ in range(8):
+        primary.sql(SWITCH, 30)
+    wait_status(cluster, "were discarded")
+    wait_until("the queue is within its limit", 30, lambda: len(glob.glob(f"{primary.data}/pg_wal/archive_status/{'?' * 24}.ready")) <= 4)
