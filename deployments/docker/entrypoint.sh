@@ -125,6 +125,7 @@ postgresql:
     rewind: {username: postgres}
   parameters:
     unix_socket_directories: /run/postgresql
+    unix_socket_permissions: "0700"
   # Only who shares a network with this container: the others, and by the published ports this machine.
   pg_hba:
     - local all all scram-sha-256
@@ -145,6 +146,10 @@ SET log_min_error_statement = 'panic';
 SET password_encryption = 'scram-sha-256';
 CREATE ROLE pgdba_pooler LOGIN PASSWORD '${POOLER_PASSWORD//\'/\'\'}';
 SQL
+  # The agent checks that the role still has this password.
+  mkdir /run/pgdba/secrets
+  printf '%s\n' "$POOLER_PASSWORD" > /run/pgdba/secrets/pooler
+  export PGDBA_DEPLOYMENT=compose
   unset POSTGRES_PASSWORD REPLICATION_PASSWORD POOLER_PASSWORD RESTAPI_USERNAME RESTAPI_PASSWORD
   exec pgdba agent /run/pgdba/patroni.yml
 }
@@ -187,7 +192,7 @@ INI
 }
 
 umask 077
-rm -f /run/pgdba/*
+rm -rf /run/pgdba/*
 case "${1:-}" in
   node|pooler) "$@" ;;
   check-env) check_node; check_pooler ;;

@@ -60,6 +60,7 @@ Agent::Agent(Parts parts)
       lanes_(hands_, [this] { wake_.notify(); }),
       run_id_(std::move(parts.run_id)),
       backups_(loop_, *this, local_),
+      access_(loop_, *this, local_, PasswordSource(parts.settings_file), [this] { render_files(); }),
       api_(loop_, *this),
       site_(loop_, *this, api_, film_, [this] { return local_.server().local_target("pgdba_page"); }) {
   hands_.on_exit = [this](int code) { exit_code_ = code; };
@@ -79,6 +80,7 @@ Result<void> Agent::prepare() {
   if (!record && record.error().code == Errc::conflict) return tl::unexpected(std::move(record.error()));
   if (!record) log::error(kLog, "the record of the cluster cannot be read, and is written anew: {}", record.error().text);
   ui::load_film(local_.settings().layout, film_);
+  access_.load_passwords();
   return local_.prepare();
 }
 
@@ -112,6 +114,7 @@ Task<int> Agent::run() {
   net::Job configuring = loop_.start(dynamic_.run(), "dynamic configuration");
   net::Job looking = loop_.start(watch_surroundings(), "disks");
   net::Job backing_up = loop_.start(backups_.run(), "backups");
+  net::Job checking_access = loop_.start(access_.run(), "access checks");
 
   while (!exit_code_) {
     step();
@@ -128,6 +131,7 @@ Task<int> Agent::run() {
     }
   }
   server_->close();
+  co_await checking_access.stop();
   co_await backing_up.stop();
   co_await looking.stop();
   co_await configuring.stop();
@@ -295,6 +299,7 @@ ha::View Agent::take_view() {
   view.upstream = hands_.upstream;
   view.requests = orders_.requests;
   view.drain_timeout = longest_drain(view.cluster);
+  view.switchover_obstacles = access_.switchover_obstacles();
   if (planned_) view.scheduled_restart = record_of(*planned_);
   for (ha::Completion& completion : lanes_.take_completed()) {
     log_.ended(completion, view.now);
@@ -382,6 +387,7 @@ Result<void> Agent::reload() {
   }
   settings_ = std::move(*settings);
   dynamic_.reload(settings_);
+  if (access_.load_passwords()) render_files();
   if (core_) core_->set_self(self_of(settings_, run_id_, dynamic_.wanted()));
   if (server_ && !settings_.restapi.certfile.empty()) {
     if (auto loaded = server_->reload_tls(*server_options().tls); !loaded) log::error(kLog, "the REST certificate was not reloaded: {}", loaded.error().text);

@@ -13,6 +13,7 @@
 #include <string>
 #include <vector>
 
+#include "agent/access_monitor.h"
 #include "agent/action_log.h"
 #include "agent/backups.h"
 #include "agent/dynamic.h"
@@ -46,6 +47,7 @@ class Agent final : public rest::Node {
     std::string prefix;       // of the cluster's keys
     std::string run_id;
     std::shared_ptr<net::TlsContext> peer_tls;  // for https peers; may be empty
+    std::string settings_file{};                // may be empty
   };
   explicit Agent(Parts parts);
   ~Agent() override;
@@ -113,6 +115,7 @@ class Agent final : public rest::Node {
   std::string run_id_;
   std::optional<ha::Core> core_;  // from the moment at which run() knows the configuration
   Backups backups_;
+  AccessMonitor access_;
   rest::Api api_;
   ui::Film film_;
   ui::Site site_;

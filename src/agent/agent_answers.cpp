@@ -36,6 +36,7 @@ wire::NodeStatus Agent::status() const {
   for (std::string& warning : backups_.warnings()) in.warnings.push_back(std::move(warning));
   wire::NodeStatus out = make_status(in);
   if (out.pgdba && !backups.is_null()) out.pgdba->backup = wire::format_json_value(backups, JsonStyle::compact);
+  if (out.pgdba) access_.add_to(*out.pgdba);
   if (planned_) {
     out.scheduled_restart = record_of(*planned_);
     out.scheduled_restart->postmaster_start_time.clear();

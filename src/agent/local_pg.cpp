@@ -213,6 +213,7 @@ ha::GuardianPage LocalPg::page() const {
 }
 
 Task<Result<void>> LocalPg::checkpoint(bool before_hand_over) {
+  if (before_hand_over && check_before_hand_over) co_await check_before_hand_over();
   if (before_hand_over) (void)co_await pg::begin_segment(server_, loop_.after(kReading));  // without it the hand-over is only slower
   else co_await loop_.sleep_for(kFirstCommits);
   co_return co_await server_.checkpoint(loop_.after(kSlow));

@@ -56,6 +56,9 @@ class LocalPg {
   // What a clone from this source tries before pg_basebackup.
   std::function<std::vector<net::ProcessSpec>(const std::string& conn_url)> replica_methods;
 
+  // Runs before the checkpoint that precedes a handover.
+  std::function<Task<void>()> check_before_hand_over;
+
   Task<void> watch();  // readings; until cancelled
   void observe_every(Duration every);
   void observe_now();

@@ -168,7 +168,7 @@ int run(const std::string& file, conf::AgentSettings settings, std::vector<std::
   log::info("agent", "pgdba {} starts member={} scope={} data_dir={}", kVersion, settings.name, settings.scope, settings.postgresql.data_dir);
 
   const conf::LogSettings log_settings = settings.log;
-  Agent agent({loop, **store, std::move(settings), prefix, fresh_run_id(), *tls});
+  Agent agent({loop, **store, std::move(settings), prefix, fresh_run_id(), *tls, file});
   if (auto prepared = agent.prepare(); !prepared) {
     log::flush();
     return complain(1, prepared.error().text);

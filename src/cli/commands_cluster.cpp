@@ -3,6 +3,7 @@
 
 #include "cli/arguments.h"
 #include "cli/recover.h"
+#include "cli/set_password.h"
 
 namespace pgdba::cli {
 
@@ -150,6 +151,18 @@ void add_pause(CLI::App& group, Parsed& parsed, bool pause_it) {
       [options, &parsed] { parsed.run = [options](Context& context) { return pause(context, *options); }; });
 }
 
+void add_set_password(CLI::App& group, Parsed& parsed) {
+  auto options = std::make_shared<SetPasswordOptions>();
+  CLI::App* command = group.add_subcommand("set-password", "Store the new password of a role that pgdba uses, after it was changed in PostgreSQL");
+  command->add_option("role", options->role, "postgres, replicator, rewinder or pgdba_pooler")->type_name("ROLE")->required();
+  add_target(*command, options->target, true);
+  add_consent(*command, parsed);
+  add_output(*command, parsed);
+  command->footer("Prompts for the password, or reads it from standard input. It does not change the password in PostgreSQL.\n"
+                  "Examples:\n  pgdba cluster set-password postgres\n  pgdba cluster set-password replicator < password.txt");
+  command->callback([options, &parsed] { parsed.run = [options](Context& context) { return set_password(context, *options); }; });
+}
+
 void add_config(CLI::App& group, Parsed& parsed) {
   CLI::App* config = group.add_subcommand("config", "The configuration that all members share");
   auto shown = std::make_shared<ConfigOptions>();
@@ -196,6 +209,7 @@ void add_cluster_commands(CLI::App& app, Parsed& parsed) {
   add_pause(*group, parsed, true);
   add_pause(*group, parsed, false);
   add_config(*group, parsed);
+  add_set_password(*group, parsed);
   group->allow_extras();
   group->footer(
       "Examples:\n  pgdba cluster connect --name prod --patroni-url http://db1:8008\n  pgdba cluster status --name "

@@ -5,29 +5,24 @@
 #include "local/secrets.h"
 #include "net/password.h"
 #include "net/pq.h"
-#include "wire/scram.h"
+#include "wire/stored_password.h"
 
 namespace pgdba::cli {
 
 namespace {
 
-bool is_of(std::string_view stored, const Secret& password) {
-  auto verifier = wire::parse_scram_verifier(stored);
-  if (!verifier) return false;
-  auto keys = wire::scram_keys(password.reveal(), verifier->challenge);
-  return keys && wire::scram_keys_match(*keys, *verifier);
-}
-
 Task<Result<void>> compare_and_set(net::Loop& loop, net::PgTarget target, Secret password, BootTime deadline) {
   net::PgConnection db(loop);
   if (auto open = co_await db.connect(std::move(target), deadline); !open) co_return open;
-  auto rows = co_await db.query(fmt::format("SELECT rolpassword, rolcanlogin FROM pg_catalog.pg_authid WHERE rolname = {}",
+  auto rows = co_await db.query(fmt::format("SELECT rolpassword FROM pg_catalog.pg_authid WHERE rolname = {}",
                                             net::quote_literal(local::kPoolerUser)),
                                 {}, deadline);
   if (!rows) co_return tl::unexpected(rows.error());
   if (rows->empty()) co_return fail(Errc::unavailable, fmt::format("role {} is not there yet", local::kPoolerUser));
-  if (rows->boolean(0, "rolcanlogin").value_or(false) && is_of(rows->text(0, "rolpassword").value_or(""), password))
-    co_return Result<void>{};
+  if (auto stored = rows->text(0, "rolpassword")) {  // a password that an operator has changed is never reset
+    if (wire::password_matches(*stored, local::kPoolerUser, password)) co_return Result<void>{};
+    co_return fail(Errc::denied, fmt::format("the password of role {0} was changed in PostgreSQL: pgdba cluster set-password {0}", local::kPoolerUser));
+  }
   auto verifier = net::scram_verifier(password, local::kPoolerUser);
   if (!verifier) co_return tl::unexpected(verifier.error());
   auto set = co_await db.query(fmt::format("ALTER ROLE {} LOGIN PASSWORD {}", net::quote_identifier(local::kPoolerUser),

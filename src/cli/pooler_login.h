@@ -1,8 +1,7 @@
 // The password with which the pooler of `up` may ask for everybody else's.
 //
-// Bootstrap makes the role without one (pg/settings.h), and a cluster made by an older pgdba has no password for it
-// either, so `up` sees to it whenever it runs: what PostgreSQL has is compared with the file below <root>/secrets, and
-// set where it differs.
+// In a cluster created by an older pgdba the role has no password, so `up` sets the one stored in <root>/secrets. A
+// different password is never reset: that is an error (denied).
 #pragma once
 
 #include "base/error.h"

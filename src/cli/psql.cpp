@@ -9,6 +9,7 @@
 
 #include "base/text.h"
 #include "cli/commands.h"
+#include "cli/write_probe.h"
 #include "local/files.h"
 
 namespace pgdba::cli {
@@ -31,6 +32,24 @@ bool may_run(const std::string& program) {
   }
 }
 
+// Whether the first node that answers refuses the stored password of the superuser.
+bool stored_password_is_refused(net::Loop& loop, const local::ClusterFile& cluster) {
+  std::vector<std::string> variables;  // log_in() removes those of libpq, and psql must inherit them
+  for (char** entry = environ; *entry != nullptr; ++entry) {
+    if (std::string_view(*entry).starts_with("PG")) variables.emplace_back(*entry);
+  }
+  Result<void> login;
+  for (const auto& node : cluster.nodes) {
+    login = log_in(loop, superuser_at(cluster, node.pg_port), 1s);
+    if (login || login.error().code == Errc::denied) break;
+  }
+  for (const std::string& variable : variables) {
+    const size_t equals = variable.find('=');
+    ::setenv(variable.substr(0, equals).c_str(), variable.substr(equals + 1).c_str(), 1);
+  }
+  return !login && login.error().code == Errc::denied;
+}
+
 }  // namespace
 
 Done psql(Context& context, const PsqlOptions& options) {
@@ -39,8 +58,14 @@ Done psql(Context& context, const PsqlOptions& options) {
   std::vector<std::string> hosts, ports;
   std::string program = "psql";
   if (target->local) {
+    // The sockets need no password, but they also admit the superuser while clients are blocked (G4).
+    const bool by_socket = !target->in_containers() && stored_password_is_refused(context.loop, *target->local);
+    if (by_socket && ::isatty(STDIN_FILENO) != 0 && ::isatty(STDERR_FILENO) != 0) {
+      context.terminal.warn(fmt::format("the stored password of postgres is outdated; connecting through the local socket. "
+                                        "To store the new one: pgdba cluster set-password postgres{}", target->flag()));
+    }
     for (const auto& node : target->local->nodes) {
-      hosts.emplace_back("127.0.0.1");
+      hosts.push_back(by_socket ? target->local->socket_dir(node.name) : "127.0.0.1");
       ports.push_back(std::to_string(node.pg_port));
     }
     std::string own = target->local->bin_dir + "/psql";

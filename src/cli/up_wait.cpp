@@ -102,6 +102,7 @@ Outcome<void> Waiting::pooler() {
   const local::ClusterFile& cluster = *target_.local;
   if (cluster.pooler_port == 0) return {};
   std::string why;
+  bool outdated = false;  // a stored password; waiting does not help, and the status that follows has the command
   bool may_ask = target_.in_containers();  // there the role got its password when the database was made
   auto done = until("the pooler to pass on a write", [&] {
     const auto* node = full_.sight.leader ? cluster.find_node(*full_.sight.leader) : nullptr;
@@ -114,8 +115,11 @@ Outcome<void> Waiting::pooler() {
       why = step.error().text;
       look_now();
     }
-    return step.has_value();
+    outdated = !step && !may_ask && why.find("password") != std::string::npos;
+    return step.has_value() || outdated;
   });
+  pooler_checked_ = !outdated;
+  if (outdated) context_.terminal.warn("the pooler could not be checked: " + why);
   if (!done) done.error().text += ": " + why;
   return done;
 }
@@ -188,7 +192,7 @@ Outcome<void> wait_serving(Terminal& terminal, Waiting& waiting, const local::Cl
   }
   if (auto done = waiting.write(); !done) return done;
   if (auto done = waiting.pooler(); !done) return done;
-  terminal.phase("a write through the pooler was acknowledged: ready");
+  if (waiting.pooler_checked()) terminal.phase("a write through the pooler was acknowledged: ready");
   waiting.settle();
   return {};
 }

@@ -36,7 +36,10 @@ class Waiting {
   void look_closely() { full_ = look(rest_, target_, 400ms); }  // at the containers, too
   [[nodiscard]] const FullSight& full() const { return full_; }
 
+  [[nodiscard]] bool pooler_checked() const { return pooler_checked_; }  // false: a stored password is outdated
+
  private:
+  bool pooler_checked_ = true;
   [[nodiscard]] Failure wrong_password(const std::string& why) const;
   Outcome<void> until(const std::string& what, const std::function<bool()>& holds);
   [[nodiscard]] const local::ClusterFile& cluster() const { return *target_.local; }

@@ -131,7 +131,15 @@ std::optional<Duration> WriteProbe::longest_gap() const {
 }
 
 Result<void> write_once(net::Loop& loop, const local::ClusterFile& cluster, uint16_t port, Duration patience) {
-  return write_once(loop, superuser_at(cluster, port), patience);
+  net::PgTarget target = superuser_at(cluster, port);
+  auto written = write_once(loop, target, patience);
+  if (written || written.error().code != Errc::denied || cluster.compose) return written;
+  for (const auto& node : cluster.nodes) {
+    if (node.pg_port != port) continue;
+    target.host = cluster.socket_dir(node.name);
+    if (write_once(loop, target, patience)) return {};
+  }
+  return written;
 }
 
 Result<void> write_once(net::Loop& loop, net::PgTarget target, Duration patience) {
@@ -141,7 +149,6 @@ Result<void> write_once(net::Loop& loop, net::PgTarget target, Duration patience
 }
 
 Result<void> log_in(net::Loop& loop, uint16_t port, const std::string& user, const Secret& password, Duration patience) {
-  net::forget_libpq_environment();
   net::PgTarget target;
   target.host = "127.0.0.1";
   target.port = port;
@@ -149,6 +156,11 @@ Result<void> log_in(net::Loop& loop, uint16_t port, const std::string& user, con
   target.password = password;
   target.application_name = "pgdba_up";
   target.sslmode = "disable";
+  return log_in(loop, std::move(target), patience);
+}
+
+Result<void> log_in(net::Loop& loop, net::PgTarget target, Duration patience) {
+  net::forget_libpq_environment();
   BootTime deadline = loop.after(patience);
   return net::run_blocking(loop, connect_only(loop, std::move(target), deadline), deadline + 100ms);
 }

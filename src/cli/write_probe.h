@@ -38,11 +38,13 @@ class WriteProbe {
 // As the superuser of a cluster of this machine, by its passfile.
 net::PgTarget superuser_at(const local::ClusterFile& cluster, uint16_t port);
 
-// One write on the node at this port, acknowledged by PostgreSQL (in synchronous mode that includes the standbys).
+// One write on the node at this port, acknowledged by PostgreSQL (in synchronous mode that includes the standbys). If a
+// node refuses the stored password, the write goes through its socket.
 Result<void> write_once(net::Loop& loop, const local::ClusterFile& cluster, uint16_t port, Duration patience);
 Result<void> write_once(net::Loop& loop, net::PgTarget target, Duration patience);
 
 // denied: the node at this port does not take this password of the user.
 Result<void> log_in(net::Loop& loop, uint16_t port, const std::string& user, const Secret& password, Duration patience);
+Result<void> log_in(net::Loop& loop, net::PgTarget target, Duration patience);
 
 }  // namespace pgdba::cli

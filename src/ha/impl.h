@@ -352,6 +352,7 @@ struct Core::Impl {
   [[nodiscard]] bool disk_hangs() const;
   [[nodiscard]] bool tries_to_serve() const;      // recovers, or finds out how far our WAL goes
   [[nodiscard]] BootTime may_try_until() const;
+  [[nodiscard]] bool serves_unobserved() const;   // a primary of this term that accepts clients but refuses the agent
   [[nodiscard]] bool cannot_serve() const;        // and somebody else may be able to
   void step_down();
   void stop_if_hung();

@@ -150,6 +150,10 @@ model::Member Core::Impl::member_record() const {
       if (!pg().answers->streaming_from.empty()) m.replication_state = "streaming";
     }
   }
+  if (owner() && serves_unobserved()) {
+    m.role = model::Role::primary;
+    m.ready_term = newest_term;
+  }
   m.pause = config().pause;
   m.lacks_wal = !rejoining.missing_wal.gone.empty();
   m.etcd_reset = etcd.reset_at.has_value();

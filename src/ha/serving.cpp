@@ -4,6 +4,9 @@
 //
 // Invariant: in quorum mode that needs no proof about our postgres, for the next leader is elected by voters that no
 // longer confirm anything to it; otherwise every process of it must be gone (G1).
+//
+// Invariant: a primary that accepts clients is not given up because it refuses the agent. Roles and databases are
+// replicated, so every other member would refuse its agent too. The deadline and the guardian still apply (H5).
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -52,7 +55,7 @@ void Core::Impl::note_service() {
     return stop != nullptr && stop->mode == StopPg::Mode::fast;  // it has a budget of its own
   });
   NotServing& not_serving = tenure.not_serving;
-  if ((running() && !pg().answers->in_recovery) || stops) {
+  if ((running() && !pg().answers->in_recovery) || serves_unobserved() || stops) {
     not_serving = {};
     return;
   }
@@ -63,6 +66,12 @@ void Core::Impl::note_service() {
     not_serving.recovering = {};
   }
   if (now < may_try_until()) wake(may_try_until());
+}
+
+bool Core::Impl::serves_unobserved() const {
+  return pg().process == model::PgProcess::running && pg().access_refused && pg().guardian_alive &&
+         !pg().on_disk.gate_closed && pg().on_disk.term == newest_term && pg().control &&
+         pg().control->state == model::ControlState::in_production;
 }
 
 bool Core::Impl::tries_to_serve() const {

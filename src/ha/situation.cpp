@@ -41,6 +41,8 @@ std::span<const Core::Impl::Row> Core::Impl::situations(Rows rows) {
        "starting as a primary"},
       {S::leads, [](Impl& m) { return m.running() && !m.pg().answers->in_recovery; }, &Impl::serve,
        "no action. I am ({0}), the leader with the lock"},
+      {S::refuses_agent, [](Impl& m) { return m.serves_unobserved(); }, &Impl::nothing,
+       "PostgreSQL refuses the agent; it remains the primary"},
       {S::starts, [](Impl& m) { return m.tenure.led && !m.stopped() && !m.running(); }, &Impl::watch_start,
        "starting as a primary"},
       {S::becomes_primary, [](Impl&) { return true; }, &Impl::become_primary, "becoming the primary"},

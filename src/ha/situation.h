@@ -21,6 +21,7 @@ enum class Situation {
   crashed,          // The primary exited unexpectedly.
   restarts,         // The primary was stopped for a restart.
   leads,            // The local PostgreSQL is the primary.
+  refuses_agent,    // The primary accepts clients, but refuses the agent's login or query.
   starts,           // The primary is starting, is stopping for a switchover, or is not responding.
   becomes_primary,  // First start, return as the leader, or promotion.
   // The lock is not ours, or no view shows it yet.

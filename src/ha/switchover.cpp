@@ -76,6 +76,8 @@ std::string Core::Impl::pick_candidate(const std::string& wanted, std::string& r
   if (draining.to_reach_at == BootTime{} && pg().answers) draining.to_reach = pg().answers->insert_lsn, draining.to_reach_at = now;
   draining.behind = false;
   bool sync_only = sync_wanted() && sync_active() && !c().sync->value.standbys.empty();
+  // A manual failover and the stop of an agent proceed despite obstacles.
+  const bool checks_obstacles = draining.checkpointed && !orders.shutdown && c().failover && !c().failover->value.leader.empty();
   for (const auto& [name, member] : c().members) {
     if (name == self.name || (!wanted.empty() && name != wanted)) continue;
     const model::Member& m = member.value;
@@ -90,6 +92,8 @@ std::string Core::Impl::pick_candidate(const std::string& wanted, std::string& r
       why = "is not synchronous";
     } else if (m.leaving_sync) {
       why = "is about to stop or to be re-made";
+    } else if (checks_obstacles && v->switchover_obstacles.contains(name)) {
+      why = "could not serve as the primary: " + v->switchover_obstacles.at(name);
     } else if (row == rows.end()) {
       why = "does not stream from the leader";
     } else if (uint64_t lag = lag_bytes(pg().answers->insert_lsn, row->flush); lag > config().maximum_lag_on_failover && row->flush < draining.to_reach) {

@@ -108,6 +108,9 @@ struct View {
   std::vector<Request> requests;       // not answered yet; a restart that is gone from here before it began is not done any more
   // The longest switchover_drain_timeout among the poolers of this cluster; nullopt: none has said one.
   std::optional<Duration> drain_timeout;
+  // By member: why a switchover to it could not complete, for example because no standby could log in to it. Checked again
+  // as part of Checkpoint{before_hand_over}.
+  std::map<std::string, std::string> switchover_obstacles;
   std::optional<model::ScheduledRestart> scheduled_restart;  // only shown, in the member key
   std::vector<Completion> completed;   // since the last step
   // Actions given out and not completed are remembered by the core; the shell runs them whatever the view says.

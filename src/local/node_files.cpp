@@ -141,12 +141,17 @@ std::string patroni_yaml(const ClusterFile& cluster, const ClusterFile::Node& no
          wire::format_yaml_value(yaml);
 }
 
+std::string passfile_field(const Secret& password) {
+  std::string out;
+  for (char c : password.reveal()) out += (c == ':' || c == '\\' ? std::string("\\") : std::string()) + c;
+  return out;
+}
+
 std::string passfile_text(const ClusterFile& cluster, const Secrets& secrets) {
   std::vector<uint16_t> ports;
   for (const auto& node : cluster.nodes) ports.push_back(node.pg_port);
   ports.push_back(cluster.pooler_port);
-  std::string password;
-  for (char c : secrets.superuser.reveal()) password += (c == ':' || c == '\\' ? std::string("\\") : std::string()) + c;
+  const std::string password = passfile_field(secrets.superuser);
   std::string out = "# Written by `pgdba up`.\n";
   for (const char* host : {"127.0.0.1", "localhost"}) {
     for (uint16_t port : ports)

@@ -16,6 +16,7 @@ namespace pgdba::local {
 // `new_cluster`: no node has data, so nobody waits for one that does before a database is made.
 std::string patroni_yaml(const ClusterFile& cluster, const ClusterFile::Node& node, const Secrets& secrets, bool new_cluster);
 
+std::string passfile_field(const Secret& password);  // escaped
 // libpq's password file: the superuser on every node and on the pooler's port.
 std::string passfile_text(const ClusterFile& cluster, const Secrets& secrets);
 // For `curl -K FILE`: the credentials of the REST API.

@@ -82,8 +82,10 @@ std::vector<std::string> added_databases(std::string_view ini) {
 }
 
 std::string userlist_text(const Secrets& secrets) {
-  return fmt::format("\"{}\" \"{}\"\n\"{}\" \"{}\"\n", kPoolerUser, secrets.pooler.reveal(), kSuperuser,
-                     secrets.superuser.reveal());
+  const auto line = [](const char* user, const Secret& password) {
+    return fmt::format("\"{}\" \"{}\"\n", user, join(split(password.reveal(), '"'), "\"\""));
+  };
+  return line(kPoolerUser, secrets.pooler) + line(kSuperuser, secrets.superuser);
 }
 
 Spec pooler_spec(const ClusterFile& cluster) {

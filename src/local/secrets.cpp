@@ -66,6 +66,18 @@ Result<Secrets> ensure_secrets(const ClusterFile& cluster) {
   return out;
 }
 
+Result<void> write_secrets(const ClusterFile& cluster, const Secrets& secrets) {
+  if (auto done = make_private_folder(cluster.secrets()); !done) return done;
+  for (const auto& [name, secret] : {std::pair{"superuser", &secrets.superuser},
+                                     {"replication", &secrets.replication},
+                                     {"rewind", &secrets.rewind},
+                                     {"rest", &secrets.rest},
+                                     {"pooler", &secrets.pooler}}) {
+    if (auto done = write_atomic(secret_path(cluster, name), secret->reveal() + "\n"); !done) return done;
+  }
+  return {};
+}
+
 Result<Secret> read_rest_secret(const ClusterFile& cluster) {
   return read_secret(secret_path(cluster, "rest"));
 }

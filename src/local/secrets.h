@@ -23,6 +23,7 @@ struct Secrets {
 
 // Reads them; makes those that are missing.
 Result<Secrets> ensure_secrets(const ClusterFile& cluster);
+Result<void> write_secrets(const ClusterFile& cluster, const Secrets& secrets);
 Result<Secret> read_rest_secret(const ClusterFile& cluster);
 Result<void> write_rest_secret(const ClusterFile& cluster, const Secret& secret);  // empty: there is none
 Result<Secret> ensure_monitor_secret(const ClusterFile& cluster);  // of the exporters' role; made when it is first asked for

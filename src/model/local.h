@@ -163,6 +163,9 @@ struct LocalPg {
   std::optional<PgConfig> loaded;  // what the running server has taken; nullopt: not running or did not answer
   std::optional<PgAnswers> answers;
   bool query_timed_out = false;    // the server runs, but the last observation query got no answer in time
+  // The server runs and answers, but refuses the agent's login or query: roles, databases or connection slots are the
+  // cause. Nothing suggests that the server is faulty.
+  bool access_refused = false;
 };
 
 // What this member knows of its cluster, on its disk beside the data directory: all that is left when etcd's data is lost and

@@ -30,6 +30,10 @@ Result<std::string> statements(const local::Secrets& secrets) {
     out += fmt::format("ALTER ROLE {} LOGIN {} PASSWORD {}\n", user, rights, net::quote_literal(*verifier));
     verifiers += (verifiers.empty() ? "" : ", ") + net::quote_literal(*verifier);
   }
+  // The role exists only in data that pgdba has managed before. Otherwise this fails, and the agent creates the role.
+  auto pooler = net::scram_verifier(secrets.pooler, local::kPoolerUser);
+  if (!pooler) return tl::unexpected(pooler.error());
+  out += fmt::format("ALTER ROLE {} LOGIN PASSWORD {}\n", local::kPoolerUser, net::quote_literal(*pooler));
   out += fmt::format("SELECT '{}' || count(*) FROM pg_authid WHERE rolpassword IN ({})\n", kGiven, verifiers);
   out += fmt::format("SELECT '{}' || rolname FROM pg_authid WHERE rolcanlogin AND rolpassword LIKE 'md5%'\n", kOldHash);
   return out;

@@ -119,16 +119,7 @@ Result<local::Secrets> ensure_secrets(const NodeFile& node) {
 }
 
 Result<void> write_secrets(const NodeFile& node, const local::Secrets& secrets) {
-  const std::string folder = as_cluster(node).secrets();
-  if (auto done = local::make_private_folder(folder); !done) return done;
-  for (const auto& [name, secret] : {std::pair{"superuser", &secrets.superuser},
-                                     {"replication", &secrets.replication},
-                                     {"rewind", &secrets.rewind},
-                                     {"rest", &secrets.rest},
-                                     {"pooler", &secrets.pooler}}) {
-    if (auto done = local::write_atomic(folder + "/" + name, secret->reveal() + "\n"); !done) return done;
-  }
-  return {};
+  return local::write_secrets(as_cluster(node), secrets);
 }
 
 Result<Authority> read_authority(const NodeFile& node) {

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "local/node_files.h"
 #include "wire/json_value.h"
 
 namespace pgdba::node {
@@ -186,10 +187,9 @@ cluster_dcs_key_file = {1}/server.key
 }
 
 std::string passfile_text(const local::Secrets& secrets) {
-  // Generated passwords have neither colons nor backslashes.
   std::string out = fmt::format("# {}\n", kWritten);
   for (uint16_t port : {kPoolerPort, kPostgresPort})
-    out += fmt::format("*:{}:*:{}:{}\n", port, local::kSuperuser, secrets.superuser.reveal());
+    out += fmt::format("*:{}:*:{}:{}\n", port, local::kSuperuser, local::passfile_field(secrets.superuser));
   return out;
 }
 

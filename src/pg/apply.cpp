@@ -53,6 +53,7 @@ Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
     if (auto idle = co_await db_->query("SELECT 1", {}, deadline); !idle) db_.reset();
   }
   if (auto done = co_await on_files(write); !done) co_return tl::unexpected(done.error());
+  needs_agent_role_ = written->needs_agent_role;
   Applied out;
   out.warnings = good_.warnings;
   out.warnings.insert(out.warnings.end(), written->warnings.begin(), written->warnings.end());

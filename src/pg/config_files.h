@@ -4,7 +4,7 @@
 //   postgresql.conf        generated: include of the former, the parameters sorted, then what holds at rest: no upstream,
 //                          nobody acknowledges
 //   pg_hba.conf            at rest: the gate is closed
-//   pg_ident.conf
+//   pg_ident.conf          the configured lines or those that were there, then the agent's map (ident.h)
 //   postgresql.auto.conf   recovery and synchronous settings are taken out of it, because it would win
 //   run_dir/pgdba.ha.conf  what a postmaster of ours is started with (config_file): include of postgresql.conf, then all
 //                          that model::PgConfig decides, in one atomically renamed file
@@ -42,6 +42,7 @@ struct RenderedFiles {
   std::string pg_ident;    // empty: not ours
   std::string passfile;    // of the walreceiver
   std::string generation;  // changes with any byte of the others; ha_conf sets pgdba.config_generation to it
+  bool needs_agent_role = false;  // see hba.h
   std::vector<std::string> warnings;
 };
 
@@ -53,6 +54,7 @@ RenderedFiles render(const Settings& settings, const FileInputs& inputs, const m
 struct Written {
   bool changed = false;         // a reload is needed
   bool access_changed = false;  // pg_hba.conf or pg_ident.conf is among what changed
+  bool needs_agent_role = false;  // see hba.h
   std::string generation;
   std::vector<std::string> warnings;
 };

@@ -152,6 +152,9 @@ std::string unlimited_session_options(int major) {
 std::vector<std::pair<std::string, std::string>> own_session_settings(int major) {
   auto out = unlimited_session_settings(major);
   out.insert(out.end(), {{"synchronous_commit", "local"}, {"search_path", "pg_catalog"}, {"client_min_messages", "warning"}});
+  // ALTER ROLE and ALTER DATABASE can set these to values that break a session.
+  out.insert(out.end(), {{"role", "none"}, {"exit_on_error", "off"},
+                         {"session_preload_libraries", ""}, {"local_preload_libraries", ""}, {"bytea_output", "hex"}});
   return out;
 }
 

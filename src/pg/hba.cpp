@@ -7,6 +7,7 @@
 #include <optional>
 
 #include "base/text.h"
+#include "pg/ident.h"
 
 namespace pgdba::pg {
 
@@ -176,8 +177,8 @@ std::string parse_line(std::string_view text, int major, std::optional<Line>& ou
   return {};
 }
 
-// How the superuser gets in through our socket: as the operator's first matching line says, if that works for us.
-std::string own_method(const Settings& settings, const std::vector<Line>& lines, const std::string& os_user) {
+// The method of the operator's first matching line, if that works for us; else the password. Empty: there is none.
+std::string configured_method(const Settings& settings, const std::vector<Line>& lines, const std::string& os_user) {
   const Login& login = settings.superuser;
   for (const Line& line : lines) {
     if (!line.local || !matches(line.database, settings.database) || !matches(line.user, login.user)) continue;
@@ -187,13 +188,25 @@ std::string own_method(const Settings& settings, const std::vector<Line>& lines,
       return line.method + line.options;
     break;
   }
-  return login.password.empty() ? "peer" : "scram-sha-256";
+  return login.password.empty() ? "" : "scram-sha-256";
+}
+
+void add_agent_rules(Hba& out, const Settings& settings, const std::vector<Line>& lines, const std::string& os_user, bool shared_socket) {
+  const auto add = [&](std::string_view role, std::string_view method) {
+    out.text += fmt::format("local all {0} {1}\nlocal replication {0} {1}\n", quote_name(role), method);
+  };
+  const std::string peer = os_user.empty() ? "peer" : fmt::format("peer map={}", kIdentMap);
+  const std::string configured = configured_method(settings, lines, os_user);
+  if (configured.empty() || (!os_user.empty() && !shared_socket)) return add(settings.superuser.user, peer);
+  add(settings.superuser.user, configured);
+  out.needs_agent_role = !os_user.empty() && !configured.starts_with("peer") && !configured.starts_with("trust");
+  if (out.needs_agent_role) add(kAgentRole, peer);
 }
 
 }  // namespace
 
 Hba render_hba(const Settings& settings, const std::vector<std::string>& lines, bool gate_closed,
-               const std::string& os_user, int major) {
+               const std::string& os_user, int major, bool shared_socket) {
   Hba out;
   std::vector<Line> parsed;
   std::string configured;
@@ -211,11 +224,9 @@ Hba render_hba(const Settings& settings, const std::vector<std::string>& lines, 
     if (one) parsed.push_back(*one);
     configured += with_full_paths(text, settings.layout.data_dir) + "\n";
   }
-  const std::string own = own_method(settings, parsed, os_user);
   out.text = std::string(kHbaHeader) + std::string(gate_closed ? kClosed : kOpen);
   out.text += "# the agent itself\n";
-  out.text += fmt::format("local all {} {}\n", quote_name(settings.superuser.user), own);
-  out.text += fmt::format("local replication {} {}\n", quote_name(settings.superuser.user), own);
+  add_agent_rules(out, settings, parsed, os_user, shared_socket);
   if (gate_closed) {
     out.text += "# pg_rewind of the other members\n";
     const std::string& rewind = settings.rewind_login().user;

@@ -244,11 +244,8 @@ Task<Result<void>> recover_single_user(Server& server, BootTime deadline) {
 Task<Result<void>> source_checkpoint(Server& server, HostPort source, uint32_t timeline, Progress* progress,
                                      BootTime deadline) {
   if (server.install().major() >= 16) co_return Result<void>{};
-  const Settings& settings = server.settings();
   net::PgConnection db(server.loop());
-  net::PgTarget target = target_for(source, settings.rewind_login(), settings.database, "pgdba_clone_" + settings.name);
-  target.settings = unlimited_session_settings(server.install().major());
-  auto open = co_await db.connect(std::move(target), deadline);
+  auto open = co_await db.connect(source_target(server, source), deadline);
   if (!open) co_return tl::unexpected(std::move(open.error()).context("the source of the rewind"));
   for (;;) {
     auto rows = co_await db.query("SELECT timeline_id FROM pg_control_checkpoint()", {}, deadline);

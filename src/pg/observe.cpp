@@ -12,6 +12,7 @@
 #include "pg/durable.h"
 #include "pg/file_facts.h"
 #include "pg/history.h"
+#include "pg/local_login.h"
 #include "pg/log_tail.h"
 #include "pg/probe_file.h"
 #include "pg/processes.h"
@@ -42,6 +43,7 @@ struct Observer::Impl {
   net::Loop& loop;
   std::map<std::string, std::string> members;  // name -> conn_url
   std::unique_ptr<net::PgConnection> db;
+  bool in_other_database = false;  // see Server::connect()
   Duration connecting = kConnecting;
   std::string connection_generation;  // of the configuration with which this connection was forked
   bool fresh = false;                 // nothing was asked on it yet
@@ -240,7 +242,8 @@ Task<Result<RawAnswers>> Observer::Impl::query(BootTime deadline) {
     db = std::make_unique<net::PgConnection>(loop);
     net::PgTarget target = server.local_target("pgdba");
     std::erase_if(target.settings, [](const auto& setting) { return setting.first == "synchronous_commit"; });
-    auto open = co_await db->connect(std::move(target), deadline);
+    auto open = co_await server.connect(*db, std::move(target), deadline);
+    in_other_database = server.uses_other_database();
     if (!open) {
       db.reset();
       co_return tl::unexpected(open.error());
@@ -405,7 +408,8 @@ Task<void> Observer::Impl::ask(LocalPg& out, BootTime deadline) {
   if (!raw) {
     out.query_timed_out = raw.error().code == Errc::timeout;
     // Without a word here there would just be no leader, for no reason that anybody can see.
-    if (raw.error().code == Errc::denied && denied != raw.error().text) {
+    out.access_refused = is_access_refusal(raw.error());
+    if (out.access_refused && denied != raw.error().text) {
       denied = raw.error().text;
       log::error("pg", "PostgreSQL does not let its own agent in, so it can do nothing here: {}", denied);
     }
@@ -432,6 +436,10 @@ Task<void> Observer::Impl::ask(LocalPg& out, BootTime deadline) {
   raw->answers.not_archived = not_archived;
   raw->answers.pending_restart = learned.pending_restart;
   raw->answers.redo_lsn = learned.redo_lsn;
+  if (in_other_database) {
+    raw->answers.pooler_auth_present = true;  // it cannot be checked or created from here
+    db.reset();
+  }
   out.loaded = loaded;
   out.answers = std::move(raw->answers);
 }

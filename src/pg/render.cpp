@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <array>
+#include <cstdlib>
 
 #include "base/text.h"
 #include "model/names.h"
@@ -67,6 +68,14 @@ std::string socket_folders(const Settings& settings, const std::map<std::string,
   auto given = parameters.find("unix_socket_directories");
   if (given == parameters.end() || trim(given->second).empty()) return settings.layout.run_dir;
   return settings.layout.run_dir + ", " + given->second;
+}
+
+// run_dir is private. Connecting to a socket elsewhere requires write permission on it.
+bool has_shared_socket(const std::map<std::string, std::string>& parameters) {
+  auto directories = parameters.find("unix_socket_directories");
+  if (directories == parameters.end() || trim(directories->second).empty()) return false;
+  auto mode = parameters.find("unix_socket_permissions");
+  return mode == parameters.end() || (std::strtol(mode->second.c_str(), nullptr, 0) & 0022) != 0;
 }
 
 std::string postgresql_conf(const Settings& settings, const FileInputs& inputs, std::vector<std::string>& warnings) {
@@ -205,10 +214,12 @@ RenderedFiles render(const Settings& settings, const FileInputs& inputs, const P
       out.warnings.push_back(fmt::format("member {} cannot be followed: {}", config.upstream_member, at.error().text));
     }
   }
-  Hba hba = render_hba(settings, inputs.pg_hba, config.gate_closed, os_user, install.major());
+  const bool shared_socket = has_shared_socket(inputs.parameters);
+  Hba hba = render_hba(settings, inputs.pg_hba, config.gate_closed, os_user, install.major(), shared_socket);
+  out.needs_agent_role = hba.needs_agent_role;
   out.pg_hba = std::move(hba.text);
   for (std::string& warning : hba.warnings) out.warnings.push_back(std::move(warning));
-  out.rest_hba = render_hba(settings, inputs.pg_hba, true, os_user, install.major()).text;
+  out.rest_hba = render_hba(settings, inputs.pg_hba, true, os_user, install.major(), shared_socket).text;
   for (const std::string& line : inputs.pg_ident) out.pg_ident += std::string(trim(line)) + "\n";
   if (!out.pg_ident.empty()) out.pg_ident = std::string(kHeader) + out.pg_ident;
   out.postgresql_conf = postgresql_conf(settings, inputs, out.warnings);

@@ -16,6 +16,7 @@
 #include "pg/marks.h"
 #include "pg/durable.h"
 #include "pg/history.h"
+#include "pg/ident.h"
 #include "pg/log_tail.h"
 #include "pg/newcomer.h"
 #include "pg/probe_file.h"
@@ -78,6 +79,8 @@ net::PgTarget Server::local_target(std::string application_name) const {
   const LocalAddress at = local_address(settings_.layout, inputs_.port);
   net::PgTarget target = target_for({at.host, at.port}, settings_.superuser, settings_.database,
                                     std::move(application_name));
+  if (uses_agent_role_) target.user = kAgentRole;
+  if (uses_other_database()) target.dbname = other_database_;
   target.sslmode = "disable";  // a unix socket
   target.settings = own_session_settings(install_.major());
   return target;
@@ -113,7 +116,8 @@ std::shared_ptr<net::PgConnection> Server::take_probe_session() {
 Task<Result<void>> Server::connected(BootTime deadline) {
   if (db_ && db_->is_open()) co_return Result<void>{};
   db_ = std::make_unique<net::PgConnection>(loop_);
-  auto open = co_await db_->connect(local_target("pgdba"), deadline);
+  auto open = co_await connect(*db_, local_target("pgdba"), deadline);
+  db_in_other_database_ = uses_other_database();
   if (open && db_->parameter("in_hot_standby") == "on") co_await rehearse_promotion(deadline);
   co_return open;
 }
@@ -123,6 +127,7 @@ Task<Result<net::Rows>> Server::query(std::string sql, std::vector<std::optional
   auto ready = co_await connected(deadline);
   if (!ready) co_return tl::unexpected(ready.error());
   auto rows = co_await db_->query(std::move(sql), std::move(parameters), deadline);
+  if (db_in_other_database_) db_.reset();
   co_return rows;
 }
 
@@ -442,7 +447,7 @@ Task<Result<void>> Server::stop(StopMode mode, Duration budget, BootTime deadlin
 
 Task<Result<void>> Server::checkpoint(BootTime deadline) {
   net::PgConnection db(loop_);
-  if (auto open = co_await db.connect(local_target("pgdba"), deadline); !open) co_return open;
+  if (auto open = co_await connect(db, local_target("pgdba"), deadline); !open) co_return open;
   auto done = co_await db.query("CHECKPOINT", {}, deadline);
   if (!done) co_return tl::unexpected(std::move(done.error()).context("CHECKPOINT"));
   co_return Result<void>{};

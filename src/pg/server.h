@@ -102,7 +102,18 @@ class Server {
 
   // A statement on the kept superuser connection. Not for anything that may wait for synchronous replication.
   Task<Result<net::Rows>> query(std::string sql, std::vector<std::optional<std::string>> parameters, BootTime deadline);
+  // With the role and the database of the last login that succeeded.
   net::PgTarget local_target(std::string application_name) const;
+  // Connects to `target`, a local_target(). If the role is refused, tries the agent's other role (hba.h). If the configured
+  // database is missing or closed, tries others; the caller then closes the connection soon, because it would block
+  // CREATE DATABASE and DROP DATABASE. On failure, returns the first error.
+  Task<Result<void>> connect(net::PgConnection& db, net::PgTarget target, BootTime deadline);
+  [[nodiscard]] bool uses_other_database() const { return !other_database_.empty(); }
+  void set_known_databases(std::vector<std::string> names) { known_databases_ = std::move(names); }
+  [[nodiscard]] bool needs_agent_role() const { return needs_agent_role_; }
+  // Both take effect in the files with the next apply().
+  bool set_passwords(const Settings& from);  // true: one has changed
+  void disable_peer() { settings_.use_peer = false; }
 
   // A session whose commits wait for standbys, for the probe of Y3. promote() opens one beforehand: when clients wait for
   // the end of a promotion, the fork for a connection is a good part of what they wait for. nullptr: there is none.
@@ -175,6 +186,11 @@ class Server {
   std::optional<std::map<std::string, std::string>> checked_;  // the parameters as given when they were last checked
   CheckedParameters good_;
   std::unique_ptr<net::PgConnection> db_;
+  bool db_in_other_database_ = false;
+  bool needs_agent_role_ = false;
+  bool uses_agent_role_ = false;
+  std::string other_database_;  // empty: the configured one
+  std::vector<std::string> known_databases_;
   std::shared_ptr<net::PgConnection> probe_session_;
   std::optional<model::Position> wal_end_;
   std::string confirmed_generation_;

@@ -28,7 +28,7 @@ struct PoolerAuth {
   bool operator==(const PoolerAuth&) const = default;
 };
 
-// Fixed while the agent runs.
+// Fixed while the agent runs, except for the passwords and `use_peer` (see Server).
 struct Settings {
   std::string name;          // of this member; application_name of its walreceiver
   std::string cluster_name;  // the scope
@@ -42,6 +42,7 @@ struct Settings {
   Login replication;
   Login rewind;  // user empty: the superuser
   PoolerAuth pooler;
+  bool use_peer = true;  // false: peer authentication has failed here, and the agent logs in with the superuser's password
   std::vector<std::string> initdb_options;  // as they go to argv
   std::vector<std::string> basebackup_options;
   std::vector<std::string> rewind_options;

@@ -4,12 +4,17 @@
 
 namespace pgdba::pg {
 
-Task<SourceData> ask_source(Server& server, HostPort source, BootTime deadline) {
+net::PgTarget source_target(const Server& server, const HostPort& source) {
   const Settings& settings = server.settings();
+  net::PgTarget target = target_for(source, settings.rewind_login(), settings.database, "pgdba_clone_" + settings.name);
+  target.settings = unlimited_session_settings(server.install().major());
+  return target;
+}
+
+Task<SourceData> ask_source(Server& server, HostPort source, BootTime deadline) {
   SourceData out;
   net::PgConnection db(server.loop());
-  auto open = co_await db.connect(
-      target_for(source, settings.rewind_login(), settings.database, "pgdba_clone_" + settings.name), deadline);
+  auto open = co_await db.connect(source_target(server, source), deadline);
   if (!open) co_return out;
   auto rows = co_await db.query(
       "SELECT oid, pg_tablespace_location(oid) AS location FROM pg_tablespace WHERE pg_tablespace_location(oid) LIKE "

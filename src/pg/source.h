@@ -14,6 +14,9 @@ struct SourceData {
   uint64_t bytes = 0;  // of its data directory, without WAL and tablespaces
 };
 
+// Another member's server, with the rewind login and without the timeouts that an operator has set for all roles.
+net::PgTarget source_target(const Server& server, const HostPort& source);
+
 // Whoever may not ask gets none of it: then pg_basebackup fails where a folder is not empty, and overwrites nothing.
 Task<SourceData> ask_source(Server& server, HostPort source, BootTime deadline);
 

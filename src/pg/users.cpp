@@ -9,6 +9,7 @@
 #include "pg/durable.h"
 #include "pg/failed_bootstrap.h"
 #include "pg/pooler_lookup.h"
+#include "pg/roles.h"
 
 namespace pgdba::pg {
 
@@ -30,8 +31,8 @@ constexpr std::pair<const char*, const char*> kQuiet[] = {{"log_statement", "non
 // A connection of its own on which nothing that is said reaches the server's log.
 Task<Result<std::unique_ptr<net::PgConnection>>> quiet_connection(Server& server, BootTime deadline) {
   auto db = std::make_unique<net::PgConnection>(server.loop());
-  net::PgTarget target = server.local_target("pgdba");
-  for (const auto& [name, value] : kQuiet) target.settings.emplace_back(name, value);
+  net::PgTarget target = quiet_target(server, "pgdba");
+  target.dbname = server.settings().database;  // the function and the grants belong in no other
   auto open = co_await db->connect(std::move(target), deadline);
   if (!open) co_return tl::unexpected(std::move(open.error()).context("while creating roles"));
   co_return std::move(db);
@@ -115,6 +116,12 @@ Task<Result<void>> run_post_bootstrap(Server& server) {
 
 }  // namespace
 
+net::PgTarget quiet_target(const Server& server, std::string application_name) {
+  net::PgTarget target = server.local_target(std::move(application_name));
+  for (const auto& [name, value] : kQuiet) target.settings.emplace_back(name, value);
+  return target;
+}
+
 Task<Result<void>> create_users(Server& server, bool with_post_bootstrap, BootTime deadline) {
   const Settings& settings = server.settings();
   auto db = co_await quiet_connection(server, deadline);
@@ -139,8 +146,7 @@ Task<Result<void>> create_users(Server& server, bool with_post_bootstrap, BootTi
             co_await ensure_role(server.loop(), on, settings.rewind.user, settings.rewind.password, "LOGIN", deadline, !with_post_bootstrap);
         !made)
       co_return made;
-    for (const char* function : {"pg_ls_dir(text, boolean, boolean)", "pg_stat_file(text, boolean)",
-                                 "pg_read_binary_file(text)", "pg_read_binary_file(text, bigint, bigint, boolean)"}) {
+    for (const char* function : kRewindFunctions) {
       auto granted = co_await on.query(fmt::format("GRANT EXECUTE ON FUNCTION pg_catalog.{} TO {}", function,
                                                    quote_identifier(settings.rewind.user)),
                                        {}, deadline);

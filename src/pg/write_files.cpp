@@ -10,6 +10,7 @@
 #include "pg/elsewhere.h"
 #include "pg/hba.h"
 #include "pg/history.h"
+#include "pg/ident.h"
 #include "pg/own_settings.h"
 #include "pg/start_settings.h"
 
@@ -87,8 +88,16 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
     if (!lines) return tl::unexpected(lines.error());
     if (inputs.pg_hba.empty()) inputs.pg_hba = std::move(*lines);
   }
-  RenderedFiles files = render(settings, inputs, config, install, os_user());
+  const std::string peer_user = settings.use_peer ? os_user() : "";
+  RenderedFiles files = render(settings, inputs, config, install, peer_user);
+  if (files.pg_ident.empty()) {
+    auto existing = read_file(layout.ident_conf());
+    if (!existing && existing.error().code != Errc::not_found) return tl::unexpected(existing.error());
+    files.pg_ident = existing.value_or("");
+  }
+  files.pg_ident = with_agent_map(files.pg_ident, peer_user, settings.superuser.user);
   Written out;
+  out.needs_agent_role = files.needs_agent_role;
   out.generation = files.generation;
   out.warnings = std::move(files.warnings);
   if (auto kept = keep_base(layout); !kept) return tl::unexpected(kept.error());
@@ -103,8 +112,8 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   // yet. Before it, too, what holds at rest: the postmaster that is started next leaves it behind when it is killed.
   std::vector<std::pair<std::string, const std::string*>> order;
   if (!files.passfile.empty()) order.emplace_back(settings.walreceiver_passfile(), &files.passfile);
+  order.emplace_back(layout.ident_conf(), &files.pg_ident);
   order.emplace_back(layout.hba_conf(), &files.rest_hba);
-  if (!files.pg_ident.empty()) order.emplace_back(layout.ident_conf(), &files.pg_ident);
   order.emplace_back(layout.postgresql_conf(), &files.postgresql_conf);
   order.emplace_back(layout.live_hba_conf(), &files.pg_hba);
   order.emplace_back(layout.ha_conf(), &files.ha_conf);

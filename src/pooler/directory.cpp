@@ -232,12 +232,35 @@ pool::Directory::Lookup ClientDirectory::secret_of(pool::Client& client, std::st
   return find_secret(client, database, user);
 }
 
+// The generated auth_file lists the superuser so that the console is available without a server. Its entry is only a
+// fallback: the password that counts is the one in PostgreSQL, which an operator can change at any time.
+bool ClientDirectory::follows_server(std::string_view user) const {
+  const conf::PoolerSettings& settings = loaded_->config.settings;
+  return user == "postgres" && !settings.auth_user.empty() && settings.auth_user != user && !settings.auth_dbname.empty() &&
+         settings.auth_query.find("pgdba.user_lookup") != std::string::npos;
+}
+
+// For a login while no server answers auth_query.
+std::optional<Secret> ClientDirectory::last_secret(std::string_view user) const {
+  if (auto cached = secrets_.secret(user)) return cached;
+  const Secret* listed = loaded_->userlist.find(user);
+  return listed != nullptr ? std::optional(*listed) : std::nullopt;
+}
+
 pool::Directory::Lookup ClientDirectory::find_secret(pool::Client& client, std::string_view database, std::string_view user) {
   const Secret no_password{std::string()};
   if (database == kConsole && owns_process(client)) return {.pending = false, .secret = no_password};
   // Users of PAM need not be known to us, as in PgBouncer; those of LDAP do.
   if (client.login->method == pool::Method::outside && judge_of(client).pam) return {.pending = false, .secret = no_password};
-  if (const Secret* known = loaded_->userlist.find(user)) return {.pending = false, .secret = *known};
+  if (const Secret* known = loaded_->userlist.find(user)) {
+    if (!follows_server(user)) return {.pending = false, .secret = *known};
+    const conf::PoolerSettings& settings = loaded_->config.settings;
+    pool::Database* asked = this->database(settings.auth_dbname);
+    const pool::Core& core = worker_->core();
+    if (asked == nullptr || core.disabled(asked->name) || core.paused(asked->name) || !core.is_open(asked->route)) return {.secret = last_secret(user)};
+    ask(client, *asked, settings.auth_user, settings.auth_query, {.user = std::string(user), .console = database == kConsole});
+    return {.pending = true, .secret = {}};
+  }
   // An entry in [users] is about limits only: it lets nobody in.
   const Found entry = find_entry(database);
   if (entry.conf == nullptr) return {};
@@ -310,7 +333,7 @@ void ClientDirectory::answered(pool::Client& own, bool ended, std::optional<Secr
   }
   if (!problem.empty()) {
     log::warning("pooler", "{} (auth_query for {})", problem, question.user);
-    secret = secrets_.secret(question.user);
+    secret = last_secret(question.user);
     // There is no such database, which is said after the login only: to the client it looks like a wrong password.
     const auto& failure = own.pool->failure;
     const bool nowhere = question.there && failure && failure->sqlstate == "3D000";
@@ -323,6 +346,7 @@ void ClientDirectory::answered(pool::Client& own, bool ended, std::optional<Secr
     secrets_.remember(question.user, *secret);
   } else {
     secrets_.forget(question.user);
+    if (question.console) secret = last_secret(question.user);
   }
   worker_->finish_own(ended ? nullptr : &own, question.waiting, std::move(secret));
 }
@@ -391,7 +415,7 @@ std::vector<pool::Database*> ClientDirectory::filled() {
 }
 
 bool ClientDirectory::was_answered_before(const Question& question) {
-  return question.database.empty() ? secrets_.secret(question.user).has_value() : databases_.contains(question.database);
+  return question.database.empty() ? last_secret(question.user).has_value() : databases_.contains(question.database);
 }
 
 void ClientDirectory::tick(pool::Moment now) {

@@ -98,6 +98,7 @@ class ClientDirectory : public pool::Directory {
     std::string user{};      // whose secret is asked for, or
     std::string database{};  // of which it is asked whether it exists
     bool there = false;      // in the client's own database
+    bool console = false;    // the client logs in to the console
     std::string answer{};    // bytes so far
     pool::Moment asked_at = 0;
   };
@@ -141,6 +142,8 @@ class ClientDirectory : public pool::Directory {
   Result<Target> cluster_target(const pool::Pool& pool, const Entry& entry);
   Lookup find_secret(pool::Client& client, std::string_view database, std::string_view user);
   void ask(pool::Client& client, pool::Database& asked, const std::string& as, std::string_view sql, Question question);
+  [[nodiscard]] bool follows_server(std::string_view user) const;
+  [[nodiscard]] std::optional<Secret> last_secret(std::string_view user) const;
   bool was_answered_before(const Question& question);
   void answer_from_memory();
   void derive_stored(const std::string& last);

@@ -68,6 +68,12 @@ void write_pgdba(JsonWriter& w, const PgdbaStatus& p) {
   if (!p.situation.empty()) w.text("situation", p.situation);
   if (const auto figures = p.backup.empty() ? JsonValue() : parse_json_value(p.backup).value_or(JsonValue()); !figures.is_null())
     write_json_value(w.key("backup"), figures);
+  if (p.agent_login) w.boolean("agent_login", *p.agent_login);
+  if (!p.problems.empty()) {
+    w.key("problems").begin_array();
+    for (const std::string& problem : p.problems) w.text(problem);
+    w.end_array();
+  }
   if (!p.warnings.empty()) {
     w.key("warnings").begin_array();
     for (const std::string& warning : p.warnings) w.text(warning);
@@ -99,6 +105,12 @@ std::optional<PgdbaStatus> pgdba_of(const js::object& parent) {
   p.config_revision = integer_of(*object, "config_revision").value_or(0);
   p.situation = text_of(*object, "situation").value_or("");
   if (const js::object* figures = object_of(*object, "backup")) p.backup = js::serialize(*figures);
+  if (const js::value* login = find(*object, "agent_login"); login && login->is_bool()) p.agent_login = login->get_bool();
+  if (const js::array* problems = array_of(*object, "problems")) {
+    for (const js::value& problem : *problems) {
+      if (problem.is_string()) p.problems.emplace_back(view(problem.get_string()));
+    }
+  }
   if (const js::array* warnings = array_of(*object, "warnings")) {
     for (const js::value& warning : *warnings) {
       if (warning.is_string()) p.warnings.emplace_back(view(warning.get_string()));

@@ -63,6 +63,8 @@ struct PgdbaStatus {
   std::string situation{};                  // what the member does or waits for, as its log has said last
   std::string backup{};                     // a JSON object with the figures of the cluster's backups; empty: none
   bool wal_in_doubt = false;                // its WAL may be incomplete, so it will not lead (H4)
+  std::vector<std::string> problems{};      // like `warnings`, but the cluster is not healthy while there is one
+  std::optional<bool> agent_login{};        // whether PostgreSQL accepts a new login of the agent; absent: an older agent
   bool operator==(const PgdbaStatus&) const = default;
 };
 

@@ -127,6 +127,17 @@ void find_problems(Sight& sight) {
     sight.problems.push_back("more than one member says that it is primary: " + join(primaries, ", "));
 }
 
+// Roles are replicated, so members often report the same problem. It is listed once, after their names.
+void add_reported_problems(Sight& sight) {
+  std::map<std::string, std::vector<std::string>> reporters;
+  for (const MemberSight& member : sight.members) {
+    if (!member.status || !member.status->pgdba) continue;
+    for (const std::string& problem : member.status->pgdba->problems) reporters[problem].push_back(member.name);
+  }
+  for (const auto& [problem, names] : reporters)
+    sight.problems.push_back(fmt::format("{}: {}", join(names, ", "), problem));
+}
+
 // Lag and sync state of a member depend on what the leader says, so the leader is found first.
 void judge_members(Sight& out, std::map<std::string, MemberSight>& members, const ClusterReport* report, WallTime now) {
   const MemberSight* leader = nullptr;
@@ -239,6 +250,7 @@ Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<
   }
   out.leader_since = since(out);
   find_problems(out);
+  add_reported_problems(out);
   return out;
 }
 

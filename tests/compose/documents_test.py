@@ -323,8 +323,8 @@ def test_a_port_that_is_taken(reader, who):
 
 
 def test_a_password_changed_in_env_only(reader):
-    """The nodes' logs say why there is no leader, which nothing else tells, and the old password mends it."""
-    said = "PostgreSQL does not let its own agent in"
+    """The nodes' logs report that the passwords differ, and the old password fixes it."""
+    said = "give pgdba the new one"
     assert all(said in path.read_text() for path in DOCS.values())
     stack = reader.stack
     stack.write_env()

@@ -169,7 +169,7 @@ TEST(Hba, TheGateLetsInTheAgentAndThoseWhoRejoin) {
   std::vector<std::string> lines = {"local all all peer", "host replication replicator 10.0.0.0/8 scram-sha-256",
                                     "hostssl all \"rewind_user\" samenet cert clientcert=verify-full",
                                     "host all all 0.0.0.0 0.0.0.0 md5", "host app app all trust"};
-  Hba closed = render_hba(settings, lines, true, "alice", 15);
+  Hba closed = render_hba(settings, lines, true, "alice", 15, true);
   EXPECT_TRUE(closed.warnings.empty());
   EXPECT_TRUE(hba_gate_closed(closed.text));
   EXPECT_TRUE(is_our_hba(closed.text));
@@ -177,6 +177,8 @@ TEST(Hba, TheGateLetsInTheAgentAndThoseWhoRejoin) {
       "# the agent itself\n"
       "local all \"postgres\" scram-sha-256\n"  // peer would not let alice in as postgres
       "local replication \"postgres\" scram-sha-256\n"
+      "local all \"pgdba_agent\" peer map=pgdba\n"
+      "local replication \"pgdba_agent\" peer map=pgdba\n"
       "# pg_rewind of the other members\n"
       "hostssl \"postgres\" \"rewind_user\" samenet cert clientcert=verify-full\n"
       "host \"postgres\" \"rewind_user\" 0.0.0.0 0.0.0.0 md5\n"
@@ -186,7 +188,7 @@ TEST(Hba, TheGateLetsInTheAgentAndThoseWhoRejoin) {
       "# as configured\n"
       "local all all peer\n";
   EXPECT_NE(closed.text.find(want), std::string::npos) << closed.text;
-  Hba open = render_hba(settings, lines, false, "postgres", 15);
+  Hba open = render_hba(settings, lines, false, "postgres", 15, true);
   EXPECT_FALSE(hba_gate_closed(open.text));
   EXPECT_EQ(open.text.find("reject"), std::string::npos);
   EXPECT_NE(open.text.find("local all \"postgres\" peer\n"), std::string::npos)

@@ -1,0 +1,223 @@
+#include "agent/access_monitor.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "net/log.h"
+
+namespace pgdba::agent {
+
+namespace {
+
+constexpr std::string_view kAccessLog = "access";
+constexpr Duration kCatalogInterval = 2s;
+constexpr Duration kLoginInterval = 8s;
+constexpr Duration kCatalogTimeout = 5s;
+constexpr Duration kRepairTimeout = 60s;  // CREATE DATABASE can wait for a checkpoint
+constexpr Duration kRepairShown = 10min;
+constexpr Duration kSwitchoverCheckTimeout = 1s;
+
+}  // namespace
+
+AccessMonitor::AccessMonitor(net::Loop& loop, rest::Node& node, LocalPg& local, PasswordSource source,
+                             std::function<void()> render)
+    : loop_(loop),
+      node_(node),
+      local_(local),
+      source_(std::move(source)),
+      render_(std::move(render)),
+      logins_(loop, node, local, source_),
+      db_(loop),
+      wake_(loop),
+      checked_(loop) {
+  local_.check_before_hand_over = [this] { return check_before_switchover(); };
+}
+
+bool AccessMonitor::load_passwords() {
+  pg::Settings fresh = pg_settings(node_.settings());
+  fresh.pooler.password = source_.pooler_password();
+  logins_due_ = true;
+  wake_.notify();
+  return local_.server().set_passwords(fresh);
+}
+
+Task<void> AccessMonitor::run() {
+  for (;;) {
+    const Duration interval = logins_.has_failure() ? kCatalogInterval : kLoginInterval;
+    const bool overdue = loop_.now() >= logins_tested_at_ + interval;
+    co_await check(std::exchange(logins_due_, false) || overdue);
+    std::vector<std::string> current = problems();
+    for (const std::string& problem : current) {
+      if (std::ranges::find(logged_, problem) == logged_.end()) log::error(kAccessLog, "{}", problem);
+    }
+    logged_ = std::move(current);
+    checked_.notify();
+    if (!logins_due_) co_await wake_.wait_for(kCatalogInterval);
+  }
+}
+
+Task<void> AccessMonitor::check(bool with_logins) {
+  const BootTime began = loop_.now();
+  std::erase_if(repaired_at_, [&](const auto& entry) { return began > entry.second + kRepairShown; });
+  bool changed = false;
+  if (local_.reading().process == model::PgProcess::running) {
+    changed = co_await inspect_catalogs();
+  } else {
+    db_.close();
+    catalog_refusal_.clear();
+    catalog_problems_.clear();
+    logins_.forget_passwords();
+  }
+  if (!with_logins && !changed) co_return;
+  co_await logins_.test_logins();
+  logins_tested_at_ = began;
+  restore_peer_login();
+}
+
+// True: the logins should be tested now.
+Task<bool> AccessMonitor::inspect_catalogs() {
+  pg::Server& server = local_.server();
+  const BootTime deadline = loop_.after(kCatalogTimeout);
+  Result<void> open;
+  if (!db_.is_open()) open = co_await server.connect(db_, pg::quiet_target(server, "pgdba_access"), deadline);
+  Result<pg::AccessFacts> facts = fail(Errc::unavailable, "not connected");
+  if (open) facts = co_await pg::read_access_facts(db_, server.settings(), deadline);
+  catalog_refusal_.clear();
+  if (!facts) {
+    catalog_problems_.clear();
+    logins_.forget_passwords();
+    if (facts.error().code == Errc::denied) {
+      const std::string role = server.local_target("").user;
+      catalog_refusal_ = fmt::format(
+          "role {} is not a superuser, so the agent cannot manage PostgreSQL: as another superuser, run ALTER ROLE {} "
+          "SUPERUSER",
+          role, net::quote_identifier(role));
+    }
+    co_return !open;
+  }
+  server.set_known_databases(facts->databases);
+  co_await repair(*facts);
+  if (facts->slots_exhausted) {
+    catalog_problems_.emplace_back(
+        "PostgreSQL refuses new connections because max_connections is reached: close idle sessions, or raise "
+        "postgresql.parameters.max_connections with pgdba cluster config set");
+  }
+  if (facts->database_limit_reached && !facts->in_recovery) {
+    catalog_problems_.push_back(
+        fmt::format("database {} has reached its connection limit, which blocks pg_rewind and the pooler's password "
+                    "lookups: ALTER DATABASE {} CONNECTION LIMIT -1",
+                    server.settings().database, net::quote_identifier(server.settings().database)));
+  }
+  if (!facts->in_configured_database) db_.close();
+  co_return co_await logins_.check_passwords(*facts);
+}
+
+// Replaces catalog_problems_ with the faults that remain.
+Task<void> AccessMonitor::repair(const pg::AccessFacts& facts) {
+  std::vector<pg::Repair> repairs;
+  if (node_.believes_leader() && !facts.in_recovery && node_.cluster() != nullptr)
+    repairs =
+        pg::plan_repairs(facts, local_.settings(), node_.cluster()->members.size(), local_.server().needs_agent_role());
+  // The roles of a new cluster are about to be created, which needs the database.
+  if (local_.reading().users_missing && facts.database_exists) repairs.clear();
+  std::map<std::string, BootTime> faults;
+  std::vector<std::string> remaining;
+  for (const pg::Repair& wanted : repairs) {
+    const BootTime since = faults_since_.try_emplace(wanted.statement, loop_.now()).first->second;
+    faults[wanted.statement] = since;
+    if (loop_.now() < since + wanted.delay || !node_.believes_leader()) continue;
+    Result<void> done = fail(Errc::denied, "the cluster is paused");
+    if (!node_.dynamic().pause) done = co_await pg::run_repair(loop_, db_, wanted, loop_.after(kRepairTimeout));
+    if (!done) {
+      if (!wanted.routine)
+        remaining.push_back(
+            fmt::format("{}, and pgdba could not run {}: {}", wanted.fault, wanted.statement, done.error().text));
+      continue;
+    }
+    faults.erase(wanted.statement);
+    const std::string text = fmt::format("{}, so pgdba ran {}", wanted.fault, wanted.statement);
+    if (wanted.routine) {
+      log::info(kAccessLog, "{}", text);
+    } else {
+      log::warning(kAccessLog, "{}", text);
+      repaired_at_[text] = loop_.now();
+    }
+  }
+  faults_since_ = std::move(faults);
+  catalog_problems_ = std::move(remaining);
+}
+
+// Writing the files again restores a map or a rule that was removed by hand. If peer authentication still fails,
+// PostgreSQL has probably rejected pg_ident.conf because of another line.
+void AccessMonitor::restore_peer_login() {
+  const std::string refusal = logins_.agent_refusal();
+  const bool peer = refusal.find("Peer authentication failed") != std::string::npos;
+  peer_failures_ = peer ? peer_failures_ + 1 : 0;
+  if (peer_failures_ >= 3) local_.server().disable_peer();
+  if (peer || refusal.find("pg_hba.conf") != std::string::npos) render_();
+}
+
+Task<void> AccessMonitor::ask_candidate(std::string name, std::string api_url) {
+  const auto status = co_await node_.ask(std::move(api_url), loop_.after(kSwitchoverCheckTimeout));
+  if (!status || !status->pgdba) co_return;
+  const std::optional<bool> login = status->pgdba->agent_login;
+  // Older agents log in with the superuser's password.
+  const std::string password = logins_.password_problem(local_.settings().superuser.user);
+  if (!login && !password.empty()) obstacles_.try_emplace(name, password);
+  if (login && !*login) obstacles_.try_emplace(name, "its PostgreSQL refuses its agent; see pgdba cluster status");
+}
+
+// A member that does not answer in time is judged by the previous test.
+Task<void> AccessMonitor::check_before_switchover() {
+  const BootTime asked = loop_.now();
+  const BootTime deadline = loop_.after(2 * kSwitchoverCheckTimeout);
+  logins_due_ = true;
+  wake_.notify();
+  while (logins_tested_at_ < asked && loop_.now() < deadline) co_await checked_.wait_until(deadline);
+  obstacles_.clear();
+  if (node_.cluster() == nullptr) co_return;
+  std::vector<Task<void>> questions;
+  for (const auto& [name, member] : node_.cluster()->members) {
+    if (name == local_.settings().name || member.value.replication_state.empty()) continue;
+    // Roles are replicated, so the candidate would refuse its agent as well.
+    std::string why = logins_.agent_refusal();
+    if (why.empty()) why = logins_.replication_refusal(name);
+    if (!why.empty()) obstacles_[name] = std::move(why);
+    questions.push_back(ask_candidate(name, member.value.api_url));
+  }
+  co_await loop_.all(std::move(questions));
+}
+
+std::vector<std::string> AccessMonitor::problems() const {
+  std::vector<std::string> out = logins_.problems();
+  out.insert(out.end(), catalog_problems_.begin(), catalog_problems_.end());
+  if (!catalog_refusal_.empty()) out.push_back(catalog_refusal_);
+  return out;
+}
+
+void AccessMonitor::add_to(wire::PgdbaStatus& status) const {
+  for (std::string& problem : problems()) status.problems.push_back(std::move(problem));
+  status.agent_login = logins_.agent_refusal().empty() && catalog_refusal_.empty();
+  if (!local_.settings().use_peer) {
+    status.warnings.push_back(
+        fmt::format("peer authentication failed, so the agent depends on the superuser's password: correct {}, then "
+                    "restart the agent",
+                    local_.settings().layout.ident_conf()));
+  }
+  if (node_.believes_leader()) {
+    for (std::string& warning : logins_.warnings()) status.warnings.push_back(std::move(warning));
+  }
+  for (const auto& [text, at] : repaired_at_) status.warnings.push_back(text);
+  // The core only knows that the leader has not answered yet.
+  const model::ClusterView* cluster = node_.cluster();
+  const auto& answers = local_.reading().answers;
+  if (cluster == nullptr || !cluster->leader || node_.believes_leader() ||
+      (answers && !answers->streaming_from.empty()))
+    return;
+  if (!logins_.replication_refusal(cluster->leader->value).empty())
+    status.situation = fmt::format("cannot follow {}: the replication login is refused", cluster->leader->value);
+}
+
+}  // namespace pgdba::agent

@@ -1,0 +1,64 @@
+// Keeps pgdba's own access to PostgreSQL working, whatever operators change by SQL.
+//
+// Every member reads the catalogs every 2 s and tests new logins every 8 s, or every 2 s after a failure
+// (login_checks.h). The leader restores missing roles, attributes, grants and the database (pg/roles.h), except while
+// the cluster is paused. What cannot be restored becomes a problem in the member's status and, where necessary, an
+// obstacle to a switchover.
+//
+// Invariant: nothing here starts, stops or promotes a server.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "agent/login_checks.h"
+#include "wire/rest_status.h"
+
+namespace pgdba::agent {
+
+class AccessMonitor {
+ public:
+  // `render` has the configuration files written again.
+  AccessMonitor(net::Loop& loop, rest::Node& node, LocalPg& local, PasswordSource source, std::function<void()> render);
+  AccessMonitor(const AccessMonitor&) = delete;
+  AccessMonitor& operator=(const AccessMonitor&) = delete;
+
+  bool load_passwords();  // from the node's settings; true: one has changed
+  Task<void> run();       // until cancelled
+
+  void add_to(wire::PgdbaStatus& status) const;
+  [[nodiscard]] const std::map<std::string, std::string>& switchover_obstacles() const { return obstacles_; }
+
+ private:
+  Task<void> check(bool with_logins);
+  Task<bool> inspect_catalogs();
+  Task<void> repair(const pg::AccessFacts& facts);
+  Task<void> check_before_switchover();
+  Task<void> ask_candidate(std::string name, std::string api_url);
+  void restore_peer_login();
+  [[nodiscard]] std::vector<std::string> problems() const;
+
+  net::Loop& loop_;
+  rest::Node& node_;
+  LocalPg& local_;
+  PasswordSource source_;
+  std::function<void()> render_;
+  LoginChecks logins_;
+  // Kept open, because it is the only way to undo a change that blocks the agent's next login.
+  net::PgConnection db_;
+  net::Event wake_;
+  net::Event checked_;
+  bool logins_due_ = true;
+  BootTime logins_tested_at_{};  // when the last completed test began
+  int peer_failures_ = 0;
+  std::string catalog_refusal_;  // why the catalogs cannot be read
+  std::vector<std::string> catalog_problems_;
+  std::map<std::string, BootTime> faults_since_;  // by the statement that repairs the fault
+  std::map<std::string, BootTime> repaired_at_;   // by the warning that reports the repair
+  std::map<std::string, std::string> obstacles_;
+  std::vector<std::string> logged_;
+};
+
+}  // namespace pgdba::agent

@@ -1,0 +1,30 @@
+// Where this member's passwords are configured, which depends on how the cluster was deployed.
+//
+// patroni.yml has no setting for the password of the pooler's role. `pgdba up`, `pgdba node` and the container image
+// store it in secrets/pooler, in the directory of patroni.yml or in its parent.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "base/secret.h"
+
+namespace pgdba::agent {
+
+enum class RolePurpose { superuser, replication, rewind, pooler };
+
+class PasswordSource {
+ public:
+  explicit PasswordSource(const std::string& settings_file);
+
+  [[nodiscard]] Secret pooler_password() const;  // blocking; empty: not known
+  // What the operator does to give pgdba the new password of a role.
+  [[nodiscard]] std::string advice(RolePurpose purpose, std::string_view role, std::string_view cluster) const;
+
+ private:
+  enum class Kind { hand_written, up, node, compose };
+  Kind kind_ = Kind::hand_written;
+  std::string pooler_file_;
+};
+
+}  // namespace pgdba::agent
