@@ -138,6 +138,7 @@ std::vector<std::pair<std::string, std::string>> unlimited_session_settings(int 
   std::vector<std::pair<std::string, std::string>> out = {
       {"statement_timeout", "0"}, {"lock_timeout", "0"}, {"default_transaction_read_only", "off"}, {"idle_in_transaction_session_timeout", "0"}};
   out.emplace_back("default_transaction_isolation", "read committed");  // a standby rejects "serializable"
+  out.emplace_back("role", "none");                                     // ALTER ROLE ... SET role would drop the session's privileges
   if (major >= 14) out.emplace_back("idle_session_timeout", "0");
   if (major >= 17) out.emplace_back("transaction_timeout", "0");
   return out;
@@ -153,8 +154,7 @@ std::vector<std::pair<std::string, std::string>> own_session_settings(int major)
   auto out = unlimited_session_settings(major);
   out.insert(out.end(), {{"synchronous_commit", "local"}, {"search_path", "pg_catalog"}, {"client_min_messages", "warning"}});
   // ALTER ROLE and ALTER DATABASE can set these to values that break a session.
-  out.insert(out.end(), {{"role", "none"}, {"exit_on_error", "off"},
-                         {"session_preload_libraries", ""}, {"local_preload_libraries", ""}, {"bytea_output", "hex"}});
+  out.insert(out.end(), {{"exit_on_error", "off"}, {"session_preload_libraries", ""}, {"local_preload_libraries", ""}, {"bytea_output", "hex"}});
   return out;
 }
 
