@@ -108,7 +108,10 @@ def test_passwords_count(home):
 
 
 def test_only_scram_and_only_the_networks_of_the_containers(home):
-    rules = home.column("select concat_ws('|', type, address, netmask, auth_method) from pg_hba_file_rules where error is null", 5432)
+    rules = home.column("select concat_ws('|', type, address, netmask, auth_method) from pg_hba_file_rules"
+                        " where error is null and auth_method <> 'peer'", 5432)
+    peer = home.column("select distinct concat_ws('|', type, user_name) from pg_hba_file_rules where auth_method = 'peer'", 5432)
+    assert peer == ["local|{postgres}"], "only the agent's own login needs no password"
     assert any("samenet" in rule for rule in rules), rules
     for rule in rules:
         *where, method = rule.split("|")
