@@ -61,6 +61,8 @@ Agent::Agent(Parts parts)
       run_id_(std::move(parts.run_id)),
       backups_(loop_, *this, local_),
       access_(loop_, *this, local_, PasswordSource(parts.settings_file), [this] { render_files(); }),
+      settings_check_(loop_, *this, local_),
+      outage_(loop_, local_),
       api_(loop_, *this),
       site_(loop_, *this, api_, film_, [this] { return local_.server().local_target("pgdba_page"); }) {
   hands_.on_exit = [this](int code) { exit_code_ = code; };
@@ -112,6 +114,7 @@ Task<int> Agent::run() {
   while (local_.reading().measured_at == BootTime{} && !exit_code_) co_await wake_.wait_for(1s);
   render_files();  // the settings may have changed while no agent ran
   net::Job configuring = loop_.start(dynamic_.run(), "dynamic configuration");
+  net::Job diagnosing = loop_.start(outage_.run(), "exit reason");
   net::Job looking = loop_.start(watch_surroundings(), "disks");
   net::Job backing_up = loop_.start(backups_.run(), "backups");
   net::Job checking_access = loop_.start(access_.run(), "access checks");
@@ -134,6 +137,7 @@ Task<int> Agent::run() {
   co_await checking_access.stop();
   co_await backing_up.stop();
   co_await looking.stop();
+  co_await diagnosing.stop();
   co_await configuring.stop();
   co_await readings.stop();
   co_await fresh.stop();
@@ -191,6 +195,7 @@ net::HttpServerOptions Agent::server_options() const {
 Task<Result<void>> Agent::serve() {
   net::HttpHandler handler = [this](const net::Request& request, const net::PeerAddress& peer) {
     if (Backups::takes(request)) return backups_.answer(request, peer);
+    if (SettingsCheck::takes(request)) return settings_check_.answer(request, peer);
     return ui::Site::takes(request) ? site_.answer(request, peer) : api_.answer(request, peer);
   };
   net::HttpServerOptions options = server_options();
@@ -342,6 +347,7 @@ void Agent::step() {
   ++tally_.steps;
   tally_.actions += decision.actions.size();
   log_.decided(decision, view.now);
+  outage_.note(view.completed, decision.actions);
   steps_.next_at = decision.wake_at;
   steps_.warnings = decision.warnings;
   if (planned_) steps_.next_at = std::min(steps_.next_at, loop_.after(500ms));
@@ -356,6 +362,7 @@ Task<void> Agent::watch_surroundings() {
   for (;;) {
     tally_.surroundings = co_await loop_.offload(look);
     co_await loop_.sleep_for(kLookAround);
+    co_await settings_check_.poll();
   }
 }
 

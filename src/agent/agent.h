@@ -21,11 +21,13 @@
 #include "agent/lanes.h"
 #include "agent/leader_tally.h"
 #include "agent/local_pg.h"
+#include "agent/outage_cause.h"
 #include "agent/peers.h"
 #include "agent/planned_restart.h"
 #include "agent/rendering.h"
 #include "agent/rest/api.h"
 #include "agent/rest/node.h"
+#include "agent/settings_check.h"
 #include "agent/surroundings.h"
 #include "agent/ui/film.h"
 #include "agent/ui/site.h"
@@ -116,6 +118,8 @@ class Agent final : public rest::Node {
   std::optional<ha::Core> core_;  // from the moment at which run() knows the configuration
   Backups backups_;
   AccessMonitor access_;
+  SettingsCheck settings_check_;
+  OutageCause outage_;
   rest::Api api_;
   ui::Film film_;
   ui::Site site_;

@@ -35,6 +35,8 @@ wire::NodeStatus Agent::status() const {
   const wire::JsonValue backups = backups_.standing();
   for (std::string& warning : backups_.warnings()) in.warnings.push_back(std::move(warning));
   wire::NodeStatus out = make_status(in);
+  outage_.describe(in.local_action, *out.pgdba);
+  settings_check_.describe(*out.pgdba);
   if (out.pgdba && !backups.is_null()) out.pgdba->backup = wire::format_json_value(backups, JsonStyle::compact);
   if (out.pgdba) access_.add_to(*out.pgdba);
   if (planned_) {

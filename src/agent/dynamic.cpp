@@ -6,9 +6,11 @@
 #include <utility>
 
 #include "conf/effective.h"
+#include "conf/patroni_keys.h"
 #include "net/log.h"
 #include "pg/config_files.h"
 #include "pg/durable.h"
+#include "pg/own_settings.h"
 #include "wire/archive_settings.h"
 #include "wire/config_json.h"
 
@@ -120,6 +122,22 @@ void Dynamic::tell_adjusted() {
   log::warning(kConfigLog, "{} do not fit each other (loop_wait + 2 * retry_timeout <= ttl): this member goes by {}", wanted, in_force);
 }
 
+void Dynamic::warn_of_ineffective_settings() {
+  if (revision_ == 0 || std::exchange(examined_, std::pair(revision_, patroni_members_)) == std::pair(revision_, patroni_members_)) return;
+  const auto settings = wire::diff_config("{}", json_);
+  if (!settings) return;
+  std::vector<std::string> warnings;
+  for (const wire::ConfigChange& setting : *settings) {
+    const std::string problem = conf::stored_setting_problem(setting.path, setting.after, patroni_members_);
+    // Such a parameter is reported when the files are written.
+    const std::string name = setting.path.substr(setting.path.rfind('.') + 1);
+    if (problem.empty() || (pg::is_own_setting(name) && local_.server().inputs().parameters.contains(name))) continue;
+    warnings.push_back(fmt::format("{}: {}", setting.path, problem));
+    if (std::ranges::find(ineffective_, warnings.back()) == ineffective_.end()) log::warning(kConfigLog, "{}", warnings.back());
+  }
+  ineffective_ = std::move(warnings);
+}
+
 void Dynamic::reload(const conf::AgentSettings& settings) {
   settings_ = settings;
   changed_.notify();
@@ -131,6 +149,7 @@ Task<void> Dynamic::run() {
     const std::optional<bool> differ = co_await compute_inputs();
     if (differ.value_or(false)) render_();
     if (differ) computed_ = revision;
+    if (revision == revision_) warn_of_ineffective_settings();
     co_await keep_copy();
     // Also now and then without a change: the data directory may have come only now.
     co_await changed_.wait_for(10s);

@@ -51,6 +51,7 @@ class Dynamic {
   Task<void> keep_copy();
   [[nodiscard]] pg::FileInputs current_inputs(std::vector<std::string>& warnings) const;
   void tell_adjusted();
+  void warn_of_ineffective_settings();  // once for each, while it stays stored
   void set(const model::DynamicConfig& config, std::string json, bool patroni_members);
 
   net::Loop& loop_;
@@ -67,7 +68,8 @@ class Dynamic {
   bool patroni_members_ = false;
   std::string adjusted_;     // the timings that the log has told of
   std::optional<pg::FileInputs> inputs_before_check_;
-  std::vector<std::string> warned_, refused_;
+  std::vector<std::string> warned_, refused_, ineffective_;
+  std::pair<model::Revision, bool> examined_{};  // the revision and patroni_members_ behind ineffective_
 };
 
 // The whole of pg::FileInputs but the check by the postgres program.

@@ -74,6 +74,7 @@ class LocalPg {
   [[nodiscard]] const std::optional<model::FreezeRecord>& freeze_record() const { return freeze_record_; }
   [[nodiscard]] bool guarded() const { return client_.status().guardian_alive; }
   [[nodiscard]] ha::GuardianPage page() const;
+  [[nodiscard]] const pg::Progress& progress() const { return progress_; }  // of the running job
   [[nodiscard]] const pg::Install& install() const { return server_.install(); }
   [[nodiscard]] const pg::Archiver::Standing& unarchived() const { return archiver_.standing(); }
   [[nodiscard]] const pg::Settings& settings() const { return server_.settings(); }

@@ -82,6 +82,7 @@ Task<Told> ask(net::Loop& loop, net::PgTarget target, std::vector<std::string> q
     out.problem = connected.error().text;
     co_return out;
   }
+  out.connected = true;
   const WallTime before = loop.wall_now();
   const std::string clock = "SELECT extract(epoch FROM clock_timestamp()) AS now";
   auto time = co_await db.query(clock, {}, deadline);

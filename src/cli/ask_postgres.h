@@ -23,7 +23,8 @@ std::vector<Door> doors_of(const Target& target, const Sight& sight, const std::
 struct Told {
   std::vector<std::optional<net::Rows>> answers;  // one for each question
   std::string problem;                            // why some are missing; empty: none is
-  std::optional<double> ahead;                    // seconds that its clock is before ours
+  bool connected = false;
+  std::optional<double> ahead;  // seconds that its clock is before ours
 };
 // `questions` has one list for each door. The results are in the order of the doors, at the latest after `patience`.
 std::vector<Told> ask_postgres(net::Loop& loop, const std::vector<Door>& doors,

@@ -113,6 +113,7 @@ struct MoveOptions {  // switchover and failover
   bool failover = false;
   std::string candidate;
   bool allow_data_loss = false;
+  bool terminate_clients = false;
   double timeout_s = 60;
 };
 Done move_leader(Context& context, const MoveOptions& options);
@@ -140,6 +141,7 @@ struct ConfigOptions {
   TargetOptions target;
   std::vector<std::string> assignments;  // "ttl=5", "postgresql.parameters.work_mem=8MB", "x=null" removes
   std::string file;                      // a YAML or JSON document to merge in; "-": stdin
+  bool force = false;                    // store settings that failed validation
   double timeout_s = 30;
 };
 Done config_show(Context& context, const ConfigOptions& options);

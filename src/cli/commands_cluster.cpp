@@ -84,6 +84,9 @@ void add_move(CLI::App& group, Parsed& parsed, bool failover) {
   if (failover)
     command->add_flag("--allow-data-loss", options->allow_data_loss,
                       "Accept that acknowledged writes which the candidate lacks are lost");
+  else
+    command->add_flag("--terminate-clients", options->terminate_clients,
+                      "Disconnect pooler clients whose transactions would block the switchover");
   command->add_option("--timeout", options->timeout_s, "Seconds to wait for the new leader (60)")
       ->check(CLI::Range(0.0, 1e6))->type_name("S");
   add_consent(*command, parsed);
@@ -175,6 +178,7 @@ void add_config(CLI::App& group, Parsed& parsed) {
   CLI::App* set = config->add_subcommand("set", "Change settings for all members");
   set->add_option("assignment", options->assignments, "PATH=VALUE; null removes")->type_name("PATH=VALUE");
   set->add_option("--file", options->file, "Merge in a YAML or JSON document (-: stdin)")->type_name("FILE");
+  set->add_flag("--force", options->force, "Store settings even if a member could not start with them");
   add_target(*set, options->target, true);
   add_consent(*set, parsed);
   add_output(*set, parsed);

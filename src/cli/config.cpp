@@ -6,11 +6,14 @@
 #include <iterator>
 
 #include "base/text.h"
+#include "base/units.h"
 #include "cli/action.h"
+#include "cli/config_check.h"
 #include "conf/effective.h"
 #include "conf/patroni_keys.h"
 #include "conf/patroni_yaml.h"
 #include "local/files.h"
+#include "model/postgres_settings.h"
 #include "wire/archive_settings.h"
 #include "wire/config_json.h"
 
@@ -72,6 +75,55 @@ Outcome<std::string> build_patch(const ConfigOptions& options) {
   return patch;
 }
 
+// A PostgreSQL parameter at the top level would have no effect, so it is moved to postgresql.parameters. A key that is
+// stored at the top level can still be removed.
+std::string qualify_parameters(const std::string& patch, const std::string& current) {
+  const wire::JsonValue given = wire::parse_json_value(patch).value_or(wire::JsonValue::object());
+  const wire::JsonValue stored = wire::parse_json_value(current).value_or(wire::JsonValue());
+  wire::JsonValue out = wire::JsonValue::object(), parameters = given["postgresql"]["parameters"];
+  for (const auto& [name, value] : *given.as_object()) {
+    const bool is_parameter = model::is_postgres_setting(lower(name)) && !conf::dynamic_key_slip(name).empty();
+    if (!is_parameter || (value.is_null() && !stored[name].is_null())) {
+      out.set(name, value);
+    } else {
+      parameters.set(name, value);
+    }
+  }
+  if (parameters == given["postgresql"]["parameters"]) return patch;
+  wire::JsonValue postgresql = given["postgresql"];
+  out.set("postgresql", postgresql.set("parameters", std::move(parameters)));
+  return wire::format_json_value(out, JsonStyle::compact);
+}
+
+bool changes_parameters(const std::vector<wire::ConfigChange>& changes) {
+  return std::ranges::any_of(changes, [](const wire::ConfigChange& change) { return change.path.starts_with("postgresql.parameters"); });
+}
+
+void warn_of_lost_durability(const Terminal& terminal, const std::vector<wire::ConfigChange>& changes) {
+  for (const wire::ConfigChange& change : changes) {
+    std::string value = lower(change.after);
+    std::erase(value, '"');
+    const bool off = parse_bool(value) == false;
+    const std::string path = lower(change.path);
+    if (path == "postgresql.parameters.synchronous_commit" && (off || value == "local" || value == "remote_write")) {
+      terminal.warn(fmt::format("with synchronous_commit = {}, a crash or failover can lose acknowledged commits", value));
+    } else if (off && (path == "postgresql.parameters.fsync" || path == "postgresql.parameters.full_page_writes")) {
+      terminal.warn(fmt::format("with {} = off, a power failure can corrupt the data", path.substr(path.rfind('.') + 1)));
+    }
+  }
+}
+
+Outcome<void> validate_on_members(ClusterAction& action, const std::string& config, bool force) {
+  const ConfigVerdict verdict = check_config(action, action.before.names(), config);
+  for (const std::string& warning : verdict.warnings) action.terminal().warn(warning);
+  if (!force && !verdict.errors.empty()) {
+    return give_up(Exit::refused, "the configuration was not changed: " + join(verdict.errors, "; "),
+                   "correct the value or install what is missing on those members; --force stores it anyway");
+  }
+  for (const std::string& error : verdict.errors) action.terminal().warn(error);
+  return {};
+}
+
 std::string describe_changes(const std::vector<wire::ConfigChange>& changes) {
   std::string out;
   for (const auto& change : changes) {
@@ -131,6 +183,17 @@ Sight look_when_reloaded(ClusterAction& action) {
   return sight ? std::move(*sight) : action.look_again();
 }
 
+// Which settings wait for a restart is known when the members have reloaded.
+void warn_of_pending_restart(ClusterAction& action) {
+  const Sight seen = look_when_reloaded(action);
+  std::vector<std::string> names;
+  for (const MemberSight& member : seen.members) {
+    if (member.pending_restart.value_or(false)) names.push_back(member.name);
+  }
+  if (!names.empty())
+    action.terminal().warn(fmt::format("takes effect after a restart of {}: pgdba cluster restart --pending", join(names, ", ")));
+}
+
 }  // namespace
 
 Done config_show(Context& context, const ConfigOptions& options) {
@@ -171,6 +234,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
   Terminal& terminal = context.terminal;
   auto current = fetch(action);
   if (!current) return tl::unexpected(current.error());
+  *patch = qualify_parameters(*patch, *current);
   auto patched = wire::patch_config(*current, *patch);
   if (!patched) return give_up(Exit::failed, patched.error().text);
   if (!patched->changed) {
@@ -187,6 +251,10 @@ Done config_set(Context& context, const ConfigOptions& options) {
   auto changes = wire::diff_config(*current, patched->json);
   if (!changes) return give_up(Exit::failed, changes.error().text);
   for (const std::string& idle : idle_changes(action.before, *current, patched->json, *changes)) terminal.warn(idle);
+  warn_of_lost_durability(terminal, *changes);
+  if (changes_parameters(*changes)) {
+    if (auto valid = validate_on_members(action, patched->json, options.force); !valid) return tl::unexpected(valid.error());
+  }
   if (terminal.options().dry_run) {
     terminal.data("would change\n" + describe_changes(*changes));
     return Exit::done;
@@ -213,18 +281,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
   if (!action.wait_until(in_force, context.loop.after(10s)))
     return give_up(Exit::failed, "the configuration is not what was written", "pgdba cluster config show");
   terminal.phase("written; members apply what PostgreSQL accepts of it");
-  // Which settings wait for a restart is known when the members have reloaded.
-  bool parameters = std::ranges::any_of(
-      *changes, [](const wire::ConfigChange& change) { return change.path.starts_with("postgresql.parameters"); });
-  if (!parameters) return Exit::done;
-  const Sight seen = look_when_reloaded(action);
-  std::vector<std::string> names;
-  for (const MemberSight& member : seen.members) {
-    if (member.pending_restart.value_or(false)) names.push_back(member.name);
-  }
-  if (!names.empty())
-    terminal.warn(
-        fmt::format("takes effect after a restart of {}: pgdba cluster restart --pending", join(names, ", ")));
+  if (changes_parameters(*changes)) warn_of_pending_restart(action);
   return Exit::done;
 }
 

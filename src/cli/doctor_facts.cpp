@@ -8,6 +8,8 @@
 #include <set>
 
 #include "base/text.h"
+#include "cli/doctor_remedies.h"
+#include "doctor/checks.h"
 #include "doctor/tables.h"
 #include "local/files.h"
 #include "node/certificates.h"
@@ -26,6 +28,7 @@ using doctor::Facts;
 std::pair<std::string, std::string> part_of(const FullSight& full, const std::string& text) {
   for (const MemberSight& member : full.sight.members) {
     if (text.starts_with(member.name + " ")) return {member.name, member.state};
+    if (text.starts_with(fmt::format("the leader {} ", member.name))) return {member.name, ""};
   }
   if (!full.machine) return {};
   for (const EtcdSight& member : full.machine->etcd) {
@@ -45,8 +48,18 @@ void problem_facts(const FullSight& full, const std::string& reason, const Comma
     if (full.machine && std::ranges::find(full.machine->etcd_problems, text) != full.machine->etcd_problems.end())
       continue;
     const auto [part, state] = part_of(full, text);
-    facts[doctor::kProblems].push_back(commands.row(part).set("text", text).set("part", part).set("state", state));
+    Fact fact = commands.row(part).set("text", text).set("part", part).set("state", state);
+    if (const MemberSight* member = full.sight.find(part)) add_remedy(full.sight, *member, fact);
+    if (text.starts_with("the supervisor ")) fact.set("logs", "pgdba up" + commands.flag());
+    facts[doctor::kProblems].push_back(std::move(fact));
   }
+  // `recover` cannot help, and may discard writes, while a setting keeps the members from starting.
+  const auto cannot_start = [](const MemberSight& member) {
+    return member.status && member.status->pgdba && member.status->pgdba->bad_setting &&
+           !member.status->pgdba->failure.empty();
+  };
+  if (std::ranges::any_of(full.sight.members, cannot_start))
+    std::erase_if(facts[doctor::kProblems], [](const Fact& problem) { return problem.is("text", "no leader"); });
 }
 
 // What members say of etcd they all say; members of `up`'s own have just been asked themselves.
@@ -58,7 +71,13 @@ void warning_facts(const FullSight& full, const Commands& commands, Facts& facts
     if (!member.status || !member.status->pgdba) continue;
     for (const std::string& text : member.status->pgdba->warnings) {
       if (!text.starts_with("etcd ")) {
-        facts[doctor::kWarnings].push_back(commands.row(member.name).set("text", text));
+        Fact fact = commands.row(member.name).set("text", text);
+        const std::vector<std::string> words = split(text, ' ');
+        if (text.starts_with("parameter ") && text.find(" was left out: ") != std::string::npos) {
+          fact.set("removal", fmt::format("postgresql.parameters.{}=null", words[1]));
+          fact.set("logs", doctor::fill("pgdba cluster config set {removal:shell}{flag}", fact));
+        }
+        facts[doctor::kWarnings].push_back(std::move(fact));
       } else if (!asked) {
         etcd.insert(text);
       }
@@ -110,8 +129,11 @@ void backup_facts(const Sight& sight, const std::string& config, const Commands&
                            : "f");
   const auto plan = wire::parse_backup_plan((*json)[wire::kBackupKey]);
   const auto figures = wire::parse_json_value(sight.leader_sight()->status->pgdba->backup);
-  if (plan && figures && !(*figures)["bytes"].is_null()) {
-    const int64_t newest = figures->integer("newest_backup", wire::epoch_seconds(plan->since));
+  const bool surveyed = plan && figures && !(*figures)["bytes"].is_null();
+  if (plan && plan->enabled)
+    fact.set("completed", !surveyed ? "unknown" : (*figures)["newest_backup"].is_null() ? "f" : "t");
+  if (surveyed && !fact.is("completed", "f")) {
+    const int64_t newest = figures->integer("newest_backup");
     fact.set("age", static_cast<double>(wire::epoch_seconds(net::wall_now()) - newest))
         .set("drilled", (*figures)["drill"].is_null() ? "f" : "t");
     fact.set("too_old", 2 * static_cast<double>(std::max<std::chrono::seconds>(plan->every, 24h).count()));
@@ -175,6 +197,8 @@ doctor::Fact Commands::row(const std::string& part) const {
   auto door = std::ranges::find(doors_, part, &Door::member);
   if (door != doors_.end()) out.set("psql", door->psql);
   if (const MemberSight* member = sight_.find(part)) {
+    if (target_.local && !target_.in_containers()) out.set("data_dir", target_.local->data_dir(part));
+    if (node_) out.set("data_dir", node_->data());
     out.set("neighbours", static_cast<double>(std::ranges::count(sight_.members, member->host, &MemberSight::host)));
   }
   return out;

@@ -3,13 +3,16 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <thread>
 
 #include "base/text.h"
 #include "cli/doctor_facts.h"
+#include "cli/doctor_remedies.h"
 #include "cli/node_common.h"
 #include "cli/recover.h"
 #include "doctor/disks.h"
 #include "doctor/tables.h"
+#include "wire/backup_plan.h"
 
 namespace pgdba::cli {
 
@@ -51,7 +54,13 @@ void close_doors(Examination& seen) {
   }
 }
 
-void ask_members(Context& context, Examination& seen, const Commands& commands, Duration patience) {
+// For any other member, `pgdba status` already reports a problem.
+bool should_accept_connections(const Sight& sight, const MemberSight& member) {
+  if (sight.leader == member.name) return sight.leader_answers;
+  return member.state == "streaming" && (!member.status->pgdba || member.status->pgdba->gate_open);
+}
+
+void ask_members(Context& context, Examination& seen, const Commands& commands, bool has_password, Duration patience) {
   std::vector<std::vector<std::string>> questions;
   for (const Door& door : seen.doors) questions.push_back(questions_for(seen.full.sight.leader == door.member));
   const auto told = ask_postgres(context.loop, seen.doors, questions, patience);
@@ -62,8 +71,10 @@ void ask_members(Context& context, Examination& seen, const Commands& commands, 
     }
     const MemberSight* member = seen.full.sight.find(seen.doors[i].member);
     const bool told_already = !member || !member->status;  // by note_silence()
-    if (!told[i].problem.empty() && !told_already)
-      seen.unknown.push_back({member->name, "PostgreSQL: " + told[i].problem});
+    if (told[i].problem.empty() || told_already) continue;
+    seen.unknown.push_back({member->name, "PostgreSQL: " + told[i].problem});
+    if (should_accept_connections(seen.full.sight, *member))
+      seen.facts[doctor::kUnchecked].push_back(unchecked_fact(seen.doors[i], told[i], has_password, commands));
   }
   clock_facts(seen.doors, told, commands, seen.facts);
 }
@@ -96,6 +107,26 @@ void note_silence(Examination& seen) {
       seen.unknown.push_back({member.name, fmt::format("its agent does not answer ({})", member.state)});
   }
   if (!seen.full.machine_unknown.empty()) seen.unknown.push_back({"", seen.full.machine_unknown});
+  if (seen.config.empty() && seen.full.sight.answers > 0)
+    seen.unknown.push_back({"", "the dynamic configuration could not be read"});
+  for (const doctor::Fact& backups : seen.facts[doctor::kBackups]) {
+    if (backups.is("completed", "unknown"))
+      seen.unknown.push_back({"", "the leader has not read the backup repository yet"});
+  }
+}
+
+// The leader lists the repository a moment after it was elected or after a backup has finished.
+void await_backup_figures(Rest& rest, const Target& target, Examination& seen, Duration patience) {
+  const auto plan =
+      wire::parse_backup_plan(wire::parse_json_value(seen.config).value_or(wire::JsonValue())[wire::kBackupKey]);
+  const BootTime deadline = rest.loop().after(3s);
+  while (plan && plan->enabled && seen.full.sight.leader_answers && rest.loop().now() < deadline) {
+    const auto& own = seen.full.sight.leader_sight()->status->pgdba;
+    const auto figures = wire::parse_json_value(own ? own->backup : "").value_or(wire::JsonValue());
+    if (!own || !figures["newest_backup"].is_null() || !figures["problem"].is_null()) return;
+    std::this_thread::sleep_for(500ms);
+    seen.full = look(rest, target, patience);
+  }
 }
 
 Tint urgency_tint(doctor::Urgency urgency) {
@@ -118,6 +149,7 @@ Examination examine(Context& context, Rest& rest, const Target& target, Duration
     auto answer = rest.call({.url = endpoint + "/config"}, patience);
     if (answer && answer->status == 200) seen.config = answer->body;
   }
+  await_backup_figures(rest, target, seen, patience);
   seen.doors = doors_of(target, sight, seen.node);
   close_doors(seen);
   const Commands commands(target, sight, seen.node, seen.doors);
@@ -127,7 +159,8 @@ Examination examine(Context& context, Rest& rest, const Target& target, Duration
   if (seen.node) certificate_facts(*seen.node, context.loop.wall_now(), commands, seen.facts);
   note_silence(seen);
   ask_for_disks(rest, target, seen, commands, patience);
-  ask_members(context, seen, commands, std::max<Duration>(patience, kLeastForPostgres));
+  ask_members(context, seen, commands, target.local || seen.node, std::max<Duration>(patience, kLeastForPostgres));
+  setting_facts(sight, seen.config, commands, seen.facts);
   return seen;
 }
 
@@ -149,7 +182,8 @@ wire::JsonValue doctor_json(const Target& target, const Examination& seen,
   wire::JsonValue out;
   out.set("schema_version", 1)
       .set("name", text(target.name))
-      .set("healthy", !doctor::something_is_wrong(findings) && seen.full.sight.answers > 0);
+      .set("healthy", !doctor::something_is_wrong(findings) && seen.full.sight.answers > 0)
+      .set("complete", seen.unknown.empty());
   return out.set("findings", std::move(list)).set("unknown", std::move(unknown));
 }
 
@@ -164,7 +198,10 @@ std::string doctor_text(const Terminal& terminal, const Target& target, const Ex
     if (!finding.command.empty())
       out += fmt::format("        {}\n", terminal.tint(Tint::bold, to_type(finding.command)));
   }
-  if (!doctor::something_is_wrong(findings) && seen.full.sight.answers > 0) {
+  const bool no_problem = !doctor::something_is_wrong(findings) && seen.full.sight.answers > 0;
+  if (no_problem && !seen.unknown.empty()) {
+    out += "no problem was found, but some checks could not run:\n";
+  } else if (no_problem) {
     out += fmt::format("{}  nothing is wrong with {}\n", terminal.tint(Tint::good, "fine  "),
                        target.name.empty() ? seen.full.sight.scope : target.name);
   }

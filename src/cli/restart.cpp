@@ -6,6 +6,7 @@
 
 #include "base/text.h"
 #include "cli/action.h"
+#include "cli/config_check.h"
 #include "cli/move.h"
 #include "cli/restart_plan.h"
 #include "local/tablespaces.h"
@@ -290,6 +291,7 @@ Done restart(Context& context, const MembersOptions& options) {
     context.terminal.say("no member to restart");
     return Exit::done;
   }
+  if (auto able = check_restartable(action, *names); !able) return tl::unexpected(able.error());
   warn_of_missing(action, *names);
   const RestartPlan plan = plan_restart(action.before, *names, options.pending);
   if (context.terminal.options().dry_run) {

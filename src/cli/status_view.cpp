@@ -108,6 +108,8 @@ void explain_silence(Sight& sight, const MachineSight& machine) {
 void explain_clones(Sight& sight, const local::ClusterFile& cluster) {
   for (const MemberSight& member : sight.members) {
     const std::string why = local::why_unusable(cluster, member.name);
+    // A clone writes that mark before it begins, in case it does not finish.
+    if (member.status && member.state == "creating replica" && why.ends_with("was interrupted")) continue;
     for (std::string& problem : sight.problems) {
       if (!why.empty() && problem == fmt::format("{} is {}", member.name, member.state)) problem += ": " + why;
     }

@@ -107,6 +107,27 @@ Outcome<void> check_safe(const ClusterAction& action, const MoveOptions& options
       action.status_command());
 }
 
+// The member's message is quoted only if it reports a failure: it can report success as soon as the lock has moved,
+// before the promotion has finished.
+Failure move_failure(ClusterAction& action, const MoveOptions& options, const Outcome<net::Response>& answer, Exit exit) {
+  if (!answer) return {exit, answer.error().text, action.status_command()};
+  if (answer->status >= 400) {
+    const std::string message = message_of(*answer);
+    const bool blocked = message.find("transactions were still open") != std::string::npos;
+    if (!blocked || options.failover || options.terminate_clients) return {exit, message, action.status_command()};
+    return {exit, message,
+            fmt::format("pgdba cluster switchover{}{} --terminate-clients", action.target.flag(),
+                        options.candidate.empty() ? "" : " --candidate " + options.candidate)};
+  }
+  const Sight sight = action.look_again();
+  const std::string state = sight.leader && sight.leader == action.before.leader ? *sight.leader + " is the leader again"
+                                                                                 : "no new primary accepts writes yet";
+  return {exit,
+          fmt::format("the {} did not complete: {}{}{}", options.failover ? "failover" : "switchover", state,
+                      sight.problems.empty() ? "" : "; ", join(sight.problems, "; ")),
+          "pgdba doctor" + action.target.flag()};
+}
+
 }  // namespace
 
 Outcome<void> check_safe_soon(ClusterAction& action, const MoveOptions& options) {
@@ -148,6 +169,7 @@ Done move_leader(Context& context, const MoveOptions& options) {
   std::string question = fmt::format("{} cluster {} from {} to {}?", options.failover ? "Fail over" : "Switch over",
                                      action.target.name.empty() ? before.scope : action.target.name, from, to);
   if (options.allow_data_loss) question += " Acknowledged writes may be lost.";
+  if (options.terminate_clients) question += " Pooler clients with long transactions will be disconnected.";
   if (auto sure = terminal.confirm(question); !sure) return tl::unexpected(sure.error());
   auto leader = carry_out_move(action, options);
   if (!leader) return tl::unexpected(leader.error());
@@ -177,6 +199,7 @@ Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& op
   request.switchover = !options.failover;
   request.leader = options.failover ? "" : *before.leader;
   request.candidate = options.candidate;
+  request.terminate_clients = options.terminate_clients;
   terminal.restart_clock();
   BootTime deadline = context.loop.after(from_seconds(options.timeout_s));
   auto answer = action.send(best_endpoint(before), "POST", options.failover ? "/failover" : "/switchover",
@@ -198,13 +221,12 @@ Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& op
         return sight.leader && sight.leader_answers && sight.leader != before.leader;
       },
       deadline);
-  if (!after)
-    return give_up(Exit::timed_out, answer ? message_of(*answer) : answer.error().text, action.status_command());
-  if (after->leader == before.leader) return give_up(Exit::failed, message_of(*answer), action.status_command());
+  if (!after || after->leader == before.leader)
+    return tl::unexpected(move_failure(action, options, answer, after ? Exit::failed : Exit::timed_out));
   if (!options.candidate.empty() && after->leader != options.candidate) {
     return give_up(Exit::partly,
-                   fmt::format("{} leads now, not {}: {}", *after->leader, options.candidate,
-                               answer ? message_of(*answer) : "no answer"),
+                   fmt::format("{} leads now, not {}{}", *after->leader, options.candidate,
+                               answer && answer->status >= 400 ? ": " + message_of(*answer) : ""),
                    action.status_command());
   }
   terminal.phase(fmt::format("{} leads{}", *after->leader, gap_text(probe ? &*probe : nullptr)));

@@ -218,6 +218,19 @@ std::string dynamic_key_slip(std::string_view path) {
   return known ? "" : fmt::format("unknown, no effect{}", meant(path));
 }
 
+std::string stored_setting_problem(std::string_view path, std::string_view value, bool patroni_members) {
+  if (path.starts_with(kParameters)) {
+    const std::string name = lower(path.substr(kParameters.size()));
+    const bool value_is_checked =
+        name == "hot_standby" || name == "restart_after_crash" || name == "wal_retrieve_retry_interval";
+    return !patroni_members && !value_is_checked && is_set_by_agent(name) ? parameter_problem(name) : "";
+  }
+  // standby_cluster prevents promotion, so removing it must never be suggested.
+  if (value == "null" || value == "{}" || covers("standby_cluster", path)) return "";
+  std::string problem = dynamic_key_slip(path);
+  return problem.empty() && !patroni_members ? dynamic_key_without_effect(path, value) : problem;
+}
+
 std::string dynamic_key_without_effect(std::string_view path, std::string_view value) {
   const PatroniKey* found = nullptr;
   for (const PatroniKey& key : kKeys) {

@@ -31,6 +31,9 @@ std::string dynamic_key_slip(std::string_view path);
 // Why giving it this value (JSON) changes nothing for members that run pgdba; empty: it does, or switches off what is
 // off.
 std::string dynamic_key_without_effect(std::string_view path, std::string_view value);
+// Why a value (JSON) that is stored in the dynamic configuration has no effect; empty: it has one, or it is a parameter
+// that PostgreSQL or effective_parameters() reports. A member that runs Patroni uses the keys that pgdba ignores.
+std::string stored_setting_problem(std::string_view path, std::string_view value, bool patroni_members);
 // Are there keys below it, each to be judged by itself?
 bool is_dynamic_section(std::string_view path);
 

@@ -47,6 +47,7 @@ struct Finding {
 };
 
 std::span<const Check> cluster_checks();
+std::span<const Check> settings_checks();
 std::span<const Check> storage_checks();
 std::span<const Check> database_checks();
 std::span<const Check> machine_checks();

@@ -11,14 +11,18 @@ namespace {
 constexpr double kMuchLag = 64.0 * 1024 * 1024;
 constexpr double kLongLag = 60;  // seconds
 
+bool has_remedy(const Fact& fact) {
+  return fact.find("remedy") != nullptr;
+}
 bool is_down(const Fact& fact) {
+  if (has_remedy(fact)) return false;
   for (const char* state : {"stopped", "killed", "down", "crashed", "missing", "unreachable"}) {
     if (fact.is("state", state)) return true;
   }
   return false;
 }
 bool on_its_way(const Fact& fact) {
-  return fact.is("state", "starting") || fact.is("state", "creating replica");
+  return !has_remedy(fact) && (fact.is("state", "starting") || fact.is("state", "creating replica"));
 }
 bool names_command(const Fact& fact) {
   return fact.text("text").find("pgdba ") != std::string::npos ||
@@ -32,6 +36,26 @@ constexpr std::array kClusterChecks = {
           .urgent = [](const Fact&) { return std::optional(Urgency::now); },
           .says = "{text}: nobody can hold the leader lock until most of etcd's members run and reach each other",
           .mend = "{mend}"},
+    Check{.name = "failure",
+          .asks = kProblems,
+          .urgent = [](const Fact& fact) { return has_remedy(fact) ? std::optional(Urgency::now) : std::nullopt; },
+          .says = "{text}",
+          .mend = "{remedy}"},
+    Check{
+        .name = "connect",
+        .asks = kUnchecked,
+        .urgent = [](const Fact& fact) { return fact.is("refused", "t") ? std::optional(Urgency::now) : std::nullopt; },
+        .says = "{member} does not accept new connections: {text}",
+        .mend = "{remedy}"},
+    Check{.name = "unchecked",
+          .asks = kUnchecked,
+          .urgent =
+              [](const Fact& fact) {
+                const Urgency urgency = fact.is("no_credentials", "t") ? Urgency::advice : Urgency::soon;
+                return fact.is("refused", "t") ? std::nullopt : std::optional(urgency);
+              },
+          .says = "the checks of PostgreSQL on {member} could not run: {text}",
+          .mend = "{remedy}"},
     Check{
         .name = "leader",
         .asks = kProblems,
@@ -59,7 +83,8 @@ constexpr std::array kClusterChecks = {
           .asks = kProblems,
           .urgent =
               [](const Fact& fact) {
-                return is_down(fact) || on_its_way(fact) || fact.is("state", "frozen") || fact.is("text", "no leader")
+                return has_remedy(fact) || is_down(fact) || on_its_way(fact) || fact.is("state", "frozen") ||
+                               fact.is("text", "no leader")
                            ? std::nullopt
                            : std::optional(Urgency::now);
               },

@@ -124,6 +124,12 @@ constexpr std::array kStorageChecks = {
                   "anew, with a new slot",
           .mend = "{psql} -c \"select pg_drop_replication_slot('{slot_name}')\"",
           .subject = "slot_name"},
+    Check{.name = "first backup",
+          .asks = kBackups,
+          .urgent =
+              [](const Fact& fact) { return fact.is("completed", "f") ? std::optional(Urgency::now) : std::nullopt; },
+          .says = "backups are enabled, but none has completed: nothing can be restored",
+          .mend = "pgdba backup{flag}"},
     Check{.name = "old backup",
           .asks = kBackups,
           .urgent =

@@ -72,7 +72,7 @@ std::string fill(std::string_view sentence, const Fact& fact) {
 
 std::vector<Check> all_checks() {
   std::vector<Check> out;
-  for (auto group : {cluster_checks(), storage_checks(), database_checks(), machine_checks()})
+  for (auto group : {cluster_checks(), settings_checks(), storage_checks(), database_checks(), machine_checks()})
     out.insert(out.end(), group.begin(), group.end());
   return out;
 }
@@ -91,7 +91,7 @@ std::vector<Finding> judge(const Facts& facts) {
   }
   std::vector<Finding> out;
   for (const Found& found : all) {
-    if (!told_twice(found, all)) out.push_back(found.finding);
+    if (!told_twice(found, all) && std::ranges::find(out, found.finding) == out.end()) out.push_back(found.finding);
   }
   std::ranges::stable_sort(out, {}, &Finding::urgency);
   return out;

@@ -151,7 +151,8 @@ bool Core::Impl::drain() {
   }
   if (auto waits_for = undrained_pooler(grace_over)) {
     if (!grace_over || !orders.shutdown) {
-      if (grace_over) abort_switchover(fmt::format("transactions were still open after the grace, through pooler {}", *waits_for));
+      const std::string& clients = c().poolers.at(*waits_for).value.blocked_by;
+      if (grace_over) abort_switchover(fmt::format("transactions were still open after the grace, through pooler {}{}{}", *waits_for, clients.empty() ? "" : ": ", clients));
       else release_commits();
       wake(grace_ends);
       return true;

@@ -1,6 +1,7 @@
 #include "local/node_files.h"
 
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cstdlib>
@@ -75,6 +76,10 @@ JsonValue local_parameters(const ClusterFile& cluster, const ClusterFile::Node& 
   JsonValue out;
   out.set("unix_socket_directories", cluster.socket_dir(node.name))
       .set("unix_socket_permissions", "0700");
+  // At logout, systemd-logind removes the POSIX shared memory of every user but system users (RemoveIPC), and PostgreSQL
+  // then rejects all connections. Segments in the data directory are not affected.
+  constexpr uid_t kFirstLoginUid = 500;  // 1000 on most systems
+  if (::geteuid() >= kFirstLoginUid) out.set("dynamic_shared_memory_type", "mmap");
   return out;
 }
 

@@ -131,6 +131,7 @@ struct FailoverRequest {
   std::string candidate;  // empty: any
   std::optional<WallTime> scheduled_at;
   std::string asked_by{};  // ours: the user and address of the REST request, for the history
+  bool terminate_clients = false;  // ours: poolers disconnect the clients that would block the switchover
   [[nodiscard]] bool present() const { return !leader.empty() || !candidate.empty(); }
   bool operator==(const FailoverRequest&) const = default;
 };
@@ -222,6 +223,7 @@ struct PoolerRecord {
   // For people, up to some seconds old; nothing is decided on them.
   int64_t clients = -1;  // -1: this pooler does not tell
   int64_t waiting = 0;   // of these, in a queue for any server
+  std::string blocked_by{};  // while holding: the clients whose transactions have not finished
   bool operator==(const PoolerRecord&) const = default;
 };
 

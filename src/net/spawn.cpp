@@ -100,6 +100,12 @@ int child_main(void* argument) {
     if (syscall(SYS_setgroups, plan.groups.size(), plan.groups.data()) != 0) failed("set groups");
     if (syscall(SYS_setresgid, plan.gid, plan.gid, plan.gid) != 0) failed("set group id");
     if (syscall(SYS_setresuid, plan.uid, plan.uid, plan.uid) != 0) failed("set user id");
+  } else if (const uid_t uid = geteuid(); getuid() == 0 && uid != 0) {
+    // Root acts as another user. With different real and effective ids the loader would ignore $ORIGIN and
+    // LD_LIBRARY_PATH, and a shell would become root again.
+    const gid_t gid = getegid();
+    if (syscall(SYS_setresgid, gid, gid, gid) != 0) failed("set group id");
+    if (syscall(SYS_setresuid, uid, uid, uid) != 0) failed("set user id");
   }
   if (plan.umask) umask(*plan.umask);
   if (!plan.cwd.empty() && chdir(plan.cwd.c_str()) != 0) failed("enter the working directory");

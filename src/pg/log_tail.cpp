@@ -151,7 +151,88 @@ std::optional<std::string> predecessor(const std::string& path) {
   return found;
 }
 
+// The files that the logging collector writes to.
+std::vector<std::string> collector_files(const Layout& layout) {
+  std::vector<std::string> paths;
+  // "stderr log/postgresql-2026-11-23.log"
+  for (const std::string& line : split(read_file(layout.in_data("current_logfiles"), 4096).value_or(""), '\n')) {
+    const auto blank = line.find(' ');
+    if (blank == std::string::npos) continue;
+    const std::string path = line.substr(blank + 1);
+    paths.push_back(path.starts_with('/') ? path : layout.in_data(path));
+  }
+  return paths;
+}
+
+// The message of a line with this severity, in any of the three formats; empty: it has another severity.
+std::string message_with(std::string_view line, const std::string& severity) {
+  if (line.starts_with('\t')) return {};
+  if (const size_t at = line.find(severity + ":  "); at != std::string_view::npos) {
+    const std::string_view before = line.substr(0, at);
+    if (before.find("LOG:  ") != std::string_view::npos || after_other_severity(before)) return {};
+    return std::string(trim(line.substr(at + severity.size() + 3)));
+  }
+  const bool json = line.find("\"error_severity\":\"" + severity + "\"") != std::string_view::npos;
+  const std::string_view opening = json ? "\"message\":\"" : "\"";
+  size_t at = line.find(opening, json ? 0 : line.find("," + severity + ","));
+  if (at == std::string_view::npos) return {};
+  std::string message;
+  for (at += opening.size(); at < line.size(); ++at) {
+    const bool escaped = json ? line[at] == '\\' : line.substr(at, 2) == "\"\"";
+    if (!escaped && line[at] == '"') break;
+    if (escaped && ++at == line.size()) break;
+    message += line[at];
+  }
+  return message;
+}
+
+// "FATAL: text" or "PANIC: text", unless it only ends a session or a WAL receiver.
+std::string server_fatal(std::string_view line) {
+  if (std::string message = message_with(line, "PANIC"); !message.empty()) return "PANIC: " + message;
+  const std::string message = message_with(line, "FATAL");
+  for (std::string_view routine : {"the database system is", "terminating ", "connection to client", "pg_hba.conf rejects", "no pg_hba.conf entry",
+                                   "could not connect to the primary", "could not receive data", "could not send", "could not start WAL streaming",
+                                   "streaming replication receiver", "password authentication"}) {
+    if (message.starts_with(routine)) return {};
+  }
+  return message.empty() ? message : "FATAL: " + message;
+}
+
+std::string exit_reason_in(const std::string& path) {
+  std::string reason, last_fatal;
+  for (const std::string& line : split(log_from(path, 0, 256 * 1024), '\n')) {
+    const std::string fatal = server_fatal(line), note = message_with(line, "LOG");
+    if (note.starts_with("database system is ready to accept")) {
+      reason.clear();
+      last_fatal.clear();
+    } else if (fatal.starts_with("PANIC")) {
+      reason = fatal;
+    } else if (!fatal.empty()) {
+      last_fatal = fatal;
+    } else if (note.starts_with("startup process") && note.find("exited with") != std::string::npos && !last_fatal.empty()) {
+      reason = last_fatal;
+    } else if (reason.empty() && note.find(") was terminated by signal") != std::string::npos) {
+      reason = note;
+    }
+  }
+  return reason;
+}
+
 }  // namespace
+
+std::string first_fatal_line(std::string_view log) {
+  for (const std::string& line : split(log, '\n')) {
+    if (std::string fatal = server_fatal(line); !fatal.empty()) return fatal;
+  }
+  return {};
+}
+
+std::string exit_reason(const Layout& layout, const std::string& log_file) {
+  for (const std::string& path : collector_files(layout)) {
+    if (std::string reason = exit_reason_in(path); !reason.empty()) return reason;
+  }
+  return exit_reason_in(log_file);
+}
 
 int64_t size_of(const std::string& path) {
   struct stat info {};
@@ -175,16 +256,7 @@ std::string log_from(const std::string& path, int64_t offset, size_t limit) {
 
 bool log_says_panic(const Layout& layout, const std::string& log_file) {
   if (panic_in(log_file, log_file + ".1")) return true;
-  auto current = read_file(layout.in_data("current_logfiles"), 4096);  // "stderr log/postgresql-2026-11-23.log"
-  if (!current) return false;
-  for (const std::string& line : split(*current, '\n')) {
-    auto blank = line.find(' ');
-    if (blank == std::string::npos) continue;
-    std::string path = line.substr(blank + 1);
-    if (!path.starts_with('/')) path = layout.in_data(path);
-    if (panic_in(path, predecessor(path))) return true;
-  }
-  return false;
+  return std::ranges::any_of(collector_files(layout), [](const std::string& path) { return panic_in(path, predecessor(path)); });
 }
 
 }  // namespace pgdba::pg

@@ -3,6 +3,7 @@
 
 #include <cstdint>
 #include <string>
+#include <string_view>
 
 #include "pg/layout.h"
 
@@ -16,5 +17,11 @@ std::string log_from(const std::string& path, int64_t offset, size_t limit);  //
 // was acknowledged. Where the current file does not go back to that start, the one that was rotated away counts as well (the
 // supervisor's is called .1). Reads up to 64 MiB of each, in chunks: for a helper thread.
 bool log_says_panic(const Layout& layout, const std::string& log_file);
+
+// The first FATAL or PANIC message in a part of the log that is about the server rather than one session, as
+// "FATAL: text". Empty: there is none.
+std::string first_fatal_line(std::string_view log);
+// Why the server exited or failed to start since it last accepted connections; empty: its log does not say. Blocking.
+std::string exit_reason(const Layout& layout, const std::string& log_file);
 
 }  // namespace pgdba::pg

@@ -84,7 +84,7 @@ void Core::resume_sessions(Pool& pool) {
   }
 }
 
-Core::Load Core::load(Route which) const {
+Core::Load Core::load(Route which, std::vector<const Client*>* in_flight) const {
   Load load;
   for (const auto& pool : pools_) {
     if (pool->database->route != which) continue;
@@ -94,6 +94,7 @@ Core::Load Core::load(Route which) const {
       const bool rests = keeps && server.requests.empty() && server.status == 'I' && !server.copying &&
                          server.chore == Chore::none;
       load.lent += server.replication || rests ? 0 : 1;
+      if (in_flight != nullptr && !server.replication && !rests && server.client != nullptr) in_flight->push_back(server.client);
     }
     load.waiting += static_cast<int>(pool->waiting.size() + pool->sessions.size());
   }

@@ -126,7 +126,7 @@ class Core {
   struct Load {
     int lent = 0, waiting = 0;
   };
-  [[nodiscard]] Load load(Route route) const;
+  [[nodiscard]] Load load(Route route, std::vector<const Client*>* in_flight = nullptr) const;  // adds the clients counted in `lent`
 
   // Between workers. give_away() takes an idle server out of this pool, for another worker; null: there is none. adopt()
   // puts it into this worker's pool of the same name; `welcome` is what that pool knew.

@@ -141,6 +141,12 @@ SwitchoverHold::Change SwitchoverHold::follow(const std::optional<SwitchoverKey>
   return change;
 }
 
+Micros terminate_after(Micros drain) {
+  constexpr Micros kDefaultDrain = 2s, kMargin = 500ms;
+  const Micros timeout = drain.count() == 0 ? kDefaultDrain : drain;
+  return timeout - std::min(kMargin, timeout / 2);
+}
+
 Part part_of(int64_t holding_for, int in_flight) {
   if (holding_for == 0) return Part::open;
   return in_flight == 0 ? Part::drained : Part::holding;

@@ -131,6 +131,10 @@ class SwitchoverHold {
   std::string candidate_;
 };
 
+// How long transactions may go on before `switchover --terminate-clients` disconnects their clients: less than the leader
+// waits, so that "drained" reaches it in time. `drain`: the longest switchover_drain_timeout of all poolers; 0: none is set.
+Micros terminate_after(Micros drain);
+
 // What our key says.
 enum class Part : uint8_t { open, holding, drained };
 Part part_of(int64_t holding_for, int in_flight);

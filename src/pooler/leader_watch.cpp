@@ -30,6 +30,7 @@ constexpr Duration kLively = 3s;
 constexpr Duration kLivelyPause = 25ms;
 constexpr Duration kStorePatience = 1s;
 constexpr Duration kCountEvery = 2s;  // each write of our key wakes all agents
+constexpr Duration kNameBlockersEvery = 250ms;  // an ordinary drain is over before the first time
 constexpr std::string_view kFormatKey = "pgdba/format";
 
 // Of whoever listens here: one that was killed and started again takes its old key over, so that no switchover waits for
@@ -65,6 +66,11 @@ struct LeaderWatch::Impl {
     std::atomic<int> clients{0}, waiting{0};
   };
   std::shared_ptr<Counted> counted = std::make_shared<Counted>();  // a worker may answer after the watch has ended
+  struct Blockers {
+    BootTime holding_since{};
+    BootTime next_look{};
+    std::string names;
+  } blockers;
   pool::SwitchoverHold hold;
   pool::Succession succession;
   pool::LockTtl lock_ttl;
@@ -166,6 +172,7 @@ struct LeaderWatch::Impl {
         changed.notify();  // teller() wakes up when the notice is over
         return;
       case pool::SwitchoverHold::Change::begins:
+        blockers = {loop.now(), loop.after(kNameBlockersEvery), {}};
         log::info("pooler", "holding new transactions: switchover from={} to={} hold_ms={}", key->from, view.switchover->value.to,
                   view.switchover->value.hold_ms);
         break;
@@ -256,22 +263,46 @@ struct LeaderWatch::Impl {
     }
   }
 
-  Task<Load> load() {
+  // Waits for an answer that the workers give on one of their threads.
+  template <class T>
+  Task<T> from_workers(std::function<void(std::function<void(T)>)> ask) {
     struct Shared {
       explicit Shared(net::Loop& l) : done(l) {}
       net::Event done;
-      std::optional<Load> load;
+      std::optional<T> value;
     };
     auto shared = std::make_shared<Shared>(loop);
     net::Loop* own = &loop;
-    ask_load([shared, own](Load answer) {
+    ask([shared, own](T answer) {
       own->post([shared, answer] {
-        shared->load = answer;
+        shared->value = answer;
         shared->done.notify();
       });
     });
-    while (!shared->load) co_await shared->done.wait_for(kStorePatience);
-    co_return *shared->load;
+    while (!shared->value) co_await shared->done.wait_for(kStorePatience);
+    co_return *shared->value;
+  }
+
+  // When the clients that still block the switchover are disconnected; never, unless the operator asked for it.
+  BootTime terminate_at() const {
+    const model::ClusterView* view = watch->view();
+    if (view == nullptr || !view->failover || !view->failover->value.terminate_clients) return BootTime::max();
+    // A request for a later time is not the cause of this switchover.
+    if (view->failover->value.scheduled_at > loop.wall_now()) return BootTime::max();
+    int64_t drain_ms = 0;
+    for (const auto& [name, pooler] : view->poolers) drain_ms = std::max(drain_ms, pooler.value.drain_ms);
+    return blockers.holding_since + pool::terminate_after(std::chrono::milliseconds(drain_ms));
+  }
+
+  Task<void> look_at_blockers() {
+    const BootTime terminate_from = terminate_at();
+    const bool terminate = loop.now() >= terminate_from;
+    if (!options.find_blockers || loop.now() < blockers.next_look) co_return;
+    blockers.next_look = terminate ? loop.after(kNameBlockersEvery) : std::min(loop.after(kNameBlockersEvery), terminate_from);
+    std::function<void(std::function<void(std::string)>)> ask = std::bind_front(options.find_blockers, terminate);
+    std::string names = co_await from_workers<std::string>(std::move(ask));
+    if (terminate && !names.empty()) log::warning("pooler", "disconnected for the switchover: {}", names);
+    blockers.names = std::move(names);
   }
 
   // For the agents' page. Nothing waits for the answer.
@@ -337,7 +368,11 @@ struct LeaderWatch::Impl {
       pool::Part part = pool::part_of(holding_for, 0);
       if (holding_for != 0) {
         // The workers have been told in tell(); what they say now is after that.
-        Load now = co_await load();
+        Load now = co_await from_workers<Load>(ask_load);
+        if (now.in_flight > 0) {
+          co_await look_at_blockers();
+          wanted.blocked_by = blockers.names;
+        }
         wanted.held = now.held;
         wanted.in_flight = now.in_flight;
         part = pool::part_of(holding_for, now.in_flight);
@@ -351,7 +386,8 @@ struct LeaderWatch::Impl {
       // Counts get one try: a full etcd must not be asked fifty times a second for their sake.
       record.clients = wanted.clients;
       record.waiting = wanted.waiting;
-      if (recounted || record.drain_ms != wanted.drain_ms || pool::must_write(record_mod, static_cast<pool::Part>(record.state), static_cast<uint64_t>(record.term), part,
+      if (recounted || record.drain_ms != wanted.drain_ms || record.blocked_by != wanted.blocked_by ||
+          pool::must_write(record_mod, static_cast<pool::Part>(record.state), static_cast<uint64_t>(record.term), part,
                            static_cast<uint64_t>(wanted.term), holding_for)) {
         if (!co_await write(wanted)) co_await loop.sleep_for(20ms);
         continue;

@@ -7,7 +7,8 @@
 //     is away, as long as the leader's own agent has proved the lock, which it tells over REST, or a moment from Patroni's
 //     word that it leads (failsafe mode);
 //   - in a switchover "drained" is written only after every worker has stopped lending and nothing is in flight, and lending
-//     starts again only when the switchover was aborted, has given another leader, or the time to hold is over.
+//     starts again only when the switchover was aborted, has given another leader, or the time to hold is over;
+//   - a client is disconnected for a switchover only if the operator's request says so, and only near the end of the drain timeout.
 #pragma once
 
 #include <cstdint>
@@ -69,6 +70,9 @@ class LeaderWatch {
     std::optional<Duration> drain;  // switchover_drain_timeout where somebody has set it; else the agents decide
     // etcd's keys are of a format that we do not know, and nothing was done with them. Called on the watch's thread.
     std::function<void(const std::string& why)> refuse = [](const std::string&) {};
+    // Describes the clients with a transaction in flight, and disconnects them if `terminate` is set. `answer` may be
+    // called on any thread.
+    std::function<void(bool terminate, std::function<void(std::string)> answer)> find_blockers = {};
   };
   struct Load {
     int in_flight = 0;

@@ -20,6 +20,7 @@
 #include "net/clock.h"
 #include "net/log.h"
 #include "net/memory.h"
+#include "pooler/console/blockers.h"
 
 namespace pgdba::pooler {
 
@@ -316,6 +317,7 @@ Result<void> Process::watch_cluster() {
         end("");
       });
     };
+    options.find_blockers = std::bind_front(&Process::find_blockers, this);
     watch_.dcs = std::make_unique<LeaderWatch>(std::move(options), news,
                                            [this](std::function<void(LeaderWatch::Load)> answer) { ask_load(std::move(answer)); });
     if (auto started = watch_.dcs->start(); !started) return fail(started.error().code, "cluster_dcs: " + started.error().text);
@@ -357,6 +359,25 @@ void Process::ask_load(std::function<void(LeaderWatch::Load)> answer) {
     sum->load.waiting += load.waiting;
     for (auto route : {pool::Route::fixed, pool::Route::replica, pool::Route::any}) sum->load.waiting += worker.core().load(route).waiting;
     if (--sum->missing == 0) answer(sum->load);
+  });
+}
+
+void Process::find_blockers(bool terminate, std::function<void(std::string)> answer) {
+  struct Found {
+    std::mutex mutex;
+    std::vector<ConnFigures> clients;
+    size_t missing = 0;
+  };
+  auto found = std::make_shared<Found>();
+  found->missing = workers_.size();
+  on_every_worker([found, terminate, answer = std::move(answer)](Worker& worker, ClientDirectory&) {
+    const std::vector<ConnFigures> clients = clients_in_flight(worker);
+    for (const ConnFigures& client : clients) {
+      if (terminate) worker.core().kill_client(client.id);
+    }
+    std::unique_lock lock(found->mutex);
+    found->clients.insert(found->clients.end(), clients.begin(), clients.end());
+    if (--found->missing == 0) answer(describe_clients(std::move(found->clients)));
   });
 }
 

@@ -84,6 +84,7 @@ class Process : public ProcessControl {
   Result<void> watch_cluster();
   void end_watch();
   void ask_load(std::function<void(LeaderWatch::Load)> answer);
+  void find_blockers(bool terminate, std::function<void(std::string)> answer);
   [[nodiscard]] int64_t most_descriptors() const;
   void limit_logins();
   void say_limits() const;

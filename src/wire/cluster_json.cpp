@@ -206,6 +206,7 @@ Result<model::FailoverRequest> parse_failover(std::string_view text) {
   request.leader = text_of(*object, "leader").value_or("");
   request.candidate = text_of(*object, "member").value_or("");
   request.asked_by = text_of(*object, "pgdba_asked_by").value_or("");
+  request.terminate_clients = true_of(*object, "pgdba_terminate_clients");
   if (const js::value* at = find(*object, "scheduled_at"); at && !at->is_null()) {
     // A time that cannot be read must not turn into "now": as 1970 the request is stale, and the leader clears it.
     auto moment = at->is_string() ? parse_moment(view(at->get_string())) : std::nullopt;
@@ -221,6 +222,7 @@ std::string format_failover(const model::FailoverRequest& request) {
   write_filled(w, "member", request.candidate);
   if (request.scheduled_at) w.text("scheduled_at", format_moment(*request.scheduled_at));
   write_filled(w, "pgdba_asked_by", request.asked_by);
+  if (request.terminate_clients) w.boolean("pgdba_terminate_clients", true);
   w.end_object();
   return w.take();
 }

@@ -198,6 +198,7 @@ Result<model::PoolerRecord> parse_pooler(std::string_view text) {
     r.held = f.integer("held");
     r.in_flight = f.integer("in_flight");
     r.drain_ms = f.integer("drain_ms");
+    r.blocked_by = f.text("blocked_by");
     if (const auto* object = f.object("load")) {
       Fields load(*object);
       r.clients = load.integer("clients");
@@ -212,6 +213,7 @@ std::string format_pooler(const model::PoolerRecord& r) {
   w.begin_object().text("state", word(kPoolerStates, r.state)).integer("term", r.term);
   w.integer("held", r.held).integer("in_flight", r.in_flight);
   if (r.drain_ms != 0) w.integer("drain_ms", r.drain_ms);
+  if (!r.blocked_by.empty()) w.text("blocked_by", r.blocked_by);
   if (r.clients >= 0)
     w.key("load").begin_object().integer("clients", r.clients).integer("waiting", r.waiting).end_object();
   w.end_object();

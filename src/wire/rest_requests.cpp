@@ -183,6 +183,7 @@ Parsed<SwitchoverRequest> parse_switchover_request(bool switchover, std::optiona
   if (paused && r.candidate.empty()) {
     return refuse(400, "Switchover is possible only to a specific candidate in a paused state");
   }
+  r.terminate_clients = bool_of(*object, "terminate_clients");
   if (!r.leader.empty()) r.switchover = true;
   if (r.leader == r.candidate) return refuse(400, "Switchover target and source are the same");
   return r;
@@ -234,6 +235,7 @@ std::string format_switchover_request(const SwitchoverRequest& r) {
   if (!r.leader.empty()) w.text("leader", r.leader);
   if (!r.candidate.empty()) w.text("candidate", r.candidate);
   if (r.scheduled_at) w.text("scheduled_at", format_moment(*r.scheduled_at));
+  if (r.terminate_clients) w.boolean("terminate_clients", true);
   w.end_object();
   return w.take();
 }

@@ -47,6 +47,7 @@ struct SwitchoverRequest {
   std::string leader;
   std::string candidate;
   std::optional<WallTime> scheduled_at;
+  bool terminate_clients = false;  // ours
   bool operator==(const SwitchoverRequest&) const = default;
 };
 // The checks that need only the body, the clock and whether the cluster is paused: the first seven rows of 2.7.

@@ -66,6 +66,13 @@ void write_pgdba(JsonWriter& w, const PgdbaStatus& p) {
   if (p.wal_in_doubt) w.boolean("wal_in_doubt", true);
   if (p.config_revision != 0) w.integer("config_revision", p.config_revision);
   if (!p.situation.empty()) w.text("situation", p.situation);
+  if (!p.job.empty()) w.text("job", p.job);
+  if (!p.failure.empty()) w.text("failure", p.failure);
+  if (p.needs_reinit) w.boolean("needs_reinit", true);
+  if (const auto& bad = p.bad_setting) {
+    w.key("bad_setting").begin_object().text("text", bad->text).text("name", bad->name);
+    w.text("replacement", bad->replacement).text("source", bad->source).end_object();
+  }
   if (const auto figures = p.backup.empty() ? JsonValue() : parse_json_value(p.backup).value_or(JsonValue()); !figures.is_null())
     write_json_value(w.key("backup"), figures);
   if (p.agent_login) w.boolean("agent_login", *p.agent_login);
@@ -104,6 +111,13 @@ std::optional<PgdbaStatus> pgdba_of(const js::object& parent) {
   p.wal_in_doubt = true_of(*object, "wal_in_doubt");
   p.config_revision = integer_of(*object, "config_revision").value_or(0);
   p.situation = text_of(*object, "situation").value_or("");
+  p.job = text_of(*object, "job").value_or("");
+  p.failure = text_of(*object, "failure").value_or("");
+  p.needs_reinit = true_of(*object, "needs_reinit");
+  if (const js::object* bad = object_of(*object, "bad_setting")) {
+    const auto field = [bad](std::string_view name) { return std::string(text_of(*bad, name).value_or("")); };
+    p.bad_setting = BadSetting{field("text"), field("name"), field("replacement"), field("source")};
+  }
   if (const js::object* figures = object_of(*object, "backup")) p.backup = js::serialize(*figures);
   if (const js::value* login = find(*object, "agent_login"); login && login->is_bool()) p.agent_login = login->get_bool();
   if (const js::array* problems = array_of(*object, "problems")) {

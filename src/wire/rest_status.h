@@ -48,6 +48,18 @@ struct ReplicaXlog {
 
 enum class SyncRole { none, sync_standby, quorum_standby };
 
+// POST validates a dynamic configuration on one member without storing it.
+inline constexpr std::string_view kConfigCheck = "/pgdba/config/check";
+
+// A setting with which PostgreSQL would not start or accept connections.
+struct BadSetting {
+  std::string text;
+  std::string name;         // empty: not known
+  std::string replacement;  // a value without the fault; empty: the default
+  std::string source;       // "cluster", "alter_system" or "member"
+  bool operator==(const BadSetting&) const = default;
+};
+
 // What only our agent says, under the key "pgdba"; Patroni's readers ignore it.
 struct PgdbaStatus {
   std::string version;
@@ -61,6 +73,10 @@ struct PgdbaStatus {
   int64_t config_revision = 0;              // of the dynamic configuration: what its PostgreSQL makes of that one is seen here
   std::vector<std::string> warnings{};      // sentences that `status` shows
   std::string situation{};                  // what the member does or waits for, as its log has said last
+  std::string job{};                        // the current step of a clone, rewind or initdb
+  std::string failure{};                    // why PostgreSQL is not running, or why the last attempt to bring it up failed
+  bool needs_reinit = false;                // that failure is caused by this member's data
+  std::optional<BadSetting> bad_setting{};
   std::string backup{};                     // a JSON object with the figures of the cluster's backups; empty: none
   bool wal_in_doubt = false;                // its WAL may be incomplete, so it will not lead (H4)
   std::vector<std::string> problems{};      // like `warnings`, but the cluster is not healthy while there is one

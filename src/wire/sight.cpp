@@ -96,6 +96,25 @@ std::optional<WallTime> since(const Sight& sight) {
   return leader->status && leader->timeline == 1u ? leader->status->postmaster_start_time : std::nullopt;
 }
 
+// What the agent of a member that is not running knows about the cause.
+std::string outage_details(const MemberSight& member) {
+  if (!member.status || !member.status->pgdba) return {};
+  const PgdbaStatus& own = *member.status->pgdba;
+  const std::string job = own.job.empty() ? "" : fmt::format(" (in progress: {})", own.job);
+  if (own.failure.empty()) return job;
+  const bool retrying = !own.job.empty() || member.state == "starting";
+  return fmt::format("{}{}{}", job, retrying ? "; previous attempt: " : ": ", own.failure);
+}
+
+void find_setting_problems(Sight& sight) {
+  for (const MemberSight& member : sight.members) {
+    if (!member.status || !member.status->pgdba) continue;
+    const PgdbaStatus& own = *member.status->pgdba;
+    if (own.bad_setting && own.failure.empty())
+      sight.problems.push_back(fmt::format("{} has an unusable setting: {}", member.name, own.bad_setting->text));
+  }
+}
+
 void find_problems(Sight& sight) {
   if (!sight.leader) sight.problems.emplace_back("no leader");
   if (sight.leader && !sight.leader_answers) {
@@ -104,7 +123,8 @@ void find_problems(Sight& sight) {
                                  ? fmt::format("the leader {} does not answer", *sight.leader)
                              : leader && leader->endpoint.empty()
                                  ? fmt::format("the leader {} cannot be asked from here", *sight.leader)
-                                 : fmt::format("the leader {} does not run as primary yet", *sight.leader));
+                                 : fmt::format("the leader {} does not run as primary yet{}", *sight.leader,
+                                               leader ? outage_details(*leader) : ""));
   }
   std::optional<uint32_t> timeline = sight.leader_sight() ? sight.leader_sight()->timeline : std::nullopt;
   std::vector<std::string> primaries;
@@ -117,7 +137,7 @@ void find_problems(Sight& sight) {
     } else if (member.status && member.state == "running") {
       sight.problems.push_back(fmt::format("{} runs but does not stream", member.name));
     } else if (!streams) {
-      sight.problems.push_back(fmt::format("{} is {}", member.name, member.state));
+      sight.problems.push_back(fmt::format("{} is {}{}", member.name, member.state, outage_details(member)));
     } else if (timeline && member.timeline && *member.timeline != *timeline) {
       sight.problems.push_back(
           fmt::format("{} is on timeline {}, the leader on {}", member.name, *member.timeline, *timeline));
@@ -251,6 +271,7 @@ Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<
   out.leader_since = since(out);
   find_problems(out);
   add_reported_problems(out);
+  find_setting_problems(out);
   return out;
 }
 

@@ -82,6 +82,7 @@ Task<RestAnswer> Api::switchover(const Call& call, bool is_switchover) {
   order.candidate = request->candidate;
   order.scheduled_at = request->scheduled_at;
   order.asked_by = call.caller;
+  order.terminate_clients = request->terminate_clients;
   dcs::Txn txn;
   const std::string key(wire::keys::failover);
   txn.compares.push_back(dcs::Compare::mod_is(key, view->failover ? view->failover->mod : 0));

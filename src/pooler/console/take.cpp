@@ -10,6 +10,7 @@
 #include "base/text.h"
 #include "conf/pooler_rules.h"
 #include "pool/core.h"
+#include "pooler/console/blockers.h"
 #include "pooler/console/part.h"
 #include "pooler/directory.h"
 #include "pooler/limits.h"
@@ -130,6 +131,16 @@ class Taker {
     }
     cluster(part);
     return part;
+  }
+
+  std::vector<ConnFigures> in_flight() const {
+    std::vector<const pool::Client*> clients;
+    (void)core_.load(pool::Route::primary, &clients);
+    std::vector<ConnFigures> figures;
+    for (const pool::Client* client : clients) {
+      if (!client->own) figures.push_back(figures_of(*client));
+    }
+    return figures;
   }
 
  private:
@@ -314,6 +325,10 @@ class Taker {
 };
 
 }  // namespace
+
+std::vector<ConnFigures> clients_in_flight(Worker& worker) {
+  return Taker(worker).in_flight();
+}
 
 Snapshot Console::take(Worker& worker, Need need) {
   Snapshot snapshot = Taker(worker).take(need);

@@ -1,0 +1,156 @@
+#include "agent/settings_check.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "agent/dynamic.h"
+#include "agent/rest/access.h"
+#include "agent/rest/api.h"
+#include "conf/effective.h"
+#include "net/log.h"
+#include "wire/config_json.h"
+
+namespace pgdba::agent {
+
+namespace {
+
+constexpr Duration kRecheckValid = 5min;  // detects a library that was uninstalled
+constexpr Duration kRecheckFaulty = 10s;
+constexpr Duration kTrialTimeout = 20s;
+constexpr int kFailedChecksBeforeWarning = 3;
+
+}  // namespace
+
+Task<Result<SettingsCheck::Verdict>> SettingsCheck::evaluate(pg::FileInputs inputs, std::string scratch) {
+  const BootTime deadline = loop_.after(kTrialTimeout);
+  const pg::Layout layout = local_.settings().layout;
+  const pg::Install install = local_.install();
+  std::map<std::string, std::string> parameters = inputs.parameters;
+  parameters.insert(inputs.recovery.begin(), inputs.recovery.end());
+  auto checked = co_await pg::check_parameters(loop_, install, layout.run_dir, std::move(parameters), deadline);
+  if (!checked) co_return tl::unexpected(checked.error());
+  std::erase_if(inputs.parameters, [&](const auto& parameter) { return !checked->good.contains(parameter.first); });
+  pg::Trial trial{install, layout, std::move(inputs), layout.in_run(scratch)};
+  auto fault = co_await pg::try_settings(loop_, std::move(trial), deadline);
+  if (!fault) co_return tl::unexpected(fault.error());
+  const std::function<std::map<std::string, std::string>()> read = [layout] { return pg::read_auto_conf(layout); };
+  Verdict verdict;
+  verdict.rejected = std::move(checked->warnings);
+  verdict.fault = std::move(*fault);
+  verdict.altered = co_await loop_.offload(read);
+  co_return verdict;
+}
+
+Task<void> SettingsCheck::check_current(pg::FileInputs inputs) {
+  auto verdict = co_await evaluate(inputs, ".trial-current");
+  if (inputs != checked_) bad_setting_.reset();
+  checked_ = std::move(inputs);
+  if (!verdict) {
+    check_error_ = "PostgreSQL's settings could not be validated: " + verdict.error().text;
+    if (++failed_checks_ == kFailedChecksBeforeWarning) log::warning("config", "{}", check_error_);
+    co_return;
+  }
+  failed_checks_ = 0;
+  if (!verdict->fault) {
+    bad_setting_.reset();
+    co_return;
+  }
+  const pg::SettingFault& fault = *verdict->fault;
+  if (!bad_setting_ || bad_setting_->text != fault.text) log::error("config", "{}", fault.text);
+  const bool shared = node_.dynamic().postgresql.parameters.contains(fault.setting) &&
+                      !node_.settings().postgresql.parameters.contains(fault.setting);
+  const char* source = verdict->altered.contains(fault.setting) ? "alter_system" : shared ? "cluster" : "member";
+  bad_setting_ = wire::BadSetting{fault.text, fault.setting, fault.replacement, source};
+}
+
+Task<void> SettingsCheck::poll() {
+  // An adopted server runs on its own configuration files until its first restart.
+  if (local_.reading().data != model::DataDir::present || local_.reading().newcomer.started_elsewhere) {
+    bad_setting_.reset();
+    failed_checks_ = 0;
+    recheck_at_ = {};
+    co_return;
+  }
+  const pg::FileInputs inputs = local_.server().inputs();
+  const std::function<std::string()> read = [layout = local_.settings().layout, inputs] {
+    return pg::trial_files_fingerprint(layout, inputs);
+  };
+  std::string files = co_await loop_.offload(read);
+  if (inputs == checked_ && files == fingerprint_ && loop_.now() < recheck_at_) co_return;
+  fingerprint_ = std::move(files);
+  co_await check_current(inputs);
+  recheck_at_ = loop_.after(bad_setting_ || failed_checks_ > 0 ? kRecheckFaulty : kRecheckValid);
+}
+
+void SettingsCheck::describe(wire::PgdbaStatus& status) const {
+  if (bad_setting_ && checked_ == local_.server().inputs()) status.bad_setting = bad_setting_;
+  if (failed_checks_ >= kFailedChecksBeforeWarning) status.warnings.push_back(check_error_);
+}
+
+// A fault that exists already is only a warning, so that it does not block other changes or a partial repair.
+Task<Result<wire::JsonValue>> SettingsCheck::compare(std::optional<model::DynamicConfig> proposed) {
+  if (local_.reading().data != model::DataDir::present)
+    co_return fail(Errc::unavailable, "it has no data directory yet");
+  const model::DynamicConfig current = node_.dynamic();
+  std::vector<std::string> ignored;
+  const pg::FileInputs current_inputs = file_inputs(node_.settings(), current, local_.install().version, ignored);
+  const pg::FileInputs inputs =
+      file_inputs(node_.settings(), proposed.value_or(current), local_.install().version, ignored);
+  auto after = co_await evaluate(inputs, ".trial-request");
+  if (!after) co_return tl::unexpected(after.error());
+  Result<Verdict> before = Verdict();
+  if (proposed && (after->fault || !after->rejected.empty()))
+    before = co_await evaluate(current_inputs, ".trial-request");
+  if (!before) co_return tl::unexpected(before.error());
+
+  wire::JsonValue errors = wire::JsonValue::list(), warnings = wire::JsonValue::list();
+  if (after->fault) {
+    const bool existed = before->fault && before->fault->setting == after->fault->setting;
+    const bool was_hidden =
+        before->fault && !after->fault->setting.empty() && current_inputs.parameters.contains(after->fault->setting) &&
+        inputs.parameters.contains(after->fault->setting) &&
+        current_inputs.parameters.at(after->fault->setting) == inputs.parameters.at(after->fault->setting);
+    (existed || was_hidden ? warnings : errors).add(after->fault->text);
+  }
+  if (!proposed) co_return wire::JsonValue().set("errors", errors).set("warnings", warnings);
+  for (const std::string& message : after->rejected) {
+    if (std::ranges::find(before->rejected, message) != before->rejected.end()) continue;
+    // Another version of PostgreSQL may have a parameter that this one does not know.
+    const bool unknown = message.find("unrecognized configuration parameter") != std::string::npos;
+    (unknown ? warnings : errors).add(message.substr(message.find(": ") + 2));
+  }
+  for (const auto& [name, value] : proposed->postgresql.parameters) {
+    const auto old = current.postgresql.parameters.find(name);
+    if (conf::is_controlled(name) || (old != current.postgresql.parameters.end() && old->second == value)) continue;
+    if (after->altered.contains(name)) {
+      warnings.add(fmt::format("{} has no effect, because ALTER SYSTEM overrides it", name));
+    } else if (node_.settings().postgresql.parameters.contains(name)) {
+      warnings.add(fmt::format("{} has no effect, because the member's patroni.yml overrides it", name));
+    }
+  }
+  co_return wire::JsonValue().set("errors", errors).set("warnings", warnings);
+}
+
+Task<net::Response> SettingsCheck::answer(const net::Request& request, const net::PeerAddress& peer) {
+  if (auto refusal = rest::refuse(request, peer, node_.settings().restapi, node_.cluster()))
+    co_return std::move(*refusal);
+  const auto failure = [](int code, const std::string& text) {
+    return rest::json_response(wire::format_json_value(wire::JsonValue().set("message", text), JsonStyle::compact),
+                               code);
+  };
+  std::optional<model::DynamicConfig> proposed;
+  if (!request.body.empty()) {
+    auto reading = wire::parse_dynamic_config(request.body, node_.dynamic());
+    if (!reading) co_return failure(400, reading.error().text);
+    proposed = std::move(reading->config);
+  }
+  while (loop_.now() < request_until_) co_await loop_.sleep_for(20ms);
+  request_until_ = loop_.after(2 * kTrialTimeout);  // also ends the turn of a request that was cancelled
+  auto report = co_await compare(std::move(proposed));
+  request_until_ = {};
+  if (!report) co_return failure(503, report.error().text);
+  co_return rest::json_response(wire::format_json_value(*report, JsonStyle::compact));
+}
+
+}  // namespace pgdba::agent

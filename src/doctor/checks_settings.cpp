@@ -1,0 +1,82 @@
+// Settings that give up durability or have no effect.
+#include <array>
+
+#include "base/text.h"
+#include "doctor/checks.h"
+#include "doctor/tables.h"
+
+namespace pgdba::doctor {
+
+namespace {
+
+// A setting of doctor's own role or database would hide the server's value, which is then read from the files.
+constexpr std::string_view kDurability =
+    "SELECT s.name, CASE WHEN s.source IN ('user', 'database', 'database user', 'global', 'client') "
+    "THEN coalesce(f.setting, s.boot_val) ELSE s.setting END AS setting, f.sourcefile "
+    "FROM pg_settings s LEFT JOIN LATERAL (SELECT setting, sourcefile FROM pg_file_settings "
+    "WHERE lower(name) = s.name ORDER BY seqno DESC LIMIT 1) f ON true "
+    "WHERE s.name IN ('synchronous_commit', 'fsync', 'full_page_writes')";
+
+constexpr std::string_view kCommitOverrides =
+    "SELECT split_part(item, '=', 2) AS setting, "
+    "coalesce(nullif(concat_ws(' in ', 'role ' || rolname, 'database ' || datname), ''), 'all roles') AS scope, "
+    "CASE WHEN rolname IS NULL AND datname IS NOT NULL THEN 'alter database ' || quote_ident(datname) "
+    "ELSE 'alter role ' || coalesce(quote_ident(rolname), 'all') || coalesce(' in database ' || quote_ident(datname), "
+    "'') END || ' reset synchronous_commit' AS statement "
+    "FROM pg_db_role_setting CROSS JOIN unnest(setconfig) AS item LEFT JOIN pg_roles r ON r.oid = setrole "
+    "LEFT JOIN pg_database d ON d.oid = setdatabase WHERE item ILIKE 'synchronous_commit=%' ORDER BY 2";
+
+bool is_switched_off(const Fact& fact) {
+  const std::string value = lower(fact.text("setting"));
+  return value == "off" || value == "false" || value == "no" || value == "0";
+}
+
+// Without synchronous replication, `local` and `remote_write` mean the same as `on`.
+bool weakens_commits(const Fact& fact) {
+  const std::string value = lower(fact.text("setting"));
+  return is_switched_off(fact) || (!fact.is("mode", "off") && (value == "local" || value == "remote_write"));
+}
+
+constexpr std::array kSettingsChecks = {
+    Check{.name = "durability",
+          .from = From::members,
+          .asks = kDurability,
+          .urgent =
+              [](const Fact& fact) {
+                return fact.is("name", "synchronous_commit") && weakens_commits(fact) ? std::optional(Urgency::now)
+                                                                                      : std::nullopt;
+              },
+          .says = "synchronous_commit is {setting} {origin}: a crash or failover can lose acknowledged commits",
+          .mend = "{reset}"},
+    Check{.name = "durability",
+          .from = From::members,
+          .asks = kDurability,
+          .urgent =
+              [](const Fact& fact) {
+                return !fact.is("name", "synchronous_commit") && is_switched_off(fact) ? std::optional(Urgency::now)
+                                                                                       : std::nullopt;
+              },
+          .says = "{name} is off {origin}: a power failure can corrupt the data",
+          .mend = "{reset}"},
+    Check{
+        .name = "commit override",
+        .from = From::primary,
+        .asks = kCommitOverrides,
+        .urgent = [](const Fact& fact) { return weakens_commits(fact) ? std::optional(Urgency::soon) : std::nullopt; },
+        .says = "synchronous_commit is {setting} for {scope}: a crash or failover can lose those commits",
+        .mend = "{psql} -c {statement:shell}"},
+    Check{.name = "no effect",
+          .asks = kIneffective,
+          .urgent =
+              [](const Fact& fact) { return std::optional(fact.is("mistake", "t") ? Urgency::soon : Urgency::advice); },
+          .says = "{text}",
+          .mend = "pgdba cluster config set {removal:shell}{flag}"},
+};
+
+}  // namespace
+
+std::span<const Check> settings_checks() {
+  return kSettingsChecks;
+}
+
+}  // namespace pgdba::doctor
