@@ -92,7 +92,8 @@ Result<void> check_not_wal_g(Runner& runner, const Repository& repository) {
                   "(docs/existing-server.md brings its result in), and give new backups another --repo");
 }
 
-Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::string& cluster) {
+Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::string& cluster,
+                            uint32_t primary_timeline) {
   auto stanza =
       repository.plan.stanza.empty() ? find_stanza(runner, repository, cluster) : ask_stanza(runner, repository);
   if (!stanza) return tl::unexpected(stanza.error());
@@ -101,6 +102,7 @@ Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::st
   auto archive =
       ask_pgbackrest(runner, repository, {"--recurse", "--output=json", "repo-ls", folder}).and_then(parse_archive);
   if (!archive) return tl::unexpected(archive.error());
+  drop_foreign_timelines(*archive, stanza->backups, primary_timeline);
   std::vector<Fork> forks;
   if (archive->timeline > 1) {
     // A timeline that began before the archiving did has no history there, and no backup before it.
@@ -108,6 +110,7 @@ Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::st
         ask_pgbackrest(runner, repository, {"repo-get", fmt::format("{}/{:08X}.history", folder, archive->timeline)})
             .value_or(""));
   }
+  mark_abandoned(stanza->backups, *archive, forks);
   Catalog out{*stanza, spans(stanza->backups, *archive, forks), std::nullopt, archive->bytes};
   for (Span& span : out.spans) {  // a backup ends within the second that pgBackRest names
     span.from += 1s;
@@ -119,6 +122,8 @@ Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::st
   std::erase_if(out.earlier, [&](const std::string& name) {
     return name == stanza->name || cluster_of(name) != cluster_of(stanza->name);
   });
+  out.archive = std::move(*archive);
+  out.forks = std::move(forks);
   return out;
 }
 
@@ -137,10 +142,11 @@ JsonValue json_of(const Catalog& catalog) {
         .set("type", backup.type)
         .set("start", format_utc(backup.start))
         .set("stop", format_utc(backup.stop));
-    item.set("lsn", format_lsn(Lsn{backup.lsn_stop}));
+    item.set("lsn", format_lsn(Lsn{backup.lsn_stop})).set("abandoned", backup.abandoned);
     backups.add(item.set("bytes", backup.size).set("stored_bytes", backup.stored).set("damaged", backup.damaged));
   }
   out.set("stanza", catalog.stanza.name).set("postgres", catalog.stanza.postgres).set("stored_bytes", catalog.stored);
+  out.set("timeline", int64_t{catalog.archive.timeline});
   out.set("other_stanzas", JsonValue::List(catalog.earlier.begin(), catalog.earlier.end()));
   return out.set("restorable", std::move(restorable)).set("backups", std::move(backups));
 }
@@ -153,6 +159,7 @@ Catalog catalog_of(const JsonValue& json) {
   for (const JsonValue& item : items_of(json["restorable"])) {
     out.spans.push_back({time_in(item, "from"), time_in(item, "to"), texts_of(item["backups"]), item.text("missing")});
   }
+  out.archive.timeline = static_cast<uint32_t>(json.integer("timeline"));
   out.earlier = texts_of(json["other_stanzas"]);
   for (const JsonValue& item : items_of(json["backups"])) {
     Backup& backup = out.stanza.backups.emplace_back();
@@ -164,6 +171,7 @@ Catalog catalog_of(const JsonValue& json) {
     backup.size = static_cast<uint64_t>(item.integer("bytes"));
     backup.stored = static_cast<uint64_t>(item.integer("stored_bytes"));
     backup.damaged = item.boolean("damaged");
+    backup.abandoned = item.boolean("abandoned");
   }
   return out;
 }

@@ -17,11 +17,16 @@ struct Catalog {
   std::optional<WallTime> newest_wal;
   uint64_t stored = 0;                 // backups and WAL
   std::vector<std::string> earlier{};  // other stanzas of a cluster of this name, as a restore in place leaves them
+  // json_of() passes on only archive.timeline of these two.
+  Archive archive{};
+  std::vector<Fork> forks{};
 };
 
 // Of the plan's stanza. Without one: of the cluster named `cluster`, or of the only one; and of several that had this
 // name one after the other, of the one with the newest backup. denied: there is none, or no single one.
-Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::string& cluster = {});
+// `primary_timeline`: see drop_foreign_timelines().
+Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::string& cluster = {},
+                            uint32_t primary_timeline = 0);
 Result<std::vector<std::string>> list_repository(Runner& runner, Repository repository, const std::string& folder);
 // denied with the way to go if WAL-G has written there.
 Result<void> check_not_wal_g(Runner& runner, const Repository& repository);

@@ -18,9 +18,10 @@ struct Backup {
   WallTime start{}, stop{};         // whole seconds
   std::string wal_start, wal_stop;  // the first and the last WAL file without which it is of no use
   uint64_t lsn_stop = 0;
-  uint64_t size = 0;     // of the database
-  uint64_t stored = 0;   // what it added to the repository
-  bool damaged = false;  // pages with a wrong checksum were found while it was made
+  uint64_t size = 0;       // of the database
+  uint64_t stored = 0;     // what it added to the repository
+  bool damaged = false;    // pages with a wrong checksum were found while it was made
+  bool abandoned = false;  // taken on a part of a timeline that a failover discarded; set by ask_catalog()
 };
 
 struct Stanza {

@@ -27,7 +27,8 @@ void print_line(const wire::JsonValue& line) {
 Answer catalog_job(Job& job) {
   auto repository = job.repository();
   if (!repository) return tl::unexpected(repository.error());
-  return ask_catalog(job.runner, *repository).map([](const Catalog& catalog) { return json_of(catalog); });
+  const auto timeline = static_cast<uint32_t>(job.order.integer("timeline"));
+  return ask_catalog(job.runner, *repository, {}, timeline).map([](const Catalog& found) { return json_of(found); });
 }
 
 Answer keys_job(Job& job) {

@@ -5,16 +5,22 @@
 // follows is streamed from the leader.
 #include <fmt/format.h>
 
+#include <cstdlib>
+#include <set>
+
 #include "backup/job.h"
 #include "backup/private_server.h"
 #include "backup/restore.h"
 #include "base/lsn.h"
 #include "pg/durable.h"
+#include "pg/history.h"
 #include "pg/replacement.h"
 
 namespace pgdba::backup {
 
 namespace {
+
+constexpr Duration kCatchUpStall = 30s;
 
 struct RestoredLeader {
   pg::HostPort address;
@@ -47,6 +53,18 @@ Result<RestoredLeader> ask_restored_leader(Job& job, const pg::HostPort& address
                         field("segment"), field("target"),   field("rules")};
 }
 
+// A standby requests the history file of every timeline number up to the leader's unless it has a file of that name.
+// The leader has none for the timelines that the original cluster began after the recovery target.
+std::vector<uint32_t> skipped_timelines(const RestoredLeader& leader) {
+  const auto ancestors = pg::parse_history(leader.history);
+  const auto newest = std::strtoul(leader.timeline.c_str(), nullptr, 16);
+  std::vector<uint32_t> out;
+  for (uint32_t timeline = 2; timeline < newest; ++timeline) {
+    if (!ancestors.contains(timeline)) out.push_back(timeline);
+  }
+  return out;
+}
+
 // Until it has the new cluster's passwords and settings, without which its agent could not look after it.
 Result<void> catch_up(Job& job, const Repository& repository, const RestoredLeader& leader,
                       const std::string& data_dir) {
@@ -55,6 +73,7 @@ Result<void> catch_up(Job& job, const Repository& repository, const RestoredLead
   auto written = local::write_atomic(passfile, pg::passfile_line(leader.address, replication));
   if (written)
     written = local::write_atomic(fmt::format("{}/pg_wal/{}.history", data_dir, leader.timeline), leader.history);
+  if (written) written = pg::write_history_stubs(pg::Layout::beside(data_dir), skipped_timelines(leader));
   if (written) written = local::write_atomic(data_dir + "/standby.signal", "");
   if (written) written = local::remove_tree(data_dir + "/recovery.signal");
   if (!written) return written;
@@ -64,6 +83,15 @@ Result<void> catch_up(Job& job, const Repository& repository, const RestoredLead
                   leader.fork_segment, repository.settings_file(), repository.plan.stanza);
   PrivateServer server(job.runner, job.member.text("bin_dir"), data_dir, job.layout.in_run("r"),
                        job.login("superuser").user);
+  // A standby that cannot follow a timeline retries forever. Each segment that it obtains adds a name to pg_wal.
+  std::set<std::string> seen;
+  BootTime deadline = job.runner.loop().after(kCatchUpStall);
+  const auto stalled = [&] {
+    for (std::string& name : local::list_folder(data_dir + "/pg_wal")) {
+      if (seen.insert(std::move(name)).second) deadline = job.runner.loop().after(kCatchUpStall);
+    }
+    return job.runner.loop().now() >= deadline;
+  };
   // The name must not be the member's: it would confirm commits (W9).
   return server.replay({{"restore_command", before_fork},
                         {"primary_conninfo", pg::conninfo_for(leader.address, replication, passfile,
@@ -71,7 +99,7 @@ Result<void> catch_up(Job& job, const Repository& repository, const RestoredLead
                         {"primary_slot_name", ""},
                         {"recovery_target_timeline", "0x" + leader.timeline},
                         {"recovery_target_lsn", leader.target}},
-                       kLongWork);
+                       stalled);
 }
 
 Result<void> clone_origin(Job& job, const pg::HostPort& address) {
@@ -85,6 +113,7 @@ Result<void> clone_origin(Job& job, const pg::HostPort& address) {
   if (done && !local::list_folder(order.data_dir + "/pg_tblspc").empty())
     return fail(Errc::denied, "the backup has tablespaces");
   if (done) done = catch_up(job, *repository, *leader, order.data_dir);
+  if (done) done = pg::remove_history_stubs(pg::Layout::beside(order.data_dir));
   if (done) done = make_ownerless(order.data_dir);
   if (done) done = note_restored_from(order.data_dir, repository->plan.stanza);
   if (done && !leader->rules.empty()) done = local::write_atomic(order.data_dir + "/pg_hba.base.conf", leader->rules);

@@ -45,10 +45,12 @@ Answer clone_job(Job& job) {
   if (!catalog) return tl::unexpected(catalog.error());
   if (catalog->spans.empty() || !catalog->spans.back().missing.empty())
     return fail(Errc::denied, "no backup has all WAL until now");
+  const auto label = choose_backup({}, catalog->stanza.backups, catalog->spans, false);
+  if (!label) return tl::unexpected(label.error());
   const auto done =
       pgbackrest(job.runner, *repository,
                  {"--pg1-path=" + job.layout.data_dir, "--tablespace-map-all=" + job.scratch.path + "/tablespaces",
-                  "--type=standby", "restore"},
+                  "--set=" + *label, "--type=standby", "restore"},
                  kLongWork);
   if (!done) return tl::unexpected(done.error());
   if (!pg::folders_elsewhere(job.layout).empty()) return fail(Errc::denied, "the backup has tablespaces");
@@ -80,7 +82,8 @@ Answer stage_job(Job& job) {
   auto repository = job.repository();
   if (!repository) return tl::unexpected(repository.error());
   if (auto removed = pg::discard_staged(job.layout); !removed) return tl::unexpected(removed.error());
-  const RestoreOrder order{job.order.text("label"), moment_of(job.order["moment"]), job.scratch.path + "/data"};
+  const RestoreOrder order{job.order.text("label"), moment_of(job.order["moment"]), job.scratch.path + "/data",
+                           static_cast<uint32_t>(job.order.integer("timeline"))};
   const NewHome home{job.member.text("bin_dir"),
                      job.layout.in_run("r"),
                      {job.login("superuser"), job.login("replication"), job.login("rewind")},
@@ -98,6 +101,8 @@ Answer stage_job(Job& job) {
   if (!done) return tl::unexpected(done.error());
   wire::JsonValue out;
   if (restored->last_transaction) out.set("last_transaction", format_utc(*restored->last_transaction));
+  out.set("warnings", wire::JsonValue::List(restored->warnings.begin(), restored->warnings.end()));
+  out.set("complete", restored->complete);
   return out.set("id", id).set("parameters", restored->parameters).set("history", restored->history);
 }
 

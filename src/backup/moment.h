@@ -19,9 +19,8 @@ struct Moment {
   std::string name;  // of pg_create_restore_point, or a backup's label
 };
 
-// "latest", "2026-12-18 15:04", "2026-12-18 15:04:05.5 +01:00", "… Europe/Berlin", "15:04" (today), "10 min ago",
-// "0/7000028", a backup's label, or a restore point's name. A time without a zone is the caller's own (TZ). One that a
-// change of the clocks has left out or repeated is refused: it could be read in two ways.
+// "latest", a time (backup/time_text.h), an LSN, a backup's label, or the name of a restore point. The prefix "name:"
+// marks a name that would otherwise be read as one of the others.
 Result<Moment> parse_moment(std::string_view text, WallTime now);
 
 // "2026-12-18 15:04:05 +0100" in the caller's zone.

@@ -167,11 +167,11 @@ Result<void> PrivateServer::start(Duration patience) {
   return launch({}).and_then([&] { return wait_ready(runner_.loop().after(patience)); });
 }
 
-Result<void> PrivateServer::replay(Settings settings, Duration patience) {
+Result<void> PrivateServer::replay(Settings settings, const std::function<bool()>& stalled) {
   settings.insert(settings.end(), {{"recovery_target_action", "shutdown"}, {"recovery_min_apply_delay", "0"}});
   if (auto launched = launch(settings); !launched) return launched;
   net::Loop& loop = runner_.loop();
-  for (const BootTime deadline = loop.after(patience); loop.now() < deadline;) {
+  while (!stalled()) {
     const auto ended = net::run_blocking(loop, wait_for(*process_, loop.after(200ms)), loop.after(2s));
     const std::string& log = process_->output();
     if (ended && ended->success() && log.find("shutdown at recovery target") != std::string::npos) return {};
@@ -181,7 +181,7 @@ Result<void> PrivateServer::replay(Settings settings, Duration patience) {
         log.find("FATAL: ") != std::string::npos && fatal.find("administrator command") == std::string::npos;
     if (ended || failed) return fail(Errc::invalid, "PostgreSQL could not follow the leader: " + fatal);
   }
-  return fail(Errc::timeout, "the recovery took too long");
+  return fail(Errc::timeout, "PostgreSQL made no progress in following the leader: " + problem_in(process_->output()));
 }
 
 Result<void> PrivateServer::wait_ready(BootTime deadline) {

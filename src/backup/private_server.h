@@ -35,9 +35,9 @@ class PrivateServer {
   // there.
   Result<void> start(Duration patience);
   // In place of start(): as a standby with these settings, which ends by itself at their recovery target. It does not
-  // wait for a primary.
+  // wait for a primary, and it fails as soon as `stalled` returns true.
   using Settings = std::vector<std::pair<std::string_view, std::string>>;
-  Result<void> replay(Settings settings, Duration patience);
+  Result<void> replay(Settings settings, const std::function<bool()>& stalled);
   Result<net::Rows> ask(const std::string& sql, Duration patience = 30s);
   Result<void> stop();  // as a shutdown that leaves nothing to recover
 

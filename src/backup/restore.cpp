@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "backup/private_server.h"
+#include "backup/recovery_target.h"
 #include "base/text.h"
 #include "local/files.h"
 #include "net/password.h"
@@ -29,16 +30,9 @@ const Backup* newest_before(const Span& span, const std::vector<Backup>& backups
   const Backup* out = nullptr;
   for (const std::string& label : span.backups) {
     const Backup* backup = find_backup(backups, label);
-    if (backup != nullptr && backup->stop + kRounding <= time) out = backup;
+    if (backup != nullptr && !backup->abandoned && backup->stop + kRounding <= time) out = backup;
   }
   return out;
-}
-
-std::string time_for_postgres(WallTime time) {
-  std::string text = format_utc(time);  // "2026-11-23T13:01:02.146127Z"
-  text[10] = ' ';
-  text.pop_back();
-  return text + "+00";
 }
 
 Result<void> set_passwords(PrivateServer& server, const std::vector<pg::Login>& roles) {
@@ -71,8 +65,10 @@ wire::JsonValue settings_in(const std::string& data_dir) {
 
 std::string describe(const std::vector<Span>& spans) {
   std::vector<std::string> parts;
-  for (const Span& span : spans) parts.push_back(fmt::format("{} to {}", format_here(span.from), format_here(span.to)));
-  return join(parts, "; ");
+  for (const Span& span : spans) {
+    if (!span.backups.empty()) parts.push_back(fmt::format("{} to {}", format_here(span.from), format_here(span.to)));
+  }
+  return parts.empty() ? "no point in time" : join(parts, "; ");
 }
 
 Result<std::string> choose_backup(const Moment& moment, const std::vector<Backup>& backups,
@@ -91,13 +87,26 @@ Result<std::string> choose_backup(const Moment& moment, const std::vector<Backup
     return impossible();
   }
   if (moment.kind == Moment::Kind::backup) return moment.name;
-  if (moment.kind == Moment::Kind::lsn) {
-    for (auto backup = backups.rbegin(); backup != backups.rend(); ++backup) {
-      if (backup->lsn_stop <= moment.lsn.bytes) return backup->label;
+  for (auto span = spans.rbegin(); span != spans.rend(); ++span) {
+    for (auto label = span->backups.rbegin(); label != span->backups.rend(); ++label) {
+      const Backup* backup = find_backup(backups, *label);
+      if (backup == nullptr || backup->abandoned) continue;
+      if (moment.kind != Moment::Kind::lsn || backup->lsn_stop <= moment.lsn.bytes) return backup->label;
     }
-    return impossible();
   }
-  return backups.back().label;
+  return impossible();
+}
+
+Result<void> check_backup_reaches(const Backup& backup, const Moment& moment) {
+  if (moment.kind == Moment::Kind::backup) return {};
+  if (backup.abandoned)
+    return fail(Errc::invalid, fmt::format("backup {0} is on a timeline that a failover abandoned, so it can be "
+                                           "restored only to its own end, with --to {0}",
+                                           backup.label));
+  if ((moment.kind == Moment::Kind::time && moment.time < backup.stop) ||
+      (moment.kind == Moment::Kind::lsn && moment.lsn.bytes < backup.lsn_stop))
+    return fail(Errc::invalid, fmt::format("backup {} ended after {}", backup.label, describe(moment)));
+  return {};
 }
 
 std::vector<std::string> restore_arguments(const RestoreOrder& order) {
@@ -107,17 +116,11 @@ std::vector<std::string> restore_arguments(const RestoreOrder& order) {
       "--tablespace-map-all=" + order.data_dir + ".tablespaces",
       // Whoever starts it: it must not archive into the place of what it came from.
       "--archive-mode=off", "--log-level-console=detail"};
-  const auto until = [&](std::string_view type, std::string_view target) {
-    out.push_back(fmt::format("--type={}", type));
-    out.push_back(fmt::format("--target={}", target));
-    out.emplace_back("--target-action=promote");
-  };
-  switch (order.moment.kind) {
-    case Moment::Kind::latest: break;
-    case Moment::Kind::backup: out.insert(out.end(), {"--type=immediate", "--target-action=promote"}); break;
-    case Moment::Kind::time: until("time", time_for_postgres(order.moment.time)); break;
-    case Moment::Kind::lsn: until("lsn", format_lsn(order.moment.lsn)); break;
-    case Moment::Kind::name: until("name", order.moment.name); break;
+  // For other targets, prepare_recovery() adds the settings after it has read the WAL.
+  if (order.moment.kind == Moment::Kind::backup) {
+    out.insert(out.end(), {"--type=immediate", "--target-action=promote"});
+  } else if (order.moment.kind != Moment::Kind::latest || order.timeline != 0) {
+    out.emplace_back("--target-timeline=current");  // else pgBackRest may reject the archive's newest timeline
   }
   out.emplace_back("restore");
   return out;
@@ -137,18 +140,16 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
     return tl::unexpected(done.error());
   say(fmt::format("{} is restored; replaying the WAL behind it", order.label));
   const pg::FileSystem disk(order.data_dir);
+  const auto stop = prepare_recovery(runner, repository, order, say);
+  if (!stop) return tl::unexpected(stop.error());
   PrivateServer server(runner, home.bin_dir, order.data_dir, home.socket_dir, home.roles.front().user);
-  if (auto started = server.start(kLongWork); !started) {
-    if (started.error().text.find("recovery ended before configured recovery target") == std::string::npos)
-      return tl::unexpected(started.error());
-    return fail(Errc::not_found,
-                fmt::format("the WAL behind {} does not lead to {}", order.label, describe(order.moment)));
-  }
+  if (auto started = server.start(kLongWork); !started) return tl::unexpected(started.error());
   const auto timeline = server.ask(
       "SELECT pg_read_file('pg_wal/' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) || '.history') AS history");
   if (!timeline) return tl::unexpected(timeline.error());
   Restored out{server.last_transaction(), settings_in(order.data_dir),
                std::string(timeline->text(0, "history").value_or(""))};
+  if (auto checked = check_recovery(server, *stop, out); !checked) return tl::unexpected(checked.error());
   // They would read from the slots of the cluster that this came from, and skip what lies in between.
   const auto disabled = server.ask("UPDATE pg_subscription SET subenabled = false WHERE subenabled RETURNING subname");
   if (!disabled) return tl::unexpected(disabled.error());

@@ -16,13 +16,17 @@ namespace pgdba::backup {
 Result<std::string> choose_backup(const Moment& moment, const std::vector<Backup>& backups,
                                   const std::vector<Span>& spans, bool grows);
 
+// For a backup that the user has named. invalid: recovery from it cannot reach the target.
+Result<void> check_backup_reaches(const Backup& backup, const Moment& moment);
+
 // "2026-12-24 15:59 +0100 to …; …"
 std::string describe(const std::vector<Span>& spans);
 
 struct RestoreOrder {
   std::string label;
   Moment moment;
-  std::string data_dir;  // empty or missing
+  std::string data_dir;   // empty or missing
+  uint32_t timeline = 0;  // the timeline whose history is followed; 0: the newest in the archive
 };
 std::vector<std::string> restore_arguments(const RestoreOrder& order);
 // The files only: PostgreSQL has the WAL still to replay.
@@ -39,6 +43,8 @@ struct Restored {
   std::optional<WallTime> last_transaction;
   wire::JsonValue parameters;  // what its cluster had by `cluster config set`, but for its archive
   std::string history;         // the history file of the timeline that it has begun
+  std::vector<std::string> warnings{};
+  bool complete = true;  // false: a database or tablespace is unusable, and a warning names it
 };
 // From an empty folder to a stopped server that has reached the moment and that nobody owns. not_found: the archive
 // ends before it.

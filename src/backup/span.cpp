@@ -8,6 +8,7 @@
 
 #include "base/lsn.h"
 #include "base/text.h"
+#include "pg/wal_reader.h"
 #include "wire/json_value.h"
 
 namespace pgdba::backup {
@@ -35,10 +36,6 @@ std::optional<Segment> parse_segment(std::string_view name, uint64_t size = kUsu
   auto timeline = hex(name.substr(0, 8)), high = hex(name.substr(8, 8)), low = hex(name.substr(16, 8));
   if (!timeline || !high || !low) return std::nullopt;
   return Segment{static_cast<uint32_t>(*timeline), *high * (kPerLog / size) + *low};
-}
-
-std::string segment_name(uint32_t timeline, uint64_t number, uint64_t size) {
-  return fmt::format("{:08X}{:08X}{:08X}", timeline, number / (kPerLog / size), number % (kPerLog / size));
 }
 
 // pgBackRest does not say how large a cluster's segments are, but it names the position and the segment at which each
@@ -87,7 +84,9 @@ class Way {
     }
     return archive_.timeline;
   }
-  [[nodiscard]] std::string name(uint64_t number) const { return segment_name(timeline_at(number), number, size_); }
+  [[nodiscard]] std::string name(uint64_t number) const {
+    return pg::wal_file_name(timeline_at(number), number, size_);
+  }
   [[nodiscard]] uint64_t end() const { return end_; }  // behind the last segment that is archived
 
  private:
@@ -124,6 +123,8 @@ std::vector<Fork> parse_forks(std::string_view text) {
     auto end = parse_lsn(fields[1]);
     if (timeline && end) out.push_back({static_cast<uint32_t>(*timeline), end->bytes});
   }
+  // A recovery that stops before it reaches its target timeline writes positions that decrease.
+  for (size_t i = out.size(); i > 1; --i) out[i - 2].end = std::min(out[i - 2].end, out[i - 1].end);
   return out;
 }
 
@@ -135,23 +136,67 @@ std::vector<Span> spans(const std::vector<Backup>& backups, const Archive& archi
   for (const Backup& backup : backups) {
     auto first = parse_segment(backup.wal_start, size), last = parse_segment(backup.wal_stop, size);
     if (!first || !last) continue;
-    // Made on a timeline that was left before its end: no way leads on from it.
-    const bool on_the_way = way.timeline_at(last->number) == last->timeline;
+    if (way.timeline_at(last->number) != last->timeline) continue;  // abandoned
     uint64_t next = first->number;
-    while (on_the_way && next < way.end() && archive.segments.contains(way.name(next))) ++next;
-    if (on_the_way && !out.empty() && next == behind) {
-      out.back().backups.push_back(backup.label);
+    while (next < way.end() && archive.segments.contains(way.name(next))) ++next;
+    const bool complete = next > last->number;
+    if (!out.empty() && next == behind) {
+      if (complete) out.back().backups.push_back(backup.label);
       continue;
     }
     Span span;
     span.from = span.to = backup.stop;
-    span.backups = {backup.label};
-    if (on_the_way && next > last->number) span.to = std::max(span.to, archive.segments.at(way.name(next - 1)));
-    if (on_the_way && (next < way.end() || next <= last->number)) span.missing = way.name(next);
-    behind = on_the_way ? next : 0;
+    if (complete) span.backups = {backup.label};
+    if (complete) span.to = std::max(span.to, archive.segments.at(way.name(next - 1)));
+    if (next < way.end() || !complete) span.missing = way.name(next);
+    behind = next;
     out.push_back(std::move(span));
   }
   return out;
+}
+
+void mark_abandoned(std::vector<Backup>& backups, const Archive& archive, const std::vector<Fork>& forks) {
+  const uint64_t size = segment_size(backups);
+  const Way way(archive, forks, size);
+  for (Backup& backup : backups) {
+    const auto last = parse_segment(backup.wal_stop, size);
+    // Without a history file, the position at which the backup's timeline ended is unknown.
+    backup.abandoned = last && !forks.empty() && way.timeline_at(last->number) != last->timeline;
+  }
+}
+
+void drop_foreign_timelines(Archive& archive, const std::vector<Backup>& backups, uint32_t primary_timeline) {
+  const auto later_than = [&](uint32_t timeline) {
+    return archive.segments.lower_bound(fmt::format("{:08X}", timeline + 1));
+  };
+  uint32_t own = primary_timeline;
+  if (const auto newest = backups.empty() ? std::nullopt : parse_segment(backups.back().wal_stop); own == 0 && newest) {
+    const auto first = later_than(newest->timeline);
+    const auto older = [&](const auto& segment) { return segment.second < backups.back().start; };
+    if (first != archive.segments.end() && std::all_of(first, archive.segments.end(), older)) own = newest->timeline;
+  }
+  if (own == 0 || own >= archive.timeline) return;
+  archive.segments.erase(later_than(own), archive.segments.end());
+  archive.timeline = own;
+}
+
+uint32_t WalRoute::timeline_of(uint64_t position) const {
+  const auto fork = std::ranges::find_if(forks, [&](const Fork& one) { return position < one.end; });
+  return fork == forks.end() ? timeline : fork->timeline;
+}
+
+WalRoute route_from(const Backup& backup, const Archive& archive, const std::vector<Fork>& forks,
+                    const std::vector<Backup>& backups) {
+  WalRoute out{segment_size(backups), 0, {}, forks, archive.timeline};
+  const Way way(archive, forks, out.segment_size);
+  const auto last = parse_segment(backup.wal_stop, out.segment_size);
+  if (!last || way.timeline_at(last->number) != last->timeline) return out;
+  out.first = last->number;
+  for (uint64_t number = out.first;; ++number) {
+    const auto found = archive.segments.find(way.name(number));
+    if (found == archive.segments.end()) return out;
+    out.files.push_back({found->first, found->second});
+  }
 }
 
 }  // namespace pgdba::backup

@@ -29,10 +29,33 @@ std::vector<Fork> parse_forks(std::string_view text);
 
 struct Span {
   WallTime from{}, to{};
-  std::vector<std::string> backups;  // their labels
+  std::vector<std::string> backups;  // their labels; none if the WAL that the backup itself needs is missing
   std::string missing;  // the WAL file at which it ends though there are later ones; empty: the end of the archive
 };
 // `forks`: of the newest timeline. The oldest first; what follows one with `missing` begins behind a gap.
 std::vector<Span> spans(const std::vector<Backup>& backups, const Archive& archive, const std::vector<Fork>& forks);
+// Sets Backup::abandoned. Such a backup is in no span.
+void mark_abandoned(std::vector<Backup>& backups, const Archive& archive, const std::vector<Fork>& forks);
+
+// A copy that was restored by hand with archiving on adds a higher timeline to the archive. This removes timelines
+// above `primary_timeline` or, if that is unknown (0), those that ended before a backup on a lower timeline started.
+void drop_foreign_timelines(Archive& archive, const std::vector<Backup>& backups, uint32_t primary_timeline);
+
+// The archived segments that recovery from a backup can replay: from the backup's last segment to the first gap.
+struct WalRoute {
+  struct File {
+    std::string name;
+    WallTime archived;
+  };
+  uint64_t segment_size = 0;
+  uint64_t first = 0;  // the segment number of files[0]
+  std::vector<File> files;
+  std::vector<Fork> forks;
+  uint32_t timeline = 1;  // the newest
+
+  [[nodiscard]] uint32_t timeline_of(uint64_t position) const;  // of the record that starts there
+};
+WalRoute route_from(const Backup& backup, const Archive& archive, const std::vector<Fork>& forks,
+                    const std::vector<Backup>& backups);
 
 }  // namespace pgdba::backup

@@ -11,7 +11,7 @@ Table table_of(const std::vector<backup::Backup>& backups) {
   Table out({"BACKUP", "TYPE", "MADE", "SIZE", "STORED"});
   for (const backup::Backup& backup : backups) {
     out.row({{backup.label, backup.damaged ? Tint::bad : Tint::none},
-             {backup.damaged ? backup.type + " (damaged)" : backup.type},
+             {backup.type + (backup.damaged ? " (damaged)" : "") + (backup.abandoned ? " (abandoned timeline)" : "")},
              {backup::format_here(backup.stop)},
              {human_bytes(backup.size), Tint::none, true},
              {human_bytes(backup.stored), Tint::none, true}});
@@ -22,10 +22,11 @@ Table table_of(const std::vector<backup::Backup>& backups) {
 std::string ranges(const std::vector<backup::Span>& spans) {
   std::string out;
   for (const backup::Span& span : spans) {
-    out += fmt::format("from {} to {}\n", backup::format_here(span.from), backup::format_here(span.to));
+    if (!span.backups.empty())
+      out += fmt::format("from {} to {}\n", backup::format_here(span.from), backup::format_here(span.to));
     if (!span.missing.empty()) out += fmt::format("gap: {} is not in the archive\n", span.missing);
   }
-  return out;
+  return spans.empty() ? "only to the end of a backup, with --to LABEL; take a new one with: pgdba backup\n" : out;
 }
 
 }  // namespace

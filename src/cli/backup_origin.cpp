@@ -37,6 +37,14 @@ Outcome<void> choose_reader(Origin& origin) {
   return identity.map([&](const local::Identity& chosen) { origin.identity = chosen; });
 }
 
+// 0: unknown.
+uint32_t leader_timeline(const Sight& sight) {
+  for (const MemberSight& member : sight.members) {
+    if (sight.leader_answers && member.name == sight.leader) return member.timeline.value_or(0);
+  }
+  return 0;
+}
+
 Outcome<Origin> ask_here(Context& context, Origin origin) {
   wire::BackupPlan& plan = origin.repository.plan;
   if (!plan.in_s3() && !local::is_folder(plan.repo))
@@ -86,6 +94,16 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
   auto catalog = site.run(site.any_member(), keyless ? job("catalog") : job("catalog", out.repository));
   if (!catalog) return tl::unexpected(catalog.error());
   out.catalog = backup::catalog_of(*catalog);
+  // The leader is asked after the archive, so that a failover in between cannot make a new timeline look foreign.
+  if (its_own && leader_timeline(site.action->before) < out.catalog.archive.timeline) {
+    const uint32_t timeline = leader_timeline(site.action->look_again(2s));
+    if (timeline != 0 && timeline < out.catalog.archive.timeline) {
+      catalog = site.run(site.any_member(), job("catalog", out.repository).set("timeline", int64_t{timeline}));
+      if (!catalog) return tl::unexpected(catalog.error());
+      out.catalog = backup::catalog_of(*catalog);
+      out.timeline = timeline;
+    }
+  }
   out.repository.plan.stanza = out.catalog.stanza.name;
   out.name = its_own ? site.name() : backup::cluster_of(out.catalog.stanza.name);
   return choose_reader(out).map([&] { return out; });
@@ -120,10 +138,10 @@ Outcome<backup::Moment> read_moment(const RestoreOptions& options, WallTime now)
     return give_up(Exit::usage, fmt::format("--to: {} is still to come", backup::describe(*moment)),
                    "pgdba restore --to latest");
   // It would cost a whole restore to learn that no restore point has this name.
-  if (moment->kind == backup::Moment::Kind::name && options.backup.empty() &&
+  if (moment->kind == backup::Moment::Kind::name && options.backup.empty() && moment->name == options.to &&
       nearest(options.to, {"latest", "yesterday"})) {
     return give_up(Exit::usage, fmt::format("--to {} would be the name of a restore point", options.to),
-                   "--to latest   or   --to '1 day ago'   or, if it is one, the same with --backup LABEL");
+                   "--to latest   or   --to '1 day ago'   or, if it is one, --to name:" + options.to);
   }
   return std::move(*moment);
 }
@@ -134,9 +152,11 @@ Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::Moment 
   const Result<std::string> chosen =
       given ? label : backup::choose_backup(moment, backups, origin.catalog.spans, origin.grows);
   if (!chosen) return give_up(Exit::refused, chosen.error().text, "pgdba backup list");
-  if (std::ranges::count(backups, *chosen, &backup::Backup::label) == 0)
-    return give_up(Exit::usage, "there is no backup " + *chosen, "pgdba backup list");
-  return backup::RestoreOrder{*chosen, std::move(moment), {}};
+  const auto found = std::ranges::find(backups, *chosen, &backup::Backup::label);
+  if (found == backups.end()) return give_up(Exit::usage, "there is no backup " + *chosen, "pgdba backup list");
+  if (auto reaches = backup::check_backup_reaches(*found, moment); !reaches)
+    return give_up(Exit::refused, reaches.error().text, "pgdba backup list");
+  return backup::RestoreOrder{*chosen, std::move(moment), {}, origin.timeline};
 }
 
 std::string describe(const Origin& origin, const backup::RestoreOrder& order) {

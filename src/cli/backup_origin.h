@@ -16,8 +16,9 @@ struct Origin {
   local::Identity identity;      // who reads them on this machine
   backup::Repository repository;
   backup::Catalog catalog;
-  bool grows = false;  // the cluster has just archived all that it has
-  bool lags = false;   // it has tried that in vain
+  bool grows = false;     // the cluster has just archived all that it has
+  bool lags = false;      // it has tried that in vain
+  uint32_t timeline = 0;  // the leader's, if the archive has a higher one that is not the cluster's
 };
 
 // `flush`: a cluster that runs archives its newest WAL first.

@@ -111,8 +111,9 @@ void add_backup_commands(CLI::App& app, Parsed& parsed) {
   CLI::App* command = app.add_subcommand(
       "restore", "Bring back the data that a cluster had at some moment: as a new cluster, or in place");
   command
-      ->add_option("--to", options->to,
-                   "latest, a time ('2026-12-18 15:04', '15:04', '10 min ago'), an LSN, a restore point or a backup")
+      ->add_option(
+          "--to", options->to,
+          "latest, a time ('2026-12-18 15:04', 'yesterday 15:04', '10 min ago'), an LSN, a restore point or a backup")
       ->type_name("MOMENT");
   add_target(*command, options->target, true);
   command->add_option("--as", options->as, "Name of the new cluster (NAME-restored)")->type_name("NEW");

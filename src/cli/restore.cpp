@@ -90,6 +90,7 @@ Done restore_as_processes(Context& context, const RestoreOptions& options, const
     }
   }
   say_last_transaction(terminal, restored->last_transaction);
+  for (const std::string& warning : restored->warnings) terminal.warn(warning);
   UpOptions start;
   start.name = cluster->name;
   start.data_dir = cluster->root;
@@ -98,6 +99,7 @@ Done restore_as_processes(Context& context, const RestoreOptions& options, const
   if (!running) return running;
   take_settings(context, {cluster->name, {}, {}}, restored->parameters);
   say_how_to_fetch(terminal, cluster->name);
+  if (!restored->complete) return tl::unexpected(incomplete_restore(cluster->name));
   return running;
 }
 
@@ -110,6 +112,11 @@ wire::JsonValue origin_order(const Origin& origin, const backup::RestoreOrder& o
 void say_last_transaction(Terminal& terminal, const std::optional<WallTime>& time) {
   terminal.phase(time ? "its last transaction is of " + backup::format_here(*time)
                       : "it has no transaction after the backup's start");
+}
+
+Failure incomplete_restore(const std::string& cluster) {
+  return {Exit::partly, fmt::format("{} is running, but a database or tablespace in it is unusable", cluster),
+          "the same command with an earlier --to"};
 }
 
 void say_how_to_fetch(const Terminal& terminal, const std::string& cluster) {

@@ -126,15 +126,16 @@ Done restore_in_containers(Context& context, const RestoreOptions& options, cons
   Origin inside = origin;
   if (!project.repo_inside.empty()) inside.repository.plan.repo = project.repo_inside;
   auto site = BackupSite::find(context, target);
-  const auto settings = site.and_then(
+  const auto staged = site.and_then(
       [&](BackupSite& empty) { return replace_data(empty, inside, order, from_seconds(options.timeout_s), false); });
-  if (!settings && settings.error().exit == Exit::timed_out) return tl::unexpected(settings.error());
-  if (!settings)
-    return give_up(Exit::failed, settings.error().text,
+  if (!staged && staged.error().exit == Exit::timed_out) return tl::unexpected(staged.error());
+  if (!staged)
+    return give_up(Exit::failed, staged.error().text,
                    fmt::format("pgdba down --name {} --purge   removes the empty cluster", start->name));
   (void)site->run_on_all(job("discard").set("kept", true));
-  take_settings(context, target, *settings);
+  take_settings(context, target, (*staged)["parameters"]);
   say_how_to_fetch(context.terminal, start->name);
+  if (!staged->boolean("complete", true)) return tl::unexpected(incomplete_restore(start->name));
   return Exit::done;
 }
 

@@ -74,12 +74,18 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
   const std::string stanza = backup::new_stanza(site.name());
   wire::JsonValue stage =
       job("stage", origin.repository).set("label", order.label).set("moment", json_of(order.moment));
+  stage.set("timeline", int64_t{order.timeline});
   if (site.plan && site.plan->enabled) stage.set("new_stanza", stanza);
   auto staged = site.run(source, stage);
   if (!staged)
     return give_up(staged.error().exit, staged.error().text + "; nothing was changed",
                    "pgdba backup list" + site.flag());
   say_last_transaction(terminal, parse_utc(staged->text("last_transaction")));
+  if (const auto* warnings = (*staged)["warnings"].as_list()) {
+    for (const wire::JsonValue& warning : *warnings) terminal.warn(warning.as_text() ? *warning.as_text() : "");
+  } else if (order.moment.kind != backup::Moment::Kind::backup) {
+    terminal.warn(source.name + " runs an older pgdba, which may replay a DROP DATABASE that follows the target");
+  }
   if (ask && Terminal::ask(fmt::format("Everything written to {0} since then leaves it. Type {0} to go on: ",
                                        site.name())) != site.name()) {
     (void)site.run(source, job("discard"));
@@ -103,7 +109,7 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
   // Without an answer it may have been ordered all the same.
   if (!ordered && ordered.error().exit == Exit::refused) return tl::unexpected(ordered.error());
   terminal.phase("all members stop; what was written since then stays only in the data that they keep aside");
-  return wait_replaced(site, id, patience).map([&] { return (*staged)["parameters"]; });
+  return wait_replaced(site, id, patience).map([&] { return *staged; });
 }
 
 Done restore_in_place(Context& context, const RestoreOptions& options, const backup::Moment& moment) {
@@ -131,9 +137,12 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
   terminal.say("restoring " + what);
   terminal.restart_clock();
   const auto before = site->plan;
-  const auto settings = replace_data(*site, *origin, *order, from_seconds(options.timeout_s), ask);
-  if (!settings) return tl::unexpected(settings.error());
-  if (!before || before->repo != origin->repository.plan.repo) take_settings(context, options.target, *settings);
+  const auto staged = replace_data(*site, *origin, *order, from_seconds(options.timeout_s), ask);
+  if (!staged) return tl::unexpected(staged.error());
+  if (!before || before->repo != origin->repository.plan.repo)
+    take_settings(context, options.target, (*staged)["parameters"]);
+  Done result = Exit::done;
+  if (!staged->boolean("complete", true)) result = tl::unexpected(incomplete_restore(site->name()));
   terminal.say(fmt::format("{} is restored. Each member keeps its data of before until: pgdba restore{} --discard-old",
                            site->name(), site->flag()));
   if (before)
@@ -141,7 +150,7 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
         fmt::format("The backups of before stay: pgdba restore{} --stanza {} --to …", site->flag(), before->stanza));
   if (!before || !before->enabled) {
     terminal.warn(fmt::format("it archives nothing until: pgdba backup enable{}", site->flag()));
-    return Exit::done;
+    return result;
   }
   BackupOptions first;
   first.target = options.target;
@@ -149,7 +158,7 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
   if (!made)
     return give_up(Exit::partly, "it is restored, but has no backup of its own yet: " + made.error().text,
                    "pgdba backup" + site->flag());
-  return made;
+  return result ? made : result;
 }
 
 Done discard_old_data(Context& context, const RestoreOptions& options) {

@@ -11,8 +11,7 @@ namespace pgdba::cli {
 // restore_in_place.cpp
 Done restore_in_place(Context& context, const RestoreOptions& options, const backup::Moment& moment);
 Done discard_old_data(Context& context, const RestoreOptions& options);
-// Returns the parameters that came with the backup. `ask`: the person has to type the cluster's name before its data is
-// replaced.
+// Returns the result of stage_job(). `ask`: the person has to type the cluster's name before its data is replaced.
 Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order,
                                       Duration patience, bool ask);
 
@@ -24,6 +23,7 @@ Done restore_in_containers(Context& context, const RestoreOptions& options, cons
 // The order by which a member becomes a replica of the restored data from the same backup.
 wire::JsonValue origin_order(const Origin& origin, const backup::RestoreOrder& order, const std::string& history);
 void say_last_transaction(Terminal& terminal, const std::optional<WallTime>& time);
+Failure incomplete_restore(const std::string& cluster);  // see Restored::complete
 void take_settings(Context& context, const TargetOptions& cluster, const wire::JsonValue& wanted);
 void say_how_to_fetch(const Terminal& terminal, const std::string& cluster);
 

@@ -1,9 +1,6 @@
 // Where the valid WAL on disk ends: the end of the last record that recovery would accept, and its timeline (W4, H1).
 //
-// Reads the segment files as PostgreSQL's startup process does: page headers (magic of the first page, timeline,
-// address), record header, back link, CRC-32C; a record may cross pages and segments. Begins at the redo point of the
-// latest checkpoint. pg_waldump prints every record as text, which takes minutes per GB; this reads about a GB per
-// second. The format of pages and record headers is the same in versions 13 to 18.
+// Begins at the redo point of the latest checkpoint.
 #pragma once
 
 #include <atomic>

@@ -78,10 +78,10 @@ class Restored:
         finally:
             self.context.__exit__(None, None, None)
 
-    def sql(self, statement):
+    def sql(self, statement, database="postgres"):
         """Through its own pooler, as the administrator that its own password file knows."""
         copy = shutil.copy(os.path.join(self.folder, "pgpass"), os.path.join(self.cluster.base, "restored.pass"))
-        return ask(Endpoints((6432 + self.offset,), user="postgres", passfile=copy).conninfo(name="test"), statement, 30)
+        return ask(Endpoints((6432 + self.offset,), user="postgres", passfile=copy, database=database).conninfo(name="test"), statement, 30)
 
 
 class Store(Server):

@@ -103,16 +103,62 @@ TEST(Spans, EndAtAGap) {
   EXPECT_EQ(found[1].missing, "");
 }
 
-TEST(Spans, BackupOnALostTimelineLeadsOnlyToItself) {
+TEST(Spans, BackupOnAnAbandonedTimelineIsNeverChosen) {
   Archive archive;
   archive.timeline = 2;
-  for (const char* name :
-       {"000000010000000000000004", "000000010000000000000005", "000000020000000000000004", "000000020000000000000005"})
+  for (const char* name : {"000000010000000000000003", "000000010000000000000004", "000000010000000000000005",
+                           "000000020000000000000004", "000000020000000000000005"})
     archive.segments[name] = second(200);
-  const auto found =
-      spans({made("lost", "000000010000000000000005", "000000010000000000000005", 60)}, archive, {{1, 0x4001000}});
+  const std::vector<Fork> forks = {{1, 0x4001000}};
+  std::vector<Backup> backups = {made("A", "000000010000000000000003", "000000010000000000000003", 50),
+                                 made("lost", "000000010000000000000005", "000000010000000000000005", 60)};
+  backups[0].lsn_stop = 0x3000100, backups[1].lsn_stop = 0x5000100;
+  mark_abandoned(backups, archive, forks);
+  EXPECT_TRUE(!backups[0].abandoned && backups[1].abandoned);
+  const auto found = spans(backups, archive, forks);
   ASSERT_EQ(found.size(), 1U);
-  EXPECT_EQ(found[0].to, second(60));
+  for (const auto kind : {Moment::Kind::latest, Moment::Kind::time, Moment::Kind::lsn, Moment::Kind::name}) {
+    const Moment target{kind, second(61), Lsn{0x5000200}, "point"};
+    EXPECT_EQ(choose_backup(target, backups, found, false).value_or("none"), "A");
+    EXPECT_FALSE(check_backup_reaches(backups[1], target));
+  }
+  const WalRoute route = route_from(backups[0], archive, forks, backups);
+  ASSERT_EQ(route.files.size(), 3U);
+  EXPECT_EQ(route.files[1].name, "000000020000000000000004");
+  EXPECT_EQ(route.timeline_of(0x4000FF8), 1U);
+  EXPECT_EQ(route.timeline_of(0x4001000), 2U);
+}
+
+TEST(Spans, BackupWithoutItsOwnWalIsNotOffered) {
+  Archive archive;
+  for (const char* name : {"000000010000000000000002", "000000010000000000000003", "000000010000000000000005"})
+    archive.segments[name] = second(200);
+  const std::vector<Backup> backups = {made("A", "000000010000000000000002", "000000010000000000000002", 50),
+                                       made("B", "000000010000000000000003", "000000010000000000000004", 60)};
+  EXPECT_EQ(choose_backup({}, backups, spans(backups, archive, {}), false).value_or("none"), "A");
+}
+
+TEST(Spans, TimelineOfAnotherCopyIsIgnored) {
+  Archive archive;
+  archive.timeline = 2;
+  archive.segments = {{"000000010000000000000005", second(300)}, {"000000020000000000000004", second(100)}};
+  std::vector<Backup> backups = {made("A", "000000010000000000000005", "000000010000000000000005", 300)};
+  const auto timeline = [&](int64_t backup_start, uint32_t primary) {
+    Archive copy = archive;
+    backups[0].start = second(backup_start);
+    drop_foreign_timelines(copy, backups, primary);
+    return copy.timeline;
+  };
+  EXPECT_EQ(timeline(90, 0), 2U) << "a failover after the backup";
+  EXPECT_EQ(timeline(90, 1), 1U);
+  EXPECT_EQ(timeline(290, 0), 1U);
+  EXPECT_EQ(timeline(290, 2), 2U);
+}
+
+TEST(Forks, PositionsNeverDecrease) {
+  const auto forks = parse_forks("1\t0/9000000\tno recovery target specified\n2\t0/3000100\tbefore 2026-12-18\n");
+  ASSERT_EQ(forks.size(), 2U);
+  EXPECT_EQ(forks[0].end, 0x3000100U);
 }
 
 class Choice : public testing::Test {
@@ -165,14 +211,6 @@ TEST(Restore, NeverArchivesAndNeverWritesIntoOldTablespaces) {
   for (const char* needed :
        {"--archive-mode=off", "--tablespace-map-all=/new/data.tablespaces", "--set=A", "--pg1-path=/new/data"})
     EXPECT_NE(std::ranges::find(arguments, needed), arguments.end()) << needed;
-}
-
-TEST(Restore, TimeGoesToPostgresInUtc) {
-  Moment moment;
-  moment.kind = Moment::Kind::time;
-  moment.time = parse_utc("2026-12-18T14:04:05.25Z").value();
-  const auto arguments = restore_arguments({"A", moment, "/new/data"});
-  EXPECT_NE(std::ranges::find(arguments, "--target=2026-12-18 14:04:05.250000+00"), arguments.end());
 }
 
 TEST(Output, ErrorsAndHintsWithoutTheirNumbers) {

@@ -1,0 +1,91 @@
+"""Recovery targets next to WAL records that take effect without a commit, and next to timelines that are not the cluster's."""
+import glob
+import os
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+from harness.backups import Restored, backup, enable, listed, now, repository
+from harness.client import ask
+from harness.waiting import wait_until
+
+pytestmark = pytest.mark.timeout(900)
+
+
+def start(make_cluster, nodes=1):
+    cluster = make_cluster(nodes=nodes)
+    cluster.up()
+    cluster.primary().sql("create table known as select 1 as id")
+    enable(cluster)
+    return cluster, cluster.wait_healthy(120)
+
+
+def test_drop_database_after_an_lsn_and_in_progress_at_a_time(make_cluster):
+    cluster, primary = start(make_cluster)
+    primary.sql("create database shop", 60)
+    lsn = primary.sql("select pg_current_wal_insert_lsn()")[0]
+    # DROP DATABASE marks the database invalid and then waits for a checkpoint.
+    checkpointer = int(primary.sql("select pid from pg_stat_activity where backend_type = 'checkpointer'")[0])
+    os.kill(checkpointer, signal.SIGSTOP)
+    try:
+        dropping = cluster.popen("psql", "--", "-c", "drop database shop")
+        wait_until("shop is invalid", 60, lambda: primary.sql("select datconnlimit from pg_database where datname = 'shop'")[0] == "-2")
+        primary.sql("insert into known values (2)")
+        during = now(cluster)
+    finally:
+        os.kill(checkpointer, signal.SIGCONT)
+    dropping.communicate(timeout=60)
+
+    stanza = listed(cluster)["stanza"]
+    in_place = ("--stanza", stanza, "--in-place", "--confirm", cluster.name)
+    assert "database shop is unusable" in cluster.run("restore", "--to", during, *in_place, seconds=300, code=6).err
+    assert "does not lead to" in cluster.run("restore", "--to", "1/00000000", *in_place, seconds=300, code=1).err
+    cluster.run("restore", "--to", lsn, *in_place, seconds=300)
+    assert ask(cluster.pooled("shop").conninfo(), "select current_database()", 30)[0] == "shop"
+
+
+def test_tablespace_that_is_dropped_after_the_target(make_cluster):
+    cluster, primary = start(make_cluster)
+    cluster.run("psql", "--", "-v", "ON_ERROR_STOP=1", "-c", "set allow_in_place_tablespaces = on", "-c", "create tablespace spare location ''")
+    target = now(cluster)
+    primary.sql("drop tablespace spare", 60)
+    with Restored(cluster, "--to", target) as restored:
+        restored.sql("create table placed tablespace spare as select 1")
+
+
+def test_backup_on_an_abandoned_timeline_is_not_chosen(make_cluster):
+    cluster, first = start(make_cluster, nodes=2)
+    (second,) = cluster.replicas()
+    cluster.run("cluster", "config", "set", "--yes", "synchronous_mode=false", "maximum_lag_on_failover=1000000000")
+    wait_until("commits are asynchronous", 60, lambda: first.sql("show synchronous_standby_names")[0] == "")
+    cluster.act("stop", second.name)
+    first.sql("insert into known values (2)")
+    lost = backup(cluster, "-o", "json").json()["label"]
+    cluster.act("kill", first.name)
+    cluster.act("start", second.name)
+    wait_until("the replica is promoted", 120, lambda: second.is_primary() or cluster.run(
+        "cluster", "failover", "--candidate", second.name, "--yes", code=None).code == 0, every=2)
+    cluster.primary(60).sql("insert into known values (3)", 60)
+    with Restored(cluster, "--to", "latest") as restored:
+        assert restored.sql("select sum(id) from known")[0] == "4"
+    assert [one["label"] for one in listed(cluster)["backups"] if one["abandoned"]] == [lost]
+    assert "abandoned" in cluster.run("restore", "--to", "latest", "--backup", lost, "--name", cluster.name, code=3).err
+
+
+def test_timeline_that_a_copy_has_archived_is_not_followed(make_cluster):
+    """A copy that is restored by hand and promoted with archiving on pushes the history file of timeline 2."""
+    cluster, primary = start(make_cluster)
+    history = os.path.join(primary.folder, "00000002.history")
+    with open(history, "w") as file:
+        file.write(f"1\t{primary.sql('select pg_current_wal_lsn()')[0]}\tno recovery target specified\n")
+    owner = os.stat(primary.data).st_uid
+    shutil.chown(history, owner)
+    subprocess.run(["pgbackrest", f"--config={primary.data}.pgdba/backup/pgbackrest.conf", f"--stanza={listed(cluster)['stanza']}",
+                    f"--pg1-path={primary.data}", "--reset-archive-push-queue-max", "archive-push", history], check=True, cwd="/",
+                   user=owner if os.geteuid() == 0 else None)
+    assert glob.glob(f"{repository(cluster)}/archive/*/*/00000002.history")
+    primary.sql("insert into known values (2)")
+    with Restored(cluster, "--to", "latest") as restored:
+        assert restored.sql("select sum(id) from known")[0] == "3"
