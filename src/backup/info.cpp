@@ -63,6 +63,11 @@ Result<std::vector<Stanza>> parse_info(std::string_view json) {
   return out;
 }
 
+const Backup* newest_usable(const std::vector<Backup>& backups) {
+  const auto found = std::find_if(backups.rbegin(), backups.rend(), [](const Backup& one) { return !one.abandoned; });
+  return found == backups.rend() ? nullptr : &*found;
+}
+
 std::optional<int64_t> full_backups_to_retain(const std::vector<Backup>& backups, int64_t keep) {
   if (backups.empty() || backups.back().damaged) return std::nullopt;
   int64_t undamaged = 0, damaged = 0;

@@ -34,6 +34,9 @@ struct Stanza {
 
 Result<std::vector<Stanza>> parse_info(std::string_view json);
 
+// The newest backup from which the current timeline can be reached, or null.
+const Backup* newest_usable(const std::vector<Backup>& backups);
+
 // How many of the newest full backups must stay so that `keep` undamaged ones are among them. nullopt: nothing may
 // expire, because the newest backup is damaged.
 std::optional<int64_t> full_backups_to_retain(const std::vector<Backup>& backups, int64_t keep);

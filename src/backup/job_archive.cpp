@@ -131,9 +131,13 @@ Result<Catalog> verify_archive(Job& job, const Repository& repository) {
   auto catalog = ask_catalog(job.runner, repository);
   if (catalog && archive_missing_histories(job, repository, catalog->stanza))
     catalog = ask_catalog(job.runner, repository);
-  if (!catalog || catalog->spans.empty() || !catalog->spans.back().missing.empty() ||
-      segment <= catalog->stanza.backups.back().wal_stop)
-    return catalog;
+  // A timeline that a copy of the cluster has archived must not make the leader's backups look abandoned.
+  if (catalog && job.member.boolean("leads") && !catalog->stanza.backups.empty() &&
+      catalog->stanza.backups.back().abandoned && current_timeline(job.layout) < catalog->archive.timeline)
+    catalog = ask_catalog(job.runner, repository, {}, current_timeline(job.layout));
+  if (!catalog || catalog->spans.empty() || !catalog->spans.back().missing.empty()) return catalog;
+  const Backup* newest = newest_usable(catalog->stanza.backups);
+  if (newest == nullptr || segment <= newest->wal_stop) return catalog;
   const auto found = repository_has_segment(job, repository, catalog->stanza, segment);
   if (!found) return tl::unexpected(found.error());
   if (!*found && !is_queued(job, segment)) catalog->spans.back().missing = segment;

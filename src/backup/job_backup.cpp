@@ -206,10 +206,8 @@ Answer survey_job(Job& job) {
       job.repository().and_then([&](const Repository& repository) { return verify_archive(job, repository); });
   if (!catalog) return tl::unexpected(catalog.error());
   wire::JsonValue out;
-  if (!catalog->stanza.backups.empty()) {
-    const Backup& newest = catalog->stanza.backups.back();
-    out.set("newest_backup", wire::epoch_seconds(newest.stop)).set("newest_damaged", newest.damaged);
-  }
+  if (const Backup* newest = newest_usable(catalog->stanza.backups))
+    out.set("newest_backup", wire::epoch_seconds(newest->stop)).set("newest_damaged", newest->damaged);
   if (auto damage = latest_damage(job, catalog->stanza); !damage.is_null()) out.set("damage", std::move(damage));
   if (catalog->newest_wal) out.set("newest_wal", wire::epoch_seconds(*catalog->newest_wal));
   out.set("gaps", std::ranges::count_if(catalog->spans, [](const Span& span) { return !span.missing.empty(); }))

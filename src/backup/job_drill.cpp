@@ -154,7 +154,10 @@ Answer drill_job(Job& job) {
   auto catalog = ask_catalog(job.runner, *repository);
   if (!catalog) return tl::unexpected(catalog.error());
   if (catalog->stanza.backups.empty()) return fail(Errc::denied, "there is no backup yet");
-  const Backup& newest = catalog->stanza.backups.back();
+  const Backup* usable = newest_usable(catalog->stanza.backups);
+  if (usable == nullptr)
+    return fail(Errc::denied, "every backup is on a timeline that a failover abandoned; run pgdba backup now");
+  const Backup& newest = *usable;
   // The replay makes it as large as the database is today.
   const auto today = job.ask(job.socket(), "SELECT sum(pg_database_size(oid))::bigint AS bytes FROM pg_database");
   const auto grown = static_cast<uint64_t>(today ? today->integer(0, "bytes").value_or(0) : 0);

@@ -130,10 +130,15 @@ Outcome<Origin> find_origin(Context& context, const TargetOptions& target, const
   return ask_here(context, std::move(out));
 }
 
-Outcome<backup::Moment> read_moment(const RestoreOptions& options, WallTime now) {
+Outcome<backup::Moment> read_moment(const Terminal& terminal, const RestoreOptions& options, WallTime now) {
   if (options.to.empty()) return give_up(Exit::usage, "--to is required", "pgdba restore --help");
   auto moment = backup::parse_moment(options.to, now);
   if (!moment) return give_up(Exit::usage, "--to: " + moment.error().text, "pgdba restore --help");
+  // Only reading all WAL could rule out a restore point of this name.
+  const bool iso_date = options.to.find_first_not_of("0123456789") == 4 && options.to[4] == '-';
+  if (moment->kind == backup::Moment::Kind::time && !iso_date && !options.to.ends_with(" ago"))
+    terminal.say(
+        fmt::format("'{0}' is read as a time; for a restore point of that name, use --to 'name:{0}'", options.to));
   if (moment->kind == backup::Moment::Kind::time && moment->time > now)
     return give_up(Exit::usage, fmt::format("--to: {} is still to come", backup::describe(*moment)),
                    "pgdba restore --to latest");

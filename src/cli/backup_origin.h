@@ -27,7 +27,7 @@ Outcome<Origin> find_origin(Context& context, const TargetOptions& target, const
 Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& place, bool flush);
 
 // The moment of --to, and the backup that leads there.
-Outcome<backup::Moment> read_moment(const RestoreOptions& options, WallTime now);
+Outcome<backup::Moment> read_moment(const Terminal& terminal, const RestoreOptions& options, WallTime now);
 Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::Moment moment, const std::string& label);
 std::string describe(const Origin& origin, const backup::RestoreOrder& order);
 

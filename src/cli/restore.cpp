@@ -148,7 +148,7 @@ void take_settings(Context& context, const TargetOptions& cluster, const wire::J
 
 Done restore(Context& context, const RestoreOptions& options) {
   if (options.discard_old) return discard_old_data(context, options);
-  const auto moment = read_moment(options, context.loop.wall_now());
+  const auto moment = read_moment(context.terminal, options, context.loop.wall_now());
   if (!moment) return tl::unexpected(moment.error());
   if (options.in_place) return restore_in_place(context, options, *moment);
   const auto origin = find_origin(context, options.target, options.place, true);

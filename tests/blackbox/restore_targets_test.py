@@ -7,8 +7,9 @@ import subprocess
 
 import pytest
 
-from harness.backups import Restored, backup, enable, listed, now, repository
+from harness.backups import Restored, backup, enable, listed, next_second, now, repository
 from harness.client import ask
+from harness.restore_oracle import History, Target
 from harness.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(900)
@@ -72,6 +73,7 @@ def test_backup_on_an_abandoned_timeline_is_not_chosen(make_cluster):
         assert restored.sql("select sum(id) from known")[0] == "4"
     assert [one["label"] for one in listed(cluster)["backups"] if one["abandoned"]] == [lost]
     assert "abandoned" in cluster.run("restore", "--to", "latest", "--backup", lost, "--name", cluster.name, code=3).err
+    assert cluster.run("backup", "drill", "--name", cluster.name, "-o", "json", seconds=300).json()["label"] != lost
 
 
 def test_timeline_that_a_copy_has_archived_is_not_followed(make_cluster):
@@ -89,3 +91,18 @@ def test_timeline_that_a_copy_has_archived_is_not_followed(make_cluster):
     primary.sql("insert into known values (2)")
     with Restored(cluster, "--to", "latest") as restored:
         assert restored.sql("select sum(id) from known")[0] == "3"
+
+
+def test_last_listed_time_without_a_later_commit_and_with_a_prepared_transaction(make_cluster):
+    history = History(make_cluster(nodes=2), seed=0, kinds=["time"])
+    history.run(["commit", "two_phase"])
+    history.wait_archived()
+    plan = history.cluster.run("restore", "--to", "now", "--dry-run", code=None)
+    assert "--to 'name:now'" in plan.err
+    next_second()
+    history.sql("select pg_logical_emit_message(false, 'test', 'not a commit')")
+    name = history.sql("select pg_walfile_name(pg_switch_wal())")[0]
+    wait_until(f"{name} is archived", 120, lambda: glob.glob(f"{repository(history.cluster)}/archive/*/*/*/{name}-*.zst"))
+    history.cluster.down()
+    last = listed(history.cluster)["restorable"][-1]["to"]
+    history.check(Target(("--to", last), history.stanza, history.model, "nothing"))
