@@ -73,7 +73,7 @@ def test_backup_on_an_abandoned_timeline_is_not_chosen(make_cluster):
         assert restored.sql("select sum(id) from known")[0] == "4"
     assert [one["label"] for one in listed(cluster)["backups"] if one["abandoned"]] == [lost]
     assert "abandoned" in cluster.run("restore", "--to", "latest", "--backup", lost, "--name", cluster.name, code=3).err
-    assert cluster.run("backup", "drill", "--name", cluster.name, "-o", "json", seconds=300).json()["label"] != lost
+    assert lost not in backup(cluster, "drill").err
 
 
 def test_timeline_that_a_copy_has_archived_is_not_followed(make_cluster):
