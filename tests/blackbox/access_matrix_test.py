@@ -34,7 +34,7 @@ HARMLESS = {
     "revoke_from_own_roles": (["revoke connect on database postgres from public, rewinder, pgdba_pooler",
                                "revoke all on database template1 from public"], ["grant connect on database postgres to public"]),
     "revoke_rewind_functions": ([f"revoke execute on function {FUNCTIONS} from rewinder"], []),
-    "drop_lookup_schema": (["drop schema pgdba cascade"], []),
+    "drop_lookup_schema": (["set client_min_messages = warning", "drop schema pgdba cascade"], []),
     "drop_owned": (["drop owned by rewinder, pgdba_pooler"], []),
     "drop_own_roles": (["drop owned by rewinder, pgdba_pooler", *each("drop role {}")], []),
     "rename_replication_role": (["alter role replicator rename to old_replicator"], ["drop role old_replicator"]),
