@@ -39,7 +39,7 @@ TEST(Monitoring, each_job_knows_whom_to_ask) {
             "- targets: [\"127.0.0.1:9187\"]\n  labels: {cluster: \"demo\", member: \"pg-primary\"}\n"
             "- targets: [\"127.0.0.1:9188\"]\n  labels: {cluster: \"demo\", member: \"pg-replica-1\"}\n");
   EXPECT_EQ(targets_text(cluster, "pooler"),
-            "- targets: [\"127.0.0.1:9127\"]\n  labels: {cluster: \"demo\", member: \"pooler\"}\n");
+            "- targets: [\"127.0.0.1:9127\"]\n  labels: {cluster: \"demo\", pooler: \"pooler\"}\n");
   EXPECT_NE(targets_text(cluster, "pgdba").find("127.0.0.1:8009"), std::string::npos);
   EXPECT_NE(targets_text(cluster, "etcd").find("127.0.0.1:12379"), std::string::npos);
 }
