@@ -85,19 +85,22 @@ class Restored:
 
 
 class Store(Server):
-    """npm's s3rver, over TLS, with one bucket."""
+    """npm's s3rver, over TLS, with one bucket. With `host`, a name for 127.0.0.1, it supports only the URI style `style`."""
 
     KEYS = {"PGDBA_S3_KEY": "S3RVER", "PGDBA_S3_SECRET": "S3RVER"}
 
-    def __init__(self, folder):
+    def __init__(self, folder, host=None, style="path"):
         subprocess.run(["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", folder, "s3rver@3.7.1"], check=True, capture_output=True)
         key, certificate, self.files = (os.path.join(folder, name) for name in ("key", "certificate", "files"))
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=127.0.0.1", "-keyout", key, "-out", certificate],
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=127.0.0.1", "-keyout", key, "-out", certificate,
+                        *(["-addext", f"subjectAltName=DNS:{host},DNS:bucket.{host}"] if host else [])],
                        check=True, capture_output=True)
         (self.port,) = ports.free_ports(1)
-        self.options = ("--repo", "s3://bucket/of/ours", "--endpoint", f"https://127.0.0.1:{self.port}", "--store-ca", certificate)
+        self.options = ("--repo", "s3://bucket/of/ours", "--endpoint", f"https://{host or '127.0.0.1'}:{self.port}", "--store-ca", certificate)
+        # Without --no-vhost-buckets, s3rver takes the whole host name as the bucket's name.
+        bucket = ["--no-vhost-buckets", "--configure-bucket", "bucket"] if style == "path" else ["--configure-bucket", f"bucket.{host}"]
         super().__init__("s3rver", ["node", f"{folder}/node_modules/.bin/s3rver", "-d", self.files, "-a", "127.0.0.1", "-p", str(self.port), "--silent",
-                                    "--key", key, "--cert", certificate, "--no-vhost-buckets", "--configure-bucket", "bucket"], os.path.join(folder, "log"))
+                                    "--key", key, "--cert", certificate, *bucket], os.path.join(folder, "log"))
 
     def __enter__(self):
         self.start()
