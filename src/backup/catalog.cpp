@@ -103,15 +103,19 @@ Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::st
       ask_pgbackrest(runner, repository, {"--recurse", "--output=json", "repo-ls", folder}).and_then(parse_archive);
   if (!archive) return tl::unexpected(archive.error());
   drop_foreign_timelines(*archive, stanza->backups, primary_timeline);
-  std::vector<Fork> forks;
-  if (archive->timeline > 1) {
+  const auto read_forks = [&](uint32_t timeline) {
+    if (timeline <= 1) return std::vector<Fork>();
     // A timeline that began before the archiving did has no history there, and no backup before it.
-    forks = parse_forks(
-        ask_pgbackrest(runner, repository, {"repo-get", fmt::format("{}/{:08X}.history", folder, archive->timeline)})
+    return parse_forks(
+        ask_pgbackrest(runner, repository, {"repo-get", fmt::format("{}/{:08X}.history", folder, timeline)})
             .value_or(""));
-  }
+  };
+  std::vector<Fork> forks = read_forks(archive->timeline);
   mark_abandoned(stanza->backups, *archive, forks);
   Catalog out{*stanza, spans(stanza->backups, *archive, forks), std::nullopt, archive->bytes};
+  out.history_gaps = find_history_gaps(stanza->backups, *archive, forks, read_forks);
+  for (auto gap = out.history_gaps.rbegin(); gap != out.history_gaps.rend(); ++gap)
+    out.spans.insert(out.spans.begin(), gap->spans.begin(), gap->spans.end());
   for (Span& span : out.spans) {  // a backup ends within the second that pgBackRest names
     span.from += 1s;
     span.to = std::max(span.to, span.from);
@@ -125,6 +129,14 @@ Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::st
   out.archive = std::move(*archive);
   out.forks = std::move(forks);
   return out;
+}
+
+WalRoute Catalog::route(const Backup& backup) const {
+  for (const HistoryGap& gap : history_gaps) {
+    WalRoute found = route_from(backup, gap.archive, gap.forks, stanza.backups);
+    if (!found.files.empty()) return found;
+  }
+  return route_from(backup, archive, forks, stanza.backups);
 }
 
 JsonValue json_of(const Catalog& catalog) {

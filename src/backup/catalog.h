@@ -17,9 +17,12 @@ struct Catalog {
   std::optional<WallTime> newest_wal;
   uint64_t stored = 0;                 // backups and WAL
   std::vector<std::string> earlier{};  // other stanzas of a cluster of this name, as a restore in place leaves them
-  // json_of() passes on only archive.timeline of these two.
+  // json_of() passes on only archive.timeline of these.
   Archive archive{};
   std::vector<Fork> forks{};
+  std::vector<HistoryGap> history_gaps{};
+
+  [[nodiscard]] WalRoute route(const Backup& backup) const;
 };
 
 // Of the plan's stanza. Without one: of the cluster named `cluster`, or of the only one; and of several that had this

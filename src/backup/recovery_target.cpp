@@ -51,6 +51,19 @@ Result<void> provide_fork_segment(Runner& runner, const Repository& repository, 
   });
 }
 
+// PostgreSQL needs the history file of its target timeline, and reads it from pg_wal if the archive lacks it. The
+// history of a later timeline has the same lines.
+Result<void> provide_history(const std::string& data_dir, const WalRoute& route, uint32_t timeline) {
+  if (timeline == route.timeline) return {};
+  std::string text;
+  for (const Fork& fork : route.forks) {
+    if (fork.timeline < timeline)
+      text += fmt::format("{}\t{}\tno recovery target specified\n", fork.timeline, format_lsn(Lsn{fork.end}));
+  }
+  if (text.empty()) return {};
+  return local::write_atomic(fmt::format("{}/pg_wal/{:08X}.history", data_dir, timeline), text);
+}
+
 Result<void> append_settings(const std::string& data_dir, const std::string& settings) {
   const std::string path = data_dir + "/postgresql.auto.conf";
   return local::read_file(path).and_then(
@@ -88,9 +101,14 @@ Result<RecoveryStop> prepare_recovery(Runner& runner, const Repository& reposito
   const auto backup = std::ranges::find(backups, order.label, &Backup::label);
   if (backup == backups.end()) return fail(Errc::invalid, fmt::format("backup {} has expired", order.label));
   RecoveryStop out{backup->lsn_stop};
+  if (backup->damaged)
+    out.warnings.push_back(fmt::format(
+        "backup {} is damaged, so the restored data has pages with invalid checksums; --backup LABEL selects another "
+        "backup",
+        order.label));
   if (order.moment.kind == Moment::Kind::backup) return out;
   if (auto reaches = check_backup_reaches(*backup, order.moment); !reaches) return tl::unexpected(reaches.error());
-  const WalRoute route = route_from(*backup, catalog->archive, catalog->forks, backups);
+  const WalRoute route = catalog->route(*backup);
   if (route.files.empty())
     return fail(Errc::invalid, fmt::format("the archive lacks the WAL that follows backup {}", order.label));
 
@@ -107,6 +125,8 @@ Result<RecoveryStop> prepare_recovery(Runner& runner, const Repository& reposito
     // "current" needs no history file, which the archive lacks for a timeline that began before archiving did.
     const bool same = backup->wal_stop.starts_with(fmt::format("{:08X}", timeline));
     settings = fmt::format("recovery_target_timeline = '{}'\n", same ? "current" : std::to_string(timeline));
+    if (auto provided = same ? Result<void>() : provide_history(order.data_dir, route, timeline); !provided)
+      return tl::unexpected(provided.error());
     out.end = last->end;
     // `latest` also includes what is archived during the replay.
     out.exact = order.moment.kind != Moment::Kind::latest || timeline != route.timeline;

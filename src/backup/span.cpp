@@ -180,6 +180,31 @@ void drop_foreign_timelines(Archive& archive, const std::vector<Backup>& backups
   archive.timeline = own;
 }
 
+std::vector<HistoryGap> find_history_gaps(const std::vector<Backup>& backups, const Archive& archive,
+                                          const std::vector<Fork>& forks,
+                                          const std::function<std::vector<Fork>(uint32_t)>& read_forks) {
+  const auto has_backup_before = [&](uint32_t timeline) {
+    return std::ranges::any_of(backups, [&](const Backup& backup) {
+      const auto last = parse_segment(backup.wal_stop);
+      return last && last->timeline > 0 && last->timeline < timeline;
+    });
+  };
+  std::vector<HistoryGap> out;
+  if (!forks.empty() || !has_backup_before(archive.timeline)) return out;
+  HistoryGap gap{archive, {}, {}};
+  uint32_t unreachable = archive.timeline;
+  while (gap.forks.empty() && has_backup_before(gap.archive.timeline)) {
+    drop_foreign_timelines(gap.archive, backups, gap.archive.timeline - 1);
+    gap.forks = read_forks(gap.archive.timeline);
+    gap.spans = spans(backups, gap.archive, gap.forks);
+    if (gap.spans.empty()) continue;
+    if (gap.spans.back().missing.empty()) gap.spans.back().missing = fmt::format("{:08X}.history", unreachable);
+    unreachable = gap.archive.timeline;
+    out.insert(out.begin(), gap);
+  }
+  return out;
+}
+
 uint32_t WalRoute::timeline_of(uint64_t position) const {
   const auto fork = std::ranges::find_if(forks, [&](const Fork& one) { return position < one.end; });
   return fork == forks.end() ? timeline : fork->timeline;

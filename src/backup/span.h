@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <string>
 #include <string_view>
@@ -40,6 +41,17 @@ void mark_abandoned(std::vector<Backup>& backups, const Archive& archive, const 
 // A copy that was restored by hand with archiving on adds a higher timeline to the archive. This removes timelines
 // above `primary_timeline` or, if that is unknown (0), those that ended before a backup on a lower timeline started.
 void drop_foreign_timelines(Archive& archive, const std::vector<Backup>& backups, uint32_t primary_timeline);
+
+// Recovery cannot enter a timeline without its history file. This is the part of the archive before such a timeline.
+struct HistoryGap {
+  Archive archive;
+  std::vector<Fork> forks;
+  std::vector<Span> spans;  // not empty; the last one has `missing`
+};
+// The oldest first. `read_forks` returns the history of a timeline, or nothing if the archive lacks it.
+std::vector<HistoryGap> find_history_gaps(const std::vector<Backup>& backups, const Archive& archive,
+                                          const std::vector<Fork>& forks,
+                                          const std::function<std::vector<Fork>(uint32_t)>& read_forks);
 
 // The archived segments that recovery from a backup can replay: from the backup's last segment to the first gap.
 struct WalRoute {

@@ -91,14 +91,15 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
     out.grows = archived.has_value();
     out.lags = !archived;
   }
-  auto catalog = site.run(site.any_member(), keyless ? job("catalog") : job("catalog", out.repository));
+  wire::JsonValue listing = keyless ? job("catalog") : job("catalog", out.repository);
+  auto catalog = site.run(site.any_member(), listing);
   if (!catalog) return tl::unexpected(catalog.error());
   out.catalog = backup::catalog_of(*catalog);
   // The leader is asked after the archive, so that a failover in between cannot make a new timeline look foreign.
   if (its_own && leader_timeline(site.action->before) < out.catalog.archive.timeline) {
     const uint32_t timeline = leader_timeline(site.action->look_again(2s));
     if (timeline != 0 && timeline < out.catalog.archive.timeline) {
-      catalog = site.run(site.any_member(), job("catalog", out.repository).set("timeline", int64_t{timeline}));
+      catalog = site.run(site.any_member(), listing.set("timeline", int64_t{timeline}));
       if (!catalog) return tl::unexpected(catalog.error());
       out.catalog = backup::catalog_of(*catalog);
       out.timeline = timeline;
@@ -167,6 +168,10 @@ Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::Moment 
 std::string describe(const Origin& origin, const backup::RestoreOrder& order) {
   std::string out =
       fmt::format("{} as it was at {}, from backup {}", origin.name, backup::describe(order.moment), order.label);
+  for (const backup::Backup& one : origin.catalog.stanza.backups) {
+    if (one.label == order.label && one.damaged)
+      out += " (this backup is damaged: it has pages with invalid checksums; --backup LABEL selects another one)";
+  }
   for (const backup::Span& span : origin.catalog.spans) {
     if (order.moment.kind == backup::Moment::Kind::latest && !span.missing.empty() &&
         std::ranges::count(span.backups, order.label) > 0)

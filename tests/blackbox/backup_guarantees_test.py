@@ -2,7 +2,7 @@
 import glob
 import os
 
-from harness.backups import backup, enable, gaps, listed, repository, wait_status
+from harness.backups import Restored, backup, enable, gaps, listed, repository, wait_status
 from harness.waiting import wait_until
 
 SWITCH = "select txid_current(), pg_switch_wal()"
@@ -31,6 +31,10 @@ def test_limits_overrides_queue_and_damage(make_cluster):
     assert "is damaged" in backup(cluster, "--full", code=None).err
     assert [one["label"] for one in listed(cluster)["backups"] if not one["damaged"]] == [first]
     wait_status(cluster, "is damaged")
+    assert "is damaged" in cluster.run("restore", "--to", "latest", "--dry-run", seconds=200).out
+    assert "is damaged" not in cluster.run("restore", "--to", "latest", "--backup", first, "--dry-run", seconds=200).out
+    with Restored(cluster, "--to", "latest") as restored:
+        assert "the restored data has pages with invalid checksums" in restored.result.err
 
     os.rename(repository(cluster), repository(cluster) + ".away")
     for _ in range(8):

@@ -22,8 +22,8 @@ def current_history(leader):
 
 
 def archive_everything(cluster):
-    """The dry run waits until the current segment is in the repository."""
-    return cluster.run("restore", "--to", "latest", "--dry-run", seconds=200).out
+    segment = cluster.primary().sql("select txid_current(), pg_walfile_name(pg_switch_wal())", 30)[1]
+    wait_until(f"{segment} is archived", 60, lambda: list(archive_directory(cluster).glob(f"*/{segment}-*.zst")))
 
 
 def switch_over(cluster):

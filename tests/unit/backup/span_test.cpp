@@ -88,6 +88,32 @@ TEST(Spans, GoOnAcrossAFailover) {
   EXPECT_EQ(found[0].missing, "");
 }
 
+// Backups before such a timeline were in no span, so no gap was reported.
+TEST(Spans, EndAtATimelineWithoutItsHistoryFile) {
+  Archive archive;
+  archive.timeline = 4;
+  for (const char* name :
+       {"000000010000000000000002", "000000020000000000000003", "000000030000000000000004", "000000040000000000000005"})
+    archive.segments[name] = second(100 + name[23]);
+  const Backup first = made("A", "000000010000000000000002", "000000010000000000000002", 60);
+  const Backup third = made("B", "000000030000000000000004", "000000030000000000000004", 70);
+  const Backup fourth = made("C", "000000040000000000000005", "000000040000000000000005", 80);
+  const auto only_second = [](uint32_t timeline) { return parse_forks(timeline == 2 ? "1\t0/3001000\tx\n" : ""); };
+
+  const auto gaps = find_history_gaps({first, third, fourth}, archive, {}, only_second);
+  ASSERT_EQ(gaps.size(), 2U);
+  EXPECT_EQ(gaps[0].spans.back().backups, std::vector<std::string>{"A"});
+  EXPECT_EQ(gaps[0].spans.back().to, second(100 + '3'));
+  EXPECT_EQ(gaps[0].spans.back().missing, "00000003.history");
+  EXPECT_EQ(gaps[1].spans.back().backups, std::vector<std::string>{"B"});
+  EXPECT_EQ(gaps[1].spans.back().missing, "00000004.history");
+
+  // The newest history file alone would close this gap.
+  EXPECT_EQ(find_history_gaps({first}, archive, {}, only_second).at(0).spans.back().missing, "00000004.history");
+  EXPECT_TRUE(find_history_gaps({fourth}, archive, {}, only_second).empty());
+  EXPECT_TRUE(find_history_gaps({first}, archive, parse_forks("1\t0/3001000\tx\n"), only_second).empty());
+}
+
 TEST(Spans, EndAtAGap) {
   Archive archive;
   for (const char* name :
