@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <array>
 
+#include "base/sql_lexer.h"
 #include "base/text.h"
 #include "doctor/spans.h"
 
@@ -50,22 +51,13 @@ void read_record(std::string_view log, size_t begin, size_t end, std::vector<Spa
 std::optional<Span> next_literal(std::string_view text, size_t begin, size_t end) {
   text = text.substr(0, end);
   for (size_t at = begin; at < text.size(); ++at) {
-    if (text[at] == '\'') {
-      size_t close = at + 1;
-      while (close < text.size() && (text[close] != '\'' || text.substr(close, 2) == "''")) {
-        // Whether \' ends it depends on a setting, and with it what is inside of quotes from here on.
-        if (text.substr(close, 2) == "\\'") return Span{at + 1, text.size(), false};
-        close += text[close] == '\'' ? 2 : 1;
-      }
-      return Span{at + 1, std::min(close, text.size()), false};
-    }
-    if (text[at] != '$') continue;
-    const size_t tag_end = text.find('$', at + 1);
-    if (tag_end == std::string_view::npos ||
-        text.substr(at, tag_end - at).find_first_of(" \t\n'\"=,;()") != std::string_view::npos)
-      continue;
-    const std::string_view tag = text.substr(at, tag_end - at + 1);
-    return Span{tag_end + 1, std::min(text.find(tag, tag_end + 1), text.size()), false};
+    // The text around a literal is not SQL, so quoted names and comments must not hide one.
+    if (text[at] != '\'' && text[at] != '$') continue;
+    sql::Lexer lexer(text.substr(at));
+    const sql::Token token = lexer.next();
+    if (token.kind != sql::Token::Kind::string) continue;
+    const auto first = static_cast<size_t>(token.text.data() - text.data());
+    return Span{first, lexer.ambiguous() ? text.size() : first + token.text.size(), false};
   }
   return std::nullopt;
 }

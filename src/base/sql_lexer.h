@@ -1,0 +1,66 @@
+// PostgreSQL's tokens, as far as is needed to tell keywords and names from quoted text and comments.
+//
+// Invariant: any sequence of bytes is read to its end, and every token is a view of it. Where the end of a string
+// depends on standard_conforming_strings or on the client encoding, ambiguous() is true.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "base/text.h"
+
+namespace pgdba::sql {
+
+constexpr bool is_letter(char c) {
+  return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c == '_' || static_cast<unsigned char>(c) >= 0x80;
+}
+constexpr bool is_digit(char c) {
+  return c >= '0' && c <= '9';
+}
+constexpr bool is_word(char c) {
+  return is_letter(c) || is_digit(c) || c == '$';
+}
+constexpr char to_lower(char c) {
+  return c >= 'A' && c <= 'Z' ? static_cast<char>(c | 0x20) : c;
+}
+
+struct Token {
+  enum class Kind : uint8_t { end, word, identifier, string, number, symbol };
+  Kind kind = Kind::end;
+  std::string_view text;  // without the quotes; a symbol is one character
+  bool verbatim = true;   // `text` is the value: it has no escapes, doubled quotes or continuation lines
+
+  [[nodiscard]] bool is(std::string_view word) const { return kind == Kind::word && iequals(text, word); }
+  [[nodiscard]] bool is(char symbol) const { return kind == Kind::symbol && text[0] == symbol; }
+  [[nodiscard]] bool is_name() const { return kind == Kind::word || kind == Kind::identifier; }
+  [[nodiscard]] bool is_end() const { return kind == Kind::end; }
+  [[nodiscard]] std::string name() const { return kind == Kind::word ? lower(text) : std::string(text); }
+};
+
+// Copy it to look ahead.
+class Lexer {
+ public:
+  // The value of standard_conforming_strings.
+  enum class Strings : uint8_t { standard, escapes };
+  explicit Lexer(std::string_view sql, Strings strings = Strings::standard) : rest_(sql), strings_(strings) {}
+
+  Token next();
+  [[nodiscard]] Token peek() const { return Lexer(*this).next(); }
+  // Of the tokens read so far.
+  [[nodiscard]] bool ambiguous() const { return ambiguous_; }
+
+ private:
+  std::string_view take(size_t size);
+  void skip_blanks();
+  Token word();
+  Token identifier();
+  Token string(bool escape_prefix);
+  Token dollar_quoted();
+
+  std::string_view rest_;
+  Strings strings_;
+  bool ambiguous_ = false;
+};
+
+}  // namespace pgdba::sql
