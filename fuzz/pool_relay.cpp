@@ -210,8 +210,7 @@ struct RelayWorld {
   // A session ends only for a cause that there is.
   [[nodiscard]] bool has_cause(const std::string& last_words) const {
     const auto says = [&](const char* text) { return last_words.find(text) != std::string::npos; };
-    return says("08006") || (clerk_dropped && says("\"clerk\" does not exist")) || (settings.refuse_pins && says("session_pinning")) ||
-           (settings.max_pinned_servers == 1 && says("max_pinned_servers"));
+    return says("08006") || (clerk_dropped && says("\"clerk\" does not exist"));
   }
 
   // Nobody hears anything but the beginning of what it would hear alone; a connection that is over may end in other
@@ -220,6 +219,12 @@ struct RelayWorld {
     for (Side& side : clients) {
       std::string& heard = side.peer->out;
       const std::string& due = side.shadow.out();
+      // A statement that the pooler refuses has run on the shadow, so the two differ from there on.
+      const bool limited = settings.refuse_pins || settings.max_pinned_servers == 1;
+      if (limited && side.peer->conn != nullptr && heard.find("a server of its own") != std::string::npos) {
+        core->client_gone(static_cast<Client&>(*side.peer->conn));
+        side.over = true;
+      }
       if (side.over) continue;
       if (side.peer->conn == nullptr) {
         side.over = true;

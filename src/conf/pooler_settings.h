@@ -28,7 +28,7 @@ using std::chrono::seconds;
 enum class PoolMode { session, transaction, statement };
 enum class AuthType { any, trust, plain, md5, cert, hba, scram_sha_256, pam, ldap };
 enum class SslMode { disable, allow, prefer, require, verify_ca, verify_full };
-enum class SessionTracking { off, text, server };
+enum class SessionTracking { off, text, functions, server };
 enum class SessionPinning { keep, refuse };
 
 // "a, b": as written (so SHOW CONFIG prints that), and its names without blanks and empty ones.
@@ -198,9 +198,9 @@ struct FollowingSettings {
 
 // Not PgBouncer's: what a session has, in transaction mode.
 struct SessionSettings {
-  SessionTracking session_tracking = SessionTracking::text;
+  SessionTracking session_tracking = SessionTracking::functions;
   SessionPinning session_pinning = SessionPinning::keep;  // what happens to a client that needs one server for itself
-  int32_t max_pinned_servers = 0;                         // in each pool; 0: half of its size
+  int32_t max_pinned_servers = 0;                         // in each pool; 0: twice its size, at least 20
   bool server_give_way = false;                           // to DROP DATABASE and its kin
   bool prepared_statement_refresh = false;                // a client's Parse goes to a server that has the statement, too
 };

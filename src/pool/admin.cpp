@@ -1,4 +1,5 @@
 // What an administrator orders: PAUSE, RESUME, KILL, RECONNECT, DISABLE.
+#include <algorithm>
 #include <utility>
 
 #include "pool/client_login.h"
@@ -128,6 +129,25 @@ void Core::make_way(std::string_view server_database) {
       }
     }
   }
+}
+
+int Core::give_way(const Crowding& crowding) {
+  std::vector<Server*> idle;
+  for (const auto& pool : pools_) {
+    if (pool->database->name == crowding.database && pool->user == crowding.user) continue;
+    if (!crowding.only_user.empty() && pool->user != crowding.only_user) continue;
+    if (!crowding.only_database.empty() && pool->database->server_name != crowding.only_database) continue;
+    for (Server& server : pool->idle) {
+      if (server.address == crowding.address) idle.push_back(&server);
+    }
+  }
+  std::ranges::stable_sort(idle, {}, &Server::since);
+  idle.resize(std::min(idle.size(), static_cast<size_t>(crowding.servers)));
+  for (Server* server : idle) {
+    server->pool->times.makes_way_until = now_ + PoolAccess::kRemembered;  // min_pool_size must not take the slot back
+    close_server(*server, "evicted for max_connections");
+  }
+  return static_cast<int>(idle.size());
 }
 
 void Core::reconnect(std::string_view database) {

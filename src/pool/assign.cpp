@@ -10,11 +10,17 @@
 namespace pgdba::pool {
 
 // The client has something to send and no server.
-void Core::request_server(Client& client) {
+void Core::request_server(Client& client, std::string_view input) {
   Pool& pool = *client.pool;
   client.request_at = now_;
   client.notified = false;
-  if (pool.waiting.empty() && lend(pool, client)) return;
+  bool first = (client.texts.draw != 0 || pool.has_used_temp_tables) && picker_.prepare(client, input);
+  if (is_for_readers(pool)) {
+    replica_reads_.route(client);
+    first = true;  // no waiting client wants an idle server
+  }
+  if ((pool.waiting.empty() || first) && lend(pool, client)) return;
+  if (pool.failure) forget_outdated_failure(pool);
   if (pool.failure && fails_fast(pool)) return fail_fast(client);
   client.state = ClientState::waiting;
   pool.waiting.push_back(client);
@@ -53,6 +59,8 @@ void Core::set_route(Route which, RouteState state) {
       for (Server* server : old) close_server(*server, "the primary has moved");
       rouse_servers(pool, Rouse::one);
     }
+    pool.readers.known = false;
+    if (is_for_readers(pool)) replica_reads_.reroute(pool);
     serve_queue(pool);
     if (other_candidate) expect_candidate(pool);
     open_servers(pool);
@@ -112,7 +120,12 @@ void Core::note_loss(Pool& pool) {
 bool Core::lend(Pool& pool, Client& client) {
   if (!may_lend(pool)) return false;
   while (!pool.idle.empty()) {
-    Server& server = settings_.server_round_robin ? pool.idle.back() : pool.idle.front();
+    Server* chosen = settings_.server_round_robin ? &pool.idle.back() : &pool.idle.front();
+    if ((client.texts.draw | client.texts.unlisted) != 0 || client.reader || now_ < chosen->left.reserved_until || chosen->left.temp_buffers) {
+      chosen = picker_.pick(pool, client);
+      if (chosen == nullptr) return false;
+    }
+    Server& server = *chosen;
     if (server.close_when_free) {
       close_server(server, server.close_reason);
       continue;
@@ -144,6 +157,7 @@ void Core::link(Server& server, Client& client) {
   client.server = &server;
   server.client = &client;
   server.check.used = true;
+  if (server.left.reserved_until != 0 || server.left.firmly_reserved) picker_.assigned(server, client);
   server.left.stranger = server.left.stranger || server.left.last_client != client.id || client.last_server != server.id;
   // A view or an operator can draw from a sequence, which no text shows.
   if (client.tracking == Tracking::server && server.left.last_client != 0) server.left.drawn = true;
@@ -154,6 +168,8 @@ void Core::link(Server& server, Client& client) {
   ++pool.stats.assignments;
   pool.stats.wait_us += static_cast<uint64_t>(now_ - client.request_at);
   if (client.greeting.version != pool.welcome.version) [[unlikely]] refresh_welcome(client);
+  if (client.reader && replica_reads_.checks_position(server)) return;
+  if (client.greeting.unchecked && server.start) [[unlikely]] return login_checks_.check_before_first_statement(server);
   if (server.parameters != client.parameters && settings_.rules.own_parameters && fit_settings(server, client)) return;
   client.greeting.unproved = false;
   pace(client, server);
@@ -186,6 +202,8 @@ void Core::wait_again(Client& client) {
 void Core::unlink(Server& server) {
   Client* client = server.client;
   if (client == nullptr) return;
+  if (server.left.draw != 0 && client->tracking != Tracking::off) picker_.reserve(server, *client);
+  if (server.left.exports_snapshot) [[unlikely]] replica_reads_.snapshot_ended(server);
   server.parting.cut_off = client->pass != 0;
   client->server = nullptr;
   client->state = ClientState::idle;
@@ -193,6 +211,7 @@ void Core::unlink(Server& server) {
   server.client = nullptr;
   server.cancel_again = false;
   server.naming.forgets = server.naming.stalled = server.naming.looks = false;
+  if (server.naming.changed) [[unlikely]] server.naming.changed = nullptr;
   server.ours.preface.clear();
   if (server.left.traces.kinds != 0) [[unlikely]] server.left.traces = {};
   want_input(*client, true);
@@ -210,6 +229,9 @@ void Core::release(Server& server) {
 }
 
 void Core::let_go(Server& server) {
+  server.left.draw = 0;
+  if (server.left.exports_snapshot) [[unlikely]] replica_reads_.snapshot_ended(server);
+  if (server.outdated) return close_server(server, "the defaults of its role or database have changed");
   if (server.close_when_free || server.pool->database->server_lifetime.value_or(settings_.server_lifetime).count() == 0) {
     close_server(server, server.close_reason.empty() ? "server lifetime over" : server.close_reason);
     return;
@@ -231,7 +253,11 @@ void Core::now_free(Server& server) {
   Pool& pool = *server.pool;
   move(server, ServerState::idle, pool.idle);
   publish(pool);  // before the others' sides are looked at, see share.h
-  if (!hand_over(pool) && !pool.waiting.empty()) serve_queue(pool);
+  if (!pool.newcomers.empty()) [[unlikely]] login_checks_.serve_newcomers(pool);
+  if (!hand_over(pool) && !pool.waiting.empty()) {
+    serve_queue(pool);
+    if (!pool.idle.empty() && !pool.waiting.empty() && !pool.serving) open_servers(pool);
+  }
   if (pool.to_trade != 0) [[unlikely]] trade_servers(pool);
 }
 
@@ -239,12 +265,20 @@ void Core::serve_queue(Pool& pool) {
   // A client that leaves at once gives its server back in here: the loop around goes on with it.
   if (pool.serving) return;
   pool.serving = true;
-  while (!pool.waiting.empty()) {
-    Client& client = pool.waiting.front();
-    if (!lend(pool, client)) break;
-    pool.waiting.pop_front();
+  for (auto next = pool.waiting.begin(); next != pool.waiting.end();) {
+    Client& client = *next++;
+    if (!lend(pool, client)) {
+      // A reader whose member has busy servers lets those behind it use the idle servers of other members.
+      if (client.reader && !pool.idle.empty() && may_lend(pool) && ServerPicker::has_server_of(pool, client) && client.queue.is_linked()) {
+        next = std::next(pool.waiting.iterator_to(client));
+        continue;
+      }
+      break;
+    }
+    client.queue.unlink();
     publish(pool);
     resume(client);
+    next = pool.waiting.begin();
   }
   pool.serving = false;
   publish(pool);
@@ -259,6 +293,11 @@ void Core::move(Server& server, ServerState state, ServerList& list) {
 }
 
 int Core::pool_size(const Pool& pool) const {
+  const int size = configured_size(pool), pinned = pinned_servers(pool);
+  return size == 0 || pinned == 0 ? size : size + std::min(pinned, most_pinned(pool));
+}
+
+int Core::configured_size(const Pool& pool) const {
   if (pool.user_settings != nullptr && pool.user_settings->pool_size) return *pool.user_settings->pool_size;
   if (pool.database->pool_size) return *pool.database->pool_size;
   return settings_.default_pool_size;
@@ -274,13 +313,21 @@ int Core::reserve_size(const Pool& pool) const {
 // found who takes over.
 bool Core::too_early(const Pool& pool) const {
   if (!pool.failure) return false;
-  const Micros retry = pool.database->route == Route::fixed ? settings_.server_login_retry : settings_.cluster_login_retry;
+  const bool soon = pool.database->route != Route::fixed || pool.failure->transient;
+  Micros retry = soon ? settings_.cluster_login_retry : settings_.server_login_retry;
+  if (pool.failure->sqlstate == "53300") retry = std::min<Micros>(retry, 1s);  // another pool's server may be idle by then
   return now_ - pool.failure->at < retry.count();
 }
 
 // As many connections at once as there are clients without one, up to a cap, within all limits. The first one goes alone: a wrong
 // password is tried once and not by everybody who waits, and a member that is being promoted has other work than logins.
 void Core::open_servers(Pool& pool, bool may_ask) {
+  launch_for_queue(pool, may_ask);
+  if (pool.idle.empty() || pool.waiting.empty() || pool.serving || !may_lend(pool)) return;
+  if (pool.connecting == 0 && !pool.asked && pool.busy.empty()) picker_.use_idle(pool);
+}
+
+void Core::launch_for_queue(Pool& pool, bool may_ask) {
   if (!pool.replicas.empty()) open_replication(pool);
   if (!may_lend(pool) || (pool.waiting.empty() && pool.newcomers.empty())) return;
   if (may_ask && ask_others(pool)) return;
@@ -294,9 +341,8 @@ void Core::open_servers(Pool& pool, bool may_ask) {
   int at_once = pool.failure || first ? 1 : settings_.connects_at_once;
   // A server that is busy comes back in a moment, unless it is at the candidate of a switchover.
   int wanted = -static_cast<int>(std::ranges::count_if(pool.busy, [](const Server& server) { return !server.arrival.ahead; }));
-  for (const ClientQueue* queue : {&pool.waiting, &pool.newcomers}) {
-    for (auto client = queue->begin(); client != queue->end() && wanted < at_once; ++client) ++wanted;
-  }
+  for (auto client = pool.waiting.begin(); client != pool.waiting.end() && wanted < at_once; ++client) ++wanted;
+  if (!pool.newcomers.empty() && pool.idle.empty()) ++wanted;  // one server checks all logins
   for (const Server& server : pool.arriving) {
     if (server.replication || server.arrival.ahead) ++wanted, ++at_once;  // is for none of them
   }
@@ -336,6 +382,8 @@ Ledger::Verdict Core::launch(Pool& pool, int limit, Evict evict, Client* dedicat
     server.replication = true;
     server.client = dedicated;
     dedicated->server = &server;
+  } else if (is_for_readers(pool)) {
+    server.member = ReplicaReads::member_for_new_server(pool);
   }
   host_.connect(server);
   return verdict;
@@ -371,6 +419,7 @@ bool Core::evict_for(const Pool& pool) {
 
 void Core::start_chore(Server& server, Chore chore, std::string_view sql) {
   server.chore = chore;
+  server.naming.own_unnamed = false;  // a Query ends it
   if (server.client == nullptr) move(server, ServerState::busy, server.pool->busy);
   std::string message;
   wire::append_query(message, sql);
@@ -391,6 +440,8 @@ void Core::chore_done(Server& server) {
   if (chore == Chore::verify) return server.arrival.witness_port != 0 ? witness_answered(server) : verify_answered(server);
   if (chore == Chore::connect_query) return connect_query_done(server);
   if (chore == Chore::session) return session_known(server);
+  if (chore == Chore::position) return replica_reads_.position_answered(server);
+  if (chore == Chore::login) return login_checks_.answered(server);
   if (chore == Chore::check) server.check.used = false;
   if (chore == Chore::reset) server.left.unclean = false;
   if (server.close_when_free) {

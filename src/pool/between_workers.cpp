@@ -41,7 +41,9 @@ bool Core::hand_over(Pool& pool) {
   const Moment before = pool.waiting.empty() ? std::numeric_limits<Moment>::max() : pool.waiting.front().request_at - (now_ - pool.waiting.front().request_at) - kMuchLonger;
   const size_t other = pool.share->longest_waiting_beside(worker_, before);
   if (other == worker_ || !may_lend(pool)) return false;
-  host_.give_to_worker(other, take_out(pool.idle.front()));
+  Server* spare = picker_.spare(pool);
+  if (spare == nullptr) return false;
+  host_.give_to_worker(other, take_out(*spare));
   publish(pool);
   return true;
 }
@@ -61,7 +63,9 @@ std::optional<Transfer> Core::give_away(std::string_view database, std::string_v
   Pool* pool = find_pool(database, user);
   // Our own clients come first, and a paused pool keeps what it has.
   if (pool == nullptr || pool->idle.empty() || !pool->waiting.empty() || !may_lend(*pool)) return std::nullopt;
-  Transfer transfer = take_out(pool->idle.front());
+  Server* spare = picker_.spare(*pool);
+  if (spare == nullptr) return std::nullopt;
+  Transfer transfer = take_out(*spare);
   publish(*pool);
   return transfer;
 }
@@ -82,11 +86,12 @@ void Core::adopt(Transfer transfer, Pool& pool) {
   server.pool = &pool;
   server.parameters = parameters_.intern(std::move(transfer.parameters));
   ++pool.servers;
+  server.left.reserved_until = 0;
+  if (server.left.temp_buffers) pool.has_used_temp_tables = true;
   if (!pool.welcome.known) {
     pool.welcome.reported = std::move(transfer.welcome);
     pool.welcome.defaults = parameters_.intern(std::move(transfer.defaults));
     pool.welcome.known = true;
-    welcome_newcomers(pool);
   }
   if (server.term < route(pool.database->route).term) {
     close_server(server, "the primary has moved");
@@ -109,6 +114,7 @@ void Core::adopt(Transfer transfer, Pool& pool) {
 void Core::refused(Pool& pool) {
   pool.asked = false;
   open_servers(pool, false);
+  login_checks_.serve_newcomers(pool);
 }
 
 }  // namespace pgdba::pool

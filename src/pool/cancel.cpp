@@ -3,6 +3,7 @@
 // A server that is being cancelled is not lent to anybody else before the connection that carries the request has
 // ended, and there is one such connection per server at a time. Whoever asked is answered nothing, but its connection
 // stays open until all is done: libpq waits for its end.
+#include <algorithm>
 #include <utility>
 
 #include "pool/client_login.h"
@@ -18,7 +19,7 @@ namespace {
 constexpr uint8_t kHops = 3;
 
 // Why the requester's connection ends, in PgBouncer's words.
-constexpr Farewell kSent{.text = {}, .reason = "successfully sent cancel request"};
+constexpr Farewell kSent{.text = {}, .reason = kCancelDelivered};
 constexpr Farewell kFailed{.text = {}, .reason = "failed cancel request"};
 constexpr Farewell kIdle{.text = {}, .reason = "cancel request for idle client"};
 
@@ -26,11 +27,12 @@ constexpr Farewell kIdle{.text = {}, .reason = "cancel request for idle client"}
 
 // Random, but as PgBouncer's: the first bit is 0, and with peers bytes 1 and 2 are our number and the last two bits are
 // set.
-uint64_t Core::new_cancel_key() {
-  for (;;) {
+uint64_t Core::new_cancel_key(Client& client) {
+  constexpr int kAttempts = 64;  // with peers there are only 32,512 process IDs
+  for (int attempt = 0;; ++attempt) {
     std::array<uint8_t, 8> bytes;
     host_.random(bytes);
-    bytes[0] &= 0x7f;
+    bytes[0] = std::max<uint8_t>(bytes[0] & 0x7f, 1);  // above every process ID of Linux
     if (settings_.peer_id != 0) {
       bytes[1] = static_cast<uint8_t>(settings_.peer_id & 0xff);
       bytes[2] = static_cast<uint8_t>(settings_.peer_id >> 8);
@@ -38,7 +40,9 @@ uint64_t Core::new_cancel_key() {
     }
     uint64_t key = 0;
     for (const uint8_t byte : bytes) key = key << 8 | byte;
-    if (key != 0 && !keys_.contains(key)) return key;
+    if (keys_.contains(key)) continue;
+    client.owns_pid = ledger_.claim_pid(static_cast<uint32_t>(key >> 32), worker_);
+    if (client.owns_pid || attempt >= kAttempts) return key;
   }
 }
 
@@ -145,7 +149,7 @@ void Core::cancel_waiting(Client& client) {
   if (!client.held.empty()) client_input(client, {});
 }
 
-void Core::cancel_sent(Server& server) {
+void Core::cancel_sent(Server& server, bool delivered) {
   if (server.dead || !server.being_canceled) return;
   server.being_canceled = false;
   bool again = std::exchange(server.cancel_again, false);
@@ -154,7 +158,7 @@ void Core::cancel_sent(Server& server) {
     ++at;  // closing takes it out of the list
     if (requester.login->cancels != server.id) continue;
     if (requester.login->cancel_sent) {
-      close_client(requester, kSent);
+      close_client(requester, delivered ? kSent : kFailed);
     } else {
       requester.login->cancel_sent = again = true;
     }
@@ -181,10 +185,10 @@ void Core::end_cancels(uint64_t server_id) {
   }
 }
 
-void Core::peer_cancelled(uint64_t requester_id) {
+void Core::peer_cancelled(uint64_t requester_id, bool delivered) {
   for (Client& requester : cancelers_) {
     if (requester.id != requester_id) continue;
-    close_client(requester, kSent);
+    close_client(requester, delivered ? kSent : kFailed);
     return;
   }
 }

@@ -160,6 +160,7 @@ void Core::secret_found(Client& client, std::optional<Secret> secret) {
   want_input(client, true);
   if (login.password.empty()) {
     login.secret = std::move(secret);
+    login.queried = true;
     if (!ask_for_proof(client)) return;
   } else {  // It was judged outside. An unknown user is refused only now, after as long a time as others.
     const std::string password = std::exchange(login.password, {});
@@ -180,7 +181,8 @@ bool Core::ask_for_proof(Client& client) {
     if (login.secret) {
       login_proved(client);
     } else {
-      if (login.method == Method::trust) close_client(client, {.sqlstate = "28P01", .text = "\"trust\" authentication failed"});
+      if (login.method == Method::trust && login.queried) close_client(client, {.text = "no such user"});
+      else if (login.method == Method::trust) close_client(client, {.sqlstate = "28P01", .text = "\"trust\" authentication failed"});
       else close_client(client, {.sqlstate = "28000", .text = "login rejected"});
     }
     return false;

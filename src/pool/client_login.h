@@ -25,6 +25,8 @@ enum class LoginStage : uint8_t {
   cancelling,  // no login: a cancel request that is being carried out
 };
 
+inline constexpr std::string_view kCancelDelivered = "successfully sent cancel request";
+
 struct ClientLogin {
   LoginStage stage = LoginStage::first_packet;
   bool tls_asked = false, gss_asked = false;
@@ -43,7 +45,8 @@ struct ClientLogin {
   std::string sasl_mechanism, sasl_first;
   std::string answer;             // the end of the authentication: it leaves with the welcome, if that is at hand
   uint64_t cancels = 0;           // the server's id; 0: a peer does it
-  bool cancel_sent = false;       // not: it waits for another request to the same server to end
+  bool cancel_sent = false;       // not: it waits for another request to the same server to end. Once closed: it was delivered
+  bool queried = false;           // auth_query has been run for the user
 };
 
 }  // namespace pgdba::pool

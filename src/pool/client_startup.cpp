@@ -10,6 +10,33 @@
 
 namespace pgdba::pool {
 
+namespace {
+
+// Spells out the switches of postgres that stand for a setting: -e, -S and -f.
+std::string expand_short_options(std::string_view options) {
+  static constexpr std::pair<std::string_view, std::string_view> kSwitches[] = {
+      {"-e", "datestyle=euro"},         {"-fs", "enable_seqscan=off"},       {"-fi", "enable_indexscan=off"},
+      {"-fb", "enable_bitmapscan=off"}, {"-fo", "enable_indexonlyscan=off"}, {"-ft", "enable_tidscan=off"},
+      {"-fn", "enable_nestloop=off"},   {"-fm", "enable_mergejoin=off"},     {"-fh", "enable_hashjoin=off"}};
+  std::string expanded;
+  for (size_t at = 0; at < options.size();) {
+    size_t end = at;
+    while (end < options.size() && !is_space(options[end])) end += options[end] == '\\' ? 2 : 1;
+    const std::string_view word = options.substr(at, end - at);
+    const auto* known = std::ranges::find_if(kSwitches, [&](const auto& each) { return each.first == word; });
+    if (known != std::end(kSwitches))
+      expanded.append("--").append(known->second).append(" ");
+    else if (word.starts_with("-S"))
+      expanded.append("--work_mem=").append(word.substr(2)).append(word.size() > 2 ? " " : "");
+    else if (!word.empty())
+      expanded.append(word).append(end < options.size() ? " " : "");
+    at = end + 1;
+  }
+  return expanded;
+}
+
+}  // namespace
+
 void Core::read_startup(Client& client, const wire::FirstPacket& packet) {
   ClientLogin& login = *client.login;
   if (const std::string* user = packet.find("user")) client.user_name = *user;
@@ -59,13 +86,16 @@ void Core::read_startup(Client& client, const wire::FirstPacket& packet) {
       wishes.own.push_back({pgdba::lower(name), value});
     }
   };
-  for (const auto& [name, value] : packet.parameters) {
+  // PostgreSQL applies `options` first, so that a parameter of the packet takes precedence.
+  std::vector<wire::StartupParameter> ordered = packet.parameters;
+  std::ranges::stable_partition(ordered, [](const wire::StartupParameter& each) { return each.name == "options"; });
+  for (const auto& [name, value] : ordered) {
     if (client.replication || name == "user" || name == "database" || name == "replication") continue;
     if (name != "options") {
       take(name, value, false);
       continue;
     }
-    auto options = wire::parse_options(value);
+    auto options = wire::parse_options(expand_short_options(value));
     if (options) {
       for (const auto& option : *options) take(option.name, option.value, true);
     } else if (!ignores_options) {

@@ -16,26 +16,21 @@
 #include "base/secret.h"
 #include "pool/commits.h"
 #include "pool/host.h"
+#include "pool/login_query.h"
 #include "pool/parameters.h"
 #include "pool/requests.h"
+#include "pool/session_query.h"
 #include "pool/settings.h"
 #include "pool/share.h"
 #include "pool/statements.h"
 #include "pool/traces.h"
+#include "wire/pg_parse.h"
 #include "wire/pg_startup.h"
 #include "wire/scram.h"
 
 namespace pgdba::pool {
 
 using Hook = boost::intrusive::list_member_hook<boost::intrusive::link_mode<boost::intrusive::auto_unlink>>;
-
-// What a server has said of its session so far.
-struct SessionAnswer {
-  uint32_t asked = 0;         // of traces.h
-  uint32_t found = 0;
-  std::vector<Setting> own;
-  bool failed = false;
-};
 
 struct Pool;
 struct ClientLogin;
@@ -44,6 +39,8 @@ struct ServerLogin;
 // A message up to this size is collected before a server is asked for, so that a slow sender holds none meanwhile, and so that a
 // statement's text can be seen as a whole.
 inline constexpr size_t kCollect = 16384;
+// A client that has a server may send a text of this size before any of it is passed on. A longer one is not read to its end.
+inline constexpr size_t kCollectText = 1 << 20;
 
 // SCRAM keys with what they are for.
 struct KnownKeys {
@@ -68,7 +65,7 @@ enum class ClientState : uint8_t {
 enum class ServerState : uint8_t { connecting, login, idle, busy, active };
 
 // What a busy server, or one just lent, is doing for us. Its answers are hidden; an error closes it.
-enum class Chore : uint8_t { none, verify, connect_query, check, reset, parameters, session };
+enum class Chore : uint8_t { none, verify, connect_query, check, reset, parameters, session, login, position };
 
 struct Conn {
   explicit Conn(bool client) : is_client(client) {}
@@ -88,19 +85,45 @@ struct Conn {
 
 // What is remembered of a client's statements beyond their messages.
 struct Texts {
-  std::string unnamed;                      // the unnamed statement's text and types, while it may be bound on another server
-  std::string seam;                         // the last bytes of a long text that has passed in part
-  std::unique_ptr<Traces> unnamed_traces;   // what each Bind of the unnamed statement leaves; null: nothing
+  StatementRef unnamed;                     // kept while it may be bound on another server, or leaves traces
   std::unique_ptr<Traces> prepared_traces;  // what an EXECUTE may leave
+  std::vector<std::string> server_names;    // statements that may exist on its pinned server under these names
   uint32_t unlisted = 0;                    // how often it may have set what nobody can name
+  uint32_t draw = 0;                        // draw_key() of its last statement that may have drawn from a sequence
+  bool sets_temp_buffers = false;           // in its next message
   bool asks_sequences = false;              // has called lastval() or currval()
 };
 
 // What a client has asked for at login, and has been told.
 struct Greeting {
   bool unproved = false;  // no server has taken the settings of its startup packet yet
+  bool unchecked = false;   // LoginChecks has to run before its first statement
+  uint64_t checked_by = 0;  // the id of the server whose running check covers its login
   Parameters wishes;      // of its startup packet: what RESET goes back to
   uint32_t version = 0;   // of what it has been told of the server, as in its pool
+};
+
+// Where a client of a role=replica or role=any entry reads (replica_reads.h).
+struct Reader {
+  enum class Step : uint8_t { none, measure, compare };  // of a move: the primary's position, then the replica's
+  std::string member;  // has all that it has read; empty: it has read nothing
+  std::string wanted;  // for its next transaction; empty: any
+  Step step = Step::none;
+  int64_t position = 0;
+  Moment asked_at = 0, next_move = 0;
+};
+
+struct ReadMembers {
+  std::vector<std::string> preferred;  // for new readers
+  std::vector<std::string> tolerated;  // for those that are there already
+  std::string leader;
+};
+
+struct Readers {
+  ReadMembers members;
+  bool known = false;  // `members` is current
+  size_t next = 0;
+  std::map<std::string, Moment> failed_at;  // of the last attempt to connect, by member
 };
 
 struct Client : Conn {
@@ -114,12 +137,13 @@ struct Client : Conn {
   bool physical = false;     // of these: not bound to a database
   bool own = false;          // one of the pooler's own (auth_query): limits and timeouts of clients do not count
   bool notified = false;     // has been told that it waits
+  bool owns_pid = false;     // the ledger knows its process ID
   bool counted = false;      // in the directory's numbers
   Greeting greeting;
   Tracking tracking = Tracking::off;  // how it is known what it has of its own in a server
   uint32_t pins = 0;         // of traces.h: what it has there that cannot move; while there is any it keeps the server
+  uint32_t signal_holds = 0;  // calls that may signal its server (backend_signals.h)
   Moment pinned_at = 0;
-  bool refused = false;      // it may not keep one, and hears so in a moment
   Pool* pool = nullptr;
   Server* server = nullptr;
   const User* user = nullptr;  // of the login; its limits
@@ -127,6 +151,7 @@ struct Client : Conn {
   Parameters parameters;
   std::unique_ptr<ClientStatements> statements;
   Texts texts;
+  std::unique_ptr<Reader> reader;
   std::unique_ptr<ClientLogin> login;  // gone once it is in
   uint64_t last_server = 0;            // its id
   uint64_t cancel_key = 0;             // as its BackendKeyData says
@@ -162,7 +187,14 @@ struct Naming {
   bool fresh_unnamed = false;  // and was parsed since the last Sync
   std::string deallocated;     // the client's name for a statement that a DEALLOCATE on its way is for
   StatementRef parsed;         // the last ParseComplete's, until its columns are known
-  std::string parsed_name;     // what its client calls it; empty: it was prepared for a Bind
+  std::optional<std::string> parsed_name;  // what its client calls it; nothing: it was prepared for a Bind
+  std::string parsed_types;                // its ParameterDescription
+  std::shared_ptr<const ParserSettings> parsed_under;  // the settings at that Parse, if the server was asked for them
+  StatementRef changed;                    // was prepared again, and has other columns than its client expects
+  bool query_waits = false;                // a Query waits for the Parses of hand_over_statements()
+  bool query_failed = false;               // one of them has failed in its place
+  bool hidden_rows = false;                // a statement of ours among the client's requests returns rows
+  wire::ErrorFields refusal;               // for Show::refused
 };
 
 // What we say to a lent server beside its client.
@@ -181,9 +213,15 @@ struct Leftovers {
   bool stranger = false;                  // what it remembers of sequences is another client's
   bool drawn = false;                     // by the texts it may remember anything of them
   bool undone = false;                    // a RESET may have taken what its client's startup packet has set
+  bool exports_snapshot = false;          // its transaction has called pg_export_snapshot()
+  bool firmly_reserved = false;           // also against clients that would have to wait
+  uint32_t draw = 0, reserved_draw = 0;   // draw_key() in this transaction, and of the reservation
+  Moment reserved_until = 0;              // for the last client (server_picker.h)
+  std::optional<std::string> temp_buffers;  // the session's own value when it first used a temporary table; empty: none
   uint64_t last_client = 0;               // its id
   Traces traces;                          // what the client's statements may have left since it was last known
-  std::unique_ptr<SessionAnswer> answer;  // with Chore::session
+  std::unique_ptr<SessionQuery> query;    // with Chore::session
+  std::vector<Setting> kept;              // the settings that this query does not read
 };
 
 // Of a server that is not in yet.
@@ -232,6 +270,10 @@ struct Server : Conn {
   Client* client = nullptr;
   Requests requests;
   Parameters parameters;
+  std::vector<std::pair<std::string, std::string>> reported;  // the current value of each ParameterStatus
+  std::unique_ptr<SessionStart> start;                        // null without login checks
+  std::unique_ptr<LoginQuery> login_query;                    // with Chore::login
+  bool outdated = false;                                      // a new session of its role would begin differently
   ServerStatements statements;
   std::unique_ptr<ServerLogin> login;
   wire::CancelKey key;
@@ -263,6 +305,8 @@ struct Failure {
   std::string sqlstate;
   Moment at = 0;
   bool from_server = false;  // PostgreSQL said so, in an ErrorResponse
+  bool transient = false;    // idle servers are making room
+  size_t credentials = 0;    // a hash of the credentials that were rejected; 0: the reason is another one
 };
 
 struct LoggedFailure {
@@ -280,6 +324,25 @@ struct Welcome {
   uint32_t version = 0;                                       // grows when a server says something else than those before
 };
 
+// Which privileges the pooler's own queries have in a pool. A denial is remembered for some seconds.
+struct PoolAccess {
+  bool setting_functions = true;  // set_config(), current_setting() and pg_show_all_settings()
+
+  [[nodiscard]] CatalogAccess catalogs(Moment now) const { return now < reduced_until ? reduced_to : CatalogAccess::tables; }
+  // False: nothing is left to do without.
+  bool reduce(Moment now) {
+    if (catalogs(now) == CatalogAccess::none) return false;
+    reduced_to = catalogs(now) == CatalogAccess::tables ? CatalogAccess::functions : CatalogAccess::none;
+    reduced_until = now + kRemembered;
+    return true;
+  }
+
+  static constexpr Moment kRemembered = 10'000'000;
+  CatalogAccess reduced_to = CatalogAccess::tables;
+  Moment reduced_until = 0;
+  Moment plain_session_query_until = 0;
+};
+
 // What a pool's share says of this worker.
 struct Published {
   bool idle = false, waiting = false;
@@ -291,6 +354,8 @@ struct PoolTimes {
   Moment lifetime_ended_at = 0;
   Moment makes_way_until = 0;    // no server is opened before somebody asks for one
   Moment reconnected_at = 0;     // servers from before are not lent
+  Moment crowded_at = 0;         // PostgreSQL began to refuse its connections as too many; 0: it does not
+  Moment full_until = 0;         // no server can be opened
   Moment tcp_until = 0;          // a Unix socket has failed
   Moment sequences_until = 0;    // its clients are expected to call lastval() or currval()
 };
@@ -310,6 +375,11 @@ struct Pool {
   int connecting = 0;            // of these, in `arriving`
   int clients = 0;
   Welcome welcome;
+  PoolAccess access;
+  Readers readers;
+  std::vector<uint32_t> followed_draws;  // statements behind which clients have called lastval() or currval()
+  bool has_used_temp_tables = false;
+  FunctionCatalog functions;
   std::optional<Failure> failure;  // of the last attempt to connect, when it failed
   std::vector<LoggedFailure> logged_failures;  // of the last seconds
   std::map<std::string, Moment> gated_since;   // by address: pg_hba.conf has rejected each login there

@@ -41,7 +41,7 @@ Core::~Core() {
       list->clear_and_dispose([](Server* server) { delete server; });
     }
   }
-  tidy();
+  free_dead();
 }
 
 Client& Core::accept(void* socket) {
@@ -93,7 +93,7 @@ void Core::client_input(Client& client, std::string_view bytes) {
   // The login may be over, the client may have a server now: what is left goes on.
   if (!client.dead && client.state == ClientState::console) done += host_.console_input(client, bytes.substr(done));
   if (!client.dead && client.state == ClientState::idle) done += idle_input(client, bytes.substr(done));
-  if (!client.dead && client.state == ClientState::active && client.server->chore == Chore::none && !client.refused) {
+  if (!client.dead && client.state == ClientState::active && client.server->chore == Chore::none) {
     done += forward_requests(client, bytes.substr(done));
   }
   if (!client.dead) keep(client, joined, bytes, done);
@@ -140,7 +140,7 @@ size_t Core::idle_input(Client& client, std::string_view in) {
       continue;
     }
     if (size > have && size <= kCollect) return done;
-    request_server(client);
+    request_server(client, in.substr(done));
     return done;
   }
   return done;
@@ -173,6 +173,7 @@ void Core::close_client(Client& client, const Farewell& farewell) {
     if (client.login && !client.login->answer.empty()) send(client, client.login->answer);
     if (client.server == nullptr || !in_the_middle(*client.server, settings_)) send_error(client, farewell.severity, farewell.sqlstate, farewell.text);
   }
+  if (client.login) client.login->cancel_sent = farewell.reason == kCancelDelivered;
   client.queue.unlink();
   if (client.pool != nullptr) publish(*client.pool);
   Server* server = client.server;
@@ -180,19 +181,19 @@ void Core::close_client(Client& client, const Farewell& farewell) {
   const bool owes = server != nullptr && !asked && (server->ours.hidden != 0 || !server->requests.clean() || server->status != 'I' || server->copying ||
                                           server->chore != Chore::none || server->pass != 0 || client.pass != 0);
   // Where its last answer was one that we made up, the server has not been asked yet.
-  if (const uint32_t left = server == nullptr ? 0 : client.pins | (asked || owes ? 0 : unknown_of(*server)); left != 0) {
-    server->left.unclean = true;
-    if ((left & trace::library) != 0) server->close_when_free = true;
-  }
+  if (server != nullptr) leave_behind(*server, client.pins | (asked || owes ? 0 : unknown_of(*server)));
   if (client.pins != 0) pin(client, 0);
   if (client.pool != nullptr) --client.pool->clients;
   if (client.counted) directory_.forget_client(client, *client.pool->database);
+  if (client.owns_pid) ledger_.release_pid(static_cast<uint32_t>(client.cancel_key >> 32));
+  if (!signals_.idle()) signals_.client_closed(client);
   if (client.cancel_key != 0) keys_.erase(client.cancel_key);
   client.dead = true;
   client.server = nullptr;
   host_.close(client);
   dead_.push_back(&client);
   client.all.unlink();
+  if (server == nullptr && client.texts.draw != 0) picker_.client_closed(client);
   if (server == nullptr) return;
   server->client = nullptr;
   server->parting.cut_off = client.pass != 0;
@@ -215,12 +216,14 @@ void Core::close_server(Server& server, std::string_view why) {
     host_.log(LogLevel::info, &server, "closing because: " + std::string(why));
   }
   server.dead = true;
+  if (server.left.exports_snapshot) replica_reads_.snapshot_ended(server);
   server.list.unlink();
   if (!cancelers_.empty()) end_cancels(server.id);
   --pool.servers;
   if (server.state == ServerState::connecting || server.state == ServerState::login) --pool.connecting;
   ledger_.give_server(pool);
   Client* client = server.client;
+  const bool unsent = client != nullptr && (server.chore == Chore::login || server.chore == Chore::position);  // of its requests
   server.client = nullptr;
   if (client != nullptr && client->pass != 0) server.parting.cut_off = true;
   // Behind half a message it would be taken for more of that: a Query that lacks two bytes would be carried out.
@@ -235,11 +238,14 @@ void Core::close_server(Server& server, std::string_view why) {
   if (client != nullptr && !client->dead) {
     client->server = nullptr;
     if (client->state == ClientState::welcome) pool.replicas.push_back(*client);  // gets another one
+    else if (unsent) client->state = ClientState::waiting, pool.waiting.push_front(*client);
     else close_client(*client, in_the_middle(server, settings_) ? Farewell{} : farewell_of(server));
   }
   publish(pool);
   if (server.login) rouse_servers(pool, Rouse::one);
   open_servers(pool);
+  if (unsent) serve_queue(pool);
+  if (server.state == ServerState::busy && !server.login) login_checks_.serve_newcomers(pool);
   if (server_gone_) server_gone_();
 }
 
@@ -311,6 +317,11 @@ Pool* Core::find_pool(std::string_view database, std::string_view user) {
 }
 
 void Core::tidy() {
+  if (!signals_.idle()) [[unlikely]] signals_.progress();
+  if (!dead_.empty()) free_dead();
+}
+
+void Core::free_dead() {
   for (Conn* conn : dead_) {
     if (conn->is_client) delete static_cast<Client*>(conn);
     else delete static_cast<Server*>(conn);

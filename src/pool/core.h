@@ -23,10 +23,14 @@
 #include <unordered_map>
 #include <vector>
 
+#include "pool/backend_signals.h"
 #include "pool/batch.h"
 #include "pool/conn.h"
 #include "pool/directory.h"
 #include "pool/host.h"
+#include "pool/login_checks.h"
+#include "pool/replica_reads.h"
+#include "pool/server_picker.h"
 #include "pool/share.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_startup.h"
@@ -46,6 +50,10 @@ class Ledger {
   // What the workers know of each other's part of this pool; null: there is only one worker.
   virtual PoolShare* share(const Pool& pool) = 0;
   virtual void drop_share(const Pool& pool) { static_cast<void>(pool); }  // of a pool that had one, and goes
+  // The process IDs that clients receive at login. claim_pid() fails for one that is in use.
+  virtual bool claim_pid(uint32_t /*pid*/, size_t /*worker*/) { return true; }
+  virtual void release_pid(uint32_t /*pid*/) {}
+  virtual std::optional<size_t> worker_of(uint32_t /*pid*/) { return std::nullopt; }
 
  private:
   std::atomic<uint64_t> last_id_{0};
@@ -106,9 +114,9 @@ class Core {
   // Somebody wants the query of the client with this key to end; `ask_others`: it may be another worker's client.
   void cancel(const wire::CancelKey& key, bool ask_others = true, Client* requester = nullptr);
   // Host::send_cancel() is done, or has failed.
-  void cancel_sent(Server& server);
+  void cancel_sent(Server& server, bool delivered = true);
   // Host::cancel_at_peer() is done for the requester with this id, or has failed.
-  void peer_cancelled(uint64_t requester);
+  void peer_cancelled(uint64_t requester, bool delivered = true);
 
   // Host::derive_scram_keys() is done.
   void derived(Conn& for_whom, const Result<wire::ScramKeys>& keys);
@@ -166,6 +174,8 @@ class Core {
   void kill(std::string_view database);    // also closes its clients and servers at once
   void reconnect(std::string_view database);
   void make_way(std::string_view server_database);
+  // Closes idle servers whose connection slots another pool needs. Returns how many.
+  int give_way(const Crowding& crowding);
   // The configuration has changed: what failed with the old one says nothing any more.
   void forget_failures();
   // From now on its clients keep their servers, or do not; who has names of its own on a server goes on as a session.
@@ -188,8 +198,13 @@ class Core {
 
  private:
   friend struct CoreTest;
+  friend class BackendSignals;
+  friend class LoginChecks;
+  friend class ReplicaReads;
+  friend class ServerPicker;
 
   // core.cpp
+  void free_dead();
   size_t idle_input(Client& client, std::string_view in);
   Farewell farewell_of(const Server& server) const;
   void send(Conn& to, std::string_view bytes);
@@ -207,7 +222,7 @@ class Core {
   void wait_for_cancel(Client& requester);
   void end_cancels(uint64_t server_id);
   void tick_cancels();
-  uint64_t new_cancel_key();
+  uint64_t new_cancel_key(Client& client);
 
   // client_startup.cpp
   void read_startup(Client& client, const wire::FirstPacket& packet);
@@ -228,7 +243,7 @@ class Core {
   // welcome.cpp: what a client is told of the server.
   void admit(Client& client, Pool& pool);
   [[nodiscard]] const std::string* own_value(const ParameterSet& set, std::string_view name) const;
-  void welcome_newcomers(Pool& pool);
+  [[nodiscard]] bool checks_logins(const Pool& pool) const { return settings_.check_logins && tracking_of(pool) != Tracking::off; }
   void welcome_client(Client& client, std::string bytes);
   void say_welcome(Client& client, std::string bytes);
   void new_welcome(Server& server);
@@ -270,11 +285,15 @@ class Core {
   void logged_in(Server& server);
   void verify_answered(Server& server);
   void accepted(Server& server);
+  void probe_done(Server& server);
   void connect_query_done(Server& server);
   void new_server(Server& server);
   static bool others_serve(const Pool& pool);
   bool moving(const Pool& pool, const Failure& failure) const;
   void login_failed(Server& server, Failure failure);
+  bool makes_room(const Server& server, const Failure& failure);
+  size_t credentials_hash(const Pool& pool);
+  void forget_outdated_failure(Pool& pool);
 
   // relay_client.cpp: requests of a client that has a server.
   size_t forward_requests(Client& client, std::string_view in);
@@ -308,17 +327,30 @@ class Core {
   void append_query_of(std::string_view sql);
   void append_parse_of(std::string_view sql);
   void close_statement(Server& server, const StatementId& id);
-  void make_sure_of(Server& server, const StatementRef& statement);
   [[nodiscard]] std::string scope_of(const Client& client) const;
   [[nodiscard]] bool refreshes(const Server& server) const { return settings_.refresh_statements && server.client->tracking != Tracking::off; }
-  Step ready_to_use(Server& server, const StatementRef& statement);
-  void prepare(Server& server, const StatementRef& statement);
-  void describe_hidden(Server& server, const StatementRef& statement);
+  static bool parse_in_flight(const Server& server, std::string_view name);
+  static bool settings_unknown(const Server& server, const Statement& statement);
+  [[nodiscard]] bool has_other_settings(const Server& server, const Statement& statement) const;
+  Step wait_for_description(Server& server);
+  Step ready_to_use(Server& server, const StatementRef& statement, std::string_view name);
+  void make_room(Server& server, const StatementId& id);
+  void send_own(Server& server, std::string_view messages);
+  static void open_internal(Server& server, std::string& messages, std::string_view sql);
+  static void execute_internal(Server& server, std::string& messages, size_t rows);
+  static void close_internal(Server& server, std::string& messages);
+  void prepare_again(Server& server, const StatementRef& statement, std::string_view name);
+  void describe_hidden(Server& server, std::string_view name);
+  void describe_parsed(Server& server, const Statement& statement, std::string_view name);
   void prepare_for(Client& client, std::string name, const StatementRef& statement);
+  void prepare_duplicate(Server& server, std::string name, const StatementRef& statement);
   std::string_view deallocate(Client& client, std::string_view sql);
-  void restore_unnamed(Client& client);
-  static void keep_unnamed(Client& client, std::string_view message, size_t whole, char next);
-  Step bind_unnamed(Client& client, std::string_view values);
+  bool hand_over_statements(Client& client, const Traces& traces);
+  Step query_names_statements(Client& client, const Traces& traces);
+  Step restore_unnamed(Client& client);
+  Step parse_unnamed(Client& client, std::string_view message, size_t whole, char next);
+  Step bind_signal(Client& client, const Statement& statement, const wire::BindMessage& parsed);
+  Step send_bind(Server& server, const wire::BindMessage& parsed, size_t whole, const std::array<char, kServerNameSize + 1>& name, Show show);
   void emit_fakes(Client& client);
   void flush_to_server(Server& server);
   void flush_to_client(Client& client);
@@ -341,19 +373,21 @@ class Core {
   size_t idle_responses(Server& server, std::string_view in);
   size_t chore_responses(Server& server, std::string_view in);
   void send_batch(Client& client);
-  void undo(Server& server, const std::vector<Undo>& undone);
-  void already_exists(Client& client, std::string_view name, std::string_view body);
+  void send_notification(Server& server, std::string_view message);
+  bool chore_survives(Server& server, std::string_view message);
   void on_error(Server& server, std::string_view body, bool duplicate);
   void on_parameter(Server& server, std::string_view body);
   void on_complete_tag(Server& server, std::string_view body);
-  void note_parsed(Server& server);
-  void on_columns(Server& server, std::string_view columns);
-  void has_changed(Server& server, std::string_view body);
+
+  // statement_answers.cpp
+  void undo(Server& server, const Requests::Failed& failed);
+  static std::string client_error(const Server& server, const Requests::Failed& failed, std::string_view body);
+  static void note_parsed(Server& server);
+  void on_parser_settings(Server& server, std::string_view body);
+  void on_described(Server& server, std::string_view result_message);
 
   // session.cpp: what a client has of its own in a server.
   [[nodiscard]] Tracking tracking_of(const Pool& pool) const { return pool.database->session_tracking.value_or(settings_.session_tracking); }
-  static bool leaves_traces(Client& client, std::string_view sql, bool cut);
-  void note_part(Client& client, std::string_view part);
   void suspect(Client& client, Traces traces);
   void suspect_bound(Client& client, Traces traces, std::string_view values);
   void note_sequence_question(Client& client) const;
@@ -362,14 +396,23 @@ class Core {
   void discard_sequences(Server& server);
   [[nodiscard]] bool may_be_temporary(const Server& server) const;
   [[nodiscard]] uint32_t unknown_of(const Server& server) const;
+  [[nodiscard]] uint32_t unknown_state(const Server& server) const;
   bool session_stays(Server& server);
-  [[nodiscard]] std::set<std::string> unlisted_settings(const Server& server) const;
+  [[nodiscard]] std::vector<std::string> unlisted_settings(const Server& server, const Traces& traces) const;
   void ask_session(Server& server, uint32_t unknown);
-  void on_session_row(Server& server, std::string_view body);
+  void send_session_query(Server& server, SessionQuery::Request request);
+  std::vector<Setting> own_settings(Server& server, const SessionQuery& query);
   void session_known(Server& server);
+  static void leave_behind(Server& server, uint32_t kinds);
+  void count_pins(Client& client, uint32_t pins) const;
   void pin(Client& client, uint32_t pins);
+  static int pinned_servers(const Pool& pool) { return pool.share != nullptr ? pool.share->pinned.load() : pool.pinned; }
   [[nodiscard]] int most_pinned(const Pool& pool) const;
-  void refuse_session(Client& client);
+  bool refuses(Client& client, const Traces& traces) const;
+
+  // session_settings.cpp
+  void respell_startup(Client& client);
+  void log_login_settings(const Server& server, Client& client);
   bool fit_settings(Server& server, Client& client);
   void settings_fit(Server& server);
   bool restore_wishes(Server& server);
@@ -379,7 +422,8 @@ class Core {
   bool preface_answered(Server& server);
 
   // assign.cpp: who gets which server.
-  void request_server(Client& client);
+  void request_server(Client& client, std::string_view input);
+  static bool is_for_readers(const Pool& pool) { return pool.database->route == Route::replica || pool.database->route == Route::any; }
   bool may_lend(const Pool& pool) const { return !pool.paused && !paused_ && !held(pool); }
   bool lend(Pool& pool, Client& client);
   static void note_loss(Pool& pool);
@@ -393,6 +437,7 @@ class Core {
   void now_free(Server& server);
   void serve_queue(Pool& pool);
   void open_servers(Pool& pool, bool may_ask = true);
+  void launch_for_queue(Pool& pool, bool may_ask);
   void open_reserve(Pool& pool, int size);
   // Nobody is known to whom this route leads, or what is known is too old.
   bool held(const Pool& pool) const {
@@ -410,7 +455,8 @@ class Core {
   void chore_done(Server& server);
   void chore_failed(Server& server, std::string_view error_body);
   void move(Server& server, ServerState state, ServerList& list);
-  int pool_size(const Pool& pool) const;
+  int configured_size(const Pool& pool) const;
+  int pool_size(const Pool& pool) const;  // including the servers of pinned clients
   int reserve_size(const Pool& pool) const;
   int min_size(const Pool& pool) const;
 
@@ -441,6 +487,10 @@ class Core {
   const Settings& settings_;
   StatementTable statements_;
   ParameterSpace parameters_;
+  LoginChecks login_checks_{*this};
+  BackendSignals signals_{*this};
+  ReplicaReads replica_reads_{*this};
+  ServerPicker picker_{*this};
   std::vector<std::unique_ptr<Pool>> pools_;
   ClientList clients_;
   std::unordered_map<uint64_t, Client*> keys_;  // of clients that may be cancelled

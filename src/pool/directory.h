@@ -89,6 +89,9 @@ class Directory {
   // Its answer, one row. Empty: it is; else why not.
   virtual std::string judge(const Server& server, const std::vector<std::optional<std::string>>& row) = 0;
 
+  // For a pool of Route::replica or Route::any. Nothing preferred: any server will do.
+  virtual ReadMembers read_members(const Pool& /*pool*/) { return {}; }
+
   // The console "pgbouncer": empty text: it may; else why not.
   virtual std::string may_use_console(const Client& client, bool authenticated) = 0;
   // Too many clients (max_client_conn and its like): why; empty: one more is fine, and counted until forget_client().

@@ -7,6 +7,7 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -29,6 +30,14 @@ struct Slice {
 };
 
 enum class LogLevel : uint8_t { debug, info, warning, error };
+
+// PostgreSQL has refused a connection as one too many.
+struct Crowding {
+  std::string address;
+  std::string database, user;          // of the pool that needs room
+  std::string only_database, only_user;  // the database or role whose own limit is reached, if any
+  int servers = 1;
+};
 
 class Host {
  public:
@@ -85,6 +94,10 @@ class Host {
   virtual void give_to_worker(size_t worker, Transfer transfer) = 0;
   // Core::make_way() is to be called on the other workers, too.
   virtual void make_way_elsewhere(std::string_view server_database) { static_cast<void>(server_database); }
+  // Core::give_way() is to be called on the other workers. False: there are none.
+  virtual bool give_way_elsewhere(const Crowding& /*crowding*/) { return false; }
+  // Runs `work` later, on that worker, which may be this one. Calls from one worker keep their order.
+  virtual void post_to_worker(size_t /*worker*/, std::function<void(Core&)> /*work*/) {}
   // Fills `bytes` with random bytes fit for nonces and cancel keys.
   virtual void random(std::span<uint8_t> bytes) = 0;
   virtual void log(LogLevel level, const Conn* about, std::string_view text) = 0;

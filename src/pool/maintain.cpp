@@ -10,7 +10,8 @@ namespace pgdba::pool {
 
 namespace {
 
-constexpr Micros kBeforeRefusal{100'000};
+// A client waits so long for a busy server when no new one can log in because the password has changed.
+constexpr Micros kWaitAfterPasswordChange = 2s;
 
 }  // namespace
 
@@ -33,8 +34,10 @@ void Core::tick_pool(Pool& pool) {
   tick_queues(pool);
   tick_servers(pool);
   tick_lent(pool);
+  if (!pool.idle.empty() && !pool.waiting.empty()) serve_queue(pool);  // a reservation may have expired
   publish(pool);
   open_servers(pool);
+  login_checks_.serve_newcomers(pool);
   const int least = min_size(pool);
   if (pool.servers < least && now_ >= pool.times.makes_way_until && pool.connecting == 0 && may_lend(pool) && !too_early(pool) &&
       (pool.clients > 0 || pool.database->forced_user)) {
@@ -53,6 +56,12 @@ void Core::tick_queues(Pool& pool) {
   // Both limits count while the primary moves; the one that ends first gives its name.
   const Micros hold = settings_.failover_hold_timeout;
   const bool hold_ends_first = moves && hold.count() > 0 && (wait_limit.count() == 0 || hold <= wait_limit);
+  forget_outdated_failure(pool);
+  while (pool.failure && pool.failure->credentials != 0 && !pool.waiting.empty() && may_lend(pool) &&
+         over(pool.waiting.front().request_at, now_, kWaitAfterPasswordChange)) {
+    const std::string text = "PostgreSQL no longer accepts the password of this session: connect again (" + pool.failure->text + ")";
+    close_client(pool.waiting.front(), {.sqlstate = "28P01", .text = text});
+  }
   // The last server that could have come back has gone, and no new one gets in.
   while (!pool.waiting.empty() && fails_fast(pool)) fail_fast(pool.waiting.front());
   for (ClientQueue* queue : {&pool.waiting, &pool.sessions, &pool.newcomers, &pool.replicas}) {
@@ -145,20 +154,15 @@ void Core::tick_servers(Pool& pool) {
 
 int Core::min_size(const Pool& pool) const {
   const int wanted = pool.database->min_pool_size.value_or(settings_.min_pool_size);
-  const int most = pool_size(pool);
+  const int most = configured_size(pool);
   return most == 0 ? wanted : std::min(wanted, most);
 }
 
 // Limits on what runs. A user's own settings go before the process'.
 void Core::tick_lent(Pool& pool) {
   std::vector<std::pair<Client*, std::string_view>> over_time;
-  std::vector<Client*> refused;
   for (Server& server : pool.lent) {
     Client* client = server.client;
-    if (client != nullptr && client->refused) {
-      if (over(client->pinned_at, now_, kBeforeRefusal)) refused.push_back(client);
-      continue;
-    }
     // An obsolete one: a replication connection may last for ever, and a session as well.
     const bool owes = !server.requests.empty() || server.status != 'I' || server.copying || server.chore != Chore::none;
     const bool obsolete = server.replication || (settings_.server_fast_close && client != nullptr && (client->session || client->pins != 0) && !owes);
@@ -179,7 +183,6 @@ void Core::tick_lent(Pool& pool) {
       over_time.emplace_back(client, "transaction timeout");
     }
   }
-  for (Client* client : refused) refuse_session(*client);
   for (auto& [client, why] : over_time) {
     const std::string text(why);  // may be a server's that ends now
     close_client(*client, {.text = text});

@@ -1,6 +1,8 @@
 #include "pool/parameters.h"
 
 #include <algorithm>
+#include <fmt/format.h>
+#include <utility>
 
 #include "base/text.h"
 
@@ -41,47 +43,46 @@ std::string quoted_name(std::string_view name) {
   return quoted + '"';
 }
 
-bool is_plain(std::string_view value) {
-  return std::all_of(value.begin(), value.end(), [](char c) { return c >= ' ' && c <= '~'; });
-}
-
 bool is_list(std::string_view name) {
   static constexpr std::string_view lists[] = {"search_path", "temp_tablespaces", "session_preload_libraries", "local_preload_libraries"};
   return std::any_of(std::begin(lists), std::end(lists), [&](std::string_view list) { return iequals(name, list); });
 }
 
-// Bytes outside of ASCII go as digits: what the server takes the packet's bytes for changes with client_encoding.
-void append_text(std::string& sql, std::string_view value, std::string_view encoding = "UTF8") {
-  if (is_plain(value)) return append_literal(sql, value);
-  static constexpr char digits[] = "0123456789abcdef";
-  sql += "pg_catalog.convert_from(pg_catalog.decode('";
-  for (const char c : value) {
-    sql += digits[static_cast<unsigned char>(c) >> 4];
-    sql += digits[static_cast<unsigned char>(c) & 15];
+// The elements of a list, for SET, which takes one literal as one element.
+std::string list_elements(std::string_view list) {
+  std::string sql, element;
+  bool quoted = false;
+  for (size_t at = 0; at <= list.size(); ++at) {
+    const char c = at < list.size() ? list[at] : ',';
+    if (c == ',' && (!quoted || at == list.size())) sql += (sql.empty() ? "" : ",") + string_literal(std::exchange(element, {}));
+    else if (c == '"' && quoted && list.substr(at, 2) == "\"\"") element += list[at++];
+    else if (c == '"') quoted = !quoted;
+    else if (quoted) element += c;
+    else if (!is_space(c)) element += lower({&c, 1});
   }
-  sql += "','hex'),";
-  append_literal(sql, encoding);
-  sql += ')';
+  return sql;
 }
 
-// By set_config(), since SET would take a list for one element.
-void append_setting(std::string& sql, const Setting& setting, std::string_view encoding = "UTF8") {
-  if (is_plain(setting.value) && is_plain(setting.name) && !is_list(setting.name)) {
-    sql += "SET " + quoted_name(setting.name) + "=";
-    append_literal(sql, setting.value);
-    sql += ';';
+// Lists are set by set_config() where possible, which keeps their spelling.
+void append_setting(std::string& sql, const Setting& setting, bool functions) {
+  if (is_plain(setting.name) && (!is_list(setting.name) || !functions)) {
+    sql += "SET " + quoted_name(setting.name) + "=" + (is_list(setting.name) ? list_elements(setting.value) : string_literal(setting.value)) + ';';
     return;
   }
-  sql += "SELECT pg_catalog.set_config(";
-  append_text(sql, setting.name);
-  sql += ',';
-  append_text(sql, setting.value, encoding);
-  sql += ",false);";
+  sql += "SELECT pg_catalog.set_config(" + string_literal(setting.name) + ',' + string_literal(setting.value) + ",false);";
+}
+
+// A list that the server has reported, in the client encoding.
+void append_reported_list(std::string& sql, const Setting& setting, std::string_view encoding, bool functions) {
+  if (is_plain(setting.value) || !functions) return append_setting(sql, setting, functions);
+  sql += "SELECT pg_catalog.set_config(" + string_literal(setting.name) + ",pg_catalog.convert_from(pg_catalog.decode('";
+  for (const char c : setting.value) sql += fmt::format("{:02x}", static_cast<unsigned char>(c));
+  sql += "','hex')," + string_literal(encoding) + "),false);";
 }
 
 // The session's user and role go back before anything is changed, and are set behind it: who may not change a setting may
 // have become somebody who may.
-void append_own(std::string& sql, const std::vector<Setting>& from, const std::vector<Setting>& to) {
+void append_own(std::string& sql, const std::vector<Setting>& from, const std::vector<Setting>& to, bool functions) {
   for (const Setting& old : from) {
     if (old.name == kUnlisted) continue;
     const std::string* wanted = find_setting(to, old.name);
@@ -90,7 +91,7 @@ void append_own(std::string& sql, const std::vector<Setting>& from, const std::v
   for (const Setting& setting : to) {
     if (setting.name == kUnlisted) continue;
     const std::string* known = find_setting(from, setting.name);
-    if (!is_identity(setting.name) && (known == nullptr || *known != setting.value)) append_setting(sql, setting);
+    if (!is_identity(setting.name) && (known == nullptr || *known != setting.value)) append_setting(sql, setting, functions);
   }
 }
 
@@ -109,7 +110,7 @@ bool begins_anew(const std::vector<Setting>& from, const std::vector<Setting>& t
   return std::any_of(from.begin(), from.end(), [&](const Setting& left) {
     const std::string* ours = find_setting(to, left.name);
     if (left.name == kUnlisted) return ours == nullptr || *ours != left.value;
-    return ours == nullptr && !is_identity(left.name) && !never_refused(left.name);
+    return ours == nullptr && !is_identity(left.name) && (!never_refused(left.name) || !is_plain(left.name));
   });
 }
 
@@ -131,6 +132,49 @@ bool is_short(const std::vector<Setting>& own) {
 }
 
 }  // namespace
+
+bool is_plain(std::string_view value) {
+  return std::all_of(value.begin(), value.end(), [](char c) { return c >= ' ' && c <= '~'; });
+}
+
+std::string string_literal(std::string_view value) {
+  std::string sql = "E'";
+  for (const char c : value) {
+    if (c == '\'' || c == '\\') sql += c;
+    if (c >= ' ' && c <= '~') sql += c;
+    else sql += fmt::format("\\x{:02x}", static_cast<unsigned char>(c));
+  }
+  return sql + '\'';
+}
+
+std::string hex_expression(const std::string& text_expression) {
+  return "pg_catalog.encode(pg_catalog.convert_to(" + text_expression + ",'SQL_ASCII'),'hex')";
+}
+
+std::string decode_hex(std::string_view digits) {
+  const auto value = [](char c) { return c <= '9' ? c - '0' : c - 'a' + 10; };
+  std::string text;
+  for (size_t at = 0; at + 1 < digits.size(); at += 2) text += static_cast<char>(value(digits[at]) << 4 | value(digits[at + 1]));
+  return text;
+}
+
+bool is_read_by_parser(std::string_view name) { return std::ranges::find(kParserSettings, name) != kParserSettings.end(); }
+
+void ParserSettings::make_key() {
+  key.clear();
+  for (const auto& value : values) key += value ? '=' + *value + '\0' : std::string(1, '\0');
+}
+
+const std::shared_ptr<const ParserSettings>& ParameterSpace::parser_settings(const ParameterSet& set) const {
+  if (set.parser) return set.parser;
+  auto made = std::make_shared<ParserSettings>();
+  for (size_t i = 0; i < kParserSettings.size(); ++i) {
+    if (const auto index = index_of(kParserSettings[i]); index && set.values[*index]) made->values[i] = set.values[*index];
+    else if (const std::string* own = find_setting(set.own, kParserSettings[i])) made->values[i] = *own;
+  }
+  made->make_key();
+  return set.parser = std::move(made);
+}
 
 bool is_identity(std::string_view name) { return name == kUser || name == kRole; }
 
@@ -177,6 +221,7 @@ Parameters ParameterSpace::intern(ParameterSet set) {
     sweep();
     sets_.reserve(std::max(kFew, 2 * sets_.size()));
   }
+  set.parser = nullptr;  // that of the set from which it was copied
   // The key spells out each value with its length, so that no two sets share one.
   std::string key;
   for (const auto& value : set.values) key += value ? std::to_string(value->size()) + ':' + *value : std::string("-");
@@ -204,6 +249,13 @@ Parameters ParameterSpace::with_own(const Parameters& base, std::vector<Setting>
     else changed.own.push_back(std::move(setting));
   }
   return changed.own == base->own ? base : intern(std::move(changed));
+}
+
+Parameters ParameterSpace::without(const Parameters& base, std::string_view own_name) {
+  if (find_setting(base->own, own_name) == nullptr) return base;
+  ParameterSet changed = *base;
+  std::erase_if(changed.own, [&](const Setting& setting) { return setting.name == own_name; });
+  return intern(std::move(changed));
 }
 
 Parameters ParameterSpace::overlay(const Parameters& base, const Parameters& over) {
@@ -244,7 +296,7 @@ Parameters ParameterSpace::unreported_as_own(const Parameters& server, const Par
   return all;
 }
 
-std::string ParameterSpace::set_query(const Parameters& from, const Parameters& to) const {
+std::string ParameterSpace::set_query(const Parameters& from, const Parameters& to, bool functions) const {
   std::string sql;
   // A role that stays is left for a moment where it might lack the right to what has to be set.
   const bool same = same_identity(from->own, to->own) && !(has_identity(from->own) && sets_what_may_be_refused(from->own, to->own));
@@ -255,37 +307,35 @@ std::string ParameterSpace::set_query(const Parameters& from, const Parameters& 
     // A parameter that this server never reported is one that it does not have.
     if (!to->values[i] || !from->values[i] || (to->values[i] == from->values[i] && !anew)) continue;
     if (is_list(names_[i])) {
-      append_setting(sql, {names_[i], *to->values[i]}, to->values[0].value_or("UTF8"));  // it was reported in client_encoding
+      append_reported_list(sql, {names_[i], *to->values[i]}, to->values[0].value_or("UTF8"), functions);
       continue;
     }
     sql += "SET " + names_[i] + "=";  // one of the configured ones
     append_literal(sql, *to->values[i]);
     sql += ';';
   }
-  append_own(sql, anew ? std::vector<Setting>() : from->own, to->own);
+  append_own(sql, anew ? std::vector<Setting>() : from->own, to->own, functions);
   if (same) return sql;
   for (const std::string_view name : {kUser, kRole}) {
-    if (const std::string* value = find_setting(to->own, name)) append_setting(sql, {std::string(name), *value});
+    if (const std::string* value = find_setting(to->own, name)) append_setting(sql, {std::string(name), *value}, functions);
   }
   return sql;
 }
 
-std::string ParameterSpace::restore_query(const ParameterSet& wishes, const ParameterSet& now) const {
+std::string ParameterSpace::restore_query(const ParameterSet& wishes, const ParameterSet& now, bool functions) const {
   std::string rows;
   const auto add = [&](std::string_view name, std::string_view value) {
-    rows += rows.empty() ? "(" : ",(";
-    append_text(rows, name);
-    rows += ',';
-    append_text(rows, value);
+    if (!functions) return append_setting(rows, {std::string(name), std::string(value)}, false);
+    rows += (rows.empty() ? "(" : ",(") + string_literal(name) + ',' + string_literal(value);
     rows += name == kRole ? ",'none')" : ",'')";  // what is left of one that is not listed
   };
   for (size_t i = 0; i < names_.size(); ++i) {
     if (wishes.values[i] && now.values[i] && wishes.values[i] != now.values[i]) add(lower(names_[i]), *wishes.values[i]);
   }
   for (const Setting& setting : wishes.own) add(setting.name, setting.value);
-  if (rows.empty()) return {};
+  if (rows.empty() || !functions) return rows;
   return "SELECT pg_catalog.set_config(n,v,false) FROM (VALUES " + rows +
-         ") w(n,v,unset) LEFT JOIN pg_catalog.pg_settings ON pg_catalog.lower(name COLLATE pg_catalog.\"C\") OPERATOR(pg_catalog.=) n "
+         ") w(n,v,unset) LEFT JOIN pg_catalog.pg_show_all_settings() ON pg_catalog.lower(name COLLATE pg_catalog.\"C\") OPERATOR(pg_catalog.=) n "
          "WHERE COALESCE(source OPERATOR(pg_catalog.<>) 'session',pg_catalog.current_setting(n,true) OPERATOR(pg_catalog.=) unset)";
 }
 

@@ -7,6 +7,7 @@
 // no client fails because what another one has set cannot be taken back. RESET goes back to what the startup packet said.
 #pragma once
 
+#include <array>
 #include <cstddef>
 #include <memory>
 #include <optional>
@@ -19,7 +20,7 @@ namespace pgdba::pool {
 
 struct Setting {
   std::string name;
-  std::string value;  // UTF-8
+  std::string value;  // in the server encoding
   bool operator==(const Setting&) const = default;
 };
 
@@ -27,11 +28,25 @@ struct Setting {
 // name, this stands among its own settings, with a value that no other session has: the next one begins with a RESET ALL.
 inline constexpr std::string_view kUnlisted = "";
 
+// The settings that PostgreSQL reads while it parses a statement and converts its constants, apart from search_path and the role.
+inline constexpr std::array<std::string_view, 11> kParserSettings{
+    "client_encoding", "standard_conforming_strings", "backslash_quote", "datestyle", "intervalstyle", "timezone",
+    "timezone_abbreviations", "lc_monetary", "array_nulls", "transform_null_equals", "xmloption"};
+bool is_read_by_parser(std::string_view name);
+
+struct ParserSettings {
+  std::array<std::optional<std::string>, kParserSettings.size()> values;  // nothing: the server's default
+  std::string key;                                                        // equal for equal values
+  void make_key();
+};
+
 struct ParameterSet {
   // One per tracked parameter, in the order of ParameterSpace::names(); empty optional: not known.
   std::vector<std::optional<std::string>> values;
   // What the session has SET beside them, by name; all others have the server's own values.
   std::vector<Setting> own;
+  // Cache of ParameterSpace::parser_settings().
+  mutable std::shared_ptr<const ParserSettings> parser = {};
 };
 using Parameters = std::shared_ptr<const ParameterSet>;
 
@@ -47,6 +62,7 @@ class ParameterSpace {
   Parameters with(const Parameters& base, size_t index, std::string_view value);
   // `own` in any order; of a name that is there twice the last one counts.
   Parameters with_own(const Parameters& base, std::vector<Setting> own);
+  Parameters without(const Parameters& base, std::string_view own_name);
   // `over` where it knows a value, else `base`. The session's own settings are those of `base`.
   Parameters overlay(const Parameters& base, const Parameters& over);
   // The same, but what `base` does not know stays unknown, and the session's own settings are those of both.
@@ -55,10 +71,11 @@ class ParameterSpace {
   Parameters in_doubt(const Parameters& base);
   // `wishes`, in which the additional parameters that `server` does not report are settings like any other.
   Parameters unreported_as_own(const Parameters& server, const Parameters& wishes);
-  // The statements that turn `from` into `to`, one Query's text; empty when there is nothing to do.
-  [[nodiscard]] std::string set_query(const Parameters& from, const Parameters& to) const;
+  // The statements that turn `from` into `to`, one Query's text; empty when there is nothing to do. `functions`: set_config() may be called.
+  [[nodiscard]] std::string set_query(const Parameters& from, const Parameters& to, bool functions = true) const;
   // The statement that sets those of `wishes` again that a RESET has taken back to the server's own values; empty when it cannot have.
-  [[nodiscard]] std::string restore_query(const ParameterSet& wishes, const ParameterSet& now) const;
+  [[nodiscard]] std::string restore_query(const ParameterSet& wishes, const ParameterSet& now, bool functions = true) const;
+  [[nodiscard]] const std::shared_ptr<const ParserSettings>& parser_settings(const ParameterSet& set) const;
   // Whether a server may refuse that although another one has taken it, or what runs under `from` may break it off: then its
   // answer is waited for.
   [[nodiscard]] static bool may_fail(const ParameterSet& from, const ParameterSet& to);
@@ -73,6 +90,12 @@ class ParameterSpace {
   std::unordered_map<std::string, Parameters> sets_;
   Parameters empty_;
 };
+
+// SQL text that means the same under any client encoding and any value of standard_conforming_strings.
+std::string string_literal(std::string_view value);
+std::string hex_expression(const std::string& text_expression);  // of its bytes in the server encoding
+std::string decode_hex(std::string_view digits);
+bool is_plain(std::string_view value);  // printable ASCII
 
 // role or session_authorization.
 bool is_identity(std::string_view name);

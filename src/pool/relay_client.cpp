@@ -24,6 +24,12 @@ bool forgets_statements(std::string_view message) {
   return iequals(message.substr(at, 7), "discard") || iequals(message.substr(at, 10), "deallocate");
 }
 
+constexpr size_t kFunctionCallHead = wire::kHeadSize + 4;
+bool calls_user_function(std::string_view message) {
+  constexpr uint32_t kFirstUserOid = 16384;
+  return message.size() >= kFunctionCallHead && wire::load_u32(message.data() + wire::kHeadSize) >= kFirstUserOid;
+}
+
 // Whether this Parse, Bind, Describe or Close speaks of a named statement. Cut, it may.
 bool names_statement(char type, std::string_view message) {
   std::string_view body = message.substr(wire::kHeadSize);
@@ -79,7 +85,7 @@ Ending Core::ending_of_execute(const Server& server, std::string_view message) {
 // Which names hold, and which statements the server has, is not known: DISCARD has not been answered, or a Parse before the
 // last Sync, which may be skipped although what follows is not.
 bool Core::names_in_doubt(const Server& server) const {
-  return server.naming.looks || server.requests.unsure() || (server.naming.forgets && !server.requests.empty());
+  return server.requests.unsure() || ((server.naming.looks || server.naming.forgets) && !server.requests.empty());
 }
 
 // True: what is under way has to be answered first.
@@ -138,14 +144,14 @@ void Core::part_with(Client& client, const Walk& walk, const Farewell& farewell)
 [[gnu::always_inline]] inline Core::Step Core::take_query(Client& client, Walk& walk) {
   Server& server = *client.server;
   const bool tracked = client.tracking != Tracking::off, whole = walk.whole();
-  if (!whole && ((client.rewrite && walk.have() < kSeenOfQuery) || (tracked && walk.size <= kCollect))) return Step::incomplete;
+  if (!whole && ((client.rewrite && walk.have() < kSeenOfQuery) || (tracked && walk.size <= kCollectText))) return Step::incomplete;
   if (settings_.disable_pqexec) {
     part_with(client, walk, {.text = "PQexec disallowed"});
     return Step::lost;
   }
   const std::string_view message = walk.seen(), text = text_of(message);
   Step step = Step::passed;
-  if (!client.texts.unnamed.empty()) std::string().swap(client.texts.unnamed);  // a Query ends it
+  if (client.texts.unnamed && !server.requests.skipping()) client.texts.unnamed.reset();  // a Query ends it
   if (client.rewrite && forgets_statements(message)) {
     pass_before(walk);
     if (names_in_doubt(server) && waits_for_names(client)) return Step::incomplete;
@@ -155,9 +161,26 @@ void Core::part_with(Client& client, const Walk& walk, const Farewell& farewell)
       step = Step::taken;
     }
   }
-  if (tracked && leaves_traces(client, text, !whole)) [[unlikely]] {
+  if (tracked && (!whole || may_leave_traces(text))) [[unlikely]] {
     pass_before(walk);
-    if (!suspect_query(client, traces_of(text, !whole))) return Step::incomplete;
+    Traces traces = traces_of(text, !whole);
+    if (whole && refuses(client, traces)) {
+      append_query_of("statement refused by the pooler");  // PostgreSQL's syntax error also aborts the transaction
+      server.requests.push(Request::query, Show::refused);
+      return Step::taken;
+    }
+    if (client.rewrite && step == Step::passed && whole && !traces.statements.empty()) {
+      if (const Step names = query_names_statements(client, traces); names != Step::passed) return names;
+    }
+    const bool signals = whole && (traces.kinds & trace::signals) != 0;
+    const auto translated = signals ? signals_.translate(client, text, {}) : std::nullopt;
+    if ((signals && !translated) || !suspect_query(client, std::move(traces))) return Step::incomplete;
+    if (translated && translated->text != text) {
+      std::string query;
+      wire::append_query(query, translated->text);
+      send_own(server, query);
+      step = Step::taken;
+    }
   }
   note_use(server, text);
   server.requests.push(Request::query);
@@ -176,6 +199,8 @@ void Core::part_with(Client& client, const Walk& walk, const Farewell& farewell)
       server.naming.fresh_unnamed = false;
       return Step::passed;
     case wire::frontend::function_call:
+      if (walk.have() < kFunctionCallHead && !walk.whole()) return Step::incomplete;
+      if (client.tracking != Tracking::off && calls_user_function(walk.seen())) server.left.traces.kinds |= trace::anything;
       requests.push(Request::function_call);
       if (!server.endings.may_commit) note_ending(server, Ending::none);
       return Step::passed;
@@ -189,7 +214,7 @@ void Core::part_with(Client& client, const Walk& walk, const Farewell& farewell)
     case wire::frontend::parse:
     case wire::frontend::describe:
     case wire::frontend::close:
-      if (client.rewrite) return rewrite_named(client, walk);
+      if (client.rewrite || client.tracking != Tracking::off) return rewrite_named(client, walk);
       pass_named(client, walk);
       return Step::passed;
     case wire::frontend::terminate: part_with(client, walk, {}); return Step::lost;
@@ -203,7 +228,6 @@ size_t Core::forward_requests(Client& client, std::string_view in) {
   if (client.pass != 0) {
     const size_t more = std::min<size_t>(client.pass, in.size());
     client.pass -= static_cast<uint32_t>(more);
-    if (!client.texts.seam.empty()) note_part(client, in.substr(0, more));
     walk.at += more;
   }
   if (client.server->requests.empty() && !begin_requests(client, walk, walk.at == in.data())) return 0;
@@ -256,10 +280,6 @@ void Core::pass_named(Client& client, Walk& walk) {
   switch (*walk.at) {
     case wire::frontend::bind:
       note_bind(server, message);
-      if (client.texts.unnamed_traces) [[unlikely]] {
-        const auto parsed = wire::parse_bind(message.substr(wire::kHeadSize));
-        suspect_bound(client, *client.texts.unnamed_traces, parsed ? parsed->rest : "");
-      }
       server.requests.push(Request::bind);
       return;
     case wire::frontend::parse:
@@ -279,13 +299,13 @@ Core::Step Core::rewrite_named(Client& client, Walk& walk) {
   pass_before(walk);
   server.naming.stalled = false;
   Step step = Step::incomplete;
-  if (names_in_doubt(server) && names_statement(type, message) && waits_for_names(client)) {
+  if (names_in_doubt(server) && (server.naming.looks || names_statement(type, message)) && waits_for_names(client)) {
     // It is read again when they are known.
   } else if (type == wire::frontend::bind) {
     step = rewrite_bind(client, message, walk.size);
   } else if (type == wire::frontend::parse) {
     const bool unnamed = message.size() > wire::kHeadSize && message[wire::kHeadSize] == 0;
-    if (walk.whole() || (unnamed && walk.size > kCollect && walk.have() >= kSeenOfQuery)) {
+    if (walk.whole() || ((unnamed || !client.rewrite) && walk.size > kCollectText && walk.have() >= kSeenOfQuery)) {
       step = rewrite_parse(client, message, walk.size, walk.have() > walk.size ? walk.at[walk.size] : '\0');
     }
   } else if (walk.whole()) {

@@ -1,6 +1,5 @@
 // From a server to its client: whose answer is which, and when the server is free again.
 #include <algorithm>
-#include <functional>
 #include <utility>
 
 #include "pool/core.h"
@@ -22,18 +21,19 @@ bool unasked(char type) {
          type == wire::backend::notification_response;
 }
 
-// What PostgreSQL compares before it says that a result has changed: not which table a column comes from.
-std::string result_type(std::string_view message) {
-  std::string text(1, message[0]);
-  const auto columns = wire::parse_row_description(message.substr(wire::kHeadSize));
-  if (!columns) return text;
-  for (const wire::Column& column : *columns) {
-    text += std::string(column.name) + '\0' + std::to_string(column.type) + ' ' + std::to_string(column.modifier) + ' ';
-  }
-  return text;
+bool is_own_notification(const Server& server, std::string_view message) {
+  return message.size() >= wire::kHeadSize + 4 && wire::load_u32(message.data() + wire::kHeadSize) == server.key.pid;
 }
 
 }  // namespace
+
+// A listener recognizes its own notifications by the process ID of its login.
+void Core::send_notification(Server& server, std::string_view message) {
+  std::string copy(message);
+  if (is_own_notification(server, message))
+    wire::store_u32(copy.data() + wire::kHeadSize, static_cast<uint32_t>(server.client->cancel_key >> 32));
+  send(*server.client, copy);
+}
 
 void Core::server_input(Server& server, std::string_view bytes) {
   if (server.dead) return;
@@ -102,7 +102,7 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
   }
   if (requests.empty()) {
     server.endings.may_commit = false;
-    server.naming.forgets = false;
+    server.naming.forgets = server.naming.hidden_rows = server.naming.looks = false;
     server.naming.deallocated.clear();
     server.cancel_again = false;
   }
@@ -122,16 +122,17 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
   server.copying = false;
   const std::string_view body = walk.body();
   const Requests::Failed failed = server.requests.error();
-  const bool expected = failed.duplicate.has_value() || failed.outdated;
-  undo(server, failed.undone);
-  if (walk.whole()) on_error(server, body, expected);
+  undo(server, failed);
+  if (walk.whole()) on_error(server, body, failed.duplicate || failed.outdated || failed.refused);
   server.naming.looks = false;
+  server.naming.parsed = nullptr;
   if (std::exchange(server.ours.discards, false)) server.left.stranger = true;
   if ((server.left.traces.kinds & trace::setting) != 0) server.left.traces.kinds |= trace::listed;
-  if (!expected || !walk.whole()) return Response::shown;
+  const std::string replacement = walk.whole() ? client_error(server, failed, body) : std::string();
+  if (replacement.empty()) return Response::shown;
   pass_before(walk);
-  if (failed.outdated) has_changed(server, body);
-  else already_exists(*server.client, *failed.duplicate, body);
+  batch_.pass(replacement);
+  send_batch(*server.client);  // `replacement` lives no longer
   return Response::hidden;
 }
 
@@ -142,12 +143,19 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
     case wire::backend::parse_complete:
       if (requests.next_parse() != nullptr) note_parsed(server);
       break;
-    case wire::backend::parameter_description: return requests.hides_next() ? Response::hidden : Response::shown;
+    case wire::backend::parameter_description:
+    case wire::backend::data_row:
+    case wire::backend::notice_response:
+      if (!requests.hides_next()) return Response::shown;
+      if (!walk.whole()) return Response::incomplete;
+      if (type == wire::backend::parameter_description) server.naming.parsed_types = walk.body();
+      if (type == wire::backend::data_row) on_parser_settings(server, walk.body());
+      return Response::hidden;
     case wire::backend::no_data:
     case wire::backend::row_description:
       if (!requests.hides_next()) break;
       if (!walk.whole()) return Response::incomplete;
-      on_columns(server, result_type(walk.seen()));  // we have asked
+      on_described(server, walk.seen());  // we have asked
       break;
     case wire::backend::bind_complete:
     case wire::backend::close_complete:
@@ -166,10 +174,17 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
       if (!walk.whole()) return Response::incomplete;
       on_parameter(server, walk.body());
       return Response::shown;
+    case wire::backend::notification_response:
+      if (!walk.whole()) return walk.size < kMaxSeen ? Response::incomplete : Response::shown;
+      if (!is_own_notification(server, walk.seen())) return Response::shown;
+      pass_before(walk);
+      send_batch(*server.client);
+      send_notification(server, walk.seen());
+      return Response::hidden;
     case wire::backend::copy_in_response:
     case wire::backend::copy_both_response: requests.copy_in(); [[fallthrough]];
     case wire::backend::copy_out_response: server.copying = true; return Response::shown;
-    default: return Response::shown;  // rows, COPY's data and end, notices and notifications
+    default: return Response::shown;  // COPY's data and end
   }
   return requests.answer(type) ? Response::shown : Response::hidden;
 }
@@ -192,7 +207,7 @@ size_t Core::forward_responses(Server& server, std::string_view in) {
       return in.size();
     }
     walk.size = size_t{length} + 1;
-    if (*walk.at == wire::backend::data_row && walk.whole()) {  // most of all messages: it only passes through
+    if (*walk.at == wire::backend::data_row && walk.whole() && !server.naming.hidden_rows) {  // most of all messages: it only passes through
       walk.at += walk.size;
       continue;
     }
@@ -226,7 +241,7 @@ size_t Core::forward_responses(Server& server, std::string_view in) {
 // The client has its last answer. Gives how much of what came behind it has been dealt with.
 size_t Core::end_transaction(Server& server, std::string_view rest) {
   Client& client = *server.client;
-  if (client.tracking != Tracking::off && (client.pins | unknown_of(server)) != 0) [[unlikely]] {
+  if ((client.pins | unknown_of(server)) != 0) [[unlikely]] {
     if (client.pass != 0 || !server.requests.certain()) {  // nothing can be asked there any more
       close_client(client, {.sqlstate = "08006", .text = "what this session has set is not known any more"});
       return rest.size();
@@ -277,7 +292,7 @@ size_t Core::idle_responses(Server& server, std::string_view in) {
     }
     if (in.size() - done < size) return done;
     if (type == wire::backend::parameter_status) on_parameter(server, in.substr(done + wire::kHeadSize, size - wire::kHeadSize));
-    if (type == wire::backend::notification_response && server.client != nullptr) send(*server.client, in.substr(done, size));
+    if (type == wire::backend::notification_response && server.client != nullptr) send_notification(server, in.substr(done, size));
     done += size;
   }
   return done;
@@ -306,82 +321,6 @@ void Core::on_error(Server& server, std::string_view body, bool expected) {
   }
 }
 
-void Core::undo(Server& server, const std::vector<Undo>& undone) {
-  ClientStatements* names = server.client->statements.get();
-  for (const Undo& entry : undone) {
-    if (!entry.statement) continue;
-    const bool parse = entry.request == Request::parse;
-    if (parse && (entry.show == Show::forward || entry.show == Show::hide)) server.statements.remove(entry.statement->id);
-    if (!parse && entry.show == Show::hide) server.statements.restore(entry.statement->id);
-    if (names == nullptr || entry.client_name.empty() || entry.show == Show::duplicate) continue;
-    if (parse) names->remove(entry.client_name);
-    else names->set(entry.client_name, entry.statement);
-  }
-}
-
-// PostgreSQL's "already exists", with the name that the client knows instead of ours.
-void Core::already_exists(Client& client, std::string_view name, std::string_view body) {
-  auto fields = wire::parse_error_response(body);
-  std::string text = "prepared statement \"" + std::string(name) + "\" already exists";
-  std::string message;
-  wire::ErrorFields answer;
-  if (fields) answer = *fields;  // or, in a failed transaction, what PostgreSQL says about that
-  if (answer.sqlstate == "42P05") answer.message = text;
-  wire::append_error(message, answer);
-  batch_.pass(message);
-  send_batch(client);  // `message` lives no longer
-}
-
-// Its columns come next.
-void Core::note_parsed(Server& server) {
-  const Undo& parse = *server.requests.next_parse();
-  server.naming.parsed = parse.statement;
-  server.naming.parsed_name = parse.client_name;
-}
-
-// What a statement gives now that it has been prepared anew.
-void Core::on_columns(Server& server, std::string_view columns) {
-  const StatementRef statement = std::exchange(server.naming.parsed, nullptr);
-  server.naming.looks = false;
-  if (statement == nullptr) return;
-  const size_t shape = std::hash<std::string_view>{}(columns) | 1;
-  if (statement->shape == 0) statement->shape = shape;
-  server.statements.learn(statement->id, shape);
-  if (statement->shape == shape) return;
-  // A table has changed. Under this name other clients expect the old columns, so the server is of no use to them.
-  const StatementRef renewed = statements_.renew(statement, columns, shape);
-  statement->outdated = true;
-  server.statements.remove(statement->id);
-  server.close_when_free = true;
-  server.close_reason = "a prepared statement has other columns now";
-  ClientStatements* names = server.client->statements.get();
-  const StatementRef* known = names != nullptr && !server.naming.parsed_name.empty() ? names->find(server.naming.parsed_name) : nullptr;
-  if (known != nullptr && *known == statement) names->set(server.naming.parsed_name, renewed);  // it has just parsed it
-}
-
-// What PostgreSQL says to who goes on using such a statement on a connection of its own; in a failed transaction what it says of that.
-void Core::has_changed(Server& server, std::string_view body) {
-  wire::ErrorFields answer;
-  if (auto fields = wire::parse_error_response(body)) answer = *fields;
-  if (answer.sqlstate == "26000" && server.endings.failed) {
-    answer.sqlstate = "25P02";
-    answer.message = "current transaction is aborted, commands ignored until end of transaction block";
-  } else if (answer.sqlstate == "26000") {
-    answer.sqlstate = "0A000";
-    answer.message = "cached plan must not change result type";
-  }
-  std::string message;
-  wire::append_error(message, answer);
-  // Drivers that prepare such a statement again by themselves know it by the place in PostgreSQL's source.
-  static constexpr std::string_view routine("RRevalidateCachedQuery\0", 23);
-  if (answer.sqlstate == "0A000") {
-    message.insert(message.size() - 1, routine);
-    wire::store_u32(message.data() + 1, static_cast<uint32_t>(message.size() - 1));
-  }
-  batch_.pass(message);
-  send_batch(*server.client);  // `message` lives no longer
-}
-
 void Core::on_complete_tag(Server& server, std::string_view body) {
   server.endings.failed = false;  // in a failed block only its end succeeds, or a ROLLBACK TO
   if (!body.starts_with('D') && !body.starts_with('R')) return;
@@ -401,7 +340,7 @@ void Core::on_complete_tag(Server& server, std::string_view body) {
   if (names != nullptr) names->clear();
   // What is under way behind it holds.
   for (const Undo& entry : server.requests.pending()) {
-    if (!entry.statement || entry.show == Show::duplicate) continue;
+    if (!entry.statement || entry.unnamed || entry.handover || entry.show == Show::duplicate) continue;
     const bool parse = entry.request == Request::parse;
     if (parse && entry.show != Show::fake) server.statements.add(entry.statement->id);
     if (!parse && entry.show == Show::hide) server.statements.remove(entry.statement->id);
@@ -419,12 +358,34 @@ void Core::on_parameter(Server& server, std::string_view body) {
       if (name == parsed->name) value = parsed->value;
     }
   }
+  for (auto& [name, value] : server.reported) {
+    if (name == parsed->name) value = parsed->value;
+  }
   auto index = parameters_.index_of(parsed->name);
   if (!index) return on_untracked(server, parsed->name, parsed->value);
   server.parameters = parameters_.with(server.parameters, *index, parsed->value);
   if (server.client != nullptr && server.chore == Chore::none && (server.ours.hidden == 0 || server.ours.restoring)) {
     server.client->parameters = parameters_.with(server.client->parameters, *index, parsed->value);
   }
+}
+
+// False: the error has closed the server.
+bool Core::chore_survives(Server& server, std::string_view message) {
+  const std::string_view body = message.substr(wire::kHeadSize);
+  const wire::ErrorFields fields = wire::parse_error_response(body).value_or(wire::ErrorFields{});
+  if (server.chore == Chore::session) {
+    server.left.query->failed = true;  // it is asked again after the next transaction
+    server.left.query->denied = fields.sqlstate.starts_with("42");
+    if (fields.severity != "FATAL" || server.client == nullptr) return true;
+    send(*server.client, message);
+    server.parting.said_goodbye = true;
+  } else if (server.chore == Chore::login) {
+    server.login_query->read_error(body);
+  } else if (server.chore != Chore::position) {
+    chore_failed(server, body);
+    return false;
+  }
+  return true;
 }
 
 // Answers to our own housekeeping. They are for nobody; an error means that this server is not fit.
@@ -446,7 +407,7 @@ size_t Core::chore_responses(Server& server, std::string_view in) {
     }
     if (in.size() - done < size) {
       if (size <= kMaxSeen) return done;
-      if (server.chore == Chore::session) server.left.answer->failed = true;  // a value that is not seen is still there
+      if (server.chore == Chore::session) server.left.query->failed = true;  // a value that is not seen is still there
       server.pass = static_cast<uint32_t>(size - (in.size() - done));
       return in.size();
     }
@@ -455,20 +416,16 @@ size_t Core::chore_responses(Server& server, std::string_view in) {
     if (type == wire::backend::parameter_status) on_parameter(server, body);
     if (type == wire::backend::command_complete) on_complete_tag(server, body);
     // It may have come to listen just now.
-    if (type == wire::backend::notification_response && server.client != nullptr) send(*server.client, in.substr(done - size, size));
-    if (server.chore == Chore::session && type == wire::backend::data_row) on_session_row(server, body);
-    if (type == wire::backend::data_row && server.chore == Chore::verify) {
+    if (type == wire::backend::notification_response && server.client != nullptr) send_notification(server, in.substr(done - size, size));
+    if (server.chore == Chore::session && type == wire::backend::data_row) server.left.query->read_row(body);
+    if (server.chore == Chore::login && type == wire::backend::data_row) server.login_query->read_row(body);
+    if (type == wire::backend::data_row && (server.chore == Chore::verify || server.chore == Chore::position)) {
       server.arrival.row.clear();
       if (auto values = wire::parse_data_row(body)) {
         for (const auto& value : *values) server.arrival.row.emplace_back(value ? std::optional<std::string>(*value) : std::nullopt);
       }
     }
-    if (type == wire::backend::error_response && server.chore == Chore::session) {
-      server.left.answer->failed = true;  // it is asked again after the next transaction
-    } else if (type == wire::backend::error_response) {
-      chore_failed(server, body);
-      return in.size();
-    }
+    if (type == wire::backend::error_response && !chore_survives(server, in.substr(done - size, size))) return in.size();
     if (type == wire::backend::ready_for_query) {
       server.status = size == 6 ? body[0] : 'E';
       if (server.status != 'I') {

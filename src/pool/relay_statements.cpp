@@ -3,6 +3,7 @@
 
 #include "pool/core.h"
 #include "pool/relay_text.h"
+#include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"
 
@@ -24,6 +25,12 @@ void append_named(Batch& batch, char type, std::string_view kind, const std::arr
   wire::store_u32(at + 1, static_cast<uint32_t>(wire::kMinLength + kind.size() + name.size() + rest));
   at = std::copy(kind.begin(), kind.end(), at + wire::kHeadSize);
   std::copy(name.begin(), name.end(), at);
+}
+
+void append_parse_body(std::string& out, std::string_view name, std::string_view body) {
+  std::array<char, wire::kHeadSize> head{wire::frontend::parse};
+  wire::store_u32(head.data() + 1, static_cast<uint32_t>(wire::kMinLength + name.size() + 1 + body.size()));
+  out.append(head.data(), head.size()).append(name).append(1, '\0').append(body);
 }
 
 }  // namespace
@@ -60,20 +67,6 @@ void Core::close_statement(Server& server, const StatementId& id) {
   server.requests.push({Request::close, Show::hide, {}, std::move(gone)});
 }
 
-// The server has this statement when what follows reaches it: if need be it is prepared in front of it, and the answer
-// hidden; the oldest ones make room.
-void Core::make_sure_of(Server& server, const StatementRef& statement) {
-  if (server.statements.use(statement->id, statement->shape)) return;
-  // It comes from a worker that had not heard of a migration.
-  if (server.statements.old(statement->id, statement->shape)) {
-    close_statement(server, statement->id);
-    server.statements.remove(statement->id);
-  }
-  ++server.pool->stats.server_parses;
-  prepare(server, statement);
-  describe_hidden(server, statement);
-}
-
 // Where a client's statements look for their tables.
 std::string Core::scope_of(const Client& client) const {
   const uint32_t seen = client.server->left.traces.kinds | client.pins;
@@ -90,46 +83,163 @@ std::string Core::scope_of(const Client& client) const {
   return scope;
 }
 
-// Before a client binds or describes what it has prepared earlier. `incomplete`: first it has to be known whether the
-// result still has the columns that the client expects. `taken`: it has not, and the request has to fail.
-Core::Step Core::ready_to_use(Server& server, const StatementRef& statement) {
-  if (server.statements.use(statement->id, statement->shape)) return Step::passed;
-  if (statement->outdated) return Step::taken;
-  make_sure_of(server, statement);
-  if (!refreshes(server) || statement->shape == 0) return Step::passed;
+// True if the client's Parse of this name has not been answered, or its description has not arrived.
+bool Core::parse_in_flight(const Server& server, std::string_view name) {
+  if (server.naming.parsed && server.naming.parsed_name == name) return true;
+  return std::ranges::any_of(server.requests.pending(), [&](const Undo& entry) {
+    return entry.request == Request::parse && entry.show == Show::forward && entry.client_name == name;
+  });
+}
+
+Core::Step Core::wait_for_description(Server& server) {
   append_flush();
   server.naming.looks = server.naming.stalled = true;
   want_input(*server.client, false);
   return Step::incomplete;
 }
 
-void Core::prepare(Server& server, const StatementRef& statement) {
+bool Core::has_other_settings(const Server& server, const Statement& statement) const {
+  if (!statement.parser) return false;
+  const auto& current = parameters_.parser_settings(*server.client->parameters);
+  return (server.left.traces.kinds & trace::parser) != 0 ||
+         (current != statement.parser && current->key != statement.parser->key);
+}
+
+// Before a client binds or describes what it has prepared earlier. `incomplete`: first it has to be known whether the
+// result still has the columns that the client expects. `taken`: it has not, and the request has to fail.
+Core::Step Core::ready_to_use(Server& server, const StatementRef& statement, std::string_view name) {
+  ServerStatements::Known* known = server.statements.use(statement->id);
+  if (known != nullptr && (known->owner == 0 || known->owner == server.client->id) &&
+      (known->shape == statement->shape || (known->shape == 0 && parse_in_flight(server, name)))) {
+    if (statement->parser && has_other_settings(server, *statement)) known->owner = server.client->id;
+    return Step::passed;
+  }
+  if (std::exchange(server.naming.changed, nullptr) == statement) return Step::taken;
+  const bool undescribed = known != nullptr ? known->shape == 0 : parse_in_flight(server, name);
+  if (refreshes(server) && undescribed && !server.requests.empty()) return wait_for_description(server);
+  if (known != nullptr) {
+    close_statement(server, statement->id);
+    server.statements.remove(statement->id);
+  }
+  ++server.pool->stats.server_parses;
+  make_room(server, statement->id);
+  prepare_again(server, statement, statement->name());
+  if (has_other_settings(server, *statement)) server.statements.find(statement->id)->owner = server.client->id;
+  describe_hidden(server, statement->name());
+  return refreshes(server) && statement->shape != 0 ? wait_for_description(server) : Step::passed;
+}
+
+// Enters the statement in the server's list, and closes the oldest ones.
+void Core::make_room(Server& server, const StatementId& id) {
   constexpr int kMostAtOnce = 12;  // what fits into a step; the limit may have become much smaller
-  server.statements.add(statement->id);
+  server.statements.add(id);
   for (int i = 0; i < kMostAtOnce; ++i) {
     const auto oldest = server.statements.overflow(settings_.max_prepared_statements);
     if (!oldest) break;
     close_statement(server, *oldest);
   }
-  append_named(batch_, wire::frontend::parse, "", statement->server_name, statement->body().size());
-  batch_.pass(statement->body());
-  server.requests.push({Request::parse, Show::hide, {}, statement});
 }
 
-// Its columns tell whether a table has changed since the text was prepared first.
-void Core::describe_hidden(Server& server, const StatementRef& statement) {
+// Sends messages that do not outlive the call, behind those of the batch.
+void Core::send_own(Server& server, std::string_view messages) {
+  batch_.pass(messages);
+  flush_to_server(server);
+}
+
+// Opens a portal of ours among the client's requests. A Query would end its pipeline and its unnamed statement.
+void Core::open_internal(Server& server, std::string& messages, std::string_view sql) {
+  close_internal(server, messages);  // an error may have skipped the last Close
+  wire::append_parse(messages, kInternalName, sql, {});
+  server.requests.push({Request::parse, Show::hide, {}, {}});
+  wire::append_bind(messages, kInternalName, kInternalName, {});
+  server.requests.push_hidden(Request::bind);
+  server.naming.hidden_rows = true;
+}
+
+void Core::execute_internal(Server& server, std::string& messages, size_t rows) {
+  wire::append_execute(messages, kInternalName, static_cast<int32_t>(rows));
+  server.requests.push_hidden(Request::execute);
+}
+
+void Core::close_internal(Server& server, std::string& messages) {
+  for (const char kind : {'P', 'S'}) {
+    wire::append_close(messages, kind, kInternalName);
+    server.requests.push({Request::close, Show::hide, {}, {}});
+  }
+}
+
+// With the parameter types and under the settings of the client's own Parse. One portal switches the settings: its
+// first rows set the earlier values, and the others set the values that were current when it started.
+void Core::prepare_again(Server& server, const StatementRef& statement, std::string_view name) {
+  const bool unknown = (server.left.traces.kinds & trace::function) != 0 && server.pool->access.setting_functions;
+  const bool switches = statement->parser && (unknown || has_other_settings(server, *statement));
+  std::string messages;
+  if (switches) {
+    std::string names, earlier, current;
+    for (size_t i = 0; i < kParserSettings.size(); ++i) {
+      const std::optional<std::string>& value = statement->parser->values[i];
+      names += string_literal(kParserSettings[i]) + ',';
+      earlier += (value ? string_literal(*value) : "NULL") + ',';
+      current += "pg_catalog.current_setting(" + string_literal(kParserSettings[i]) + "),";
+    }
+    names += names;
+    names.back() = current.back() = ']';
+    open_internal(server, messages,
+                  "SELECT pg_catalog.set_config(n,v,true) FROM ROWS FROM (pg_catalog.unnest(ARRAY[" + names +
+                      "),pg_catalog.unnest(ARRAY[" + earlier + current + ")) s(n,v)");
+    execute_internal(server, messages, kParserSettings.size());
+  }
+  append_parse_body(messages, name, statement->body_to_prepare());
+  Undo undo{Request::parse, Show::hide, {}, statement, name.empty()};
+  undo.handover = !name.empty() && name != statement->name();
+  if (undo.handover) undo.client_name = name;
+  server.requests.push(std::move(undo));
+  if (switches) {
+    execute_internal(server, messages, 0);
+    close_internal(server, messages);
+  }
+  send_own(server, messages);
+}
+
+// Its parameter types and columns tell whether a table has changed since the text was prepared first.
+void Core::describe_hidden(Server& server, std::string_view name) {
   if (!refreshes(server)) return;
-  append_named(batch_, wire::frontend::describe, "S", statement->server_name, 0);
+  char* at = batch_.own(wire::kHeadSize + 1 + name.size() + 1);
+  at[0] = wire::frontend::describe;
+  wire::store_u32(at + 1, static_cast<uint32_t>(wire::kMinLength + 1 + name.size() + 1));
+  at[wire::kHeadSize] = 'S';
+  *std::copy(name.begin(), name.end(), at + wire::kHeadSize + 1) = '\0';
   server.requests.push_hidden(Request::describe);
 }
 
-// A client's Parse of what the server may have already. There it is prepared anew, so that it sees the tables as they
+// The running transaction may have changed a setting that the statement's meaning depends on.
+bool Core::settings_unknown(const Server& server, const Statement& statement) {
+  return statement.parser && (server.left.traces.kinds & (trace::parser | trace::function)) != 0;
+}
+
+// Behind a client's Parse.
+void Core::describe_parsed(Server& server, const Statement& statement, std::string_view name) {
+  if (refreshes(server) && settings_unknown(server, statement) && server.pool->access.setting_functions) {
+    std::string sql, messages;
+    for (const std::string_view setting : kParserSettings)
+      sql += (sql.empty() ? "SELECT pg_catalog.current_setting(" : ",pg_catalog.current_setting(") +
+             string_literal(setting) + ')';
+    open_internal(server, messages, sql);
+    execute_internal(server, messages, 0);
+    close_internal(server, messages);
+    send_own(server, messages);
+  }
+  describe_hidden(server, name);
+}
+
+// A client's Parse of what the server may have already. There it is prepared again, so that it sees the tables as they
 // are.
 void Core::prepare_for(Client& client, std::string name, const StatementRef& statement) {
   Server& server = *client.server;
   client.statements->set(name, statement);
-  if (server.statements.use(statement->id)) {
-    if (!refreshes(server)) {
+  const bool unknown = settings_unknown(server, *statement);
+  if (const ServerStatements::Known* known = server.statements.use(statement->id)) {
+    if (!refreshes(server) && known->owner == 0 && !unknown) {
       server.requests.push({Request::parse, Show::fake, std::move(name), statement});
       return;
     }
@@ -138,9 +248,25 @@ void Core::prepare_for(Client& client, std::string name, const StatementRef& sta
   } else {
     ++server.pool->stats.server_parses;
   }
-  prepare(server, statement);
-  server.requests.show_last(std::move(name));  // the answer is the client's
-  describe_hidden(server, statement);
+  make_room(server, statement->id);
+  if (unknown) server.statements.find(statement->id)->owner = client.id;
+  append_named(batch_, wire::frontend::parse, "", statement->server_name, statement->body().size());
+  batch_.pass(statement->body());
+  server.requests.push({Request::parse, Show::forward, std::move(name), statement});
+  describe_parsed(server, *statement, statement->name());
+}
+
+// "already exists" has to come from PostgreSQL, since it also ends a transaction. As on a direct connection, an error
+// in the new text comes first.
+void Core::prepare_duplicate(Server& server, std::string name, const StatementRef& statement) {
+  std::string messages;
+  wire::append_close(messages, 'S', kInternalName);
+  server.requests.push({Request::close, Show::hide, {}, {}});
+  wire::append_parse(messages, kInternalName, "", {});
+  server.requests.push({Request::parse, Show::hide, {}, {}});
+  append_parse_body(messages, kInternalName, statement->body());
+  server.requests.push({Request::parse, Show::duplicate, std::move(name), statement});
+  send_own(server, messages);
 }
 
 // "DEALLOCATE name" names a statement that is called otherwise on the server, and may not be there at all: it is
@@ -160,109 +286,190 @@ std::string_view Core::deallocate(Client& client, std::string_view sql) {
   return text;
 }
 
-// A client's unnamed statement may have been left on another server, and what is here may be somebody else's.
-void Core::restore_unnamed(Client& client) {
+// SQL names statements that the client has prepared through the protocol. They are prepared under those names, and from
+// then on PostgreSQL manages them as it does those of PREPARE, which pin the client. True: a Parse has been sent.
+bool Core::hand_over_statements(Client& client, const Traces& traces) {
   Server& server = *client.server;
-  if (server.naming.own_unnamed || client.tracking == Tracking::off || server.requests.skipping()) return;
-  server.naming.own_unnamed = true;
-  note_use(server, std::string_view(client.texts.unnamed).substr(0, client.texts.unnamed.find('\0')));
-  const bool known = !client.texts.unnamed.empty();
-  const size_t size = known ? 1 : 2;
-  char* at = batch_.own(wire::kHeadSize + size);
-  at[0] = known ? wire::frontend::parse : wire::frontend::close;
-  wire::store_u32(at + 1, static_cast<uint32_t>(wire::kMinLength + size + client.texts.unnamed.size()));
-  at[wire::kHeadSize] = 'S';
-  at[wire::kHeadSize + size - 1] = '\0';
-  // The next message may replace the text, so the batch must not go on pointing at it.
-  if (client.texts.unnamed.size() <= Batch::kMaxOwn / 2) {
-    batch_.own(client.texts.unnamed);
-  } else {
-    batch_.pass(client.texts.unnamed);
-    flush_to_server(server);
+  if (server.endings.failed || server.requests.skipping()) return false;
+  bool sent = false;
+  for (const std::string& name : traces.statements) {
+    const StatementRef* found = client.statements ? client.statements->find(name) : nullptr;
+    std::vector<std::string>& names = client.texts.server_names;
+    if ((found != nullptr || (traces.kinds & trace::prepared) != 0) && std::ranges::count(names, name) == 0)
+      names.push_back(name);
+    if (found == nullptr) continue;
+    const StatementRef statement = *found;
+    client.statements->remove(name);
+    prepare_again(server, statement, name);
+    if (!client.texts.prepared_traces) client.texts.prepared_traces = std::make_unique<Traces>();
+    client.texts.prepared_traces->add(statement->traces);
+    server.left.traces.kinds |= trace::prepared;
+    sent = true;
   }
-  server.requests.push({known ? Request::parse : Request::close, Show::hide, {}, {}});
+  return sent;
 }
 
-// Kept only by who does not bind it at once, or may lose it to our question: for all others it is done with.
-void Core::keep_unnamed(Client& client, std::string_view message, size_t whole, char next) {
-  if (client.server->requests.skipping()) return;
-  const bool lasts = client.pins != 0 || client.texts.unnamed_traces;
-  client.server->naming.own_unnamed = true;
-  client.server->naming.fresh_unnamed = !lasts;
-  const bool kept = (lasts || next != wire::frontend::bind) && whole <= kCollect && client.tracking != Tracking::off;
-  if (kept)
-    client.texts.unnamed = message.substr(wire::kHeadSize + 1);
-  else if (!client.texts.unnamed.empty())
-    std::string().swap(client.texts.unnamed);
+// After an error in one of those Parses the server would skip the Query, so the Query waits for them. `taken`: a Sync
+// has replaced it, and the client receives that error as its result.
+Core::Step Core::query_names_statements(Client& client, const Traces& traces) {
+  Server& server = *client.server;
+  if (names_in_doubt(server) && waits_for_names(client)) return Step::incomplete;
+  server.naming.query_waits = false;
+  if (std::exchange(server.naming.query_failed, false)) {
+    batch_.own(std::string_view("S\0\0\0\4", 5));
+    server.requests.push(Request::sync);
+    return Step::taken;
+  }
+  if (!hand_over_statements(client, traces)) {
+    server.naming.forgets = server.naming.forgets || (traces.kinds & trace::releases) != 0;
+    return Step::passed;
+  }
+  server.naming.query_waits = true;
+  return wait_for_description(server);
 }
 
-// An unnamed one, which may be cut, or a broken one: PostgreSQL says what is wrong with it.
+// A client's unnamed statement may have been left on another server, and what is here may be somebody else's.
+Core::Step Core::restore_unnamed(Client& client) {
+  Server& server = *client.server;
+  const StatementRef& statement = client.texts.unnamed;
+  if (server.naming.own_unnamed || client.tracking == Tracking::off || server.requests.skipping()) return Step::passed;
+  if (statement && std::exchange(server.naming.changed, nullptr) == statement) return Step::taken;
+  server.naming.own_unnamed = true;
+  if (!statement || !statement->complete) {
+    batch_.own(std::string_view("C\0\0\0\6S\0", 7));
+    server.requests.push({Request::close, Show::hide, {}, {}});
+    return Step::passed;
+  }
+  if (statement->draws) note_draw(server), note_insert(server, statement->body());
+  prepare_again(server, statement, "");
+  if (statement->shape == 0) return Step::passed;
+  describe_hidden(server, "");
+  return wait_for_description(server);
+}
+
+// A Parse that keeps its name: of a client whose names are the server's, or a broken one, which PostgreSQL rejects.
 Core::Step Core::pass_parse(Client& client, std::string_view message, size_t whole) {
   Server& server = *client.server;
   note_parse(server, message);
-  if (!server.requests.skipping()) client.texts.unnamed_traces.reset();
-  if (client.tracking != Tracking::off && leaves_traces(client, text_of(message), message.size() < whole)) {
-    Traces traces = traces_of(text_of(message), message.size() < whole);
-    if (traces.kinds != 0 && !server.requests.skipping())
-      client.texts.unnamed_traces = std::make_unique<Traces>(traces);
+  const std::string_view text = text_of(message);
+  if (client.tracking != Tracking::off && (message.size() < whole || may_leave_traces(text))) {
+    const Traces traces = traces_of(text, message.size() < whole);
+    if (!client.texts.prepared_traces) client.texts.prepared_traces = std::make_unique<Traces>();
+    client.texts.prepared_traces->add(traces);
     forget_sequences(server, traces);
-    suspect(client, std::move(traces));
+    suspect(client, traces);
   }
-  note_use(server, text_of(message));
+  note_use(server, text);
   server.requests.push({Request::parse, Show::forward, {}, {}});
   return Step::passed;
 }
 
-// `next`: the type of the message behind it, if that is here.
+// It is kept unless it is bound at once and leaves no traces. `next`: the type of the message behind it, if that is
+// here.
+Core::Step Core::parse_unnamed(Client& client, std::string_view message, size_t whole, char next) {
+  Server& server = *client.server;
+  if (server.requests.skipping()) return Step::passed;
+  const std::string_view text = text_of(message);
+  const bool cut = message.size() < whole, tracked = client.tracking != Tracking::off;
+  const bool suspicious = tracked && (cut || client.pins != 0 || may_leave_traces(text));
+  std::shared_ptr<Statement> kept;
+  if (cut && tracked) {
+    kept = make_unnamed({}, nullptr);
+    kept->complete = false;
+    kept->traces = traces_of(text, true);
+  } else if (suspicious || (tracked && next != wire::frontend::bind)) {
+    kept = make_unnamed(message.substr(wire::kHeadSize + 1), parameters_.parser_settings(*client.parameters));
+  }
+  const std::string_view other = cut || !client.rewrite ? "" : deallocate(client, text);
+  if (kept) forget_sequences(server, kept->traces);
+  if (kept && other.empty()) hand_over_statements(client, kept->traces);
+  if (!other.empty()) append_parse_of(other);
+  note_parse(server, message);
+  note_use(server, text);
+  server.requests.push({Request::parse,
+                        Show::forward,
+                        {},
+                        kept,
+                        true,
+                        server.naming.own_unnamed,
+                        false,
+                        std::exchange(client.texts.unnamed, kept)});
+  server.naming.own_unnamed = true;
+  server.naming.fresh_unnamed = client.pins == 0 && (!kept || kept->traces.kinds == 0);
+  if (!other.empty()) return Step::taken;
+  if (!kept || cut || next == wire::frontend::bind || !refreshes(server)) return Step::passed;
+  batch_.pass(message);
+  describe_parsed(server, *kept, "");
+  return Step::taken;
+}
+
 Core::Step Core::rewrite_parse(Client& client, std::string_view message, size_t whole, char next) {
   Server& server = *client.server;
-  if (message.size() > wire::kHeadSize && message[wire::kHeadSize] == 0) {
-    const std::string_view other = message.size() == whole ? deallocate(client, text_of(message)) : "";
-    if (other.empty()) {
-      pass_parse(client, message, whole);
-    } else {
-      append_parse_of(other);
-      server.requests.push({Request::parse, Show::forward, {}, {}});
-    }
-    keep_unnamed(client, message, whole, next);
-    return other.empty() ? Step::passed : Step::taken;
-  }
+  if (message.size() > wire::kHeadSize && message[wire::kHeadSize] == 0)
+    return parse_unnamed(client, message, whole, next);
   auto parsed = wire::parse_parse(message.substr(wire::kHeadSize));
-  if (!parsed) return pass_parse(client, message, whole);
+  if (!parsed || !client.rewrite) return pass_parse(client, message, whole);
+  const bool on_server = std::ranges::count(client.texts.server_names, parsed->name) != 0;
+  if (on_server && (!client.statements || client.statements->find(parsed->name) == nullptr)) {
+    server.left.traces.kinds |= trace::prepared;
+    return pass_parse(client, message, whole);
+  }
   if (parsed->name.size() > kMaxName) return Step::lost;
   if (server.requests.skipping()) return Step::taken;  // PostgreSQL would not look at it either
   ++server.pool->stats.client_parses;
   if (!client.statements) client.statements = std::make_unique<ClientStatements>();
-  StatementRef statement =
-      statements_.intern(message.substr(wire::kHeadSize + parsed->name.size() + 1), scope_of(client));
+  const StatementRef statement = statements_.intern(message.substr(wire::kHeadSize + parsed->name.size() + 1),
+                                                    scope_of(client), parameters_.parser_settings(*client.parameters));
   if (client.tracking != Tracking::off) forget_sequences(server, statement->traces);
-  std::string name(parsed->name);
-  const StatementRef* taken = client.statements->find(parsed->name);
-  if (taken == nullptr) {
-    prepare_for(client, std::move(name), statement);
-    return Step::taken;
-  }
-  // "already exists" has to come from PostgreSQL, since it also ends a transaction: prepare the same one twice there.
-  // An outdated one may be on the server without being on its list, so the one that has replaced it serves for that.
-  const StatementRef existing = (*taken)->outdated ? statements_.intern((*taken)->body(), scope_of(client)) : *taken;
-  make_sure_of(server, existing);
-  append_named(batch_, wire::frontend::parse, "", existing->server_name, existing->body().size());
-  batch_.pass(existing->body());
-  server.requests.push({Request::parse, Show::duplicate, std::move(name), existing});
+  hand_over_statements(client, statement->traces);
+  if (client.statements->find(parsed->name) == nullptr)
+    prepare_for(client, std::string(parsed->name), statement);
+  else
+    prepare_duplicate(server, std::string(parsed->name), statement);
   return Step::taken;
 }
 
-// Its Parse may have been in an earlier transaction, which has left nothing yet.
-Core::Step Core::bind_unnamed(Client& client, std::string_view values) {
+// Replaces the statement of a Bind, of which `parsed` may be only the first part.
+[[gnu::always_inline]] inline Core::Step Core::send_bind(Server& server, const wire::BindMessage& parsed, size_t whole,
+                                                         const std::array<char, kServerNameSize + 1>& name, Show show) {
+  const size_t new_length = whole - 1 - parsed.statement.size() + kServerNameSize;
+  if (new_length > settings_.max_packet_size) return Step::lost;
+  char* at = batch_.own(wire::kHeadSize);
+  at[0] = wire::frontend::bind;
+  wire::store_u32(at + 1, static_cast<uint32_t>(new_length));
+  const std::string_view portal(parsed.portal.data(), parsed.portal.size() + 1);
+  if (portal.size() <= 64)
+    batch_.own(portal);
+  else
+    batch_.pass(portal);
+  batch_.own(std::string_view(name.data(), name.size()));
+  batch_.pass(parsed.rest);
+  server.requests.push(Request::bind, show);
+  return Step::taken;
+}
+
+// With a process ID of the pooler in its text or its values, a copy of the statement is bound. `passed`: it has none.
+Core::Step Core::bind_signal(Client& client, const Statement& statement, const wire::BindMessage& parsed) {
   Server& server = *client.server;
-  if (client.texts.unnamed_traces) [[unlikely]] {
-    forget_sequences(server, *client.texts.unnamed_traces);
-    suspect_bound(client, *client.texts.unnamed_traces, values);
-  }
-  restore_unnamed(client);
-  if (server.naming.fresh_unnamed && !client.texts.unnamed.empty()) std::string().swap(client.texts.unnamed);
+  if (!statement.complete || server.requests.skipping()) return Step::passed;
+  const std::optional<BackendSignals::Translated> translated =
+      signals_.translate(client, statement.text(), parsed.rest);
+  if (!translated) return Step::incomplete;
+  if (translated->text == statement.text() && translated->values == parsed.rest) return Step::passed;
+  std::string messages;
+  wire::append_close(messages, 'S', kInternalName);
+  server.requests.push({Request::close, Show::hide, {}, {}});
+  append_parse_body(messages, kInternalName,
+                    translated->text + std::string(statement.body_to_prepare().substr(statement.text().size())));
+  server.requests.push({Request::parse, Show::hide, {}, {}});
+  const size_t bind = messages.size();
+  messages.append(wire::kHeadSize, wire::frontend::bind).append(parsed.portal).append(1, '\0');
+  messages.append(kInternalName).append(1, '\0').append(translated->values);
+  wire::store_u32(messages.data() + bind + 1, static_cast<uint32_t>(messages.size() - bind - 1));
+  suspect_bound(client, statement.traces, parsed.rest);
   server.requests.push(Request::bind);
-  return Step::passed;
+  send_own(server, messages);
+  return Step::taken;
 }
 
 // `message` may be only the first part of `whole` bytes.
@@ -281,41 +488,38 @@ Core::Step Core::rewrite_bind(Client& client, std::string_view message, size_t w
             statement != nullptr        ? (*statement)->ending
             : parsed->statement.empty() ? server.endings.unnamed_statement
                                         : server.endings.named_statements);
-  if (message.size() < whole && whole <= kCollect) {  // a setting's name may be among its values
-    const Traces* traces = statement != nullptr ? &(*statement)->traces : client.texts.unnamed_traces.get();
-    if (traces != nullptr && (traces->kinds & trace::settings) != 0) return Step::incomplete;
+  const bool unnamed = parsed->statement.empty();
+  const Statement* bound = statement != nullptr ? statement->get() : unnamed ? client.texts.unnamed.get() : nullptr;
+  const Traces* traces = bound != nullptr ? &bound->traces : unnamed ? nullptr : client.texts.prepared_traces.get();
+  if (traces != nullptr && (traces->kinds == 0 || client.tracking == Tracking::off)) traces = nullptr;
+  if (traces != nullptr) [[unlikely]] {
+    if (message.size() < whole && whole <= kCollect)
+      return Step::incomplete;  // a setting's name may be among its values
+    if (refuses(client, *traces)) return send_bind(server, *parsed, whole, kNobody, Show::refused);
+    // A statement can deallocate itself, or name one that was prepared after it.
+    if (statement != nullptr && !traces->statements.empty()) {
+      const StatementRef alive = *statement;
+      if (hand_over_statements(client, alive->traces)) return rewrite_bind(client, message, whole);
+    }
+    forget_sequences(server, *traces);
+    if ((traces->kinds & trace::signals) != 0 && bound != nullptr && message.size() == whole) {
+      if (const Step step = bind_signal(client, *bound, *parsed); step != Step::passed) return step;
+    }
   }
-  if (parsed->statement.empty()) return bind_unnamed(client, parsed->rest);
-  if (statement == nullptr) {  // unknown: PostgreSQL says so
+  const Step use = statement != nullptr ? ready_to_use(server, *statement, parsed->statement)
+                   : unnamed            ? restore_unnamed(client)
+                                        : Step::passed;  // PostgreSQL knows the name, or says that it does not
+  if (use == Step::incomplete) return use;
+  if (use == Step::taken) return send_bind(server, *parsed, whole, kNobody, Show::outdated);
+  if (traces != nullptr) suspect_bound(client, *traces, parsed->rest);
+  if (statement == nullptr) {
+    if (unnamed && server.naming.fresh_unnamed) client.texts.unnamed.reset();
     server.requests.push(Request::bind);
     return Step::passed;
   }
-  if (client.tracking != Tracking::off) forget_sequences(server, (*statement)->traces);
-  const Step use = ready_to_use(server, *statement);
-  if (use == Step::incomplete) return use;
   ++server.pool->stats.binds;
-  if ((*statement)->traces.kinds != 0 && client.tracking != Tracking::off)
-    suspect_bound(client, (*statement)->traces, parsed->rest);
-  if ((*statement)->draws) note_draw(server);
-  const size_t names = parsed->portal.size() + 1 + parsed->statement.size() + 1;
-  const size_t new_length = whole - 1 - names + parsed->portal.size() + 1 + kServerNameSize + 1;
-  if (new_length > settings_.max_packet_size) return Step::lost;
-  char* at = batch_.own(wire::kHeadSize);
-  at[0] = wire::frontend::bind;
-  wire::store_u32(at + 1, static_cast<uint32_t>(new_length));
-  if (parsed->portal.size() < 64) {
-    batch_.own(std::string_view(parsed->portal.data(), parsed->portal.size() + 1));
-  } else {
-    batch_.pass(std::string_view(parsed->portal.data(), parsed->portal.size() + 1));
-  }
-  batch_.own(
-      std::string_view(use == Step::taken ? kNobody.data() : (*statement)->server_name.data(), kServerNameSize + 1));
-  batch_.pass(parsed->rest);
-  if (use == Step::taken)
-    server.requests.push_outdated(Request::bind);
-  else
-    server.requests.push(Request::bind);
-  return Step::taken;
+  if (bound->draws) note_draw(server), note_insert(server, bound->body());
+  return send_bind(server, *parsed, whole, bound->server_name, Show::forward);
 }
 
 // Describe and Close.
@@ -327,16 +531,24 @@ Core::Step Core::rewrite_target(Client& client, std::string_view message) {
   const StatementRef* found = named && client.statements ? client.statements->find(parsed->name) : nullptr;
   // Closing what is not there is no error. It must not reach the server: it might be the name of somebody else's
   // statement.
-  if (close && named && found == nullptr) {
+  const bool of_sql = named && (!client.rewrite || ((client.pins | server.left.traces.kinds) & trace::prepared) != 0) &&
+                      !parsed->name.starts_with("PGDBA_");
+  if (close && of_sql && found == nullptr && client.tracking != Tracking::off)
+    server.left.traces.kinds |= trace::releases;
+  if (close && named && found == nullptr && !of_sql) {
     server.requests.push({Request::close, Show::fake, {}, {}});
     return Step::taken;
   }
   if (found == nullptr) {
     if (parsed && parsed->kind == 'S' && parsed->name.empty() && !server.requests.skipping()) {
-      if (close)
-        client.texts.unnamed.clear();
-      else
-        restore_unnamed(client);
+      if (close) client.texts.unnamed.reset();
+      const Step use = close ? Step::passed : restore_unnamed(client);
+      if (use == Step::incomplete) return use;
+      if (use == Step::taken) {
+        append_named(batch_, wire::frontend::describe, "S", kNobody, 0);
+        server.requests.push(Request::describe, Show::outdated);
+        return use;
+      }
     }
     if (close)
       server.requests.push({Request::close, Show::forward, {}, {}});
@@ -350,13 +562,10 @@ Core::Step Core::rewrite_target(Client& client, std::string_view message) {
     server.requests.push({Request::close, Show::fake, std::string(parsed->name), std::move(statement)});
     return Step::taken;
   }
-  const Step use = ready_to_use(server, *found);
+  const Step use = ready_to_use(server, *found, parsed->name);
   if (use == Step::incomplete) return use;
   append_named(batch_, wire::frontend::describe, "S", use == Step::taken ? kNobody : (*found)->server_name, 0);
-  if (use == Step::taken)
-    server.requests.push_outdated(Request::describe);
-  else
-    server.requests.push(Request::describe);
+  server.requests.push(Request::describe, use == Step::taken ? Show::outdated : Show::forward);
   return Step::taken;
 }
 

@@ -10,6 +10,9 @@
 
 namespace pgdba::pool {
 
+// Of the statement and the portal that the pooler runs among a client's requests.
+inline constexpr std::string_view kInternalName = "PGDBA_internal";
+
 // The text of a Query or, behind its name, of a Parse; or as much of it as is here.
 [[gnu::always_inline]] inline std::string_view text_of(std::string_view message) {
   std::string_view body = message;
@@ -24,7 +27,14 @@ inline void note_draw(Server& server) {
   server.left.drawn = true;
 }
 
+// Statements with other beginnings are covered by trace::draws.
+inline void note_insert(Server& server, std::string_view sql) {
+  const char first = sql.empty() ? '\0' : static_cast<char>(sql[0] | 0x20);
+  if (first == 'i' || first == 'w' || first == 'm') server.left.draw = draw_key(sql);
+}
+
 inline void note_use(Server& server, std::string_view sql) {
+  note_insert(server, sql);
   if ((server.left.stranger || !server.left.drawn) && may_draw(sql)) note_draw(server);
 }
 

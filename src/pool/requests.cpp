@@ -14,19 +14,14 @@ void Requests::push(Undo undo) {
   undo_.push_back(std::move(undo));
 }
 
-void Requests::show_last(std::string client_name) {
-  if (undo_.empty() || count_ == 0) return;  // skipping: it was not counted
-  ring_[(first_ + count_ - 1) & (capacity_ - 1)] = pack(Request::parse, Show::forward);
-  undo_.back().show = Show::forward;
-  undo_.back().client_name = std::move(client_name);
-}
-
 Requests::Failed Requests::error() {
   Failed failed;
   surplus_ += passed_over_;
   passed_over_ = 0;
   if (count_ == 0) return failed;
   const Request head = request_of(ring_[first_]);
+  failed.refused = show_of(ring_[first_]) == Show::refused;
+  failed.in_parse = head == Request::parse;
   // A failed query or function call is followed by its ReadyForQuery; an error while the server waits for nothing but
   // Sync answers that Sync (a failed commit of an implicit transaction).
   if (head == Request::query || head == Request::function_call || head == Request::sync) {

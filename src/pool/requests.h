@@ -41,6 +41,7 @@ enum class Show : uint8_t {
   fake,       // never sent to the server: the client gets an answer that we make up
   duplicate,  // a Parse that has to fail with "already exists", under the client's own name for it
   outdated,   // a Bind or Describe that has to fail, since its statement's result has other columns by now
+  refused,    // a Query or Bind that has to fail, since the pooler does not allow its statement
 };
 
 // What a Parse or Close changed when it was sent, so that an error before it can undo it.
@@ -49,6 +50,10 @@ struct Undo {
   Show show = Show::forward;
   std::string client_name;  // empty: the client's names were not touched
   StatementRef statement;
+  bool unnamed = false;        // a Parse of the unnamed statement
+  bool had_unnamed = false;    // the server had the client's unnamed statement before
+  bool handover = false;       // our Parse of the statement under the client's own name
+  StatementRef previous = {};  // the unnamed statement that it replaces
 };
 
 class Requests {
@@ -70,7 +75,7 @@ class Requests {
   [[nodiscard]] const std::deque<Undo>& pending() const { return undo_; }
 
   // A request other than Parse and Close.
-  void push(Request request) {
+  void push(Request request, Show show = Show::forward) {
     if (request == Request::sync) {
       if (in_copy_) {
         ++passed_over_;
@@ -84,7 +89,7 @@ class Requests {
       in_copy_ = false;
       unsynced_ = request != Request::query && request != Request::function_call;
     }
-    append(pack(request, Show::forward));
+    append(pack(request, show));
   }
   void push(Undo undo);
   // A Describe, Bind or Execute of our own.
@@ -94,13 +99,6 @@ class Requests {
     unsynced_ = true;
     append(pack(request, Show::hide));
   }
-  // A Bind or Describe that is to fail.
-  void push_outdated(Request request) {
-    if (skipping_) return;
-    in_copy_ = false;
-    unsynced_ = true;
-    append(pack(request, Show::outdated));
-  }
   // What the server answers next is for nobody.
   [[nodiscard]] bool hides_next() const { return count_ != 0 && show_of(ring_[first_]) == Show::hide; }
   // What the next ParseComplete answers; null: not known, or it is another answer's turn.
@@ -108,8 +106,6 @@ class Requests {
     const bool known = count_ != 0 && request_of(ring_[first_]) == Request::parse && undo_.front().statement;
     return known ? &undo_.front() : nullptr;
   }
-  // The Parse that was pushed last as our own is the client's after all.
-  void show_last(std::string client_name);
 
   // The head of the queue is a made-up answer: which request it answers. Nothing when an answer of the server is due first.
   [[nodiscard]] bool fake_is_due() const { return count_ != 0 && show_of(ring_[first_]) == Show::fake; }
@@ -138,7 +134,8 @@ class Requests {
   struct Failed {
     std::vector<Undo> undone;
     std::optional<std::string> duplicate;  // the client's name
-    bool outdated = false;
+    bool outdated = false, refused = false;
+    bool in_parse = false;  // the oldest of `undone` has failed itself
   };
   Failed error();
 

@@ -1,5 +1,6 @@
 #include "pool/server_login.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "base/base64.h"
@@ -43,6 +44,8 @@ void Core::server_connected(Server& server) {
     }
   } else {
     for (const auto& [name, value] : pool.database->startup) parameters.push_back({name, value});
+    // The route falls back to the primary, and a replica can be promoted.
+    if (pool.database->route == Route::replica) parameters.push_back({"default_transaction_read_only", "on"});
   }
   std::string packet;
   wire::append_startup(packet, 0, parameters);
@@ -70,6 +73,7 @@ size_t Core::server_login_input(Server& server, std::string_view in) {
           failure.sqlstate = fields->sqlstate;
           severity = fields->localized_severity.empty() ? fields->severity : fields->localized_severity;
         }
+        if (failure.sqlstate == "28P01") failure.credentials = credentials_hash(*server.pool);
         // PgBouncer's words, which are others for replication.
         if (server.replication) {
           log_arrival(server, LogLevel::error, "S: login failed: " + severity + ": " + failure.text, false);
@@ -114,7 +118,8 @@ size_t Core::server_login_input(Server& server, std::string_view in) {
 void Core::no_password(Server& server, const std::string& method, const std::string& why) {
   log_arrival(server, LogLevel::error, "cannot do " + method + " authentication: wrong password type: " + why);
   server.close_reason = "failed to answer authreq";
-  login_failed(server, {.text = "server login failed: wrong password type: " + why, .sqlstate = "08P01", .at = now_, .from_server = true});
+  login_failed(server, {.text = "server login failed: wrong password type: " + why, .sqlstate = "08P01", .at = now_, .from_server = true,
+                        .credentials = credentials_hash(*server.pool)});
 }
 
 void Core::on_authentication(Server& server, std::string_view body) {
@@ -238,6 +243,14 @@ void Core::accepted(Server& server) {
   rouse_servers(pool, Rouse::all);
   if (server.replication) return replication_accepted(server);
   if (go_nearby(server)) return;
+  pool.times.crowded_at = 0;
+  server.reported = server.login->welcome;
+  if (checks_logins(pool)) return login_checks_.probe(server);
+  probe_done(server);
+}
+
+void Core::probe_done(Server& server) {
+  const Pool& pool = *server.pool;
   if (!pool.database->connect_query.empty()) {
     start_chore(server, Chore::connect_query, pool.database->connect_query);
     return;
@@ -257,7 +270,7 @@ void Core::new_server(Server& server) {
   log_arrivals_of(server);
   new_welcome(server);
   server.login.reset();
-  welcome_newcomers(pool);
+  if (server.start) server.start->parameters = *server.parameters;
   now_free(server);
   open_servers(pool);  // for those who wait still
 }
@@ -275,8 +288,9 @@ void Core::login_failed(Server& server, Failure failure) {
   server.arrival.failed_as_before = is_logged(pool, server.address + " " + failure.text);
   const std::string why = failure.from_server ? server.close_reason : failure.text;
   // In a cluster it may be the server that is wrong, not the user: the next one decides.
-  const bool refused = failure.from_server && failure.sqlstate != kStartingUp && !moving(pool, failure);
-  const bool of_route = pool.database->route == Route::primary && !refused;
+  failure.transient = makes_room(server, failure);
+  const bool refused = failure.from_server && failure.sqlstate != kStartingUp && !moving(pool, failure) && !failure.transient;
+  const bool of_route = pool.database->route == Route::primary && !refused && !failure.transient;
   Client* own = server.replication ? server.client : nullptr;
   if (own != nullptr && refused) {  // what is wrong with this one is wrong with no other
     own->server = nullptr;
@@ -287,13 +301,40 @@ void Core::login_failed(Server& server, Failure failure) {
     return close_client(*own, {.sqlstate = failure.sqlstate, .text = text, .reason = said ? kLoginFailed : std::string_view()});
   }
   pool.failure = failure;
+  if (is_for_readers(pool) && moving(pool, failure)) replica_reads_.connect_failed(pool, server.member);
   close_server(server, why);
   if (of_route) host_.suspect_leader();
   // What PostgreSQL says of this user or database holds for everybody who waits here, unless another server will be free for them.
-  if (!refused || others_serve(pool)) return;
+  if (failure.transient) return;
+  if (!refused || others_serve(pool)) return login_checks_.serve_newcomers(pool);
   for (ClientQueue* queue : {&pool.waiting, &pool.newcomers, &pool.replicas}) {
     while (!queue->empty()) close_client(queue->front(), {.sqlstate = failure.sqlstate, .text = failure.text});
   }
+}
+
+// PostgreSQL has no connection slot left. True: idle servers of other pools are being closed, so another attempt is worthwhile.
+bool Core::makes_room(const Server& server, const Failure& failure) {
+  constexpr Micros kBackendsExit = 700ms;
+  if (failure.sqlstate != "53300" || !failure.from_server) return false;
+  Pool& pool = *server.pool;
+  const auto names = [&](std::string_view kind) { return failure.text.find(kind) != std::string::npos; };
+  const int waiting = static_cast<int>(pool.waiting.size()) - pool.connecting + 1;
+  const Crowding crowding{server.address, pool.database->name, pool.user, names("for database") ? pool.database->server_name : "",
+                          names("for role \"") ? pool.user : "", std::clamp(waiting, 1, std::max(1, pool_size(pool) - pool.servers + 1))};
+  const int closed = give_way(crowding);
+  const bool elsewhere = closed < crowding.servers && host_.give_way_elsewhere(crowding);
+  if (closed != 0 || (elsewhere && (pool.times.crowded_at == 0 || over(pool.times.crowded_at, now_, 5s)))) pool.times.crowded_at = now_;
+  return pool.times.crowded_at != 0 && !over(pool.times.crowded_at, now_, kBackendsExit);
+}
+
+size_t Core::credentials_hash(const Pool& pool) {
+  const Credentials shown = directory_.credentials(pool);
+  return std::hash<std::string>{}(shown.secret.reveal() + (shown.keys ? shown.keys->challenge.salt : "")) | 1;
+}
+
+// A client has logged in with the role's new password.
+void Core::forget_outdated_failure(Pool& pool) {
+  if (pool.failure && pool.failure->credentials != 0 && pool.failure->credentials != credentials_hash(pool)) pool.failure.reset();
 }
 
 // Whether a server of ours is in and comes back for the next client, perhaps after a promotion. One that is marked, as after RECONNECT, does not.

@@ -20,8 +20,8 @@ using namespace std::chrono_literals;
 enum class PoolMode : uint8_t { session, transaction, statement };
 
 // How it is known, outside session mode, what a client has in its session: not at all, by what protocol and SQL text show,
-// or by asking the server at the end of each transaction.
-enum class Tracking : uint8_t { off, text, server };
+// also by asking the server after a transaction that calls a function, or by asking it after each transaction.
+enum class Tracking : uint8_t { off, text, functions, server };
 
 struct Sizes {
   int max_client_conn = 100;
@@ -65,9 +65,10 @@ struct Settings : Sizes, Timeouts {
   bool server_fast_close = false;
   bool application_name_add_host = false;
   std::string login_notify_message;
-  Tracking session_tracking = Tracking::text;
+  Tracking session_tracking = Tracking::functions;
+  bool check_logins = false;       // login_checks.h; needs real PostgreSQL, so only the shell sets it
   bool refuse_pins = false;        // a client that needs one server for itself gets an error
-  int max_pinned_servers = 0;      // that a pool keeps for such clients; 0: half of its size
+  int max_pinned_servers = 0;      // that a pool keeps for such clients; they do not count against its size; 0: twice its size, at least 20
   bool refresh_statements = true;  // a client's Parse is carried out also where the server has the statement
   bool give_way = true;            // servers are closed for who drops, renames or copies their database
   int peer_id = 0;           // in cancel keys; 0: no peers

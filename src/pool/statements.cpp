@@ -17,13 +17,11 @@ std::array<char, kServerNameSize + 1> server_name_of(const StatementId& id) {
 
 namespace {
 
-std::shared_ptr<Statement> make_statement(std::string key, size_t body_size, const StatementId& id) {
+std::shared_ptr<Statement> make_statement(std::string key, size_t body_size) {
   auto made = std::make_shared<Statement>();
-  made->id = id;
-  made->server_name = server_name_of(id);
   made->key = std::move(key);
   made->body_size = body_size;
-  const std::string_view text = made->body().substr(0, made->body().find('\0'));
+  const std::string_view text = made->text();
   made->ending = ending_of_statement(text);
   made->draws = may_draw(text);
   if (may_leave_traces(text)) made->traces = traces_of(text);
@@ -32,21 +30,42 @@ std::shared_ptr<Statement> make_statement(std::string key, size_t body_size, con
 
 }  // namespace
 
-StatementRef StatementTable::intern(std::string_view body, std::string_view scope) {
-  std::string scoped;
-  if (!scope.empty()) scoped.append(body).append(scope);
-  const std::string_view key = scope.empty() ? body : std::string_view(scoped);
+// A ParameterDescription and the end of a Parse have the same format.
+void Statement::describe(size_t new_shape, std::string_view parameter_description) const {
+  shape = new_shape;
+  if (parameter_description.size() > 2) typed_body = std::string(text()).append(1, '\0').append(parameter_description);
+}
+
+std::shared_ptr<Statement> make_unnamed(std::string_view body, std::shared_ptr<const ParserSettings> parser) {
+  auto made = make_statement(std::string(body), body.size());
+  if (parser && depends_on_settings(made->text())) made->parser = std::move(parser);
+  return made;
+}
+
+StatementRef StatementTable::intern(std::string_view body, std::string_view scope, const std::shared_ptr<const ParserSettings>& parser) {
+  std::string key = std::string(body).append(scope);
   if (auto found = by_key_.find(key); found != by_key_.end()) return found->second;
-  auto made = make_statement(std::string(key), body.size(), {digest_(key)});
+  const bool depends = parser && depends_on_settings(body.substr(0, body.find('\0')));
+  if (depends) {
+    key.append(1, '\0').append(parser->key);
+    if (auto found = by_key_.find(key); found != by_key_.end()) return found->second;
+  }
+  auto made = make_statement(std::move(key), body.size());
+  made->id = {digest_(made->key)};
+  made->server_name = server_name_of(made->id);
+  made->scope_size = scope.size();
+  if (depends) made->parser = parser;
   by_key_.emplace(made->key, made);
   return made;
 }
 
-StatementRef StatementTable::renew(const StatementRef& old, std::string_view columns, size_t shape) {
+StatementRef StatementTable::renew(const StatementRef& old, size_t shape, std::string_view parameter_description) {
   auto found = by_key_.find(old->key);
   if (found != by_key_.end() && found->second->shape == shape) return found->second;
-  auto made = make_statement(old->key, old->body_size, {digest_(old->key + std::string(columns))});
-  made->shape = shape;
+  auto made = std::make_shared<Statement>(*old);
+  made->id = {digest_(old->key + std::to_string(shape))};
+  made->server_name = server_name_of(made->id);
+  made->describe(shape, parameter_description);
   if (found != by_key_.end()) by_key_.erase(found);  // its key is a view of the old one
   by_key_.emplace(made->key, made);
   return made;
@@ -56,6 +75,13 @@ void StatementTable::sweep() {
   std::erase_if(by_key_, [](const auto& entry) { return entry.second.use_count() == 1; });
 }
 
+const std::string* ClientStatements::name_of(std::string_view server_name) const {
+  for (const auto& [name, statement] : names_) {
+    if (statement->name() == server_name) return &name;
+  }
+  return nullptr;
+}
+
 bool ClientStatements::remove(std::string_view name) {
   auto found = names_.find(name);
   if (found == names_.end()) return false;
@@ -63,12 +89,13 @@ bool ClientStatements::remove(std::string_view name) {
   return true;
 }
 
-void ServerStatements::learn(const StatementId& id, size_t shape) {
-  if (auto found = index_.find(id); found != index_.end()) found->second->shape = shape;
+ServerStatements::Known* ServerStatements::find(const StatementId& id) {
+  auto found = index_.find(id);
+  return found == index_.end() ? nullptr : &*found->second;
 }
 
 void ServerStatements::add(const StatementId& id) {
-  if (use(id)) return;
+  if (use(id) != nullptr) return;
   order_.push_front({id});
   index_.emplace(id, order_.begin());
 }
@@ -87,9 +114,9 @@ void ServerStatements::remove(const StatementId& id) {
   index_.erase(found);
 }
 
-void ServerStatements::restore(const StatementId& id) {
+void ServerStatements::restore(const StatementId& id, bool described) {
   if (index_.contains(id)) return;
-  order_.push_back({id, kNoShape});
+  order_.push_back({id, described ? kNoShape : 0});
   index_.emplace(id, std::prev(order_.end()));
 }
 

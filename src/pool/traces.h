@@ -2,7 +2,7 @@
 //
 // Exists because a server that is lent by the transaction would show all of it to the next client. The text only raises
 // the suspicion; what is really there the server is asked when the transaction has ended (session.cpp). Invariant: what
-// a text leaves by its own words is suspected. What a function does that it calls nobody can see here.
+// a text leaves by its own words is suspected, and so is every call of a function that is not built in.
 #pragma once
 
 #include <cstdint>
@@ -34,20 +34,37 @@ inline constexpr uint32_t creates = 8192;    // what it makes is temporary if se
 inline constexpr uint32_t executes = 16384;  // leaves what the text of an earlier PREPARE does
 inline constexpr uint32_t listed = 32768;    // a setting that it names may not have been set: pg_settings knows
 
-inline constexpr uint32_t anything = settings | temporary | channel | cursor | lock | prepared | resets | releases;
+inline constexpr uint32_t function = 1U << 16;  // calls a function that can leave anything
+inline constexpr uint32_t seed = 1U << 17;      // seeds random(), which lasts as long as the server process
+inline constexpr uint32_t parser = 1U << 18;    // changes a setting that PostgreSQL reads while parsing
+inline constexpr uint32_t signals = 1U << 19;   // calls pg_cancel_backend() or pg_terminate_backend()
+inline constexpr uint32_t signaled = 1U << 20;  // only as a pin: its client is the target of such a call
+inline constexpr uint32_t draws = 1U << 21;     // names INSERT or nextval()
+inline constexpr uint32_t snapshot = 1U << 22;  // calls pg_export_snapshot()
+inline constexpr uint32_t writable = 1U << 23;  // asks for read-write transactions
+
+inline constexpr uint32_t irreversible = library | seed;
+// What a query on the server can find, and what ties a client to that server.
+inline constexpr uint32_t objects = temporary | channel | cursor | lock | prepared;
+inline constexpr uint32_t anything = settings | objects | resets | releases | function | parser;
 }  // namespace trace
 
 struct Traces {
   uint32_t kinds = 0;
-  std::vector<std::string> settings;  // in small letters: PostgreSQL makes no difference
+  uint32_t pins = 0;                    // the kinds for which a successful statement is expected to pin its client
+  std::vector<std::string> functions;   // with trace::function: their names, without the schema
+  std::vector<std::string> settings;    // in small letters: PostgreSQL makes no difference
+  std::vector<std::string> statements;  // the names behind PREPARE, EXECUTE and DEALLOCATE
   std::vector<std::string> databases;
   std::vector<std::string> reset_names;  // with trace::resets: the settings that go back, or "all"
   std::vector<std::string>
       guesses;  // where a setting's name is not spelt out: the literals and values that might be it
 
   void add(const Traces& more);
+  void call(std::string_view name);
   // Takes a text that looks like the name of a setting which PostgreSQL does not list.
   void guess(std::string_view text);
+  void guess_all(const std::vector<std::string>& names);
   // Of a text that cannot be seen.
   static Traces unseen() {
     Traces all;
@@ -61,10 +78,14 @@ bool may_leave_traces(std::string_view sql);
 // The same for a part of a text whose beginning has been looked at.
 bool part_may_leave_traces(std::string_view part);
 // For the few others. `cut`: more of it follows, which may be anything.
-Traces traces_of(std::string_view sql, bool cut = false);
+Traces traces_of(std::string_view text, bool cut = false);
+// False if the text has the same meaning under all values of the settings that PostgreSQL reads while parsing.
+bool depends_on_settings(std::string_view text);
 // False: by its words it takes no value from a sequence.
 bool may_draw(std::string_view sql);
+// Identifies a statement that may draw from a sequence by its beginning; never 0.
+uint32_t draw_key(std::string_view sql);
 // The text is DEALLOCATE and one name, which it gives; else empty.
-std::string deallocated_name(std::string_view sql);
+std::string deallocated_name(std::string_view text);
 
 }  // namespace pgdba::pool

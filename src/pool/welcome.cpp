@@ -35,6 +35,7 @@ const std::string* Core::own_value(const ParameterSet& set, std::string_view nam
 // No server is there and the last attempt failed a moment ago: better to say so than to let the client wait.
 bool Core::fails_fast(const Pool& pool) const {
   return pool.failure && pool.failure->from_server && !moving(pool, *pool.failure) && pool.failure->sqlstate != "57P03" &&
+         pool.failure->sqlstate != "53300" &&
          pool.servers == pool.connecting && now_ - pool.failure->at < settings_.server_login_retry.count();
 }
 
@@ -56,7 +57,8 @@ void Core::admit(Client& client, Pool& pool) {
   if (client.session) client.tracking = Tracking::off;  // all that it has stays where it is
   client.queue.unlink();
   std::string answer = std::move(client.login->answer);
-  const bool at_once = !client.replication && pool.welcome.known;
+  const bool at_once = !client.replication && pool.welcome.known && !checks_logins(pool);
+  forget_outdated_failure(pool);
   if (!at_once) send(client, answer);
   if (client.replication) return admit_replication(client, pool);
   client.login.reset();
@@ -71,16 +73,8 @@ void Core::admit(Client& client, Pool& pool) {
   want_input(client, false);
   pool.newcomers.push_back(client);
   publish(pool);
-  open_servers(pool);
-}
-
-void Core::welcome_newcomers(Pool& pool) {
-  while (!pool.newcomers.empty()) {
-    Client& client = pool.newcomers.front();
-    pool.newcomers.pop_front();
-    welcome_client(client, {});
-  }
-  publish(pool);
+  if (pool.idle.empty() || !pool.welcome.known) open_servers(pool);
+  login_checks_.serve_newcomers(pool);
 }
 
 // `bytes`: what has to be said before.
@@ -106,7 +100,7 @@ void Core::welcome_client(Client& client, std::string bytes) {
 // The end of every login; `bytes` is what comes before.
 void Core::say_welcome(Client& client, std::string bytes) {
   if (client.replication || client.pool == nullptr || tracking_of(*client.pool) == Tracking::off) client.greeting.wishes.reset();
-  client.cancel_key = new_cancel_key();
+  client.cancel_key = new_cancel_key(client);
   keys_[client.cancel_key] = &client;
   std::string secret(4, '\0');
   for (size_t i = 0; i < 4; ++i) secret[i] = static_cast<char>(client.cancel_key >> (24 - 8 * i));

@@ -53,6 +53,7 @@ std::optional<pool::PoolMode> core_mode(const std::optional<conf::PoolMode>& mod
 
 pool::Tracking core_tracking(conf::SessionTracking tracking) {
   switch (tracking) {
+    case conf::SessionTracking::functions: return pool::Tracking::functions;
     case conf::SessionTracking::off: return pool::Tracking::off;
     case conf::SessionTracking::text: return pool::Tracking::text;
     case conf::SessionTracking::server: break;
@@ -204,6 +205,7 @@ pool::Settings core_settings(const conf::PoolerSettings& from) {
   to.application_name_add_host = from.application_name_add_host;
   to.login_notify_message = from.login_notify_message;
   to.session_tracking = core_tracking(from.session_tracking);
+  to.check_logins = true;
   to.refuse_pins = from.session_pinning == conf::SessionPinning::refuse;
   to.max_pinned_servers = from.max_pinned_servers;
   to.give_way = from.server_give_way;

@@ -90,6 +90,7 @@ class ClientDirectory : public pool::Directory {
   std::string admit_client(const pool::Client& client, const pool::Database& database) override;
   std::string verify_query(const pool::Pool& pool) override;
   std::string judge(const pool::Server& server, const std::vector<std::optional<std::string>>& row) override;
+  pool::ReadMembers read_members(const pool::Pool& pool) override;
   void forget_client(const pool::Client& client, const pool::Database& database) override;
 
  private:

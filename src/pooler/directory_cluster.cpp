@@ -65,6 +65,20 @@ void ClientDirectory::retire_readers() {
   }
 }
 
+pool::ReadMembers ClientDirectory::read_members(const pool::Pool& pool) {
+  pool::ReadMembers members;
+  const auto found = databases_.find(pool.database->name);
+  if (found == databases_.end() || found->second->conf == nullptr) return members;
+  for (const ClusterMember* member : members_for(pool.database->route, *found->second, 1)) members.preferred.push_back(member->name);
+  for (const ClusterMember* member : members_for(pool.database->route, *found->second, 2)) members.tolerated.push_back(member->name);
+  // The primary stands in while replicas are between the two limits.
+  members.tolerated.insert(members.tolerated.end(), members.preferred.begin(), members.preferred.end());
+  for (const ClusterMember& member : news_.members) {
+    if (member.leader && !member.host.empty()) members.leader = member.name;
+  }
+  return members;
+}
+
 // Where a database with a role leads just now.
 Result<Target> ClientDirectory::cluster_target(const pool::Pool& pool, const Entry& entry) {
   const pool::Route route = pool.database->route;

@@ -78,6 +78,22 @@ void Limits::drop_share(const pool::Pool& pool) {
   if (found->second.servers <= 0) pools_.erase(found);
 }
 
+bool Limits::claim_pid(uint32_t pid, size_t worker) {
+  std::lock_guard lock(mutex_);
+  return workers_by_pid_.try_emplace(pid, static_cast<uint32_t>(worker)).second;
+}
+
+void Limits::release_pid(uint32_t pid) {
+  std::lock_guard lock(mutex_);
+  workers_by_pid_.erase(pid);
+}
+
+std::optional<size_t> Limits::worker_of(uint32_t pid) {
+  std::lock_guard lock(mutex_);
+  const auto found = workers_by_pid_.find(pid);
+  return found == workers_by_pid_.end() ? std::nullopt : std::optional<size_t>(found->second);
+}
+
 std::string Limits::take_client(const pool::Client& client, const pool::Database& database) {
   std::lock_guard lock(mutex_);
   if (!closed_.empty()) return closed_;

@@ -8,6 +8,7 @@
 #include <memory>
 #include <mutex>
 #include <string>
+#include <unordered_map>
 #include <utility>
 
 #include "pool/core.h"
@@ -27,6 +28,10 @@ class Limits : public pool::Ledger {
   void give_server(const std::string& database, const std::string& user);
   pool::PoolShare* share(const pool::Pool& pool) override;
   void drop_share(const pool::Pool& pool) override;
+
+  bool claim_pid(uint32_t pid, size_t worker) override;
+  void release_pid(uint32_t pid) override;
+  std::optional<size_t> worker_of(uint32_t pid) override;
 
   // Empty: one more client of this user here is fine, and is counted. Else why not.
   std::string take_client(const pool::Client& client, const pool::Database& database);
@@ -63,6 +68,7 @@ class Limits : public pool::Ledger {
     int pools = 0;  // of workers, that point at it
   };
   size_t workers_ = 1;
+  std::unordered_map<uint32_t, uint32_t> workers_by_pid_;
   std::map<std::pair<std::string, std::string>, Shared> pools_;  // by database and user
   std::map<std::string, int> servers_of_database_, servers_of_user_, clients_of_database_, clients_of_user_;
 };

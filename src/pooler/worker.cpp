@@ -1,3 +1,4 @@
+#include "pool/client_login.h"
 #include "pooler/worker.h"
 
 #include <cerrno>
@@ -207,11 +208,12 @@ void Worker::gone(Socket& socket, std::string_view why) {
     if (auto cancelled = cancelling_.requests.find(&socket); cancelled != cancelling_.requests.end()) {
       const Cancel cancel = cancelled->second;  // a copy: what follows may begin another one
       cancelling_.requests.erase(cancelled);
+      const bool delivered = cancel.sent && why.empty();
       if (cancel.peer != 0) {
         limits_.peers.give(cancel.peer, cancel.sent);
-        core_.peer_cancelled(cancel.id);
+        core_.peer_cancelled(cancel.id, delivered);
       } else if (auto* waiting = alive(cancel.id)) {
-        core_.cancel_sent(static_cast<pool::Server&>(*waiting));
+        core_.cancel_sent(static_cast<pool::Server&>(*waiting), delivered);
       }
     }
     bury(socket);
@@ -297,9 +299,9 @@ void Worker::close(pool::Conn& conn) {
   }
   if (conn.is_client && static_cast<pool::Client&>(conn).own) {
     if (auto proxy = cancelling_.proxies.find(&conn); proxy != cancelling_.proxies.end()) {
-      const std::function<void()> ended = std::move(proxy->second);
+      const std::function<void(bool)> ended = std::move(proxy->second);
       cancelling_.proxies.erase(proxy);
-      ended();
+      ended(static_cast<pool::Client&>(conn).login->cancel_sent);
     } else {
       directory_.own_closed(static_cast<pool::Client&>(conn));
     }

@@ -120,6 +120,8 @@ class Worker : public pool::Host {
   std::string peer_text(const pool::Client& client) override;
   void suspect_leader() override;
   void make_way_elsewhere(std::string_view server_database) override;
+  bool give_way_elsewhere(const pool::Crowding& crowding) override;
+  void post_to_worker(size_t worker, std::function<void(pool::Core&)> work) override;
   void ask_worker(pool::Pool& pool, size_t worker) override;
   void give_to_worker(size_t worker, pool::Transfer transfer) override;
   void random(std::span<uint8_t> bytes) override;
@@ -202,7 +204,7 @@ class Worker : public pool::Host {
   struct Cancelling {
     std::unordered_map<Socket*, Cancel> requests;  // what the cancellers are for
     // Clients of our own that stand for a requester of another worker: what to do when they have ended.
-    std::unordered_map<const pool::Conn*, std::function<void()>> proxies;
+    std::unordered_map<const pool::Conn*, std::function<void(bool delivered)>> proxies;
   };
   Cancelling cancelling_;
   void pass_to_peer(uint64_t requester, const wire::CancelKey& key, const conf::PeerEntry& entry);

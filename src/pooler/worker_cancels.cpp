@@ -32,7 +32,7 @@ void Worker::send_cancel(pool::Server& server) {
     return;
   }
   post([this, id = server.id] {
-    if (auto* conn = alive(id)) core_.cancel_sent(static_cast<pool::Server&>(*conn));
+    if (auto* conn = alive(id)) core_.cancel_sent(static_cast<pool::Server&>(*conn), false);
   });
 }
 
@@ -79,8 +79,10 @@ bool Worker::begin_cancel(const sockaddr_storage& address, unsigned size, const 
 bool Worker::cancel_for(pool::Client& requester, const wire::CancelKey& key) {
   if (colleagues_.size() <= 1) return false;
   auto missing = std::make_shared<std::atomic<size_t>>(colleagues_.size() - 1);
-  const std::function<void()> ended = [this, id = requester.id, missing] {
-    if (missing->fetch_sub(1) == 1) post([this, id] { core_.peer_cancelled(id); });
+  auto any = std::make_shared<std::atomic<bool>>(false);
+  const std::function<void(bool)> ended = [this, id = requester.id, missing, any](bool delivered) {
+    if (delivered) *any = true;
+    if (missing->fetch_sub(1) == 1) post([this, id, any] { core_.peer_cancelled(id, *any); });
   };
   for (const auto& colleague : colleagues_) {
     if (colleague.get() == this) continue;
@@ -101,7 +103,7 @@ void Worker::cancel_at_peer(pool::Client& requester, int peer, const wire::Cance
   auto found = std::find_if(peers.begin(), peers.end(), [&](const conf::PeerEntry& each) { return each.id == peer; });
   if (found == peers.end()) {
     log::warning("pooler", "could not find peer to forward request to: peer_id={}", peer);
-    post([this, id] { core_.peer_cancelled(id); });
+    post([this, id] { core_.peer_cancelled(id, false); });
     return;
   }
   waiting_[id] = &requester;
@@ -116,7 +118,7 @@ void Worker::cancel_at_peer(pool::Client& requester, int peer, const wire::Cance
     case PeerPools::Verdict::refused: break;
   }
   log::warning("pooler", "a cancel request is dropped, so many wait for their turn: peer_id={}", peer);
-  post([this, id] { core_.peer_cancelled(id); });
+  post([this, id] { core_.peer_cancelled(id, false); });
 }
 
 // Its turn has come; gone() gives the place back.
@@ -128,7 +130,7 @@ void Worker::pass_to_peer(uint64_t requester, const wire::CancelKey& key, const 
       return;
     }
     limits_.peers.give(id, false);
-    core_.peer_cancelled(requester);
+    core_.peer_cancelled(requester, false);
   };
   Address ready;
   if (make_address(entry.host, entry.port, ready)) return forward({entry.host});

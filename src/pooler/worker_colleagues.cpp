@@ -26,6 +26,17 @@ void Worker::make_way_elsewhere(std::string_view server_database) {
   }
 }
 
+bool Worker::give_way_elsewhere(const pool::Crowding& crowding) {
+  for (const auto& colleague : colleagues_) {
+    if (colleague.get() != this) colleague->post([other = colleague.get(), crowding] { other->core_.give_way(crowding); });
+  }
+  return colleagues_.size() > 1;
+}
+
+void Worker::post_to_worker(size_t worker, std::function<void(pool::Core&)> work) {
+  colleagues_[worker]->post([other = colleagues_[worker].get(), work = std::move(work)] { work(other->core_); });
+}
+
 void Worker::give_to_worker(size_t worker, pool::Transfer transfer) {
   Socket* socket = socket_of(*transfer.server);
   socket->leaving = true;

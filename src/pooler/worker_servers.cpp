@@ -18,7 +18,7 @@ namespace pgdba::pooler {
 void Worker::connect(pool::Server& server) {
   waiting_[server.id] = &server;
   const uint64_t id = server.id;
-  Result<Target> target = server.arrival.ahead ? directory_.candidate_target(server.member) : directory_.target_of(*server.pool);
+  Result<Target> target = !server.member.empty() ? directory_.candidate_target(server.member) : directory_.target_of(*server.pool);
   if (!target) {
     // Not from within the call of the core.
     post([this, id, why = target.error()] {

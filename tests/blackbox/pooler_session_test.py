@@ -220,7 +220,7 @@ def test_settings_that_postgresql_does_not_list(pooler, postgres):
                 assert shown(a, "app.user") == "a"
                 assert not shown(b, "app.user")
                 b.execute("select become('b')")
-                assert shown(a, "app.user") == ("a" if more else "")
+                assert shown(a, "app.user") == "a"
     finally:
         postgres.sql("drop function become(text)", "test")
 
@@ -305,31 +305,31 @@ def test_notifications_arrive(pooler):
 
 
 def test_kept_servers_have_a_limit_and_may_be_refused(pooler):
-    made = pooler(default_pool_size=2, admin_users="admin")
+    made = pooler(default_pool_size=2, max_pinned_servers=1, admin_users="admin")
     with two(made) as (a, b):
         a.execute("create temp table t (a int)")
         a.execute("select 1")
         assert [(row["user"], row["database"], row["why"]) for row in console(made, "show pins")] == [("joe", "test", "temporary tables")]
         with pytest.raises(psycopg.OperationalError, match="max_pinned_servers"):
             b.execute("create temp table t (a int)")
-            b.execute("select 1")
+        assert value(b, "select to_regclass('t')") is None
         assert a.execute("table t").fetchall() == []
     with two(pooler(session_pinning="refuse")) as (a, b):
-        with pytest.raises(psycopg.OperationalError, match=r"LISTEN.*session_pinning"):
+        with pytest.raises(errors.FeatureNotSupported, match="session_pinning"):
             a.execute("listen x")
-            a.execute("select 1")
         assert value(b, "select count(*) from pg_listening_channels()") == 0
 
 
 def test_what_a_function_does_is_seen_where_the_server_is_asked(pooler, postgres):
     postgres.sql("create function hidden() returns void language sql as $$ select set_config('work_mem', '5MB', false) $$", "test")
     try:
-        with two(pooler()) as (a, b):
+        with two(pooler(session_tracking="text")) as (a, b):
             a.execute("select hidden()")
             assert shown(b, "work_mem") == "5MB"  # the limit that the manual names
-        with two(pooler(session_tracking="server")) as (a, b):
-            a.execute("select hidden()")
-            assert [shown(b, "work_mem"), shown(a, "work_mem")] == ["4MB", "5MB"]
+        for tracking in ("functions", "server"):
+            with two(pooler(session_tracking=tracking)) as (a, b):
+                a.execute("select hidden()")
+                assert [shown(b, "work_mem"), shown(a, "work_mem")] == ["4MB", "5MB"]
     finally:
         postgres.sql("drop function hidden()", "test")
 

@@ -87,6 +87,7 @@ class FakePostgres {
         // pooler, which may not ask it, leaves the first to the Bind and says the second.
         if (!name.empty() && statements_.contains(name))
           return error("42P05", "prepared statement \"" + name + "\" already exists");
+        if (name.empty()) statements_.erase(name);
         if (text.starts_with("unparsable")) return error("42601", "syntax error in " + text);
         statements_[name] = text;
         parsed_in_[name] = schema_;
@@ -207,7 +208,7 @@ class FakePostgres {
       const wire::Value values[] = {kind, name, value};
       wire::append_data_row(out_, values);
     };
-    const bool all = text.find("pg_settings") != std::string_view::npos;
+    const bool all = text.find("pg_show_all_settings") != std::string_view::npos;
     for (const std::string name : {"path", "search_path", "role", "session_authorization", "app.x"}) {
       if (!(all && name.ends_with("path")) && text.find("E'" + name + "'") == std::string_view::npos) continue;  // only these are listed
       const auto found = session_.settings.find(name);

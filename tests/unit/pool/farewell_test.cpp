@@ -273,7 +273,7 @@ TEST(PoolFarewell, nothing_follows_half_a_message) {
     Rig rig;
     rig.run("z! in\n1! up\na! in\na: Q(begin)\n1: C(BEGIN) Z(T)\n");
     std::string bytes;
-    wire::append_query(bytes, "/*" + std::string(20'000, 'x') + "*/ delete from things where number = 10");  // too long to be kept
+    wire::append_query(bytes, "/*" + std::string(kCollectText, 'x') + "*/ delete from things where number = 10");  // too long to be kept
     bytes.resize(bytes.size() - missing);
     const Peer& server = *rig.host.find("1");
     const size_t before = server.all.size();

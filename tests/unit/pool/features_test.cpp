@@ -905,7 +905,7 @@ TEST(Ending, OfText) {
       {"update friend set spend = 1 where comm = 'commit'", Ending::none},
       {"select case when a then 1 end", Ending::none},
       {"insert into t values ('a;b')", Ending::none},
-      {"insert into t values ('a; commit')", Ending::commit},
+      {"insert into t values ('a; commit')", Ending::none},
       {"select 1; commit", Ending::commit},
       {"rollback; insert into t values (1)", Ending::commit},
       {"select 1; select 2;", Ending::none},

@@ -83,8 +83,8 @@ TEST(PoolStatements, follow_their_client) {
        1: 1 Z(I)
        > a: 1 Z(I)
        a: P(s1,two) S
-       > 1: P($1,one) S
-       1: E(42P05,prepared statement "PGDBA_00" already exists) Z(I)
+       > 1: CS(PGDBA_internal) P(PGDBA_internal,) P(PGDBA_internal,two) S
+       1: 3 1 E(42P05,prepared statement "PGDBA_internal" already exists) Z(I)
        > a: E(42P05,prepared statement "s1" already exists) Z(I)
        a: B(,s1) E S
        > 1: B(,$1) E S
@@ -101,8 +101,8 @@ TEST(PoolStatements, follow_their_client) {
        1: C(BEGIN) Z(T) E(42601,syntax error) Z(E)
        > a: C(BEGIN) Z(T) E(42601,syntax error) Z(E)
        a: P(s1,two) S
-       > 1: P($1,one) S
-       1: E(25P02,current transaction is aborted) Z(E)
+       > 1: CS(PGDBA_internal) P(PGDBA_internal,) P(PGDBA_internal,two) S
+       1: 3 1 E(25P02,current transaction is aborted) Z(E)
        > a: E(25P02,current transaction is aborted) Z(E)
        a: Q(rollback)
        > 1: Q(rollback)
@@ -111,8 +111,8 @@ TEST(PoolStatements, follow_their_client) {
       )"},
       {"the same name twice at once", R"(
        a: P(s1,one) P(s1,two) S
-       > 1: P($1,one) P($1,one) S
-       1: 1 E(42P05,prepared statement "PGDBA_00" already exists) Z(I)
+       > 1: P($1,one) CS(PGDBA_internal) P(PGDBA_internal,) P(PGDBA_internal,two) S
+       1: 1 3 1 E(42P05,prepared statement "PGDBA_internal" already exists) Z(I)
        > a: 1 E(42P05,prepared statement "s1" already exists) Z(I)
        a: B(,s1) S
        > 1: B(,$1) S
@@ -365,7 +365,7 @@ TEST(PoolStatements, follow_their_client) {
        > 1: B(,$1) E S
        1: E(26000,prepared statement "PGDBA_00000000000000000000000000000001" does not exist) Z(I)
        > 1: X
-       > a: E(26000,prepared statement "PGDBA_00000000000000000000000000000001" does not exist) Z(I)
+       > a: E(26000,prepared statement "s1" does not exist) Z(I)
        > 1! closed
        a: B(,s1) E S
        > 2! connect

@@ -34,12 +34,12 @@ std::string framed(char type, std::string_view body) {
 
 // What a server is asked of its session (session.cpp), in short: ask(search_path,temporary).
 std::string asked(std::string_view sql) {
-  static constexpr std::pair<std::string_view, std::string_view> parts[] = {{"pg_settings", "settings"}, {"SELECT 't'", "temporary"}, {"SELECT 'n'", "channel"},
+  static constexpr std::pair<std::string_view, std::string_view> parts[] = {{"pg_show_all_settings", "settings"}, {"SELECT 't'", "temporary"}, {"SELECT 'n'", "channel"},
                                                                             {"SELECT 'c'", "cursor"},    {"SELECT 'l'", "lock"},      {"SELECT 'p'", "prepared"}};
   constexpr std::string_view named = "SELECT 's',E'";
   std::string text;
   const auto add = [&](std::string_view part) { text += (text.empty() ? "ask(" : ",") + std::string(part); };
-  const bool all = sql.find("pg_settings") != std::string_view::npos;
+  const bool all = sql.find("pg_show_all_settings") != std::string_view::npos;
   for (size_t at = sql.find(named); !all && at != std::string_view::npos; at = sql.find(named, at + 1)) {
     add(sql.substr(at + named.size(), sql.find('\'', at + named.size()) - at - named.size()));
   }

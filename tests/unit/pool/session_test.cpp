@@ -76,6 +76,7 @@ TEST(PoolSession, is_the_clients_own) {
        > a: C(CREATE TABLE) Z(I)
        b: Q(select 2)
        1: has(t) C(SELECT 1) Z(I)
+       > 2! connect
        a: Q(select 1)
        > 1: Q(select 1)
        1: D(a1) C(SELECT 1) Z(I)
@@ -185,18 +186,20 @@ TEST(PoolSession, is_the_clients_own) {
        a: B(,) E S
        > 1: Q(DISCARD SEQUENCES) P(,select lastval()) B(,) E S
       )x"},
-      {"a session that may not be kept: the error is no part of the last answer", R"x(
+      {"a statement that would pin its client is refused before it runs", R"x(
        a: Q(listen x)
-       > 1: Q(listen x)
-       1: C(LISTEN) Z(I)
-       > 1: ask(channel)
-       > a: C(LISTEN) Z(I)
-       1: has(n) C(SELECT 1) Z(I)
-       a: Q(select 1)
+       > 1: Q(statement refused by the pooler)
+       1: E(42601,syntax error) Z(I)
+       > a: E(0A000,this session would need a server of its own, which session_pinning forbids) Z(I)
+       a: Q(select take(7))
+       > 1: Q(select take(7))
+       1: D(a1) C(SELECT 1) Z(I)
+       > 1: ask(settings,temporary,channel,cursor,lock,prepared)
+       > a: D(a1) C(SELECT 1) Z(I)
+       1: has(l) C(SELECT 1) Z(I)
        tick 1
-       > 1: Q(DISCARD ALL)
-       > a: F(0A000,this session would need a server of its own (LISTEN), which session_pinning forbids)
-       > a! closed
+       a: Q(select 1)
+       > 1: Q(select 1)
       )x",
        [](Rig& rig) { rig.settings.refuse_pins = true; }},
       {"a listener that loses its server has nothing in doubt", R"x(

@@ -150,12 +150,12 @@ TEST(PoolBatch, pieces_that_touch_are_one_and_a_full_one_says_so) {
 TEST(ServerStatements, one_that_was_prepared_with_other_columns_is_old) {
   ServerStatements statements;
   statements.add(id_of(1));
-  EXPECT_TRUE(statements.use(id_of(1), 7)) << "nothing speaks against it";
-  statements.learn(id_of(1), 5);
-  EXPECT_FALSE(statements.use(id_of(1), 7));
-  EXPECT_TRUE(statements.old(id_of(1), 7));
-  EXPECT_TRUE(statements.use(id_of(1), 5) && statements.use(id_of(1)));
-  EXPECT_FALSE(statements.old(id_of(2), 7));
+  EXPECT_EQ(statements.find(id_of(1))->shape, 0U);
+  statements.use(id_of(1))->shape = 5;
+  EXPECT_EQ(statements.find(id_of(1))->shape, 5U);
+  EXPECT_EQ(statements.find(id_of(2)), nullptr);
+  statements.restore(id_of(2));
+  EXPECT_EQ(statements.find(id_of(2))->shape, ServerStatements::kNoShape);
 }
 
 }  // namespace

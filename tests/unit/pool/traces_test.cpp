@@ -11,10 +11,13 @@ namespace {
 std::string shown(std::string_view sql) {
   if (!may_leave_traces(sql)) return "-";
   static constexpr std::pair<uint32_t, const char*> names[] = {
-      {trace::settings, "settings"}, {trace::temporary, "temporary"}, {trace::channel, "channel"},
-      {trace::cursor, "cursor"},     {trace::lock, "lock"},           {trace::prepared, "prepared"},
-      {trace::library, "library"},   {trace::resets, "resets"},       {trace::releases, "releases"},
-      {trace::path, "path"},         {trace::sequence, "sequence"},   {trace::database, "database"}};
+      {trace::settings, "settings"}, {trace::temporary, "temporary"},
+      {trace::channel, "channel"},   {trace::cursor, "cursor"},
+      {trace::lock, "lock"},         {trace::prepared, "prepared"},
+      {trace::library, "library"},   {trace::resets, "resets"},
+      {trace::releases, "releases"}, {trace::path, "path"},
+      {trace::sequence, "sequence"}, {trace::database, "database"},
+      {trace::function, "function"}, {trace::seed, "seed"}};
   const Traces traces = traces_of(sql);
   std::string text;
   for (const std::string& setting : traces.settings) text += (text.empty() ? "" : " ") + setting;
@@ -33,9 +36,9 @@ TEST(Traces, AreFoundWhereverTheyStand) {
   for (size_t before = 0; before < 40; ++before) {
     for (size_t behind = 0; behind < 40; ++behind) {
       const auto among = [&](const char* text) { return std::string(before, ' ') + text + std::string(behind, ' '); };
-      for (const char* text : {"TeMp", "lastval(", ";x", "f(temp"})
+      for (const char* text : {"TeMp", "lastval(", ";x", "f(", "s.lower(", "\"lower\"("})
         EXPECT_TRUE(part_may_leave_traces(among(text))) << among(text) << '|';
-      for (const char* text : {"jump", "f(", ";", "tem"})
+      for (const char* text : {"jump", "lower(", "in (", "x into t(", ";", "tem"})
         EXPECT_FALSE(part_may_leave_traces(among(text))) << among(text) << '|';
     }
   }
@@ -72,7 +75,7 @@ TEST(Traces, AreWhatTheWordsSay) {
       {"reset all", "resets"},
       {"begin; set x = 1; commit", "x"},
       {"select set_config('search_path', '', false)", "search_path"},
-      {"select pg_catalog.set_config ('Search_Path', f(1, 2), false)", "search_path"},
+      {"select pg_catalog.set_config ('Search_Path', concat(1, 2), false)", "search_path"},
       {"select set_config('request.jwt', $1, true), set_config('role', $2, true)", "path"},
       {"set local role clerk", "path"},
       {"set session.user_id = 1; set local.a = 1; set session transaction.b to 1",
@@ -83,10 +86,21 @@ TEST(Traces, AreWhatTheWordsSay) {
       {"update pg_catalog.pg_settings set setting = 1", "settings"},
       {"select set_config/**/('a.b', '', false)", "a.b"},
       {"select pg_advisory_lock -- why\n (1)", "lock"},
-      {"DO $$ BEGIN PERFORM PG_ADVISORY_LOCK(1); END $$", "settings temporary channel cursor lock prepared"},
+      {"DO $$ BEGIN PERFORM PG_ADVISORY_LOCK(1); END $$", "settings temporary channel cursor lock prepared function"},
       {"select set_config($1, $2, false)", "settings"},
       {"select set_config('a.b', $1, $2)", "a.b"},
-      {"update t set a = 1 where f(2)", "-"},
+      {"update t set a = 1 where f(2)", "function"},
+      {"select count(*), Lower(a)::varchar(3) from t where b in (1) and exists (select 1)", "-"},
+      {"insert into s.t (a) values (now()) on conflict (a) do update set (a) = row(1)", "-"},
+      {"select sum(a) filter (where b) over (order by (c)) from (values (1)) v(a)", "-"},
+      {"with c(a) as (select 'f(1)') select pg_catalog.abs(a) from c", "-"},
+      {"select distinct on (a) f(a) from t", "function"},
+      {"select app.lower(a), U&\"\\0061bs\"(1)", "function"},
+      {"select query_to_xml('select f()', true, true, '')", "function"},
+      {"select E'\\'', f(1) --'", "function"},
+      {"select E'a'\n'\\'', f(1) --'", "function"},
+      {"call p()", "function"},
+      {"select setseed(0.5)", "seed"},
       {"create temp table t (a int)", "temporary"},
       {"create local temporary view v as select 1", "temporary"},
       {"explain analyze create temp table t as select 1", "temporary"},
@@ -106,7 +120,7 @@ TEST(Traces, AreWhatTheWordsSay) {
       {"deallocate p", "releases"},
       {"discard temp", "resets releases"},
       {"load 'auto_explain'", "library"},
-      {"do $$ begin perform pg_advisory_lock(1); end $$", "settings temporary channel cursor lock prepared"},
+      {"do $$ begin perform pg_advisory_lock(1); end $$", "settings temporary channel cursor lock prepared function"},
       {"select lastval()", "sequence"},
       {"select currval('a')", "sequence"},
       {"drop table t", "releases"},
@@ -114,7 +128,7 @@ TEST(Traces, AreWhatTheWordsSay) {
       {"alter database x rename to y", "database"},
       {"create database y template x", "database"},
       {"create table t (a int)", "-"},
-      {"select 'a\\'; set x = 1 --'", "x settings temporary channel cursor lock prepared resets releases"},
+      {"select 'a\\'; set x = 1 --'", "x settings temporary channel cursor lock prepared resets releases function"},
   };
   for (const Row& row : rows) EXPECT_EQ(shown(row.sql), row.leaves) << row.sql;
 }

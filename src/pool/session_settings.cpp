@@ -1,0 +1,166 @@
+// Gives a server the settings of its client: in front of the client's next statement, in the same packet, and only
+// where the server's differ.
+#include <algorithm>
+#include <utility>
+
+#include "base/text.h"
+#include "pool/core.h"
+#include "wire/pg_build.h"
+#include "wire/pg_frame.h"
+#include "wire/pg_parse.h"
+
+namespace pgdba::pool {
+
+// The server gets what its client has SET: in front of the next statement, or, where that might be refused, before it
+// is sent. True: it waits.
+bool Core::fit_settings(Server& server, Client& client) {
+  // The settings that could not be read stay behind on the server that the client leaves.
+  const std::string* mark = find_setting(client.parameters->own, kUnlisted);
+  const std::string* here = find_setting(server.parameters->own, kUnlisted);
+  if (mark != nullptr && (here == nullptr || *here != *mark))
+    client.parameters = parameters_.without(client.parameters, kUnlisted);
+  if (server.pool->database->route == Route::replica)
+    client.parameters = parameters_.without(client.parameters, "default_transaction_read_only");
+  std::string sql = parameters_.set_query(server.parameters, client.parameters, server.pool->access.setting_functions);
+  if (sql.empty()) return false;
+  if (host_.logs_debug()) [[unlikely]]
+    log_wishes(server, client);
+  if (client.greeting.unproved || ParameterSpace::may_fail(*server.parameters, *client.parameters)) {
+    want_input(client, false);
+    start_chore(server, Chore::parameters, sql);
+    return true;
+  }
+  server.ours.preface.clear();
+  wire::append_query(server.ours.preface, sql);
+  return false;
+}
+
+// In PgBouncer's words: what a server is told to SET for its next client, and what it makes of it.
+void Core::log_wishes(const Server& server, const Client& client) {
+  std::string text;
+  for (size_t i = 0; i < parameters_.names().size(); ++i) {
+    const auto& has = server.parameters->values[i];
+    const auto& wanted = client.parameters->values[i];
+    if (has && wanted && *has != *wanted) text += "SET " + parameters_.names()[i] + "='" + *wanted + "';";
+  }
+  if (!text.empty()) host_.log(LogLevel::debug, &server, "varcache_apply: " + text);
+}
+
+void Core::log_spellings(const Server& server, const Client& client) {
+  for (size_t i = 0; i < parameters_.names().size(); ++i) {
+    const auto& has = server.parameters->values[i];
+    const auto& wanted = client.parameters->values[i];
+    if (!has || !wanted || *has == *wanted) continue;
+    host_.log(LogLevel::debug, &client,
+              "varcache_set_canonical: setting " + parameters_.names()[i] + " to its canonical version " + *wanted +
+                  " -> " + *has);
+  }
+}
+
+void Core::settings_fit(Server& server) {
+  Client& client = *server.client;
+  if (host_.logs_debug()) [[unlikely]]
+    log_spellings(server, client);
+  server.parameters = parameters_.with_own(server.parameters, client.parameters->own);
+  client.parameters = parameters_.overlay(client.parameters, server.parameters);
+  if (std::exchange(client.greeting.unproved, false) && client.greeting.wishes) respell_startup(client);
+}
+
+void Core::log_login_settings(const Server& server, Client& client) {
+  client.parameters = parameters_.overlay_known(server.pool->welcome.defaults, client.greeting.wishes);
+  log_spellings(server, client);
+}
+
+// In the server's spelling, so that a comparison tells whether a RESET has changed them.
+void Core::respell_startup(Client& client) {
+  Parameters& wishes = client.greeting.wishes;
+  for (size_t i = 0; i < parameters_.names().size(); ++i) {
+    if (wishes->values[i] && client.parameters->values[i])
+      wishes = parameters_.with(wishes, i, *client.parameters->values[i]);
+  }
+}
+
+// On a connection of its own RESET goes back to what the startup packet said, which this server has never seen. True:
+// that is set again, and the client's ReadyForQuery waits for it, so that it knows its encoding and time zone before it
+// goes on.
+bool Core::restore_wishes(Server& server) {
+  const Client& client = *server.client;
+  if (server.status == 'E' || !server.requests.clean() || client.pass != 0) return false;
+  // Our query would take the transaction's snapshot. Where no text tells what was reset, it waits for the transaction's
+  // end.
+  if (server.left.traces.reset_names.empty() && server.status != 'I') return false;
+  server.left.undone = false;
+  const std::vector<std::string> names = std::exchange(server.left.traces.reset_names, {});
+  if (!client.greeting.wishes) return false;
+  const auto named = [&](std::string_view name) {
+    return names.empty() ||
+           std::ranges::any_of(names, [&](const std::string& each) { return each == "all" || iequals(each, name); });
+  };
+  ParameterSet wishes = *client.greeting.wishes;
+  std::erase_if(wishes.own, [&](const Setting& setting) { return !named(setting.name); });
+  for (size_t i = 0; i < parameters_.names().size(); ++i) {
+    if (!named(parameters_.names()[i])) wishes.values[i].reset();
+  }
+  const std::string sql = parameters_.restore_query(wishes, *client.parameters, server.pool->access.setting_functions);
+  if (sql.empty()) return false;
+  std::string message;
+  wire::append_query(message, sql);
+  send(server, message);
+  server.requests.push(Request::query);
+  server.naming.own_unnamed = false;
+  server.ours.restoring = true;
+  ++server.ours.hidden;
+  return true;
+}
+
+// Answers to our own Queries in front of the client's; what follows them is the client's.
+size_t Core::hidden_responses(Server& server, std::string_view in) {
+  size_t done = 0;
+  wire::Message message;
+  while (server.ours.hidden != 0) {
+    const wire::Scan scan = wire::read_message(in.substr(done), message);
+    if (scan == wire::Scan::incomplete) return done;
+    if (scan == wire::Scan::invalid) {
+      close_server(server, "server sent something that is no message");
+      return in.size();
+    }
+    if (server.ours.restoring && message.type == wire::backend::ready_for_query) {
+      server.ours.restoring = false;
+      --server.ours.hidden;
+      if (server.requests.size() > 1) send_late_cancels(server);
+      return done;
+    }
+    const bool news = message.type == wire::backend::parameter_status || message.type == wire::backend::error_response;
+    if (server.ours.restoring && news) send(*server.client, in.substr(done, message.size()));
+    if (message.type == wire::backend::notification_response)
+      send_notification(server, in.substr(done, message.size()));
+    done += message.size();
+    if (message.type == wire::backend::parameter_status) on_parameter(server, message.body);
+    if (message.type == wire::backend::error_response && !server.ours.restoring) {
+      const auto fields = wire::parse_error_response(message.body);
+      server.ours.refusal = fields ? fields->message : "an error without words";
+    }
+    if (message.type == wire::backend::ready_for_query && --server.ours.hidden == 0 && !preface_answered(server))
+      return in.size();
+  }
+  return done;
+}
+
+// False: the client has gone, and its server.
+bool Core::preface_answered(Server& server) {
+  Client& client = *server.client;
+  if (!server.ours.refusal.empty()) {
+    // Its statement is on its way, and may have been carried out without its settings.
+    const std::string text = "the settings of this session could not be restored (" +
+                             std::exchange(server.ours.refusal, {}) +
+                             "): whether the statement was carried out is not known";
+    close_client(client, {.sqlstate = "08007", .text = text});
+    return false;
+  }
+  if (!server.ours.preface.empty()) settings_fit(server);
+  server.ours.preface.clear();
+  send_late_cancels(server);
+  return true;
+}
+
+}  // namespace pgdba::pool
