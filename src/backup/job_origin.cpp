@@ -28,6 +28,7 @@ struct RestoredLeader {
   std::string fork_segment;       // a WAL file's name without the timeline
   std::string target;             // a record begins here or later
   std::string rules;              // its pg_hba.base.conf
+  std::string history_files;      // the names of those in its pg_wal
 };
 
 // As the role for pg_rewind: it may read files, and a leader that still waits for a standby lets it in.
@@ -40,6 +41,8 @@ Result<RestoredLeader> ask_restored_leader(Job& job, const pg::HostPort& address
       "true), 'SQL_ASCII') AS history, "
       "convert_from(pg_read_binary_file('pg_hba.base.conf', 0, 1000000, true), 'SQL_ASCII') AS rules, "
       "EXISTS (SELECT FROM pg_ls_dir('pg_wal', false, false) AS file WHERE substr(file, 9) = segment) AS kept, "
+      "(SELECT string_agg(file, ' ') FROM pg_ls_dir('pg_wal', false, false) AS file WHERE file LIKE '%.history') "
+      "AS history_files, "
       "pg_current_wal_insert_lsn() AS target, pg_current_xact_id() "  // its commit is a record behind the target
       "FROM substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) AS timeline, substr(pg_walfile_name('{}'), 9) AS "
       "segment",
@@ -49,18 +52,18 @@ Result<RestoredLeader> ask_restored_leader(Job& job, const pg::HostPort& address
   const auto field = [&](const char* name) { return std::string(rows->text(0, name).value_or("")); };
   if (!field("history").starts_with(origin)) return fail(Errc::denied, "the leader's data is not the restored one");
   if (field("kept") != "t") return fail(Errc::denied, "the leader does not have its first WAL any more");
-  return RestoredLeader{address,          field("timeline"), field("history"),
-                        field("segment"), field("target"),   field("rules")};
+  return RestoredLeader{address,         field("timeline"), field("history"),      field("segment"),
+                        field("target"), field("rules"),    field("history_files")};
 }
 
 // A standby requests the history file of every timeline number up to the leader's unless it has a file of that name.
-// The leader has none for the timelines that the original cluster began after the recovery target.
-std::vector<uint32_t> skipped_timelines(const RestoredLeader& leader) {
-  const auto ancestors = pg::parse_history(leader.history);
+// The leader has none for the timelines that the original cluster began after the recovery target, and may
+// have none for those that began before archiving did.
+std::vector<uint32_t> timelines_without_history(const RestoredLeader& leader) {
   const auto newest = std::strtoul(leader.timeline.c_str(), nullptr, 16);
   std::vector<uint32_t> out;
   for (uint32_t timeline = 2; timeline < newest; ++timeline) {
-    if (!ancestors.contains(timeline)) out.push_back(timeline);
+    if (leader.history_files.find(pg::history_file_name(timeline)) == std::string::npos) out.push_back(timeline);
   }
   return out;
 }
@@ -73,7 +76,7 @@ Result<void> catch_up(Job& job, const Repository& repository, const RestoredLead
   auto written = local::write_atomic(passfile, pg::passfile_line(leader.address, replication));
   if (written)
     written = local::write_atomic(fmt::format("{}/pg_wal/{}.history", data_dir, leader.timeline), leader.history);
-  if (written) written = pg::write_history_stubs(pg::Layout::beside(data_dir), skipped_timelines(leader));
+  if (written) written = pg::write_history_stubs(pg::Layout::beside(data_dir), timelines_without_history(leader));
   if (written) written = local::write_atomic(data_dir + "/standby.signal", "");
   if (written) written = local::remove_tree(data_dir + "/recovery.signal");
   if (!written) return written;
