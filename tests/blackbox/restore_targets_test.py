@@ -49,6 +49,9 @@ def test_drop_database_after_an_lsn_and_in_progress_at_a_time(make_cluster):
 
 def test_tablespace_that_is_dropped_after_the_target(make_cluster):
     cluster, primary = start(make_cluster)
+    # A cluster created by `up` rejects CREATE and DROP TABLESPACE through the mode of this directory, which a backup preserves.
+    os.chmod(os.path.join(primary.data, "pg_tblspc"), 0o700)
+    backup(cluster, "--full")
     cluster.run("psql", "--", "-v", "ON_ERROR_STOP=1", "-c", "set allow_in_place_tablespaces = on", "-c", "create tablespace spare location ''")
     target = now(cluster)
     primary.sql("drop tablespace spare", 60)
