@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "pool/core.h"
+#include "pool/relay_text.h"
 #include "pool/server_login.h"
 #include "wire/pg_build.h"
 
@@ -30,7 +31,6 @@ void LoginChecks::probe(Server& server) {
 void LoginChecks::start(Server& server, const Parameters& startup) {
   ParameterSpace& space = core_.parameters_;
   const Parameters initial = space.intern(server.start->parameters);
-  const bool functions = server.pool->access.setting_functions;
   server.login_query = std::make_unique<LoginQuery>(new_query(*server.pool));
   LoginQuery& query = *server.login_query;
   query.wanted = space.overlay_known(initial, space.unreported_as_own(initial, startup));
@@ -38,8 +38,8 @@ void LoginChecks::start(Server& server, const Parameters& startup) {
     query.wanted = space.without(query.wanted, "default_transaction_read_only");
   std::string sql = query.sql();
   if (server.parameters != query.wanted)
-    sql = space.set_query(server.parameters, initial, functions) + sql +
-          space.set_query(initial, query.wanted, functions);
+    sql = settings_sql(space, server, server.parameters, initial) + sql +
+          settings_sql(space, server, initial, query.wanted);
   if (server.client != nullptr) core_.want_input(*server.client, false);
   core_.start_chore(server, Chore::login, sql);
 }

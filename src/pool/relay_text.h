@@ -21,6 +21,17 @@ inline constexpr std::string_view kInternalName = "PGDBA_internal";
   return {body.data(), std::min(body.find('\0'), body.size())};
 }
 
+// ParameterSpace::set_query() for this server. PostgreSQL applies startup parameters before a role's default role,
+// which may lack the right to set them.
+inline std::string settings_sql(const ParameterSpace& space, const Server& server, const Parameters& from,
+                                const Parameters& to) {
+  std::string sql = space.set_query(from, to, server.pool->access.setting_functions);
+  if (sql.empty() || !server.start || server.start->role == "none" || !ParameterSpace::may_fail(*from, *to)) return sql;
+  const auto identity = [](const Setting& setting) { return is_identity(setting.name); };
+  if (std::ranges::any_of(from->own, identity) || std::ranges::any_of(to->own, identity)) return sql;
+  return "SET ROLE NONE;" + sql + "RESET ROLE;";
+}
+
 // From here on the last value of a sequence may be the client's own.
 inline void note_draw(Server& server) {
   server.left.stranger = false;

@@ -5,6 +5,7 @@
 
 #include "base/text.h"
 #include "pool/core.h"
+#include "pool/relay_text.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"
@@ -21,7 +22,7 @@ bool Core::fit_settings(Server& server, Client& client) {
     client.parameters = parameters_.without(client.parameters, kUnlisted);
   if (server.pool->database->route == Route::replica)
     client.parameters = parameters_.without(client.parameters, "default_transaction_read_only");
-  std::string sql = parameters_.set_query(server.parameters, client.parameters, server.pool->access.setting_functions);
+  std::string sql = settings_sql(parameters_, server, server.parameters, client.parameters);
   if (sql.empty()) return false;
   if (host_.logs_debug()) [[unlikely]]
     log_wishes(server, client);

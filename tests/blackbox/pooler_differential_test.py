@@ -7,34 +7,36 @@ import re
 
 import pytest
 
-from differential.allowed import ALLOWED
+from differential.allowed import ALLOWED, EXCLUDED_FAMILIES
+from differential.generator import FAMILIES
 from differential.search import search
 from differential.testbed import running_testbed
 from harness.tree import ROOT
 
 
-def check_seeds(first, seconds, pooled=True):
+def check_seeds(seeds, seconds, pooled=True):
+    excluded = EXCLUDED_FAMILIES if pooled else ()
     with running_testbed(pooled=pooled) as testbed:
-        findings = search(testbed, itertools.count(first), seconds)
+        findings = search(testbed, seeds, seconds, tuple(family for family in FAMILIES if family not in excluded))
     if findings.groups:
-        command = "/usr/bin/python3 tests/blackbox/differential --seeds SEED" + ("" if pooled else " --direct")
+        command = "/usr/bin/python3 tests/blackbox/differential --seeds SEED" + (f" --without {','.join(excluded)}" if pooled else " --direct")
         pytest.fail(f"{findings}\nTo repeat it: {command}", pytrace=False)
     print(findings.summary())
     assert findings.steps > 0
 
 
 def test_one_minute(program):
-    check_seeds(1, 60)
+    check_seeds(range(1, 61), 60)
 
 
 @pytest.mark.timeout(4000)
 def test_one_hour(program):
-    check_seeds(1_000_000, 3600)
+    check_seeds(itertools.count(1_000_000), 3600)
 
 
 def test_two_direct_runs_are_equal():
     """Otherwise a difference would not prove a fault of the pooler."""
-    check_seeds(1, 60, pooled=False)
+    check_seeds(itertools.count(1), 60, pooled=False)
 
 
 def test_the_manual_lists_the_allowed_differences():

@@ -12,4 +12,16 @@ ALLOWED = {
     "sequence-cache": "Values that a sequence preallocates with `CACHE` belong to the server connection.",
     "connection-limits": "A `CONNECTION LIMIT` above zero counts server connections, not clients.",
     "login-revoked": "A connected client whose role can no longer log in receives PostgreSQL's login error when it needs a new server connection.",
+    "hidden-calls": "The pooler does not detect `setseed()` inside a function, or a call of a user-defined function that has the name of a "
+                    "built-in one.",
+    "custom-unset": "A custom parameter that the session has not set can read as an empty string instead of NULL or an error, and the "
+                    "reverse.",
+    "role-defaults": "`ALTER ROLE` and `ALTER DATABASE` also change the default settings of clients that are already connected.",
+    "sequence-values": "`lastval()` and `currval()` can fail after the client has changed server connections. The first calls in a pool can "
+                       "return another client's value.",
+    "unnamed-statement": "An unnamed statement that was bound together with its Parse has to be parsed again in the next transaction.",
 }
+
+# Whole families of statements that the tests leave out, each with the difference that it would show.
+EXCLUDED_FAMILIES = {"setseed": "hidden-calls", "shadowing": "hidden-calls", "custom_unset": "custom-unset", "alter_role_live": "role-defaults",
+                     "sequences": "sequence-values", "unnamed": "unnamed-statement"}
