@@ -27,6 +27,11 @@ constexpr std::string_view kSettingFunctions =
     "pg_catalog.has_function_privilege('public',2084::pg_catalog.oid,'execute') AND "
     "pg_catalog.has_function_privilege('public',3294::pg_catalog.oid,'execute')";
 
+// A default role takes effect only for its members, so with one the memberships count too.
+constexpr std::string_view kDefaults =
+    "pg_catalog.concat(s,CASE WHEN s::pg_catalog.text OPERATOR(pg_catalog.~~*) '%role=%' THEN ARRAY(SELECT g.oid FROM "
+    "pg_catalog.pg_roles g WHERE pg_catalog.pg_has_role(r.oid,g.oid,'member') ORDER BY 1) END)";
+
 }  // namespace
 
 std::string LoginQuery::sql() const {
@@ -38,7 +43,7 @@ std::string LoginQuery::sql() const {
   }
   return "SELECT r.oid,r.rolcanlogin,r.rolsuper,r.rolconnlimit,d.datallowconn,d.datconnlimit,"
          "pg_catalog.has_database_privilege(r.oid,d.oid,'connect')," +
-         std::string(kSettingFunctions) + ',' + hex_expression("s::pg_catalog.text") +
+         std::string(kSettingFunctions) + ',' + hex_expression(std::string(kDefaults)) +
          " FROM pg_catalog.pg_database d LEFT JOIN pg_catalog.pg_roles r ON r.rolname OPERATOR(pg_catalog.=) " + user +
          " LEFT JOIN pg_catalog.pg_db_role_setting s ON s.setrole OPERATOR(pg_catalog.=) ANY(ARRAY[0,r.oid]) AND "
          "s.setdatabase OPERATOR(pg_catalog.=) ANY(ARRAY[0,d.oid]) "

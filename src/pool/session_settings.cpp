@@ -12,6 +12,19 @@
 
 namespace pgdba::pool {
 
+namespace {
+
+std::string differences(const std::vector<std::string>& names, const ParameterSet& from, const ParameterSet& to) {
+  std::string text;
+  for (size_t i = 0; i < names.size(); ++i) {
+    if (from.values[i] && to.values[i] && from.values[i] != to.values[i])
+      text += "SET " + names[i] + "='" + *to.values[i] + "';";
+  }
+  return text;
+}
+
+}  // namespace
+
 // The server gets what its client has SET: in front of the next statement, or, where that might be refused, before it
 // is sent. True: it waits.
 bool Core::fit_settings(Server& server, Client& client) {
@@ -38,12 +51,7 @@ bool Core::fit_settings(Server& server, Client& client) {
 
 // In PgBouncer's words: what a server is told to SET for its next client, and what it makes of it.
 void Core::log_wishes(const Server& server, const Client& client) {
-  std::string text;
-  for (size_t i = 0; i < parameters_.names().size(); ++i) {
-    const auto& has = server.parameters->values[i];
-    const auto& wanted = client.parameters->values[i];
-    if (has && wanted && *has != *wanted) text += "SET " + parameters_.names()[i] + "='" + *wanted + "';";
-  }
+  const std::string text = differences(parameters_.names(), *server.parameters, *client.parameters);
   if (!text.empty()) host_.log(LogLevel::debug, &server, "varcache_apply: " + text);
 }
 
@@ -69,6 +77,8 @@ void Core::settings_fit(Server& server) {
 
 void Core::log_login_settings(const Server& server, Client& client) {
   client.parameters = parameters_.overlay_known(server.pool->welcome.defaults, client.greeting.wishes);
+  const std::string text = differences(parameters_.names(), *server.pool->welcome.defaults, *client.parameters);
+  if (!text.empty()) host_.log(LogLevel::debug, &server, "varcache_apply: " + text);
   log_spellings(server, client);
 }
 

@@ -11,6 +11,7 @@ from harness.administrator import Administrator
 from harness.client import Session, Unreachable, ask
 from harness.cluster import PROGRAM
 from harness.lone import Lone
+from harness.manual import manual
 from harness.servers import as_user, http
 from harness.waiting import stays, wait_until
 
@@ -34,11 +35,11 @@ def test_changed_passwords_and_a_dropped_database(make_cluster):
     assert dba.pooled("postgres", "Second1") == ("1",)
     with pytest.raises(Unreachable, match="authentication failed"):
         dba.pooled("postgres", old)
-    assert cluster.run("psql", "--name", cluster.name, "--", "-XAtc", "select current_user").out == "postgres\n"
+    assert cluster.run(*manual("pgdba psql").split()[1:], "--name", cluster.name, "--", "-XAtc", "select current_user").out == "postgres\n"
     dba.wait_reported(f"pgdba cluster set-password postgres --name {cluster.name}")
 
     assert "was not stored" in dba.set_password("replicator", "Mistyped3", code=3)
-    dba.set_password("replicator", "Second2")
+    dba.set_password(manual("pgdba cluster set-password replicator").split()[-1], "Second2")
     dba.sql("drop database postgres with (force)")
     wait_until("the database exists again", 60, lambda: dba.sql("select 1 from pg_database where datname = 'postgres'"), every=0.5)
     dba.sql("revoke connect on database postgres from public")
@@ -191,7 +192,7 @@ def test_each_server_stores_a_changed_password(servers):
     def check():
         return db1.pgdba("status", "--check", code=None)
     wait_until("status reports all three", 60, lambda: check().out.count("sudo pgdba cluster set-password") == 3, every=0.5)
-    local = db1.command("runuser", "-u", "postgres", "--", "psql", "-XAtc", "select 1", "-h", "/var/lib/pgdba/prod/run")
+    local = db1.command("runuser", "-u", "postgres", "--", *manual("sudo -u postgres psql -h /var/lib/pgdba/prod/run").split()[3:], "-XAtc", "select 1")
     assert local.out == "1\n"
     for server in (db1, db2):
         for number, role in enumerate(("replicator", "pgdba_pooler", "postgres"), 1):

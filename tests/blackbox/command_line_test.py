@@ -10,6 +10,7 @@ import time
 import pytest
 
 from harness import ports
+from harness.manual import manual
 from harness.waiting import wait_until
 
 
@@ -137,7 +138,7 @@ def test_json_of_every_reading_command_has_a_schema_version_and_nothing_else_on_
 def test_json_of_every_changing_command_is_one_object(cluster):
     """Whoever asked for JSON gets it: of what was done, of what would be done, and of a refusal."""
     names = ["--name", cluster.name]
-    done = cluster.run("cluster", "reload", *names, "--yes", "-o", "json").json()
+    done = cluster.run(*manual("pgdba cluster reload").split()[1:], *names, "--yes", "-o", "json").json()
     assert done["schema_version"] == 1 and done["done"] is True
     plan = cluster.run("down", *names, "--dry-run", "-o", "json").json()
     assert plan["dry_run"] is True and cluster.name in plan["plan"], plan

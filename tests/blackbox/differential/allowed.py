@@ -12,6 +12,7 @@ ALLOWED = {
     "sequence-cache": "Values that a sequence preallocates with `CACHE` belong to the server connection.",
     "connection-limits": "A `CONNECTION LIMIT` above zero counts server connections, not clients.",
     "login-revoked": "A connected client whose role can no longer log in receives PostgreSQL's login error when it needs a new server connection.",
+    "login-warnings": "Warnings about a role's invalid default settings are sent to the server connection at its login, not to each client.",
     "hidden-calls": "The pooler does not detect `setseed()` inside a function, or a call of a user-defined function that has the name of a "
                     "built-in one.",
     "custom-unset": "A custom parameter that the session has not set can read as an empty string instead of NULL or an error, and the "

@@ -73,6 +73,7 @@ class Session:
 
     def login(self, step):
         answer = self.exchange(wire.startup(role_of(step.client), DATABASE, **step.startup_parameters()), 1)
+        answer.events = [each for each in answer.events if each[0] != "notice"]  # login-warnings
         if not self.open:
             answer.parameters = {}
         return answer
