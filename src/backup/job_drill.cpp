@@ -134,7 +134,7 @@ Result<bool> look_inside(Job& job, const std::string& data) {
   }
   if (!server.preload_error().empty()) say("shared_preload_libraries are not loaded: " + server.preload_error());
   say("it starts and has replayed the archived WAL");
-  const auto verified = find_latest_commit(job, server);
+  auto verified = find_latest_commit(job, server);
   if (!verified) return verified;
   ContentChecks checks(job, server);
   auto good = checks.read_tables();

@@ -123,7 +123,7 @@ Result<void> PrivateServer::launch(const Settings& more) {
   Settings with_libraries = settings;
   with_libraries.insert(with_libraries.end(),
                         {{"shared_preload_libraries", preloaded.libraries}, {"max_worker_processes", "0"}});
-  const auto spawned = spawn(with_libraries);
+  auto spawned = spawn(with_libraries);
   if (spawned || spawned.error().code == Errc::timeout) return spawned;
   preload_error_ = spawned.error().text;
   return spawn(settings);

@@ -237,7 +237,7 @@ tm local_fields(WallTime time) {
 // In the C library's current zone. A non-empty `abbreviation` must be in effect at that time; not_found: it is not.
 Result<WallTime> in_current_zone(const TimeFields& fields, WallTime now, std::string_view abbreviation) {
   const auto offset_at = [](WallTime time) { return chrono::seconds(local_fields(time).tm_gmtoff); };
-  const auto clock = wall_clock_time(fields, now, offset_at(now));
+  auto clock = wall_clock_time(fields, now, offset_at(now));
   if (!clock) return clock;
   std::set<WallTime> found;
   for (const WallTime near : {*clock - 24h, *clock + 24h}) {  // the offsets before and after a clock change

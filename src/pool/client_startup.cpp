@@ -35,6 +35,18 @@ std::string expand_short_options(std::string_view options) {
   return expanded;
 }
 
+void read_replication(Client& client, const std::string& value) {
+  // "database": logical, bound to one; else a boolean of PostgreSQL's.
+  static constexpr std::string_view yes[] = {"true", "on", "yes", "1"}, no[] = {"false", "off", "no", "0"};
+  const auto is_one_of = [&](const auto& words) {
+    return std::any_of(std::begin(words), std::end(words), [&](std::string_view word) { return iequals(value, word); });
+  };
+  client.physical = is_one_of(yes);
+  client.replication = client.physical || value == "database";
+  if (!client.replication && !is_one_of(no))
+    client.login->refused_parameter = "invalid value for parameter \"replication\": \"" + value + "\"";
+}
+
 }  // namespace
 
 void Core::read_startup(Client& client, const wire::FirstPacket& packet) {
@@ -59,18 +71,7 @@ void Core::read_startup(Client& client, const wire::FirstPacket& packet) {
     }
     return false;
   };
-  if (const std::string* value = packet.find("replication")) {
-    // "database": logical, bound to one; else a boolean of PostgreSQL's.
-    static constexpr std::string_view yes[] = {"true", "on", "yes", "1"}, no[] = {"false", "off", "no", "0"};
-    const auto is_one_of = [&](const auto& words) {
-      return std::any_of(std::begin(words), std::end(words),
-                         [&](std::string_view word) { return iequals(*value, word); });
-    };
-    client.physical = is_one_of(yes);
-    client.replication = client.physical || *value == "database";
-    if (!client.replication && !is_one_of(no))
-      login.refused_parameter = "invalid value for parameter \"replication\": \"" + *value + "\"";
-  }
+  if (const std::string* value = packet.find("replication")) read_replication(client, *value);
   if (client.replication) login.parameters = packet.parameters;  // go to the server as they are
   // Interned only when complete: a packet may name one parameter hundreds of times.
   ParameterSet wishes = *parameters_.empty();

@@ -100,7 +100,7 @@ std::optional<WallTime> since(const Sight& sight) {
 std::string outage_details(const MemberSight& member) {
   if (!member.status || !member.status->pgdba) return {};
   const PgdbaStatus& own = *member.status->pgdba;
-  const std::string job = own.job.empty() ? "" : fmt::format(" (in progress: {})", own.job);
+  std::string job = own.job.empty() ? "" : fmt::format(" (in progress: {})", own.job);
   if (own.failure.empty()) return job;
   const bool retrying = !own.job.empty() || member.state == "starting";
   return fmt::format("{}{}{}", job, retrying ? "; previous attempt: " : ": ", own.failure);

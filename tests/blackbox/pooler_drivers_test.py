@@ -39,7 +39,7 @@ grant all on schema "we ird,Schema {0}" to "clerk {0}";
 """
 # Servers take turns, so that no transaction finds its client's last one by chance. Where both copies keep theirs for a while, a third is for the rest.
 SETTINGS = {"pool_mode": "transaction", "default_pool_size": 2, "min_pool_size": 2, "reserve_pool_size": 1, "reserve_pool_timeout": 0.1,
-            "max_pinned_servers": 2, "server_round_robin": 1}
+            "server_round_robin": 1}
 # The reserve is for the parts in which a client keeps a server while it waits for another client.
 ONE_SERVER = {"default_pool_size": 1, "min_pool_size": 1, "reserve_pool_size": 2}
 

@@ -666,6 +666,7 @@ def test_files_of_the_pooler(cluster):
 def test_up_gives_an_older_cluster_its_pooler(make_cluster):
     cluster = make_cluster(nodes=1)
     cluster.up()
+    cluster.primary().sql("alter role pgdba_pooler password null")  # as in such a cluster; `up` never replaces a password
     cluster.down()
     for path in ("supervised/pooler.spec", "supervised/pooler.run", "supervised/pooler.exits", "pooler/pooler.ini", "pooler/local.ini", "pooler/userlist.txt",
                  "pooler/salt.seed", "secrets/pooler"):

@@ -166,7 +166,7 @@ def test_an_entry_in_users_lets_nobody_in(made, postgres):
             pooler.connect(user=user)
     asking = made(more=entry, auth_user=SUPERUSER, auth_query="SELECT name, secret FROM found($1)")
     assert asking.value("select current_user", user="app") == "app"
-    with pytest.raises(psycopg.OperationalError, match='"trust" authentication failed'):
+    with pytest.raises(psycopg.OperationalError, match="no such user"):
         asking.connect(user="ghost")
 
 

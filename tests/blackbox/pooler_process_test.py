@@ -604,7 +604,7 @@ def test_a_cancel_request_waits_as_long_as_it_may(pooler):
         address = server.getsockname()
         pooler.databases = {"silent": f"host=127.0.0.1 port={address[1]}"}
         timeout = 12  # above the default, so that a lower bound proves that the setting is used
-        pooler.write(cancel_wait_timeout=timeout, server_tls_sslmode="disable")
+        pooler.write(cancel_wait_timeout=timeout, server_tls_sslmode="disable", session_tracking="off")  # this backend answers no query
         pooler.start()
         client = stack.enter_context(Wire(pooler.port, database="silent", login=False, seconds=60))
         client.send(wire.startup(database="silent"))
