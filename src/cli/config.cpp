@@ -239,6 +239,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
   if (!patched) return give_up(Exit::failed, patched.error().text);
   if (!patched->changed) {
     terminal.say("it is like that already; nothing was changed");
+    if (terminal.options().dry_run) terminal.data("would change nothing\n");
     return Exit::done;
   }
   // What was wrong before is not this command's doing.
