@@ -79,7 +79,9 @@ void Core::suspect(Client& client, Traces traces) {
     server.left.temp_buffers = size != nullptr ? *size : "";
     client.pool->has_used_temp_tables = true;
   }
-  if ((traces.kinds & trace::resets) != 0) server.left.undone = true;
+  // A function can run RESET too. Only pg_show_all_settings() tells that from a SET.
+  const bool may_reset = (traces.kinds & trace::function) != 0 && client.pool->access.setting_functions;
+  if ((traces.kinds & trace::resets) != 0 || may_reset) server.left.undone = true;
   if ((traces.kinds & trace::anything) == trace::anything) traces.reset_names.emplace_back("all");
   if (!settings_.give_way) traces.databases.clear();
   for (const std::string& database : traces.databases) {

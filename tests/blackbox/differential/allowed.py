@@ -13,6 +13,7 @@ ALLOWED = {
     "connection-limits": "A `CONNECTION LIMIT` above zero counts server connections, not clients.",
     "login-revoked": "A connected client whose role can no longer log in receives PostgreSQL's login error when it needs a new server connection.",
     "login-warnings": "Warnings about a role's invalid default settings are sent to the server connection at its login, not to each client.",
+    "computed-names": "A custom parameter whose name appears in no SQL text, value or function definition can be lost between transactions.",
     "hidden-calls": "The pooler does not detect `setseed()` inside a function, or a call of a user-defined function that has the name of a "
                     "built-in one.",
     "custom-unset": "A custom parameter that the session has not set can read as an empty string instead of NULL or an error, and the "
