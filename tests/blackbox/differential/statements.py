@@ -183,7 +183,8 @@ class Statements:
                          "select public.varying_effect()", f"values (public.change({pair}))")
 
     def function_custom(self, _client):
-        return self.pick(*pinning("select public.enter('a')", "select public.enter('b')", "select set_config(lower('app.tenant'), 'b', false)"),  # computed-names
+        # The name is always a literal of the text (computed-names).
+        return self.pick(*pinning("select public.enter('a')", "select public.enter('b')", "select set_config(lower('app.tenant'), 'b', false)"),
                          "select * from public.notes order by 1", "select coalesce(current_setting('app.tenant', true), '')")
 
     def shadowing(self, client):
