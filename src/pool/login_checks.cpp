@@ -12,7 +12,8 @@ namespace pgdba::pool {
 
 namespace {
 
-constexpr Micros kLongestLoginWait = 1s;
+// In a cluster, a server that does not answer may be a primary that has just failed, which must not hold up logins.
+constexpr Micros kLongestLoginWait = 1s, kLongestClusterLoginWait = 200ms;
 constexpr std::string_view kOutdated = "the defaults of its role or database have changed";
 
 }  // namespace
@@ -63,9 +64,11 @@ void LoginChecks::serve_newcomers(Pool& pool) {
     return core_.publish(pool);
   }
   const bool expected = checking || (!pool.failure && (pool.connecting > 0 || pool.asked || !pool.busy.empty()));
+  const bool lost_all = Core::losses_of(pool) != 0 && pool.servers == pool.connecting && !pool.asked;
+  const Micros longest = pool.database->route == Route::fixed ? kLongestLoginWait : kLongestClusterLoginWait;
   while (!pool.newcomers.empty()) {
     Client& client = pool.newcomers.front();
-    if (usable && expected && !over(client.request_at, core_.now_, kLongestLoginWait)) break;
+    if (usable && expected && !lost_all && !over(client.request_at, core_.now_, longest)) break;
     pool.newcomers.pop_front();
     client.greeting.unchecked = core_.checks_logins(pool);
     core_.welcome_client(client, {});

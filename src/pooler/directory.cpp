@@ -18,6 +18,8 @@ namespace {
 
 // So long a login waits for auth_query when an earlier answer is known: longer than a planned switchover mostly takes.
 constexpr pool::Moment kKnownSecretAfter = 1'000'000;
+// For the superuser of a generated auth_file, whose logins must go on while the primary fails.
+constexpr pool::Moment kListedSecretAfter = 150'000;
 constexpr std::string_view kConsole = "pgbouncer";  // its database, and the user that needs no password
 
 void say_dropped(std::string_view name) {
@@ -421,7 +423,8 @@ bool ClientDirectory::was_answered_before(const Question& question) {
 void ClientDirectory::tick(pool::Moment now) {
   std::vector<pool::Client*> late;
   for (const auto& [own, question] : questions_) {
-    if (now - question.asked_at > kKnownSecretAfter && was_answered_before(question)) late.push_back(own);
+    const pool::Moment longest = follows_server(question.user) ? kListedSecretAfter : kKnownSecretAfter;
+    if (now - question.asked_at > longest && was_answered_before(question)) late.push_back(own);
   }
   for (pool::Client* own : late) answered(*own, false, std::nullopt, "no answer yet; an earlier one is used");
 }
