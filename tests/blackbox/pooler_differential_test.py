@@ -26,8 +26,8 @@ def check_seeds(seeds, seconds, pooled=True):
 
 
 def test_one_minute(program):
-    """Later seeds find two open faults: 10, a deferred login check that reports an outdated default,
-    and 53, a statement that follows RESET in a pipeline."""
+    """Later seeds find open faults. Seed 10, in about one run of twenty: a new client gets the defaults from before an ALTER ROLE.
+    Seed 53: a statement that follows RESET in a pipeline does not see the startup parameters."""
     check_seeds(range(1, 10), 60)
 
 
