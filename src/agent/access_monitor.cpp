@@ -43,8 +43,9 @@ bool AccessMonitor::load_passwords() {
   return local_.server().set_passwords(fresh);
 }
 
-Task<void> AccessMonitor::run() {
+Task<void> AccessMonitor::run(std::function<Task<void>()> before_check) {
   for (;;) {
+    co_await before_check();
     const Duration interval = logins_.has_failure() ? kCatalogInterval : kLoginInterval;
     const bool overdue = loop_.now() >= logins_tested_at_ + interval;
     co_await check(std::exchange(logins_due_, false) || overdue);

@@ -25,8 +25,8 @@ class AccessMonitor {
   AccessMonitor(const AccessMonitor&) = delete;
   AccessMonitor& operator=(const AccessMonitor&) = delete;
 
-  bool load_passwords();  // from the node's settings; true: one has changed
-  Task<void> run();       // until cancelled
+  bool load_passwords();                                     // from the node's settings; true: one has changed
+  Task<void> run(std::function<Task<void>()> before_check);  // until cancelled
 
   void add_to(wire::PgdbaStatus& status) const;
   [[nodiscard]] const std::map<std::string, std::string>& switchover_obstacles() const { return obstacles_; }

@@ -111,13 +111,13 @@ Task<int> Agent::run() {
   }
   net::Job fresh = loop_.start(watch_.stay_fresh(), "etcd freshness");
   net::Job readings = loop_.start(local_.watch(), "postgres readings");
-  while (local_.reading().measured_at == BootTime{} && !exit_code_) co_await wake_.wait_for(1s);
+  co_await await_first_reading();
   render_files();  // the settings may have changed while no agent ran
   net::Job configuring = loop_.start(dynamic_.run(), "dynamic configuration");
   net::Job diagnosing = loop_.start(outage_.run(), "exit reason");
   net::Job looking = loop_.start(watch_surroundings(), "disks");
   net::Job backing_up = loop_.start(backups_.run(), "backups");
-  net::Job checking_access = loop_.start(access_.run(), "access checks");
+  net::Job checking_access = loop_.start(access_.run([this] { return await_overdue_renewal(); }), "access checks");
 
   while (!exit_code_) {
     step();
@@ -144,6 +144,31 @@ Task<int> Agent::run() {
   co_await watching.stop();
   local_.leave_failed_bootstrap();
   co_return *exit_code_;
+}
+
+// The first reading runs pg_controldata and opens a connection, which on a busy host can take longer than the rest of
+// the previous agent's lease. The core therefore runs already, but without the cluster's keys: it then only renews the
+// lock or stops the primary. That is limited, so that a member whose disk hangs loses the lock.
+Task<void> Agent::await_first_reading() {
+  const Duration ttl = dynamic_.in_force().timings.ttl;
+  // Without the keys, the core knows neither of a pause nor of the longer lease that Patroni members require.
+  const bool same_ttl = ttl == model::adjust(dynamic_.wanted().timings, false).ttl;
+  const BootTime renew_until = loop_.after(2 * ttl);
+  while (local_.reading().measured_at == BootTime{} && !exit_code_) {
+    BootTime next = loop_.after(1s);
+    std::optional<model::LocalPg> primary = local_.guarded_primary();
+    if (primary && same_ttl && !dynamic_.in_force().pause && loop_.now() < renew_until) {
+      ha::View view = take_view();
+      view.cluster = nullptr;
+      view.pg = std::move(*primary);
+      ha::Decision decision = core_->step(view);
+      decision.state = "waiting for the status of the running primary";
+      log_.decided(decision, view.now);
+      next = steps_.next_at = decision.wake_at;
+      lanes_.submit(std::move(decision.actions));
+    }
+    co_await wake_.wait_until(next);
+  }
 }
 
 // Patroni's rule (2.9): any HTTP answer from the node registered under our name means that it lives.
@@ -356,12 +381,23 @@ void Agent::step() {
   changed_.notify();
 }
 
+// After a restart or a stall, all periodic checks are due at once. Their logins and processes must not compete with the
+// renewal of the lock. The wait ends at the lock's deadline at the latest.
+Task<void> Agent::await_overdue_renewal() {
+  for (;;) {
+    const ha::Core::Status lock = core_->status(loop_.now());
+    if (!lock.leader || !lock.deadline || *lock.deadline > loop_.after(dynamic_.in_force().timings.ttl * 2 / 3)) co_return;
+    co_await loop_.sleep_for(50ms);
+  }
+}
+
 // One question at a time: a disk that does not answer costs one helper thread, not all.
 Task<void> Agent::watch_surroundings() {
   const std::function<Surroundings()> look = [layout = local_.settings().layout] { return look_around(layout); };
   for (;;) {
     tally_.surroundings = co_await loop_.offload(look);
     co_await loop_.sleep_for(kLookAround);
+    co_await await_overdue_renewal();
     co_await settings_check_.poll();
   }
 }

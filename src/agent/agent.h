@@ -98,6 +98,8 @@ class Agent final : public rest::Node {
   [[nodiscard]] std::vector<std::string> warnings() const;
   void render_files();
   Task<void> watch_surroundings();
+  Task<void> await_first_reading();
+  Task<void> await_overdue_renewal();
   Task<Result<void>> refuse_duplicate();
   Task<Result<void>> serve();
   net::HttpServerOptions server_options() const;

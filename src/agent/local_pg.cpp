@@ -212,6 +212,18 @@ ha::GuardianPage LocalPg::page() const {
   return page;
 }
 
+std::optional<model::LocalPg> LocalPg::guarded_primary() const {
+  const pg::GuardStatus status = guard_.status();
+  const bool runs = status.alive && status.state == pg::GuardStatus::State::running && !status.told_to_stop;
+  if (!runs || !page().deadline) return std::nullopt;
+  model::LocalPg out;
+  out.process = model::PgProcess::running;
+  out.guardian_alive = true;
+  out.all_dead = false;
+  out.incarnation = status.incarnation;
+  return out;
+}
+
 Task<Result<void>> LocalPg::checkpoint(bool before_hand_over) {
   if (before_hand_over && check_before_hand_over) co_await check_before_hand_over();
   if (before_hand_over) (void)co_await pg::begin_segment(server_, loop_.after(kReading));  // without it the hand-over is only slower

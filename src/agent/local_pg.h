@@ -74,6 +74,8 @@ class LocalPg {
   [[nodiscard]] const std::optional<model::FreezeRecord>& freeze_record() const { return freeze_record_; }
   [[nodiscard]] bool guarded() const { return client_.status().guardian_alive; }
   [[nodiscard]] ha::GuardianPage page() const;
+  // The process state of a server that runs under a deadline, from the guardian's page alone; nullopt: there is none.
+  [[nodiscard]] std::optional<model::LocalPg> guarded_primary() const;
   [[nodiscard]] const pg::Progress& progress() const { return progress_; }  // of the running job
   [[nodiscard]] const pg::Install& install() const { return server_.install(); }
   [[nodiscard]] const pg::Archiver::Standing& unarchived() const { return archiver_.standing(); }

@@ -5,6 +5,7 @@ import concurrent.futures
 import contextlib
 import itertools
 import os
+import pathlib
 import pwd
 import re
 import shutil
@@ -18,6 +19,7 @@ import pytest
 from harness import processes
 from harness.client import Session, Unreachable
 from harness.journal import Journal
+from harness.pooler import BIN
 from harness.probe import PrimaryProbe
 from harness.promises import promise
 from harness.servers import as_user
@@ -82,6 +84,21 @@ def commit_without_acknowledgement(cluster, leader, statement):
     wait_until("the commit waits for a replica", 30, lambda: leader.sql(waiting) == ("1",))
 
 
+def blockable_pg_controldata(base):
+    """Returns a directory with PostgreSQL's programs, and a file. pg_controldata waits while that file names its data directory."""
+    real, bin_dir, blocked = pathlib.Path(BIN), pathlib.Path(base, "programs"), pathlib.Path(base, "blocked")
+    bin_dir.mkdir()
+    for program in real.iterdir():
+        if program.name != "pg_controldata":
+            (bin_dir / program.name).symlink_to(program)
+    wrapper = bin_dir / "pg_controldata"
+    wrapper.write_text(f'#!/bin/sh\nwhile echo "$*" | grep -qFf {blocked}; do sleep 0.2; done\nexec {real}/pg_controldata "$@"\n')
+    blocked.write_text("")
+    for path in (bin_dir, wrapper, blocked):
+        path.chmod(0o755)
+    return bin_dir, blocked
+
+
 # kill -9 of each process in turn.
 
 def test_postmaster_of_the_leader_killed_with_busy_backends(cluster):
@@ -103,28 +120,39 @@ def test_postmaster_of_the_leader_killed_with_busy_backends(cluster):
 
 @pytest.mark.parametrize("which", ["agent", "guardian"])
 def test_process_of_the_leader_killed(cluster, which):
-    with observed(cluster):
+    with observed(cluster) as journal:
         leader = cluster.primary()
         process, postmaster = getattr(leader, which)(), leader.postmaster()
         process.kill()
         if which == "agent":
             wait_until("another agent", 20, lambda: (agent := leader.agent()) and agent.pid != process.pid)
+            # Until the old agent's lease has expired, the cluster looks healthy whether or not the new agent renews it in time.
+            expired = time.monotonic() + cluster.ttl
+            wait_until("a write after the old lease", RECOVERY, lambda: journal.acknowledged_since(expired))
         else:
             wait_until("PostgreSQL does not outlive its guardian", 20, lambda: not postmaster.alive())
 
 
-def test_agent_of_the_leader_killed_is_no_outage(cluster):
-    """The restarted agent adopts PostgreSQL and the guardian: same postmaster, same guardian, same term, same primary."""
-    leader = cluster.primary()
+def test_agent_of_the_leader_killed_is_no_outage(make_cluster):
+    """The restarted agent adopts PostgreSQL and the guardian: same postmaster, same guardian, same term, same primary.
+
+    It once renewed the lock only after it had read PostgreSQL's status, which is delayed here for a whole lease. The lease is the
+    10 s one, because the 3 s one would put an upper bound of 2 s on the start of a process."""
+    cluster = make_cluster(profile="standard")
+    bin_dir, blocked = blockable_pg_controldata(cluster.base)
+    cluster.up("--pg-bin-dir", bin_dir)
+    leader = cluster.wait_healthy()
 
     def identity():
         return (leader.postmaster().pid, leader.guardian().pid, leader.sql("select current_setting('pgdba.term'), timeline_id from pg_control_checkpoint()"))
     before = identity()
-    old = leader.agent()
+    postmaster = leader.postmaster()
     with observed(cluster, write_patience=60) as journal:
-        old.kill()
-        wait_until("another agent", 20, lambda: (agent := leader.agent()) and agent.pid != old.pid)
-        cluster.wait_healthy()
+        blocked.write_text(leader.data)
+        leader.agent().kill()
+        stays("the primary outlives the lease of the killed agent", cluster.ttl, postmaster.alive)
+        blocked.write_text("")
+        wait_until("the new agent reports the primary", 30, lambda: leader.rest("/primary")[0] == 200)
     assert cluster.primary() is leader
     assert identity() == before
     assert journal.count("indeterminate") == 0
