@@ -56,6 +56,7 @@ class Injector {
   void pause_for_a_while();
   void start_outside(Node& victim);
   void standbys_away_in_turn();
+  void refuse_agents();
   void machines();
   void processes();
   void links();
@@ -112,6 +113,17 @@ void Injector::edit_config(const std::function<void(model::DynamicConfig&)>& edi
   world_.etcd.put_config(config);
 }
 
+// A changed role affects every member, and exhausted connection slots only one.
+void Injector::refuse_agents() {
+  const int only = dice_.chance(0.5) ? leader_mostly() : -1;
+  const Duration length = std::min<Duration>(draw_skewed(dice_, 500ms, 40s), world_.plan.length - world_.events.now());
+  for (int i = 0; i < world_.plan.members; ++i) {
+    if (only >= 0 && i != only) continue;
+    world_.note("fault: postgres of {} refuses its agent for {} ms", world_.name(i), to_ms(length));
+    world_.node(i).refuses_agent_until = world_.events.now() + length;
+  }
+}
+
 void Injector::inject() {
   world_.note("fault: {}", to_string(kind_));
   if (kind_ == Kind::scene) return play_scene(world_, world_.plan.focus, dice_.next());
@@ -131,6 +143,7 @@ void Injector::inject() {
     world_.note("fault: the disk of {} hangs for {} ms", victim.name, to_ms(length));
     return victim.pg.hang_disk(length);
   }
+  if (kind_ == Kind::refuse_agents) return refuse_agents();
   if (kind_ == Kind::lose_etcd) return lose_etcd(world_, dice_);
   if (kind_ >= Kind::freeze_pooler) return poolers();
   if (kind_ <= Kind::freeze_postgres || kind_ == Kind::kill_everything) {

@@ -46,6 +46,7 @@ class Node {
   NodeClock clock;
   bool powered = true;
   bool disk_refuses = false;  // every change of a file fails, and a primary panics
+  Time refuses_agent_until{};  // PostgreSQL rejects the observation query
   Postgres pg;
   Process agent;
   Process guardian;

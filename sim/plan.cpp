@@ -214,6 +214,12 @@ void draw_hanging_disks(Plan& plan) {
   for (int i = static_cast<int>(random.between(1, 3)); i > 0; --i) add(plan, random, Kind::disk_hangs, draw(random, 3s, plan.length - 1s));
 }
 
+void draw_refusals(Plan& plan) {
+  Random random(plan.seed * 0x9E3779B97F4A7C15ull + 0x72656675);
+  if (!random.chance(0.3)) return;
+  for (int i = static_cast<int>(random.between(1, 3)); i > 0; --i) add(plan, random, Kind::refuse_agents, draw(random, 3s, plan.length - 1s));
+}
+
 }  // namespace
 
 std::string_view to_string(Fault::Kind kind) {
@@ -225,6 +231,7 @@ std::string_view to_string(Fault::Kind kind) {
     case Kind::stay_away: return "stay_away";
     case Kind::outgrow_standbys: return "outgrow_standbys";
     case Kind::disk_hangs: return "disk_hangs";
+    case Kind::refuse_agents: return "refuse_agents";
     case Kind::freeze_pooler: return "freeze_pooler";
     case Kind::kill_pooler: return "kill_pooler";
     case Kind::cut_pooler: return "cut_pooler";
@@ -251,6 +258,7 @@ Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
     draw_absences(plan);
     draw_greater_settings(plan);
     draw_hanging_disks(plan);
+    draw_refusals(plan);
   } else if (focus == kPoolFocus) {
     draw_faults(plan, random);
     draw_poolers(plan);

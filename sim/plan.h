@@ -68,6 +68,7 @@ struct Fault {
     stay_away,         // a member is off for so long that its WAL may be gone; drawn with dice of its own
     outgrow_standbys,  // the primary has greater settings from now on; drawn with dice of its own
     disk_hangs,        // writes neither end nor fail for a while, and whoever writes cannot be killed; drawn with dice of its own
+    refuse_agents,     // one server or all refuse their agent's queries for a while, but serve clients (H5); drawn separately
     freeze_pooler,     // these are drawn with dice of their own, where there are real poolers
     kill_pooler,
     cut_pooler,        // from etcd, a member or its clients

@@ -109,6 +109,11 @@ void Shell::observe() {
   auto seen = std::make_shared<model::LocalPg>();
   seen->measured_at = node_.now();
   node_.pg.look(*seen);
+  if (seen->answers && world_.events.now() < node_.refuses_agent_until) {
+    seen->answers.reset();
+    seen->loaded.reset();
+    seen->access_refused = true;
+  }
   seen->guardian_alive = node_.guardian.alive() && node_.watched;
   if (world_.random.chance(world_.plan.misread)) {
     if (world_.random.chance(0.5)) seen->on_disk = {};

@@ -166,7 +166,8 @@ void Core::Impl::stop_now(const std::string& why) {
 // Without an answer the files tell. A running primary has standby.signal again (G2), so pg_control has a word, too: a server
 // that recovers says so there from its first moment on.
 bool Core::Impl::may_be_a_primary() const {
-  return !pg().standby_signal || (pg().query_timed_out && pg().control && pg().control->state == model::ControlState::in_production);
+  const bool unobserved = pg().query_timed_out || pg().access_refused;
+  return !pg().standby_signal || (unobserved && pg().control && pg().control->state == model::ControlState::in_production);
 }
 
 // What must not go on, whatever else is under way. True: nothing else is decided in this step.

@@ -207,5 +207,19 @@ TEST(Core, a_server_that_does_not_answer_may_be_a_primary_when_its_files_do_not_
   }
 }
 
+// A primary without the lock kept running if it refused the login of a restarted agent.
+TEST(Core, a_server_that_refuses_the_agent_is_stopped_only_if_it_is_a_primary_without_the_lock) {
+  using State = model::ControlState;
+  for (State state : {State::in_archive_recovery, State::in_production}) {
+    Following it;
+    it.view.pg.answers.reset();
+    it.view.pg.loaded.reset();
+    it.view.pg.access_refused = it.view.pg.standby_signal = true;
+    it.view.pg.control->state = state;
+    for (int i = 0; i < 5; ++i) it.step();
+    EXPECT_EQ(has(it.given, "stop_pg"), state == State::in_production);
+  }
+}
+
 }  // namespace
 }  // namespace pgdba::ha

@@ -153,6 +153,22 @@ TEST(Accident, all_standbys_of_a_strict_cluster_need_a_clone) {
   )");
 }
 
+TEST(Accident, a_primary_that_refuses_its_agent_keeps_the_lock_across_an_agent_restart) {
+  Story story;
+  story.on("refuses its agent",
+           [](World& world, int member) { world.node(member).refuses_agent_until = world.events.now() + 1h; });
+  expect_story(story, R"(
+    a: refuses its agent
+    b: refuses its agent
+    c: refuses its agent
+    wait 30s
+    a: agent killed
+    wait 30s
+  )");
+  EXPECT_EQ(story.world().leader(), 0);
+  EXPECT_TRUE(story.world().node(0).pg.is_primary());
+}
+
 TEST(Accident, a_former_leader_with_nosync_has_a_vote) {
   Story story([](Plan& plan) { plan.tags[0].nosync = true; });
   story.on("loses its power when elected",
