@@ -121,7 +121,8 @@ std::string observation_query(int major, const Settings& settings) {
       "coalesce(state, ''), coalesce(sync_state, ''),"
       "   coalesce(sent_lsn, '0/0'), coalesce(write_lsn, '0/0'), coalesce(flush_lsn, '0/0'), coalesce(replay_lsn, "
       "'0/0'), coalesce(usename, ''), coalesce(sync_priority, 0)), chr(30) ORDER BY pid)"
-      "   FROM pg_stat_replication) AS replication,"
+      // The agents' login tests are not standbys.
+      "   FROM pg_stat_replication WHERE starts_with(application_name, 'pgdba_check_') IS NOT TRUE) AS replication,"
       "{4}"
       " (SELECT count(*) FROM pg_db_role_setting s, unnest(s.setconfig) c"
       "   WHERE c ~* '^synchronous_commit=(off|false|no|0|local|remote_write)$')"

@@ -94,7 +94,7 @@ def test_a_member_with_nofailover_says_so_and_a_rewind_is_called_one(cluster):
     old, (barred, other) = cluster.primary(), cluster.replicas()
     with edited(barred, lambda settings: settings.update(tags={"nofailover": True, "failover_priority": "1"})):
         wait_until("the warning", 30, lambda: "Conflicting configuration between nofailover: True and failover_priority: 1" in log(cluster, barred.name))
-        for sender in old.sql("select string_agg(pid::text, ' ') from pg_stat_replication")[0].split():
+        for sender in old.sql("select string_agg(pid::text, ' ') from pg_stat_replication where state <> 'startup'")[0].split():
             os.kill(int(sender), signal.SIGSTOP)
         old.sql("checkpoint")  # WAL that no other member gets
         with away(cluster, [old]):
