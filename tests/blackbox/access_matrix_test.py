@@ -35,6 +35,10 @@ HARMLESS = {
                                "revoke all on database template1 from public"], ["grant connect on database postgres to public"]),
     "revoke_rewind_functions": ([f"revoke execute on function {FUNCTIONS} from rewinder"], []),
     "drop_lookup_schema": (["set client_min_messages = warning", "drop schema pgdba cascade"], []),
+    "event_trigger_rejects_ddl": (["set client_min_messages = warning", "begin", "drop schema pgdba cascade", "drop owned by rewinder",
+                                   "create function no_ddl() returns event_trigger language plpgsql as 'begin raise $$no DDL$$; end'",
+                                   "create event trigger no_ddl on ddl_command_start when tag in ('GRANT', 'CREATE SCHEMA') execute function no_ddl()",
+                                   "commit"], []),
     "drop_owned": (["drop owned by rewinder, pgdba_pooler"], []),
     "drop_own_roles": (["drop owned by rewinder, pgdba_pooler", *each("drop role {}")], []),
     "rename_replication_role": (["alter role replicator rename to old_replicator"], ["drop role old_replicator"]),
@@ -55,7 +59,7 @@ HARMLESS = {
     "search_path_for_all": setting("role all", "search_path", "public"),
     "md5_encryption": setting("role postgres", "password_encryption", "md5"),
 }
-IN_POSTGRES = {"revoke_rewind_functions", "drop_lookup_schema", "drop_owned", "drop_own_roles"}
+IN_POSTGRES = {"revoke_rewind_functions", "drop_lookup_schema", "event_trigger_rejects_ddl", "drop_owned", "drop_own_roles"}
 
 # name: (action, cause, undo)
 REPORTED = {
