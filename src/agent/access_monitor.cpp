@@ -122,7 +122,7 @@ Task<void> AccessMonitor::repair(const pg::AccessFacts& facts) {
     repairs =
         pg::plan_repairs(facts, local_.settings(), node_.cluster()->members.size(), local_.server().needs_agent_role());
   // The roles of a new cluster are about to be created, which needs the database.
-  if (local_.reading().users_missing && facts.database_exists) repairs.clear();
+  if (local_.reading().users_missing && facts.database_exists && facts.database_accepts_connections) repairs.clear();
   std::map<std::string, BootTime> faults;
   std::vector<std::string> remaining;
   for (const pg::Repair& wanted : repairs) {

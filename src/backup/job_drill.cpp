@@ -6,6 +6,7 @@
 #include "backup/job.h"
 #include "backup/private_server.h"
 #include "backup/restore.h"
+#include "backup/tablespace_guard.h"
 #include "base/text.h"
 
 namespace pgdba::backup {
@@ -169,6 +170,10 @@ Answer drill_job(Job& job) {
     return drill_failed("it cannot be restored", done.error());
   }
   say(fmt::format("{} is restored on {}", newest.label, job.member.text("name")));
+  if (const auto later = later_tablespaces(order.data_dir, {job.layout.data_dir}); !later.empty())
+    return fail(Errc::denied, fmt::format("a tablespace was created after the backup, and the test would overwrite its "
+                                          "files in {}; run pgdba backup first",
+                                          join(later, ", ")));
   const auto verified = look_inside(job, order.data_dir);
   if (!verified) return tl::unexpected(verified.error());
   return wire::JsonValue().set("label", newest.label).set("bytes", newest.size).set("commit_verified", *verified);

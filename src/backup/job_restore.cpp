@@ -20,7 +20,8 @@ std::string keep_service_roles(Job& job) {
   const auto rows = job.ask(
       job.socket(),
       R"(SELECT string_agg(format('DO $do$ BEGIN CREATE ROLE %1$I; EXCEPTION WHEN duplicate_object THEN NULL; END $do$; )"
-      R"(ALTER ROLE %1$I LOGIN PASSWORD %2$L;', rolname, rolpassword), '') AS statements )"
+      R"(ALTER ROLE %1$I LOGIN PASSWORD %2$L VALID UNTIL %3$L;', rolname, rolpassword, )"
+      R"(coalesce(to_json(rolvaliduntil) #>> '{}', 'infinity')), '') AS statements )"
       R"(FROM pg_authid WHERE rolname IN ('pgdba_pooler', 'pgdba_monitor'))",
       5s);
   return rows ? std::string(rows->text(0, "statements").value_or("")) : std::string();

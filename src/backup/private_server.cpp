@@ -26,7 +26,7 @@ net::PgTarget private_target(const std::string& socket_dir, const std::string& u
   target.port = kPort;
   target.user = user;
   target.dbname = database;
-  target.settings = pg::unlimited_session_settings(major);
+  target.settings = pg::own_session_settings(major);
   target.application_name = "pgdba_backup";
   target.sslmode = "disable";
   return target;
@@ -196,12 +196,14 @@ Result<void> PrivateServer::wait_ready(BootTime deadline) {
                               problem_in(process_->output().substr(unread, 600))));
     }
     if (rows) return {};
-    if (rows.error().text.find("database \"postgres\" does not exist") != std::string::npos) {
+    // The database was dropped, is being dropped or does not accept connections.
+    if (database_ == "postgres" && rows.error().text.find("database \"postgres\"") != std::string::npos) {
       database_ = "template1";
       continue;
     }
-    // A role or database that the backup lacks will not come.
-    if (rows.error().text.find("\" does not exist") != std::string::npos) return tl::unexpected(rows.error());
+    // Recovery has ended, so waiting does not change a refusal.
+    if (rows.error().code != Errc::unavailable && rows.error().code != Errc::timeout)
+      return fail(Errc::invalid, "could not connect to the restored server: " + rows.error().text);
     auto ended =
         net::run_blocking(runner_.loop(), wait_for(*process_, runner_.loop().after(50ms)), runner_.loop().after(2s));
     if (ended)

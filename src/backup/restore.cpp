@@ -6,6 +6,7 @@
 
 #include "backup/private_server.h"
 #include "backup/recovery_target.h"
+#include "backup/tablespace_guard.h"
 #include "base/text.h"
 #include "local/files.h"
 #include "net/password.h"
@@ -37,13 +38,16 @@ const Backup* newest_before(const Span& span, const std::vector<Backup>& backups
 
 Result<void> set_passwords(PrivateServer& server, const std::vector<pg::Login>& roles) {
   for (const pg::Login& role : roles) {
-    auto known = server.ask(fmt::format("SELECT 1 FROM pg_roles WHERE rolname = {}", net::quote_literal(role.user)));
+    auto known = server.ask(fmt::format("SELECT rolvaliduntil < now() AS expired FROM pg_roles WHERE rolname = {}",
+                                        net::quote_literal(role.user)));
     if (!known) return tl::unexpected(known.error());
     if (known->empty() || role.password.empty()) continue;  // the agents make those that are missing
     auto verifier = net::scram_verifier(role.password, role.user);
     if (!verifier) return tl::unexpected(verifier.error());
-    auto set = server.ask(fmt::format("ALTER ROLE {} LOGIN PASSWORD {}", net::quote_identifier(role.user),
-                                      net::quote_literal(*verifier)));
+    // The expiration time in an old backup belongs to the password that is being replaced.
+    const char* validity = known->boolean(0, "expired").value_or(false) ? " VALID UNTIL 'infinity'" : "";
+    auto set = server.ask(fmt::format("ALTER ROLE {} LOGIN PASSWORD {}{}", net::quote_identifier(role.user),
+                                      net::quote_literal(*verifier), validity));
     if (!set) return tl::unexpected(set.error());
   }
   return {};
@@ -143,7 +147,9 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
   const auto stop = prepare_recovery(runner, repository, order, say);
   if (!stop) return tl::unexpected(stop.error());
   PrivateServer server(runner, home.bin_dir, order.data_dir, home.socket_dir, home.roles.front().user);
-  if (auto started = server.start(kLongWork); !started) return tl::unexpected(started.error());
+  const auto started =
+      with_tablespaces_protected(order.data_dir, home.neighbors, [&] { return server.start(kLongWork); });
+  if (!started) return tl::unexpected(started.error());
   const auto timeline = server.ask(
       "SELECT pg_read_file('pg_wal/' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) || '.history') AS history");
   if (!timeline) return tl::unexpected(timeline.error());

@@ -38,6 +38,7 @@ struct NewHome {
   std::string bin_dir, socket_dir;
   std::vector<pg::Login> roles;  // the superuser first
   std::string more_sql{};
+  std::vector<std::string> neighbors{};  // the original cluster's data directories on this host
 };
 struct Restored {
   std::optional<WallTime> last_transaction;

@@ -15,14 +15,8 @@ namespace {
 
 // What a member on this machine has kept.
 std::optional<backup::Repository> kept_here(const Target& target) {
-  std::vector<std::string> folders;
-  if (target.local) {
-    for (const auto& member : target.local->nodes) folders.push_back(target.local->data_dir(member.name));
-  } else if (const auto server = node::read_node_file(target.name)) {
-    folders.push_back(server->data());
-  }
   std::optional<backup::Repository> newest;
-  for (const std::string& data_dir : folders) {
+  for (const std::string& data_dir : data_dirs_here(target)) {
     auto found = backup::read_repository(data_dir + ".pgdba/backup");
     if (found && (!newest || newest->plan.since < found->plan.since)) newest = std::move(*found);
   }
@@ -66,6 +60,16 @@ Outcome<Origin> ask_here(Context& context, Origin origin) {
 }
 
 }  // namespace
+
+std::vector<std::string> data_dirs_here(const Target& target) {
+  std::vector<std::string> out;
+  if (target.local) {
+    for (const auto& member : target.local->nodes) out.push_back(target.local->data_dir(member.name));
+  } else if (const auto server = node::read_node_file(target.name)) {
+    out.push_back(server->data());
+  }
+  return out;
+}
 
 Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& place, bool flush) {
   const Terminal& terminal = site.action->terminal();

@@ -31,4 +31,7 @@ Outcome<backup::Moment> read_moment(const Terminal& terminal, const RestoreOptio
 Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::Moment moment, const std::string& label);
 std::string describe(const Origin& origin, const backup::RestoreOrder& order);
 
+// Of the members on this host that `pgdba up` or `pgdba node` manages.
+std::vector<std::string> data_dirs_here(const Target& target);
+
 }  // namespace pgdba::cli

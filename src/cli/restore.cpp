@@ -34,7 +34,9 @@ Result<backup::Restored> make_cluster(Context& context, const Origin& origin, ba
                              {{local::kSuperuser, secrets->superuser, {}},
                               {local::kReplicator, secrets->replication, {}},
                               {local::kRewinder, secrets->rewind, {}},
-                              {local::kPoolerUser, secrets->pooler, {}}}};
+                              {local::kPoolerUser, secrets->pooler, {}}},
+                             {},
+                             origin.target ? data_dirs_here(*origin.target) : std::vector<std::string>()};
   backup::Runner runner(context.loop, origin.identity);
   auto restored = backup::restore_server(runner, repository, order, home,
                                          [&](const std::string& line) { context.terminal.phase(line); });

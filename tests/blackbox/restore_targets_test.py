@@ -59,6 +59,44 @@ def test_tablespace_that_is_dropped_after_the_target(make_cluster):
         restored.sql("create table placed tablespace spare as select 1")
 
 
+def test_tablespace_created_after_the_backup_is_not_overwritten(make_cluster):
+    """The drill and the restored copy replayed CREATE TABLESPACE and wrote into the files of the running server."""
+    cluster, primary = start(make_cluster)
+    os.chmod(os.path.join(primary.data, "pg_tblspc"), 0o700)
+    backup(cluster, "--full")
+    before = now(cluster)
+    location = os.path.join(cluster.base, "spare")
+    os.mkdir(location)
+    shutil.chown(location, os.stat(primary.data).st_uid)
+    primary.sql(f"create tablespace spare location '{location}'")
+    primary.sql("create table placed tablespace spare as select 1 as id")
+    primary.sql("checkpoint", 60)
+    table = os.path.join(primary.data, primary.sql("select pg_relation_filepath('placed')")[0])
+    written = os.stat(table).st_mtime_ns
+
+    assert location in backup(cluster, "drill", code=3).err
+    with pytest.raises(AssertionError, match="recovery would overwrite"), Restored(cluster, "--to", "latest"):
+        pass
+    assert os.stat(table).st_mtime_ns == written
+    with Restored(cluster, "--to", before) as restored:
+        assert restored.sql("select to_regclass('placed') is null")[0] == "t"
+    backup(cluster)
+    backup(cluster, "drill")
+
+
+def test_target_with_expired_passwords_and_a_closed_database(make_cluster):
+    """The restore waited indefinitely for database postgres, and the new passwords had expired."""
+    cluster, primary = start(make_cluster, nodes=2)
+
+    def alter(valid_until, allowed):
+        roles = "".join(f"alter role {role} valid until '{valid_until}';" for role in ("postgres", "replicator", "rewinder", "pgdba_pooler"))
+        return "-c", f"{roles} alter database postgres allow_connections {allowed}"
+    cluster.run("psql", "--", "-v", "ON_ERROR_STOP=1", "-c", r"\c template1", *alter("2020-01-01", "false"),
+                "-c", "select pg_create_restore_point('locked')", *alter("infinity", "true"))
+    with Restored(cluster, "--to", "locked", "--timeout", 90) as restored:
+        assert restored.sql("select count(*) from pg_stat_replication where state = 'streaming'")[0] == "1"
+
+
 def test_backup_on_an_abandoned_timeline_is_not_chosen(make_cluster):
     cluster, first = start(make_cluster, nodes=2)
     (second,) = cluster.replicas()

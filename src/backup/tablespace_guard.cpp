@@ -1,0 +1,43 @@
+#include "backup/tablespace_guard.h"
+
+#include <fmt/format.h>
+
+#include <filesystem>
+#include <set>
+
+#include "base/text.h"
+#include "local/files.h"
+
+namespace pgdba::backup {
+
+std::vector<std::string> later_tablespaces(const std::string& restored, const std::vector<std::string>& neighbors) {
+  std::set<std::string> locations;
+  for (const std::string& neighbor : neighbors) {
+    for (const std::string& oid : local::list_folder(neighbor + "/pg_tblspc")) {
+      std::error_code not_a_link;
+      const auto location = std::filesystem::read_symlink(fmt::format("{}/pg_tblspc/{}", neighbor, oid), not_a_link);
+      if (!not_a_link && !local::exists(fmt::format("{}/pg_tblspc/{}", restored, oid))) locations.insert(location);
+    }
+  }
+  return {locations.begin(), locations.end()};
+}
+
+Result<void> with_tablespaces_protected(const std::string& restored, const std::vector<std::string>& neighbors,
+                                        const std::function<Result<void>()>& recover) {
+  namespace fs = std::filesystem;
+  const std::vector<std::string> locations = later_tablespaces(restored, neighbors);
+  if (locations.empty()) return recover();
+  const std::string links = restored + "/pg_tblspc";
+  std::error_code error;
+  fs::permissions(links, fs::perms::owner_write, fs::perm_options::remove, error);
+  if (error) return fail(Errc::denied, fmt::format("could not change the mode of {}: {}", links, error.message()));
+  Result<void> recovered = recover();
+  fs::permissions(links, fs::perms::owner_write, fs::perm_options::add, error);
+  if (recovered || recovered.error().text.find("could not create symbolic link") == std::string::npos) return recovered;
+  return fail(Errc::denied,
+              fmt::format("a tablespace was created after the backup, and recovery would overwrite the "
+                          "original cluster's files in {}; use a later backup, or restore on another host",
+                          join(locations, ", ")));
+}
+
+}  // namespace pgdba::backup

@@ -1,0 +1,22 @@
+// Keeps the recovery of a restored copy out of the tablespaces of a server on the same host.
+//
+// pgBackRest relocates only the tablespaces in a backup. Replay of a later CREATE TABLESPACE links the original
+// directory, and the copy would then overwrite the other server's files.
+#pragma once
+
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "base/error.h"
+
+namespace pgdba::backup {
+
+// The locations of the tablespaces that one of the data directories `neighbors` has and `restored` lacks.
+std::vector<std::string> later_tablespaces(const std::string& restored, const std::vector<std::string>& neighbors);
+
+// Calls `recover`. If there are later tablespaces, replay of CREATE TABLESPACE fails before it changes any data file.
+Result<void> with_tablespaces_protected(const std::string& restored, const std::vector<std::string>& neighbors,
+                                        const std::function<Result<void>()>& recover);
+
+}  // namespace pgdba::backup
