@@ -57,6 +57,8 @@ std::vector<std::string> Agent::warnings() const {
     out.push_back(fmt::format("archive_command fails for {}, so the archive has nothing newer: pgdba logs {} says why",
                               answers->not_archived, settings_.name));
   }
+  if (const auto& answers = local_.reading().answers; answers && answers->replay_paused && !answers->outgrown)
+    out.emplace_back("WAL replay is paused; to resume it, run SELECT pg_wal_replay_resume() on this member");
   // Each member sees the same etcd and configuration: the leader speaks for all.
   if (core_->status(loop_.now()).leader || watch_.view() == nullptr || !watch_.view()->leader) {
     out.insert(out.end(), dynamic_.refused().begin(), dynamic_.refused().end());

@@ -7,6 +7,7 @@
 #include "agent/dynamic.h"
 #include "agent/rest/access.h"
 #include "agent/rest/api.h"
+#include "base/units.h"
 #include "conf/effective.h"
 #include "net/log.h"
 #include "wire/config_json.h"
@@ -19,6 +20,7 @@ constexpr Duration kRecheckValid = 5min;  // detects a library that was uninstal
 constexpr Duration kRecheckFaulty = 10s;
 constexpr Duration kTrialTimeout = 20s;
 constexpr int kFailedChecksBeforeWarning = 3;
+constexpr const char* kReadOnlySetting = "default_transaction_read_only";
 
 }  // namespace
 
@@ -52,6 +54,8 @@ Task<void> SettingsCheck::check_current(pg::FileInputs inputs) {
     co_return;
   }
   failed_checks_ = 0;
+  const auto& values = verdict->altered.contains(kReadOnlySetting) ? verdict->altered : checked_.parameters;
+  read_only_ = values.contains(kReadOnlySetting) && parse_bool(values.at(kReadOnlySetting)).value_or(false);
   if (!verdict->fault) {
     bad_setting_.reset();
     co_return;
@@ -86,6 +90,8 @@ Task<void> SettingsCheck::poll() {
 void SettingsCheck::describe(wire::PgdbaStatus& status) const {
   if (bad_setting_ && checked_ == local_.server().inputs()) status.bad_setting = bad_setting_;
   if (failed_checks_ >= kFailedChecksBeforeWarning) status.warnings.push_back(check_error_);
+  if (read_only_ && node_.believes_leader())
+    status.warnings.push_back(fmt::format("{} is on, so the primary rejects writes by default", kReadOnlySetting));
 }
 
 // A fault that exists already is only a warning, so that it does not block other changes or a partial repair.

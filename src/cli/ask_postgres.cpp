@@ -66,7 +66,10 @@ void only_look(net::PgTarget& target, Duration patience) {
   target.application_name = "pgdba_doctor";
   target.settings = {{"default_transaction_read_only", "on"},
                      {"statement_timeout", std::to_string(to_ms(patience))},
-                     {"lock_timeout", "500"}};
+                     {"lock_timeout", "500"},
+                     // ALTER DATABASE and ALTER ROLE can set these to values with which the queries fail.
+                     {"default_transaction_isolation", "read committed"},
+                     {"role", "none"}};
 }
 
 double seconds_of(WallTime time) {

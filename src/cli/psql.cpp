@@ -84,7 +84,9 @@ Done psql(Context& context, const PsqlOptions& options) {
   }
   ::setenv("PGHOST", join(hosts, ",").c_str(), 1);
   ::setenv("PGPORT", join(ports, ",").c_str(), 1);
-  ::setenv("PGTARGETSESSIONATTRS", options.replica ? "standby" : "read-write", 1);
+  // "read-write" rejects a primary with default_transaction_read_only, but libpq 13 has no other value.
+  const char* leader = target->local && target->local->pg_major == 13 ? "read-write" : "primary";
+  ::setenv("PGTARGETSESSIONATTRS", options.replica ? "standby" : leader, 1);
   ::setenv("PGUSER", "postgres", 0);
   ::setenv("PGDATABASE", "postgres", 0);
   ::setenv("PGCONNECT_TIMEOUT", "3", 0);

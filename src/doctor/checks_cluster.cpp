@@ -111,6 +111,14 @@ constexpr std::array kClusterChecks = {
           .says = "{member} is {lag_bytes:bytes} and {lag_seconds:time} behind: a failover to it takes as long as it "
                   "needs to catch up",
           .mend = "{logs}"},
+    Check{.name = "replay",
+          .from = From::members,
+          .asks = "SELECT 'WAL replay is paused' AS text WHERE CASE WHEN pg_is_in_recovery() THEN "
+                  "pg_is_wal_replay_paused() END",
+          .urgent = [](const Fact&) { return std::optional(Urgency::soon); },
+          .says = "{text} on {member}: its queries return old data, and its WAL accumulates",
+          .mend = "{psql} -c 'select pg_wal_replay_resume()'",
+          .subject = "text"},
     Check{.name = "restart",
           .asks = kMembers,
           .urgent =

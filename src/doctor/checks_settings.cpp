@@ -1,4 +1,4 @@
-// Settings that give up durability or have no effect.
+// Settings that give up durability, prevent writes or have no effect.
 #include <array>
 
 #include "base/text.h"
@@ -16,6 +16,11 @@ constexpr std::string_view kDurability =
     "FROM pg_settings s LEFT JOIN LATERAL (SELECT setting, sourcefile FROM pg_file_settings "
     "WHERE lower(name) = s.name ORDER BY seqno DESC LIMIT 1) f ON true "
     "WHERE s.name IN ('synchronous_commit', 'fsync', 'full_page_writes')";
+
+// From the files, because doctor's own session is read-only.
+constexpr std::string_view kReadOnlyDefault =
+    "SELECT lower(name) AS name, setting, sourcefile FROM pg_file_settings "
+    "WHERE lower(name) = 'default_transaction_read_only' ORDER BY seqno DESC LIMIT 1";
 
 constexpr std::string_view kCommitOverrides =
     "SELECT split_part(item, '=', 2) AS setting, "
@@ -65,6 +70,13 @@ constexpr std::array kSettingsChecks = {
         .urgent = [](const Fact& fact) { return weakens_commits(fact) ? std::optional(Urgency::soon) : std::nullopt; },
         .says = "synchronous_commit is {setting} for {scope}: a crash or failover can lose those commits",
         .mend = "{psql} -c {statement:shell}"},
+    Check{.name = "read-only",
+          .from = From::members,
+          .asks = kReadOnlyDefault,
+          .urgent = [](const Fact& fact) { return is_switched_off(fact) ? std::nullopt : std::optional(Urgency::now); },
+          .says = "{name} is on {origin}: a primary with this setting rejects writes by default",
+          .mend = "{reset}",
+          .subject = "name"},
     Check{.name = "no effect",
           .asks = kIneffective,
           .urgent =

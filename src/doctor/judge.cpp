@@ -44,7 +44,8 @@ struct Found {
 
 bool told_twice(const Found& warning, const std::vector<Found>& all) {
   return warning.warning && std::ranges::any_of(all, [&](const Found& other) {
-           return !other.subject.empty() && other.finding.member == warning.finding.member &&
+           return !other.subject.empty() &&
+                  (other.finding.member.empty() || other.finding.member == warning.finding.member) &&
                   warning.finding.text.find(other.subject) != std::string::npos;
          });
 }

@@ -7,7 +7,7 @@ import psycopg
 import pytest
 
 from doctor_test import doctor, finds, mend as run_remedy
-from harness.backups import backup, repository
+from harness.backups import backup, repository, wait_status
 from harness.waiting import wait_until
 
 
@@ -35,6 +35,33 @@ def test_doctor_reports_settings_that_lose_commits(cluster):
     leader.sql("create role hasty")
     leader.sql("alter role hasty set synchronous_commit = local")
     fix(cluster, finds(cluster, "commit override", "local for role hasty"))
+
+
+def test_a_read_only_primary_is_reported(cluster):
+    """Doctor found nothing wrong, and `pgdba psql` could not connect to undo the setting."""
+    leader = cluster.primary()
+    leader.sql("alter system set default_transaction_read_only = on")
+    leader.sql("select pg_reload_conf()")
+    wait_status(cluster, "default_transaction_read_only is on")
+    fix(cluster, finds(cluster, "read-only", f"{leader.name} (ALTER SYSTEM)"))
+    wait_until("the warning disappears", 60, lambda: "warning" not in doctor(cluster)[0], every=1)
+
+
+def test_paused_replay_is_reported(cluster):
+    replica = cluster.replicas()[0]
+    replica.sql("select pg_wal_replay_pause()")
+    wait_status(cluster, "WAL replay is paused")
+    fix(cluster, finds(cluster, "replay", f"paused on {replica.name}"))
+
+
+def test_doctor_ignores_the_session_defaults_of_the_database(cluster):
+    with psycopg.connect(cluster.endpoints.conninfo([cluster.primary().port]), autocommit=True) as session:
+        session.execute("set synchronous_commit = remote_apply; create role plain; alter database postgres set role = plain;"
+                        " alter database postgres set default_transaction_isolation = serializable")
+        try:
+            assert doctor(cluster, "--timeout", 20)[1] == []
+        finally:
+            session.execute("alter database postgres reset all")
 
 
 def test_a_stored_setting_without_effect_is_reported_once(cluster):
