@@ -29,6 +29,7 @@ struct RestoredLeader {
   std::string target;             // a record begins here or later
   std::string rules;              // its pg_hba.base.conf
   std::string history_files;      // the names of those in its pg_wal
+  std::string altered;            // its postgresql.auto.conf, from which the restore has removed unusable settings
 };
 
 // As the role for pg_rewind: it may read files, and a leader that still waits for a standby lets it in.
@@ -40,6 +41,7 @@ Result<RestoredLeader> ask_restored_leader(Job& job, const pg::HostPort& address
       "SELECT timeline, segment, convert_from(pg_read_binary_file('pg_wal/' || timeline || '.history', 0, 1000000, "
       "true), 'SQL_ASCII') AS history, "
       "convert_from(pg_read_binary_file('pg_hba.base.conf', 0, 1000000, true), 'SQL_ASCII') AS rules, "
+      "convert_from(pg_read_binary_file('postgresql.auto.conf', 0, 1000000, true), 'SQL_ASCII') AS altered, "
       "EXISTS (SELECT FROM pg_ls_dir('pg_wal', false, false) AS file WHERE substr(file, 9) = segment) AS kept, "
       "(SELECT string_agg(file, ' ') FROM pg_ls_dir('pg_wal', false, false) AS file WHERE file LIKE '%.history') "
       "AS history_files, "
@@ -52,8 +54,8 @@ Result<RestoredLeader> ask_restored_leader(Job& job, const pg::HostPort& address
   const auto field = [&](const char* name) { return std::string(rows->text(0, name).value_or("")); };
   if (!field("history").starts_with(origin)) return fail(Errc::denied, "the leader's data is not the restored one");
   if (field("kept") != "t") return fail(Errc::denied, "the leader does not have its first WAL any more");
-  return RestoredLeader{address,         field("timeline"), field("history"),      field("segment"),
-                        field("target"), field("rules"),    field("history_files")};
+  return RestoredLeader{address,         field("timeline"), field("history"),       field("segment"),
+                        field("target"), field("rules"),    field("history_files"), field("altered")};
 }
 
 // A standby requests the history file of every timeline number up to the leader's unless it has a file of that name.
@@ -117,6 +119,7 @@ Result<void> clone_origin(Job& job, const pg::HostPort& address) {
     return fail(Errc::denied, "the backup has tablespaces");
   if (done) done = catch_up(job, *repository, *leader, order.data_dir);
   if (done) done = pg::remove_history_stubs(pg::Layout::beside(order.data_dir));
+  if (done) done = local::write_atomic(pg::Layout::beside(order.data_dir).auto_conf(), leader->altered);
   if (done) done = make_ownerless(order.data_dir);
   if (done) done = note_restored_from(order.data_dir, repository->plan.stanza);
   if (done && !leader->rules.empty()) done = local::write_atomic(order.data_dir + "/pg_hba.base.conf", leader->rules);

@@ -88,7 +88,9 @@ Answer stage_job(Job& job) {
   const NewHome home{job.member.text("bin_dir"),
                      job.layout.in_run("r"),
                      {job.login("superuser"), job.login("replication"), job.login("rewind")},
-                     keep_service_roles(job)};
+                     keep_service_roles(job),
+                     {},
+                     job.layout.postgresql_conf()};
   const auto restored = restore_server(job.runner, *repository, order, home, say);
   if (!restored) return tl::unexpected(restored.error());
   if (!local::list_folder(order.data_dir + "/pg_tblspc").empty())

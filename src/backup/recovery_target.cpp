@@ -84,6 +84,15 @@ Result<std::string> check_end_of_route(const RestoreOrder& order, const Backup& 
                                            describe(target), last.name));
 }
 
+void note_gap(const Catalog& catalog, const std::string& label, RecoveryStop& stop) {
+  for (const Span& span : catalog.spans) {
+    if (span.missing.empty() || std::ranges::count(span.backups, label) == 0) continue;
+    stop.at_gap = true;
+    stop.warnings.push_back(fmt::format("the archive lacks {}, so transactions after {} are not restored", span.missing,
+                                        format_here(span.to)));
+  }
+}
+
 // "shop, sales"; empty if the query returns no row.
 Result<std::string> list_names(PrivateServer& server, std::string_view query) {
   return server
@@ -119,6 +128,7 @@ Result<RecoveryStop> prepare_recovery(Runner& runner, const Repository& reposito
     if (!warning) return tl::unexpected(warning.error());
     if (!warning->empty()) out.warnings.push_back(*warning);
   }
+  if (order.moment.kind == Moment::Kind::latest) note_gap(*catalog, order.label, out);
   std::string settings = "recovery_target = 'immediate'\nrecovery_target_timeline = 'current'\n";
   if (const auto& last = found->last) {
     const uint32_t timeline = route.timeline_of(last->start);
@@ -165,7 +175,7 @@ Result<void> check_recovery(PrivateServer& server, const RecoveryStop& stop, Res
   if (!prepared->empty())
     restored.warnings.push_back(fmt::format(
         "prepared transactions hold their locks until COMMIT PREPARED or ROLLBACK PREPARED: {}", *prepared));
-  restored.complete = databases->empty() && tablespaces->empty();
+  restored.complete = !stop.at_gap && databases->empty() && tablespaces->empty();
   return {};
 }
 

@@ -21,6 +21,7 @@ struct RecoveryStop {
   uint64_t end = 0;    // of the last record to replay
   bool exact = false;  // false: recovery may continue after `end`
   std::vector<std::string> warnings{};
+  bool at_gap = false;  // the target is `latest`, and the archive has WAL that recovery cannot reach
 };
 
 // Reads the archived WAL near the target and writes the recovery settings into the restored data directory.

@@ -11,7 +11,9 @@
 #include "local/files.h"
 #include "net/password.h"
 #include "pg/durable.h"
+#include "pg/own_files.h"
 #include "pg/replacement.h"
+#include "pg/trial_start.h"
 
 namespace pgdba::backup {
 
@@ -63,6 +65,33 @@ wire::JsonValue settings_in(const std::string& data_dir) {
     if (!name.starts_with("archive_") && name != "restore_command") out.set(name, value);
   }
   return out;
+}
+
+// A backup contains the ALTER SYSTEM settings of its time, including mistakes that were corrected later and files that
+// this host lacks. Without a running server, the operator could not reset them by SQL.
+Result<void> reset_unusable_settings(Runner& runner, const std::string& data_dir, const NewHome& home,
+                                     std::vector<std::string>& warnings) {
+  const pg::Layout layout = pg::Layout::beside(data_dir);
+  pg::Trial trial{{home.bin_dir, pg::data_dir_major(data_dir) * 10000}, layout, {}, home.socket_dir + "/trial"};
+  trial.inputs.custom_conf = home.configuration;
+  for (auto altered = pg::read_auto_conf(layout);;) {
+    const BootTime deadline = runner.loop().after(kQuestion);
+    const auto tried =
+        net::run_blocking(runner.loop(), pg::try_settings(runner.loop(), trial, deadline), deadline + 1s);
+    if (!tried) warnings.push_back("the restored settings could not be validated: " + tried.error().text);
+    const pg::SettingFault fault = tried.value_or(std::nullopt).value_or(pg::SettingFault());
+    if (altered.erase(fault.setting) == 0) {
+      // A running cluster must not be stopped for data that cannot start. A new one reports the fault in its status.
+      if (fault.text.empty() || home.configuration.empty()) return {};
+      return fail(Errc::denied, "with the restored data, " + fault.text);
+    }
+    const auto text = local::read_file(layout.auto_conf());
+    if (!text) return tl::unexpected(text.error());
+    std::vector<std::string> lines = split(*text, '\n');
+    std::erase_if(lines, [&](const std::string& line) { return pg::setting_in(line, fault.setting).has_value(); });
+    if (auto written = local::write_atomic(layout.auto_conf(), join(lines, "\n")); !written) return written;
+    warnings.push_back(fmt::format("ALTER SYSTEM SET {} was not restored: {}", fault.setting, fault.text));
+  }
 }
 
 }  // namespace
@@ -165,6 +194,7 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
   if (done) done = server.stop();
   if (done) done = disk.sync();
   if (done) done = make_ownerless(order.data_dir);
+  if (done) done = reset_unusable_settings(runner, order.data_dir, home, out.warnings);
   if (done) done = note_restored_from(order.data_dir, repository.plan.stanza);
   if (!done) return tl::unexpected(done.error());
   return out;

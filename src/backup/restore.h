@@ -39,13 +39,14 @@ struct NewHome {
   std::vector<pg::Login> roles;  // the superuser first
   std::string more_sql{};
   std::vector<std::string> neighbors{};  // the original cluster's data directories on this host
+  std::string configuration{};           // postgresql.conf of the member whose data is replaced; empty: a new cluster
 };
 struct Restored {
   std::optional<WallTime> last_transaction;
   wire::JsonValue parameters;  // what its cluster had by `cluster config set`, but for its archive
   std::string history;         // the history file of the timeline that it has begun
   std::vector<std::string> warnings{};
-  bool complete = true;  // false: a database or tablespace is unusable, and a warning names it
+  bool complete = true;  // false: WAL is missing, or a database or tablespace is unusable; a warning says which
 };
 // From an empty folder to a stopped server that has reached the moment and that nobody owns. not_found: the archive
 // ends before it.

@@ -117,8 +117,8 @@ void say_last_transaction(Terminal& terminal, const std::optional<WallTime>& tim
 }
 
 Failure incomplete_restore(const std::string& cluster) {
-  return {Exit::partly, fmt::format("{} is running, but a database or tablespace in it is unusable", cluster),
-          "the same command with an earlier --to"};
+  return {Exit::partly, fmt::format("{} is running, but its data is incomplete; see the warnings above", cluster),
+          "pgdba backup list, then the same command with another --to"};
 }
 
 void say_how_to_fetch(const Terminal& terminal, const std::string& cluster) {

@@ -78,7 +78,7 @@ def test_missing_history_file_is_a_gap_until_the_leader_archives_it(make_cluster
     lose_history()
     assert gaps(cluster) == [history]
     wait_status(cluster, f"{history} is not in the archive", 90)
-    with Restored(cluster, "--to", "latest") as restored:
+    with Restored(cluster, "--to", "latest", code=6) as restored:
         assert f"the archive lacks {history}" in restored.result.err
         assert restored.sql("select count(*) from t")[0] == "1"
 

@@ -97,6 +97,31 @@ def test_target_with_expired_passwords_and_a_closed_database(make_cluster):
         assert restored.sql("select count(*) from pg_stat_replication where state = 'streaming'")[0] == "1"
 
 
+def test_unusable_alter_system_settings_in_the_backup_are_reset(make_cluster):
+    """The restored cluster never started, and an in-place restore stopped the original one for it."""
+    cluster, _ = start(make_cluster, nodes=2)
+    for node in cluster.nodes.values():
+        for setting in ("shared_preload_libraries = absent", "ssl = on", "work_mem = '7MB'"):
+            node.sql(f"alter system set {setting}")
+    backup(cluster)
+    with Restored(cluster, "--to", "latest", "--timeout", 90) as restored:
+        assert "SET shared_preload_libraries was not restored" in restored.result.err and "SET ssl was not restored" in restored.result.err
+        assert restored.sql("show work_mem")[0] == "7MB"
+    assert "was not restored" in cluster.run("restore", "--to", "latest", "--in-place", "--confirm", cluster.name, seconds=300).err
+    cluster.wait_healthy(120)
+
+
+def test_in_place_restore_is_refused_if_the_backup_lacks_a_configured_file(make_cluster):
+    cluster, primary = start(make_cluster)
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=test", "-keyout", "server.key", "-out", "server.crt"],
+                   cwd=primary.data, check=True, capture_output=True, user=os.stat(primary.data).st_uid if os.geteuid() == 0 else None)
+    cluster.run("cluster", "config", "set", "--yes", "postgresql.parameters.ssl=on")
+    wait_until("TLS is on", 60, lambda: primary.sql("show ssl")[0] == "on")
+    postmaster = primary.postmaster()
+    assert "server.crt" in cluster.run("restore", "--to", "latest", "--in-place", "--confirm", cluster.name, seconds=300, code=3).err
+    assert postmaster.alive()
+
+
 def test_backup_on_an_abandoned_timeline_is_not_chosen(make_cluster):
     cluster, first = start(make_cluster, nodes=2)
     (second,) = cluster.replicas()

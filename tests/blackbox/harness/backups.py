@@ -56,8 +56,8 @@ def pgbackrest_at_work(cluster, command):
 class Restored:
     """A cluster that `pgdba restore` made beside another one; gone at the end."""
 
-    def __init__(self, cluster, *arguments, **environment):
-        self.cluster, self.name = cluster, "back"
+    def __init__(self, cluster, *arguments, code=0, **environment):
+        self.cluster, self.name, self.code = cluster, "back", code
         self.folder = os.path.join(cluster.base, self.name)
         self.context = ports.offset()
         self.offset = self.context.__enter__()
@@ -66,7 +66,7 @@ class Restored:
     def __enter__(self):
         try:
             self.result = self.cluster.run("restore", *self.arguments, "--name", self.cluster.name, "--as", self.name, "--data-dir", self.folder,
-                                           "--port-offset", self.offset, "-o", "json", seconds=200, environment=self.environment)
+                                           "--port-offset", self.offset, "-o", "json", seconds=200, environment=self.environment, code=self.code)
         except AssertionError as error:
             self.__exit__(type(error))
             raise

@@ -243,6 +243,7 @@ TEST(Output, ErrorsAndHintsWithoutTheirNumbers) {
   EXPECT_EQ(problem_in(
                 "P00   INFO: begin\nERROR: [055]: unable to open missing file\n       HINT: does this stanza exist?\n"),
             "unable to open missing file; does this stanza exist?");
+  EXPECT_EQ(problem_in("ERROR: [042]: unable to get 19:\n       unexpected eof\n"), "unable to get 19: unexpected eof");
   EXPECT_EQ(problem_in("initdb: it is full\n"), "initdb: it is full");
 }
 
