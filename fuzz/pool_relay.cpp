@@ -350,7 +350,7 @@ struct RelayWorld {
       CHECK(pool->waiting.empty() && pool->lent.empty() && pool->busy.empty());
       for (Server& server : pool->idle) {
         const FakePostgres& postgres = *servers[&FakeHost::of(server)];
-        CHECK(server.requests.clean() && server.status == 'I' && postgres.at_rest());
+        CHECK(server.requests.clean() && server.transaction.status() == 'I' && postgres.at_rest());
         CHECK(server.parameters->values[2] == postgres.zone() && !postgres.has_things());
       }
     }

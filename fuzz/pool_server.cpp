@@ -119,7 +119,7 @@ FUZZ_TARGET(pool_server) {
     world.settle();
   }
   for (const auto& pool : world.core->pools()) {
-    for (const Server& server : pool->idle) CHECK(server.requests.clean() && server.status == 'I' && server.client == nullptr);
+    for (const Server& server : pool->idle) CHECK(server.requests.clean() && server.transaction.status() == 'I' && server.client == nullptr);
     for (const Server& server : pool->lent) CHECK(server.client != nullptr && server.client->server == &server);
   }
 }

@@ -107,7 +107,7 @@ void Core::set_mode(Pool& pool, PoolMode mode) {
   pool.mode = mode;
   if (mode != PoolMode::session) return;
   for (Client& client : clients_) {
-    if (client.pool == &pool) client.session = true;
+    if (client.pool == &pool) client.session_mode = true;
   }
 }
 

@@ -43,7 +43,8 @@ void Core::expect_candidate(Pool& pool) {
   while (!pool.idle.empty() && over(pool.idle.back().since, now_, kUnused))
     close_server(pool.idle.back(), "the primary is about to move");
   const auto shared = std::ranges::count_if(pool.lent, [](const Server& server) {
-    return server.client != nullptr && !server.replication && !server.client->session && server.client->pins == 0;
+    return server.client != nullptr && !server.replication && !server.client->session_mode &&
+           server.client->session.pins == 0;
   });
   // A quarter stays, for clients are served until the pooler holds them.
   pool.to_trade = static_cast<int>((pool.idle.size() + static_cast<size_t>(shared)) * 3 / 4);

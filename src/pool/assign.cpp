@@ -14,7 +14,7 @@ void Core::request_server(Client& client, std::string_view input) {
   Pool& pool = *client.pool;
   client.request_at = now_;
   client.notified = false;
-  bool first = (client.texts.draw != 0 || pool.has_used_temp_tables) && picker_.prepare(client, input);
+  bool first = (client.session.draw != 0 || pool.has_used_temp_tables) && picker_.prepare(client, input);
   if (is_for_readers(pool)) {
     replica_reads_.route(client);
     first = true;  // no waiting client wants an idle server
@@ -74,7 +74,7 @@ void Core::set_route(Route which, RouteState state) {
 bool Core::session_waits(Client& client, std::string_view in) {
   if (in.empty() || in[0] == wire::frontend::terminate || !held(*client.pool)) return false;
   const Server& server = *client.server;
-  if (client.pass != 0 || client.replication || server.status != 'I' || server.copying) return false;
+  if (client.pass != 0 || client.replication || server.transaction.status() != 'I' || server.copying) return false;
   want_input(client, false);
   if (client.queue.is_linked()) return true;
   client.request_at = now_;
@@ -98,8 +98,8 @@ Core::Load Core::load(Route which, std::vector<const Client*>* in_flight) const 
     if (pool->database->route != which) continue;
     for (const Server& server : pool->lent) {
       // A replication connection is in flight for ever, and a session keeps its server while it does nothing: neither is waited for.
-      const bool keeps = server.client != nullptr && (server.client->session || server.client->pins != 0);
-      const bool rests = keeps && server.requests.empty() && server.status == 'I' && !server.copying &&
+      const bool keeps = server.client != nullptr && (server.client->session_mode || server.client->session.pins != 0);
+      const bool rests = keeps && server.requests.empty() && server.transaction.status() == 'I' && !server.copying &&
                          server.chore == Chore::none;
       load.lent += server.replication || rests ? 0 : 1;
       if (in_flight != nullptr && !server.replication && !rests && server.client != nullptr) in_flight->push_back(server.client);
@@ -121,7 +121,7 @@ bool Core::lend(Pool& pool, Client& client) {
   if (!may_lend(pool)) return false;
   while (!pool.idle.empty()) {
     Server* chosen = settings_.server_round_robin ? &pool.idle.back() : &pool.idle.front();
-    if ((client.texts.draw | client.texts.unlisted) != 0 || client.reader || now_ < chosen->left.reserved_until || chosen->left.temp_buffers) {
+    if ((client.session.draw | client.session.unlisted) != 0 || client.reader || now_ < chosen->left.reserved_until || chosen->left.temp_buffers) {
       chosen = picker_.pick(pool, client);
       if (chosen == nullptr) return false;
     }
@@ -160,18 +160,18 @@ void Core::link(Server& server, Client& client) {
   if (server.left.reserved_until != 0 || server.left.firmly_reserved) picker_.assigned(server, client);
   server.left.stranger = server.left.stranger || server.left.last_client != client.id || client.last_server != server.id;
   // A view or an operator can draw from a sequence, which no text shows.
-  if (client.tracking == Tracking::server && server.left.last_client != 0) server.left.drawn = true;
+  if (client.session.tracking == Tracking::server && server.left.last_client != 0) server.left.drawn = true;
   server.left.last_client = client.id;
   client.last_server = server.id;
   server.naming.own_unnamed = server.left.undone = false;
   move(server, ServerState::active, pool.lent);
   ++pool.stats.assignments;
   pool.stats.wait_us += static_cast<uint64_t>(now_ - client.request_at);
-  if (client.greeting.version != pool.welcome.version) [[unlikely]] refresh_welcome(client);
+  if (client.session.greeting.version != pool.welcome.version) [[unlikely]] refresh_welcome(client);
   if (client.reader && replica_reads_.checks_position(server)) return;
-  if (client.greeting.unchecked && server.start) [[unlikely]] return login_checks_.check_before_first_statement(server);
-  if (server.parameters != client.parameters && settings_.rules.own_parameters && fit_settings(server, client)) return;
-  client.greeting.unproved = false;
+  if (client.session.greeting.unchecked && server.start) [[unlikely]] return login_checks_.check_before_first_statement(server);
+  if (server.parameters != client.session.parameters && settings_.rules.own_parameters && session_settings_.fit_settings(server, client)) return;
+  client.session.greeting.unproved = false;
   pace(client, server);
   pace(server, client);
 }
@@ -202,12 +202,12 @@ void Core::wait_again(Client& client) {
 void Core::unlink(Server& server) {
   Client* client = server.client;
   if (client == nullptr) return;
-  if (server.left.draw != 0 && client->tracking != Tracking::off) picker_.reserve(server, *client);
+  if (server.left.draw != 0 && client->session.tracking != Tracking::off) picker_.reserve(server, *client);
   if (server.left.exports_snapshot) [[unlikely]] replica_reads_.snapshot_ended(server);
   server.parting.cut_off = client->pass != 0;
   client->server = nullptr;
   client->state = ClientState::idle;
-  if (client->session) server.left.reset_due = true;
+  if (client->session_mode) server.left.reset_due = true;
   server.client = nullptr;
   server.cancel_again = false;
   server.naming.forgets = server.naming.stalled = server.naming.looks = false;
@@ -294,7 +294,7 @@ void Core::move(Server& server, ServerState state, ServerList& list) {
 
 int Core::pool_size(const Pool& pool) const {
   const int size = configured_size(pool), pinned = pinned_servers(pool);
-  return size == 0 || pinned == 0 ? size : size + std::min(pinned, most_pinned(pool));
+  return size == 0 || pinned == 0 ? size : size + std::min(pinned, tracker_.most_pinned(pool));
 }
 
 int Core::configured_size(const Pool& pool) const {
@@ -432,14 +432,14 @@ void Core::chore_done(Server& server) {
   server.chore = Chore::none;
   if (chore == Chore::parameters) {
     Client& client = *server.client;
-    settings_fit(server);
+    session_settings_.settings_fit(server);
     if (held(*server.pool)) wait_again(client);
     else resume(client);
     return;
   }
   if (chore == Chore::verify) return server.arrival.witness_port != 0 ? witness_answered(server) : verify_answered(server);
   if (chore == Chore::connect_query) return connect_query_done(server);
-  if (chore == Chore::session) return session_known(server);
+  if (chore == Chore::session) return tracker_.session_known(server);
   if (chore == Chore::position) return replica_reads_.position_answered(server);
   if (chore == Chore::login) return login_checks_.answered(server);
   if (chore == Chore::check) server.check.used = false;

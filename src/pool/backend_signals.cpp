@@ -107,8 +107,8 @@ void BackendSignals::hold(Hold request) {
   request.target = &*target;
   request.since = core_.now_;
   holds_.push_back(std::move(request));
-  ++target->signal_holds;
-  core_.count_pins(*target, target->pins | trace::signaled);
+  ++target->session.signal_holds;
+  core_.tracker_.count_pins(*target, target->session.pins | trace::signaled);
   if (target->server != nullptr) return;
   // Its pin gives the pool room for one more server, which is for this client.
   Pool& pool = *target->pool;
@@ -141,7 +141,7 @@ void BackendSignals::progress() {
   }
   calls_.remove_if([&](const Call& call) {
     const Server* server = call.caller->server;
-    const bool ended = server == nullptr || (server->requests.clean() && server->status == 'I');
+    const bool ended = server == nullptr || (server->requests.clean() && server->transaction.status() == 'I');
     if (call.waits || !ended) return false;
     end_call(call, false);
     return true;
@@ -153,7 +153,7 @@ void BackendSignals::release(uint64_t call, bool abandoned) {
        hold = std::ranges::find(holds_, call, &Hold::call)) {
     Client& target = *hold->target;
     holds_.erase(hold);
-    --target.signal_holds;
+    --target.session.signal_holds;
     let_go(target, abandoned);
   }
 }
@@ -165,9 +165,9 @@ void BackendSignals::let_go(Client& target, bool abandoned) {
     server->close_when_free = true;
     server->close_reason = "a signal may still reach it";
   }
-  if (target.signal_holds != 0) return;
-  if (server == nullptr || target.session || target.replication) {
-    core_.count_pins(target, target.pins & ~trace::signaled);
+  if (target.session.signal_holds != 0) return;
+  if (server == nullptr || target.session_mode || target.replication) {
+    core_.tracker_.count_pins(target, target.session.pins & ~trace::signaled);
     if (server != nullptr || !target.held.empty()) return;
     target.queue.unlink();
     target.state = ClientState::idle;
@@ -175,9 +175,9 @@ void BackendSignals::let_go(Client& target, bool abandoned) {
     return core_.publish(*target.pool);
   }
   // Otherwise the query follows the end of its transaction.
-  const bool rests = server->chore == Chore::none && server->requests.clean() && server->status == 'I' &&
+  const bool rests = server->chore == Chore::none && server->requests.clean() && server->transaction.status() == 'I' &&
                      server->ours.hidden == 0 && target.pass == 0;
-  if (rests) core_.session_stays(*server);
+  if (rests) core_.tracker_.session_stays(*server);
 }
 
 void BackendSignals::client_closed(const Client& client) {

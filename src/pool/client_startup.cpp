@@ -110,7 +110,7 @@ void Core::read_startup(Client& client, const wire::FirstPacket& packet) {
     wishes.values[*parameters_.index_of("application_name")] = name;
   }
   std::vector<Setting> own = std::exchange(wishes.own, {});
-  client.greeting.wishes = parameters_.with_own(parameters_.intern(std::move(wishes)), std::move(own));
+  client.session.startup = parameters_.with_own(parameters_.intern(std::move(wishes)), std::move(own));
 }
 
 }  // namespace pgdba::pool

@@ -19,11 +19,13 @@
 #include "pool/login_query.h"
 #include "pool/parameters.h"
 #include "pool/requests.h"
+#include "pool/session.h"
 #include "pool/session_query.h"
 #include "pool/settings.h"
 #include "pool/share.h"
 #include "pool/statements.h"
 #include "pool/traces.h"
+#include "pool/transaction.h"
 #include "wire/pg_parse.h"
 #include "wire/pg_startup.h"
 #include "wire/scram.h"
@@ -83,26 +85,6 @@ struct Conn {
   std::string held;         // received and not dealt with yet
 };
 
-// What is remembered of a client's statements beyond their messages.
-struct Texts {
-  StatementRef unnamed;                     // kept while it may be bound on another server, or leaves traces
-  std::unique_ptr<Traces> prepared_traces;  // what an EXECUTE may leave
-  std::vector<std::string> server_names;    // statements that may exist on its pinned server under these names
-  uint32_t unlisted = 0;                    // how often it may have set what nobody can name
-  uint32_t draw = 0;                        // draw_key() of its last statement that may have drawn from a sequence
-  bool sets_temp_buffers = false;           // in its next message
-  bool asks_sequences = false;              // has called lastval() or currval()
-};
-
-// What a client has asked for at login, and has been told.
-struct Greeting {
-  bool unproved = false;  // no server has taken the settings of its startup packet yet
-  bool unchecked = false;   // LoginChecks has to run before its first statement
-  uint64_t checked_by = 0;  // the id of the server whose running check covers its login
-  Parameters wishes;      // of its startup packet: what RESET goes back to
-  uint32_t version = 0;   // of what it has been told of the server, as in its pool
-};
-
 // Where a client of a role=replica or role=any entry reads (replica_reads.h).
 struct Reader {
   enum class Step : uint8_t { none, measure, compare };  // of a move: the primary's position, then the replica's
@@ -131,7 +113,7 @@ struct Client : Conn {
   ~Client();
 
   ClientState state = ClientState::login;
-  bool session = false;      // keeps the server that it gets until it leaves
+  bool session_mode = false;  // keeps the server that it gets until it leaves
   bool rewrite = false;      // names of statements are the client's own (transaction and statement mode)
   bool replication = false;  // has a server of its own
   bool physical = false;     // of these: not bound to a database
@@ -139,18 +121,11 @@ struct Client : Conn {
   bool notified = false;     // has been told that it waits
   bool owns_pid = false;     // the ledger knows its process ID
   bool counted = false;      // in the directory's numbers
-  Greeting greeting;
-  Tracking tracking = Tracking::off;  // how it is known what it has of its own in a server
-  uint32_t pins = 0;         // of traces.h: what it has there that cannot move; while there is any it keeps the server
-  uint32_t signal_holds = 0;  // calls that may signal its server (backend_signals.h)
-  Moment pinned_at = 0;
   Pool* pool = nullptr;
   Server* server = nullptr;
   const User* user = nullptr;  // of the login; its limits
   std::string user_name;
-  Parameters parameters;
-  std::unique_ptr<ClientStatements> statements;
-  Texts texts;
+  Session session;
   std::unique_ptr<Reader> reader;
   std::unique_ptr<ClientLogin> login;  // gone once it is in
   uint64_t last_server = 0;            // its id
@@ -167,15 +142,6 @@ struct ArrivalLine {
   LogLevel level = LogLevel::info;
   bool names_it = true;  // begins with which connection it is
   std::string text;
-};
-
-// What the requests under way do to the transaction: a client whose server is lost is told by it.
-struct Endings {
-  bool may_commit = false;                                                     // something under way may end a transaction with success
-  bool failed = false;                                                         // by the last answer the block takes nothing but its end
-  bool block_ends = false;                                                     // something under way ends the transaction block; what follows is outside of it
-  Ending unnamed_statement = Ending::commit, unnamed_portal = Ending::commit;  // what they would do
-  Ending named_statements = Ending::none, named_portals = Ending::none;        // the worst of them
 };
 
 // What is under way that changes which statement a name stands for.
@@ -254,9 +220,8 @@ struct Server : Conn {
 
   ServerState state = ServerState::connecting;
   Chore chore = Chore::none;
-  char status = 'I';         // of the last ReadyForQuery
   bool copying = false;
-  Endings endings;
+  Transaction transaction;
   Parting parting;
   bool close_when_free = false;
   LastCheck check;

@@ -27,7 +27,7 @@ Server::Server() : Conn(false) {}
 Server::~Server() = default;
 
 Core::Core(Host& host, Directory& directory, Ledger& ledger, const Settings& settings, StatementTable::Digest digest, size_t worker)
-    : host_(host), directory_(directory), ledger_(ledger), settings_(settings), statements_(digest), parameters_(settings.tracked), worker_(worker) {}
+    : host_(host), directory_(directory), ledger_(ledger), settings_(settings), statement_relay_(*this, digest), parameters_(settings.tracked), worker_(worker) {}
 
 Core::~Core() {
   while (!clients_.empty()) {
@@ -49,7 +49,7 @@ Client& Core::accept(void* socket) {
   client->id = ledger_.new_id();
   client->socket = socket;
   client->connected_at = client->input_at = client->request_at = now_;
-  client->parameters = parameters_.empty();
+  client->session.parameters = parameters_.empty();
   client->login = std::make_unique<ClientLogin>();
   clients_.push_back(*client);
   logins_.push_back(*client);
@@ -178,11 +178,11 @@ void Core::close_client(Client& client, const Farewell& farewell) {
   if (client.pool != nullptr) publish(*client.pool);
   Server* server = client.server;
   const bool asked = server != nullptr && server->chore == Chore::session;
-  const bool owes = server != nullptr && !asked && (server->ours.hidden != 0 || !server->requests.clean() || server->status != 'I' || server->copying ||
+  const bool owes = server != nullptr && !asked && (server->ours.hidden != 0 || !server->requests.clean() || server->transaction.status() != 'I' || server->copying ||
                                           server->chore != Chore::none || server->pass != 0 || client.pass != 0);
   // Where its last answer was one that we made up, the server has not been asked yet.
-  if (server != nullptr) leave_behind(*server, client.pins | (asked || owes ? 0 : unknown_of(*server)));
-  if (client.pins != 0) pin(client, 0);
+  if (server != nullptr) SessionTracker::leave_behind(*server, client.session.pins | (asked || owes ? 0 : tracker_.unknown_of(*server)));
+  if (client.session.pins != 0) tracker_.pin(client, 0);
   if (client.pool != nullptr) --client.pool->clients;
   if (client.counted) directory_.forget_client(client, *client.pool->database);
   if (client.owns_pid) ledger_.release_pid(static_cast<uint32_t>(client.cancel_key >> 32));
@@ -193,11 +193,11 @@ void Core::close_client(Client& client, const Farewell& farewell) {
   host_.close(client);
   dead_.push_back(&client);
   client.all.unlink();
-  if (server == nullptr && client.texts.draw != 0) picker_.client_closed(client);
+  if (server == nullptr && client.session.draw != 0) picker_.client_closed(client);
   if (server == nullptr) return;
   server->client = nullptr;
   server->parting.cut_off = client.pass != 0;
-  if (client.session) server->left.reset_due = true;
+  if (client.session_mode) server->left.reset_due = true;
   if (asked) {
     move(*server, ServerState::busy, server->pool->busy);  // it is let go when it has answered
   } else if (owes || client.replication) {
@@ -253,10 +253,10 @@ void Core::close_server(Server& server, std::string_view why) {
 Farewell Core::farewell_of(const Server& server) const {
   if (server.parting.said_goodbye) return {};  // in the server's own words
   // A client that keeps its server is ready for requests before it has sent any.
-  if (server.endings.may_commit && !server.requests.clean() && settings_.rules.doubt_is_said) {
+  if (server.transaction.may_commit() && !server.requests.clean() && settings_.rules.doubt_is_said) {
     return {.sqlstate = "08007", .text = "server connection lost: whether the transaction was committed is not known"};
   }
-  if (server.status != 'I' || !server.requests.empty()) {
+  if (server.transaction.status() != 'I' || !server.requests.empty()) {
     return {.sqlstate = "08006", .text = "server connection lost: the transaction was rolled back"};
   }
   if (server.term < route(server.pool->database->route).term) {

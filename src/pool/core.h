@@ -28,10 +28,15 @@
 #include "pool/conn.h"
 #include "pool/directory.h"
 #include "pool/host.h"
+#include "pool/internal_requests.h"
 #include "pool/login_checks.h"
 #include "pool/replica_reads.h"
+#include "pool/sequence_values.h"
 #include "pool/server_picker.h"
+#include "pool/session_settings.h"
+#include "pool/session_tracker.h"
 #include "pool/share.h"
+#include "pool/statement_relay.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_startup.h"
 
@@ -197,11 +202,15 @@ class Core {
   [[nodiscard]] const ClientList& clients() const { return clients_; }
 
  private:
-  friend struct CoreTest;
   friend class BackendSignals;
+  friend class InternalRequests;
   friend class LoginChecks;
   friend class ReplicaReads;
+  friend class SequenceValues;
   friend class ServerPicker;
+  friend class SessionSettings;
+  friend class SessionTracker;
+  friend class StatementRelay;
 
   // core.cpp
   void free_dead();
@@ -297,69 +306,19 @@ class Core {
 
   // relay_client.cpp: requests of a client that has a server.
   size_t forward_requests(Client& client, std::string_view in);
-  enum class Step : uint8_t { passed, taken, incomplete, lost };
-  // Over what has been received: a message at `at`, of `size` bytes as a whole; what is before it and not before `run` still has to leave.
-  struct Walk {
-    const char* run;
-    const char* at;
-    const char* end;
-    size_t size;
-    [[nodiscard]] size_t have() const { return static_cast<size_t>(end - at); }
-    [[nodiscard]] bool whole() const { return have() >= size; }
-    [[nodiscard]] std::string_view seen() const { return {at, std::min(size, have())}; }
-    [[nodiscard]] std::string_view body() const { return {at + wire::kHeadSize, std::min(size, have()) - wire::kHeadSize}; }
-  };
   bool begin_requests(Client& client, const Walk& walk, bool starts_here);
   Step take_request(Client& client, Walk& walk);
   Step take_query(Client& client, Walk& walk);
   void pass_named(Client& client, Walk& walk);
   bool suspect_query(Client& client, Traces traces);
-  void append_flush();
   Step rewrite_named(Client& client, Walk& walk);
   void pass_before(Walk& walk);
   void part_with(Client& client, const Walk& walk, const Farewell& farewell);
   bool names_in_doubt(const Server& server) const;
-  Step rewrite_parse(Client& client, std::string_view message, size_t whole, char next);
-  Step pass_parse(Client& client, std::string_view message, size_t whole);
-  Step rewrite_bind(Client& client, std::string_view message, size_t whole);
-  Step rewrite_target(Client& client, std::string_view message);
   bool waits_for_names(Client& client);
-  void append_query_of(std::string_view sql);
-  void append_parse_of(std::string_view sql);
-  void close_statement(Server& server, const StatementId& id);
-  [[nodiscard]] std::string scope_of(const Client& client) const;
-  [[nodiscard]] bool refreshes(const Server& server) const { return settings_.refresh_statements && server.client->tracking != Tracking::off; }
-  static bool parse_in_flight(const Server& server, std::string_view name);
-  static bool settings_unknown(const Server& server, const Statement& statement);
-  [[nodiscard]] bool has_other_settings(const Server& server, const Statement& statement) const;
-  Step wait_for_description(Server& server);
-  Step ready_to_use(Server& server, const StatementRef& statement, std::string_view name);
-  void make_room(Server& server, const StatementId& id);
-  void send_own(Server& server, std::string_view messages);
-  static void open_internal(Server& server, std::string& messages, std::string_view sql);
-  static void execute_internal(Server& server, std::string& messages, size_t rows);
-  static void close_internal(Server& server, std::string& messages);
-  void prepare_again(Server& server, const StatementRef& statement, std::string_view name);
-  void describe_hidden(Server& server, std::string_view name);
-  void describe_parsed(Server& server, const Statement& statement, std::string_view name);
-  void prepare_for(Client& client, std::string name, const StatementRef& statement);
-  void prepare_duplicate(Server& server, std::string name, const StatementRef& statement);
-  std::string_view deallocate(Client& client, std::string_view sql);
-  bool hand_over_statements(Client& client, const Traces& traces);
-  Step query_names_statements(Client& client, const Traces& traces);
-  Step restore_unnamed(Client& client);
-  Step parse_unnamed(Client& client, std::string_view message, size_t whole, char next);
-  Step bind_signal(Client& client, const Statement& statement, const wire::BindMessage& parsed);
-  Step send_bind(Server& server, const wire::BindMessage& parsed, size_t whole, const std::array<char, kServerNameSize + 1>& name, Show show);
   void emit_fakes(Client& client);
   void flush_to_server(Server& server);
   void flush_to_client(Client& client);
-  static void note_ending(Server& server, Ending ending);
-  static void note_parse(Server& server, bool unnamed, Ending ending);
-  static void note_parse(Server& server, std::string_view message);
-  static void note_bind(Server& server, bool unnamed_portal, Ending ending);
-  static void note_bind(Server& server, std::string_view message);
-  static Ending ending_of_execute(const Server& server, std::string_view message);
 
   // relay_server.cpp: answers.
   size_t forward_responses(Server& server, std::string_view in);
@@ -379,47 +338,8 @@ class Core {
   void on_parameter(Server& server, std::string_view body);
   void on_complete_tag(Server& server, std::string_view body);
 
-  // statement_answers.cpp
-  void undo(Server& server, const Requests::Failed& failed);
-  static std::string client_error(const Server& server, const Requests::Failed& failed, std::string_view body);
-  static void note_parsed(Server& server);
-  void on_parser_settings(Server& server, std::string_view body);
-  void on_described(Server& server, std::string_view result_message);
-
-  // session.cpp: what a client has of its own in a server.
   [[nodiscard]] Tracking tracking_of(const Pool& pool) const { return pool.database->session_tracking.value_or(settings_.session_tracking); }
-  void suspect(Client& client, Traces traces);
-  void suspect_bound(Client& client, Traces traces, std::string_view values);
-  void note_sequence_question(Client& client) const;
-  [[nodiscard]] bool may_ask_sequences(const Client& client) const;
-  void forget_sequences(Server& server, const Traces& traces);
-  void discard_sequences(Server& server);
-  [[nodiscard]] bool may_be_temporary(const Server& server) const;
-  [[nodiscard]] uint32_t unknown_of(const Server& server) const;
-  [[nodiscard]] uint32_t unknown_state(const Server& server) const;
-  bool session_stays(Server& server);
-  [[nodiscard]] std::vector<std::string> unlisted_settings(const Server& server, const Traces& traces) const;
-  void ask_session(Server& server, uint32_t unknown);
-  void send_session_query(Server& server, SessionQuery::Request request);
-  std::vector<Setting> own_settings(Server& server, const SessionQuery& query);
-  void session_known(Server& server);
-  static void leave_behind(Server& server, uint32_t kinds);
-  void count_pins(Client& client, uint32_t pins) const;
-  void pin(Client& client, uint32_t pins);
   static int pinned_servers(const Pool& pool) { return pool.share != nullptr ? pool.share->pinned.load() : pool.pinned; }
-  [[nodiscard]] int most_pinned(const Pool& pool) const;
-  bool refuses(Client& client, const Traces& traces) const;
-
-  // session_settings.cpp
-  void respell_startup(Client& client);
-  void log_login_settings(const Server& server, Client& client);
-  bool fit_settings(Server& server, Client& client);
-  void settings_fit(Server& server);
-  bool restore_wishes(Server& server);
-  void log_wishes(const Server& server, const Client& client);
-  void log_spellings(const Server& server, const Client& client);
-  size_t hidden_responses(Server& server, std::string_view in);
-  bool preface_answered(Server& server);
 
   // assign.cpp: who gets which server.
   void request_server(Client& client, std::string_view input);
@@ -485,12 +405,16 @@ class Core {
   Directory& directory_;
   Ledger& ledger_;
   const Settings& settings_;
-  StatementTable statements_;
+  StatementRelay statement_relay_;
   ParameterSpace parameters_;
   LoginChecks login_checks_{*this};
   BackendSignals signals_{*this};
   ReplicaReads replica_reads_{*this};
   ServerPicker picker_{*this};
+  InternalRequests internal_{*this};
+  SequenceValues sequences_{*this};
+  SessionSettings session_settings_{*this};
+  SessionTracker tracker_{*this};
   std::vector<std::unique_ptr<Pool>> pools_;
   ClientList clients_;
   std::unordered_map<uint64_t, Client*> keys_;  // of clients that may be cancelled

@@ -46,7 +46,7 @@ void LoginChecks::start(Server& server, const Parameters& startup) {
 }
 
 void LoginChecks::check_before_first_statement(Server& server) {
-  start(server, server.client->greeting.wishes);
+  start(server, server.client->session.startup);
 }
 
 void LoginChecks::serve_newcomers(Pool& pool) {
@@ -58,8 +58,9 @@ void LoginChecks::serve_newcomers(Pool& pool) {
       std::ranges::find_if(pool.idle, [](const Server& server) { return server.start && !server.close_when_free; });
   if (usable && !checking && idle != pool.idle.end()) {
     // One query serves all clients that have connected by now with the same startup parameters.
-    const Parameters startup = pool.newcomers.front().greeting.wishes;
-    for (Client& client : pool.newcomers) client.greeting.checked_by = client.greeting.wishes == startup ? idle->id : 0;
+    const Parameters startup = pool.newcomers.front().session.startup;
+    for (Client& client : pool.newcomers)
+      client.session.greeting.checked_by = client.session.startup == startup ? idle->id : 0;
     start(*idle, startup);
     return core_.publish(pool);
   }
@@ -70,7 +71,7 @@ void LoginChecks::serve_newcomers(Pool& pool) {
     Client& client = pool.newcomers.front();
     if (usable && expected && !lost_all && !over(client.request_at, core_.now_, longest)) break;
     pool.newcomers.pop_front();
-    client.greeting.unchecked = core_.checks_logins(pool);
+    client.session.greeting.unchecked = core_.checks_logins(pool);
     core_.welcome_client(client, {});
   }
   core_.publish(pool);
@@ -100,7 +101,7 @@ void LoginChecks::retire_outdated(Pool& pool, const std::string& fingerprint) {
   std::vector<Server*> outdated;
   for (ServerList* list : {&pool.idle, &pool.lent, &pool.busy}) {
     for (Server& server : *list) {
-      const bool kept = server.client != nullptr && (server.client->session || server.client->pins != 0);
+      const bool kept = server.client != nullptr && (server.client->session_mode || server.client->session.pins != 0);
       if (!server.start || server.start->fingerprint == fingerprint || server.login) continue;
       server.outdated = true;
       if (!kept) outdated.push_back(&server);  // server_fast_close must not end a session for this
@@ -136,7 +137,8 @@ void LoginChecks::answered(Server& server) {
   }
   std::vector<Client*> clients;
   for (Client& client : pool.newcomers) {
-    if (std::exchange(client.greeting.checked_by, 0) == server.id && (passed || refusal)) clients.push_back(&client);
+    if (std::exchange(client.session.greeting.checked_by, 0) == server.id && (passed || refusal))
+      clients.push_back(&client);
   }
   for (Client* client : clients) {
     client->queue.unlink();
@@ -156,17 +158,17 @@ void LoginChecks::finish(Server& server, Client& client) {
   const bool greeted = client.state != ClientState::welcome;
   std::string bytes;
   for (const auto& [name, value] : server.reported) {
-    const std::string* told = greeted ? core_.own_value(*client.parameters, name) : nullptr;
+    const std::string* told = greeted ? core_.own_value(*client.session.parameters, name) : nullptr;
     const auto& welcome = server.pool->welcome.reported;
     const bool same = told != nullptr ? *told == value : std::ranges::count(welcome, std::pair(name, value)) != 0;
-    if (!greeted || !same || client.greeting.unproved) wire::append_parameter_status(bytes, name, value);
+    if (!greeted || !same || client.session.greeting.unproved) wire::append_parameter_status(bytes, name, value);
   }
-  if (core_.host_.logs_debug()) core_.log_login_settings(server, client);
-  client.parameters = server.parameters;
-  client.greeting.wishes = core_.parameters_.unreported_as_own(server.parameters, client.greeting.wishes);
-  core_.respell_startup(client);
-  client.greeting.unchecked = client.greeting.unproved = false;
-  client.greeting.version = server.pool->welcome.version;
+  if (core_.host_.logs_debug()) core_.session_settings_.log_login_settings(server, client);
+  client.session.parameters = server.parameters;
+  client.session.startup = core_.parameters_.unreported_as_own(server.parameters, client.session.startup);
+  core_.session_settings_.respell_startup(client);
+  client.session.greeting.unchecked = client.session.greeting.unproved = false;
+  client.session.greeting.version = server.pool->welcome.version;
   if (greeted) {
     if (!bytes.empty()) core_.send(client, bytes);
     return;

@@ -25,7 +25,7 @@ void Core::tick() {
   tick_cancels();
   if (now_ - swept_at_ > 10'000'000) {
     swept_at_ = now_;
-    statements_.sweep();
+    statement_relay_.sweep();
     parameters_.sweep();
   }
 }
@@ -164,8 +164,8 @@ void Core::tick_lent(Pool& pool) {
   for (Server& server : pool.lent) {
     Client* client = server.client;
     // An obsolete one: a replication connection may last for ever, and a session as well.
-    const bool owes = !server.requests.empty() || server.status != 'I' || server.copying || server.chore != Chore::none;
-    const bool obsolete = server.replication || (settings_.server_fast_close && client != nullptr && (client->session || client->pins != 0) && !owes);
+    const bool owes = !server.requests.empty() || server.transaction.status() != 'I' || server.copying || server.chore != Chore::none;
+    const bool obsolete = server.replication || (settings_.server_fast_close && client != nullptr && (client->session_mode || client->session.pins != 0) && !owes);
     if (server.close_when_free && obsolete && client != nullptr) {
       over_time.emplace_back(client, server.close_reason.empty() ? "database configuration changed" : std::string_view(server.close_reason));
       continue;
@@ -177,9 +177,9 @@ void Core::tick_lent(Pool& pool) {
     const Micros whole = user != nullptr && user->transaction_timeout ? *user->transaction_timeout : settings_.transaction_timeout;
     if (!server.requests.empty() && over(client->request_at, now_, query)) {
       over_time.emplace_back(client, "query timeout");
-    } else if (server.requests.empty() && server.status != 'I' && over(std::max(client->input_at, server.since), now_, idle)) {
+    } else if (server.requests.empty() && server.transaction.status() != 'I' && over(std::max(client->input_at, server.since), now_, idle)) {
       over_time.emplace_back(client, "idle transaction timeout");
-    } else if ((server.status != 'I' || !server.requests.empty()) && over(client->transaction_at, now_, whole)) {
+    } else if ((server.transaction.status() != 'I' || !server.requests.empty()) && over(client->transaction_at, now_, whole)) {
       over_time.emplace_back(client, "transaction timeout");
     }
   }

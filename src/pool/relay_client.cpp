@@ -42,46 +42,6 @@ bool names_statement(char type, std::string_view message) {
 
 }  // namespace
 
-// A statement is on its way that is in a transaction block, as far as is known.
-void Core::note_ending(Server& server, Ending ending) {
-  // Behind the end of the block a statement commits by itself; in a failed one nothing does.
-  if (server.endings.block_ends || (ending == Ending::commit && server.status != 'E')) server.endings.may_commit = true;
-  if (ending != Ending::none) server.endings.block_ends = true;
-}
-
-// A Parse that goes on under the client's own name; of named ones only the worst is known.
-void Core::note_parse(Server& server, std::string_view message) {
-  message.remove_prefix(std::min(message.size(), wire::kHeadSize));
-  const size_t name = message.find('\0');
-  const std::string_view text = name == std::string_view::npos ? std::string_view() : message.substr(name + 1);
-  const size_t end = text.find('\0');
-  note_parse(server, name == 0, end == std::string_view::npos ? Ending::commit : ending_of_statement(text.substr(0, end)));
-}
-
-void Core::note_parse(Server& server, bool unnamed, Ending ending) {
-  if (server.requests.skipping()) return;
-  if (unnamed) server.endings.unnamed_statement = ending;
-  else server.endings.named_statements = std::max(server.endings.named_statements, ending);
-}
-
-void Core::note_bind(Server& server, bool unnamed_portal, Ending ending) {
-  if (unnamed_portal) server.endings.unnamed_portal = ending;
-  else server.endings.named_portals = std::max(server.endings.named_portals, ending);
-}
-
-void Core::note_bind(Server& server, std::string_view message) {
-  message.remove_prefix(std::min(message.size(), wire::kHeadSize));
-  const size_t portal = message.find('\0');
-  const bool seen = portal != std::string_view::npos && portal + 1 < message.size();
-  const Ending known = seen && message[portal + 1] == '\0' ? server.endings.unnamed_statement : server.endings.named_statements;
-  note_bind(server, portal == 0, seen ? known : Ending::commit);
-}
-
-Ending Core::ending_of_execute(const Server& server, std::string_view message) {
-  if (message.size() <= wire::kHeadSize) return Ending::commit;
-  return message[wire::kHeadSize] == '\0' ? server.endings.unnamed_portal : server.endings.named_portals;
-}
-
 // Which names hold, and which statements the server has, is not known: DISCARD has not been answered, or a Parse before the
 // last Sync, which may be skipped although what follows is not.
 bool Core::names_in_doubt(const Server& server) const {
@@ -116,19 +76,18 @@ void Core::pace(Conn& source, const Conn& sink) {
 // The requests before it have been answered, if there were any. False: it waits for the session to go on.
 [[gnu::always_inline]] inline bool Core::begin_requests(Client& client, const Walk& walk, bool starts_here) {
   Server& server = *client.server;
-  if ((client.session || client.pins != 0) && starts_here && session_waits(client, {walk.at, walk.have()})) return false;
+  if ((client.session_mode || client.session.pins != 0) && starts_here && session_waits(client, {walk.at, walk.have()})) return false;
   client.request_at = now_;
-  server.endings.may_commit = server.status == 'I';  // outside of a block everything commits
-  server.endings.block_ends = false;
-  if (server.status == 'I') client.transaction_at = now_;
+  server.transaction.requests_begin();
+  if (server.transaction.status() == 'I') client.transaction_at = now_;
   if (!server.ours.preface.empty() && server.ours.hidden == 0) [[unlikely]] {
     batch_.pass(server.ours.preface);
     ++server.ours.hidden;
   }
   // Who may ask begins without another client's values, for no text tells whether an INSERT draws its own.
-  if (server.left.stranger && (client.texts.asks_sequences || (server.left.drawn && may_ask_sequences(client))))
+  if (server.left.stranger && (client.session.asks_sequences || (server.left.drawn && sequences_.expects_call(client))))
       [[unlikely]] {
-    if (starts_here && client.pass == 0 && server.requests.clean()) discard_sequences(server);
+    if (starts_here && client.pass == 0 && server.requests.clean()) sequences_.discard(server);
   }
   return true;
 }
@@ -141,9 +100,9 @@ void Core::part_with(Client& client, const Walk& walk, const Farewell& farewell)
   close_client(client, farewell);
 }
 
-[[gnu::always_inline]] inline Core::Step Core::take_query(Client& client, Walk& walk) {
+[[gnu::always_inline]] inline Step Core::take_query(Client& client, Walk& walk) {
   Server& server = *client.server;
-  const bool tracked = client.tracking != Tracking::off, whole = walk.whole();
+  const bool tracked = client.session.tracking != Tracking::off, whole = walk.whole();
   if (!whole && ((client.rewrite && walk.have() < kSeenOfQuery) || (tracked && walk.size <= kCollectText))) return Step::incomplete;
   if (settings_.disable_pqexec) {
     part_with(client, walk, {.text = "PQexec disallowed"});
@@ -151,26 +110,26 @@ void Core::part_with(Client& client, const Walk& walk, const Farewell& farewell)
   }
   const std::string_view message = walk.seen(), text = text_of(message);
   Step step = Step::passed;
-  if (client.texts.unnamed && !server.requests.skipping()) client.texts.unnamed.reset();  // a Query ends it
+  if (client.session.unnamed && !server.requests.skipping()) client.session.unnamed.reset();  // a Query ends it
   if (client.rewrite && forgets_statements(message)) {
     pass_before(walk);
     if (names_in_doubt(server) && waits_for_names(client)) return Step::incomplete;
     server.naming.forgets = true;
-    if (const std::string_view other = whole ? deallocate(client, text) : ""; !other.empty()) {
-      append_query_of(other);
+    if (const std::string_view other = whole ? statement_relay_.deallocate(client, text) : ""; !other.empty()) {
+      internal_.append_query(other);
       step = Step::taken;
     }
   }
   if (tracked && (!whole || may_leave_traces(text))) [[unlikely]] {
     pass_before(walk);
     Traces traces = traces_of(text, !whole);
-    if (whole && refuses(client, traces)) {
-      append_query_of("statement refused by the pooler");  // PostgreSQL's syntax error also aborts the transaction
+    if (whole && tracker_.refuses(client, traces)) {
+      internal_.append_query("statement refused by the pooler");  // PostgreSQL's syntax error also aborts the transaction
       server.requests.push(Request::query, Show::refused);
       return Step::taken;
     }
     if (client.rewrite && step == Step::passed && whole && !traces.statements.empty()) {
-      if (const Step names = query_names_statements(client, traces); names != Step::passed) return names;
+      if (const Step names = statement_relay_.query_names_statements(client, traces); names != Step::passed) return names;
     }
     const bool signals = whole && (traces.kinds & trace::signals) != 0;
     const auto translated = signals ? signals_.translate(client, text, {}) : std::nullopt;
@@ -178,18 +137,18 @@ void Core::part_with(Client& client, const Walk& walk, const Farewell& farewell)
     if (translated && translated->text != text) {
       std::string query;
       wire::append_query(query, translated->text);
-      send_own(server, query);
+      internal_.send(server, query);
       step = Step::taken;
     }
   }
   note_use(server, text);
   server.requests.push(Request::query);
-  if (!server.endings.may_commit) note_ending(server, ending_of_query(message, !whole));
+  if (!server.transaction.may_commit()) server.transaction.statement(ending_of_query(message, !whole));
   return step;
 }
 
 // `lost`: the client is, too.
-[[gnu::always_inline]] inline Core::Step Core::take_request(Client& client, Walk& walk) {
+[[gnu::always_inline]] inline Step Core::take_request(Client& client, Walk& walk) {
   Server& server = *client.server;
   Requests& requests = server.requests;
   switch (*walk.at) {
@@ -200,13 +159,13 @@ void Core::part_with(Client& client, const Walk& walk, const Farewell& farewell)
       return Step::passed;
     case wire::frontend::function_call:
       if (walk.have() < kFunctionCallHead && !walk.whole()) return Step::incomplete;
-      if (client.tracking != Tracking::off && calls_user_function(walk.seen())) server.left.traces.kinds |= trace::anything;
+      if (client.session.tracking != Tracking::off && calls_user_function(walk.seen())) server.left.traces.kinds |= trace::anything;
       requests.push(Request::function_call);
-      if (!server.endings.may_commit) note_ending(server, Ending::none);
+      if (!server.transaction.may_commit()) server.transaction.statement(Ending::none);
       return Step::passed;
     case wire::frontend::execute:
       requests.push(Request::execute);
-      if (!server.endings.may_commit) note_ending(server, ending_of_execute(server, walk.seen()));
+      server.transaction.execute(walk.seen());
       return Step::passed;
     case wire::frontend::copy_done:
     case wire::frontend::copy_fail: requests.copy_ended_by_client(); return Step::passed;
@@ -214,7 +173,7 @@ void Core::part_with(Client& client, const Walk& walk, const Farewell& farewell)
     case wire::frontend::parse:
     case wire::frontend::describe:
     case wire::frontend::close:
-      if (client.rewrite || client.tracking != Tracking::off) return rewrite_named(client, walk);
+      if (client.rewrite || client.session.tracking != Tracking::off) return rewrite_named(client, walk);
       pass_named(client, walk);
       return Step::passed;
     case wire::frontend::terminate: part_with(client, walk, {}); return Step::lost;
@@ -261,15 +220,15 @@ size_t Core::forward_requests(Client& client, std::string_view in) {
 bool Core::suspect_query(Client& client, Traces traces) {
   Server& server = *client.server;
   if ((traces.kinds & trace::sequence) != 0) {
-    note_sequence_question(client);
+    sequences_.note_call(client);
     if (server.left.stranger && !server.requests.empty()) {
-      append_flush();
+      internal_.append_flush();
       server.naming.forgets = true;
       if (waits_for_names(client)) return false;
     }
-    if (server.left.stranger) discard_sequences(server);
+    if (server.left.stranger) sequences_.discard(server);
   }
-  suspect(client, std::move(traces));
+  tracker_.suspect(client, std::move(traces));
   return true;
 }
 
@@ -279,12 +238,12 @@ void Core::pass_named(Client& client, Walk& walk) {
   const std::string_view message = walk.seen();
   switch (*walk.at) {
     case wire::frontend::bind:
-      note_bind(server, message);
+      server.transaction.bind(message);
       server.requests.push(Request::bind);
       return;
     case wire::frontend::parse:
       pass_before(walk);
-      pass_parse(client, message, walk.size);
+      statement_relay_.pass_parse(client, message, walk.size);
       return;
     case wire::frontend::describe: server.requests.push(Request::describe); return;
     default: server.requests.push({Request::close, Show::forward, {}, {}});
@@ -292,7 +251,7 @@ void Core::pass_named(Client& client, Walk& walk) {
 }
 
 // The same for who has names of its own. A name has to be whole before it can be told apart; a Parse because its text is kept.
-Core::Step Core::rewrite_named(Client& client, Walk& walk) {
+Step Core::rewrite_named(Client& client, Walk& walk) {
   Server& server = *client.server;
   const std::string_view message = walk.seen();
   const char type = *walk.at;
@@ -302,14 +261,14 @@ Core::Step Core::rewrite_named(Client& client, Walk& walk) {
   if (names_in_doubt(server) && (server.naming.looks || names_statement(type, message)) && waits_for_names(client)) {
     // It is read again when they are known.
   } else if (type == wire::frontend::bind) {
-    step = rewrite_bind(client, message, walk.size);
+    step = statement_relay_.rewrite_bind(client, message, walk.size);
   } else if (type == wire::frontend::parse) {
     const bool unnamed = message.size() > wire::kHeadSize && message[wire::kHeadSize] == 0;
     if (walk.whole() || ((unnamed || !client.rewrite) && walk.size > kCollectText && walk.have() >= kSeenOfQuery)) {
-      step = rewrite_parse(client, message, walk.size, walk.have() > walk.size ? walk.at[walk.size] : '\0');
+      step = statement_relay_.rewrite_parse(client, message, walk.size, walk.have() > walk.size ? walk.at[walk.size] : '\0');
     }
   } else if (walk.whole()) {
-    step = rewrite_target(client, message);
+    step = statement_relay_.rewrite_target(client, message);
   } else if (walk.size > size_t{wire::kMaxShortMessage} + 1) {
     step = Step::lost;
   }

@@ -50,7 +50,7 @@ void Core::server_input(Server& server, std::string_view bytes) {
   } else if (server.chore != Chore::none) {
     done = chore_responses(server, bytes);
   } else if (server.client != nullptr) {
-    if (server.ours.hidden != 0) [[unlikely]] done = hidden_responses(server, bytes);
+    if (server.ours.hidden != 0) [[unlikely]] done = session_settings_.hidden_responses(server, bytes);
     if (!server.dead && server.ours.hidden == 0) done += forward_responses(server, {bytes.data() + done, bytes.size() - done});
   } else {
     done = idle_responses(server, bytes);
@@ -82,16 +82,15 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
   Client& client = *server.client;
   Requests& requests = server.requests;
   if (walk.size != 6 || !requests.ready()) return give_up(server, walk, "server was ready without having been asked");
-  server.status = walk.at[5];
-  server.endings.failed = server.status == 'E';
+  server.transaction.ready(walk.at[5]);
   server.copying = false;
-  if (server.left.undone && restore_wishes(server)) [[unlikely]] return Response::hidden;
+  if (server.left.undone && session_settings_.restore_startup(server)) [[unlikely]] return Response::hidden;
   // Between transactions the server goes back; in session mode, and with a replication connection, never.
-  const bool lent_by_transaction = !client.session && !client.replication;
+  const bool lent_by_transaction = !client.session_mode && !client.replication;
   Stats& stats = server.pool->stats;
   ++stats.queries;
   stats.query_us += static_cast<uint64_t>(now_ - client.request_at);
-  if (server.status == 'I') {
+  if (server.transaction.status() == 'I') {
     ++stats.transactions;
     stats.transaction_us += static_cast<uint64_t>(now_ - client.transaction_at);
   } else if (client.pool->mode == PoolMode::statement && lent_by_transaction) {
@@ -101,17 +100,17 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
     return Response::lost;
   }
   if (requests.empty()) {
-    server.endings.may_commit = false;
+    server.transaction.requests_answered();
     server.naming.forgets = server.naming.hidden_rows = server.naming.looks = false;
     server.naming.deallocated.clear();
     server.cancel_again = false;
   }
-  if (server.status != 'I') {
+  if (server.transaction.status() != 'I') {
     client.input_at = now_;  // from now on it is idle in its transaction
     return Response::shown;
   }
   if (!lent_by_transaction || (!requests.empty() && settings_.rules.owes_nothing)) return Response::shown;
-  if (client.pins != 0 && unknown_of(server) == 0) [[unlikely]] return Response::shown;  // it keeps its server
+  if (client.session.pins != 0 && tracker_.unknown_of(server) == 0) [[unlikely]] return Response::shown;  // it keeps its server
   // It waits for the rest of a message, or may have more to say: it is of no use to anybody else.
   if (settings_.rules.owes_nothing && (client.pass != 0 || !requests.certain())) server.close_when_free = true;
   return Response::last;
@@ -122,13 +121,13 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
   server.copying = false;
   const std::string_view body = walk.body();
   const Requests::Failed failed = server.requests.error();
-  undo(server, failed);
+  statement_relay_.undo(server, failed);
   if (walk.whole()) on_error(server, body, failed.duplicate || failed.outdated || failed.refused);
   server.naming.looks = false;
   server.naming.parsed = nullptr;
   if (std::exchange(server.ours.discards, false)) server.left.stranger = true;
   if ((server.left.traces.kinds & trace::setting) != 0) server.left.traces.kinds |= trace::listed;
-  const std::string replacement = walk.whole() ? client_error(server, failed, body) : std::string();
+  const std::string replacement = walk.whole() ? StatementRelay::client_error(server, failed, body) : std::string();
   if (replacement.empty()) return Response::shown;
   pass_before(walk);
   batch_.pass(replacement);
@@ -141,7 +140,7 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
   const char type = *walk.at;
   switch (type) {
     case wire::backend::parse_complete:
-      if (requests.next_parse() != nullptr) note_parsed(server);
+      if (requests.next_parse() != nullptr) StatementRelay::note_parsed(server);
       break;
     case wire::backend::parameter_description:
     case wire::backend::data_row:
@@ -149,13 +148,13 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
       if (!requests.hides_next()) return Response::shown;
       if (!walk.whole()) return Response::incomplete;
       if (type == wire::backend::parameter_description) server.naming.parsed_types = walk.body();
-      if (type == wire::backend::data_row) on_parser_settings(server, walk.body());
+      if (type == wire::backend::data_row) statement_relay_.on_parser_settings(server, walk.body());
       return Response::hidden;
     case wire::backend::no_data:
     case wire::backend::row_description:
       if (!requests.hides_next()) break;
       if (!walk.whole()) return Response::incomplete;
-      on_described(server, walk.seen());  // we have asked
+      statement_relay_.on_described(server, walk.seen());  // we have asked
       break;
     case wire::backend::bind_complete:
     case wire::backend::close_complete:
@@ -241,12 +240,12 @@ size_t Core::forward_responses(Server& server, std::string_view in) {
 // The client has its last answer. Gives how much of what came behind it has been dealt with.
 size_t Core::end_transaction(Server& server, std::string_view rest) {
   Client& client = *server.client;
-  if ((client.pins | unknown_of(server)) != 0) [[unlikely]] {
+  if ((client.session.pins | tracker_.unknown_of(server)) != 0) [[unlikely]] {
     if (client.pass != 0 || !server.requests.certain()) {  // nothing can be asked there any more
       close_client(client, {.sqlstate = "08006", .text = "what this session has set is not known any more"});
       return rest.size();
     }
-    session_stays(server);
+    tracker_.session_stays(server);
     return server.dead || rest.empty() ? rest.size() : chore_responses(server, rest);
   }
   const bool woken = server.naming.stalled && !names_in_doubt(server);
@@ -302,7 +301,7 @@ size_t Core::idle_responses(Server& server, std::string_view in) {
 void Core::on_error(Server& server, std::string_view body, bool expected) {
   auto fields = wire::parse_error_response(body);
   if (!fields) return;
-  server.endings.unnamed_statement = server.endings.unnamed_portal = Ending::commit;  // which ones are there now is not known
+  server.transaction.error();
   if (fields->severity == "FATAL" || fields->severity == "PANIC") {
     server.parting.said_goodbye = true;
     note_loss(*server.pool);  // its client may be back before the connection's end is here
@@ -322,7 +321,7 @@ void Core::on_error(Server& server, std::string_view body, bool expected) {
 }
 
 void Core::on_complete_tag(Server& server, std::string_view body) {
-  server.endings.failed = false;  // in a failed block only its end succeeds, or a ROLLBACK TO
+  server.transaction.command_completed();
   if (!body.starts_with('D') && !body.starts_with('R')) return;
   if (body.starts_with("RESET") || body.starts_with("DISCARD ALL")) server.left.undone = true;  // in session mode no text is read
   if (body.starts_with("DISCARD SEQUENCES")) server.ours.discards = false;
@@ -330,13 +329,13 @@ void Core::on_complete_tag(Server& server, std::string_view body) {
   static constexpr std::string_view deallocate("DEALLOCATE ALL", 15), discard("DISCARD ALL", 12);
   static constexpr std::string_view one("DEALLOCATE", 11);
   if (body == one && !server.naming.deallocated.empty() && server.client != nullptr) {
-    server.client->statements->remove(std::exchange(server.naming.deallocated, {}));
+    server.client->session.statements->remove(std::exchange(server.naming.deallocated, {}));
     return;
   }
   if (body != deallocate && body != discard) return;
   if (body == discard && server.client == nullptr) server.parameters = parameters_.with_own(server.parameters, {});
   server.statements.clear();
-  ClientStatements* names = server.client != nullptr ? server.client->statements.get() : nullptr;
+  ClientStatements* names = server.client != nullptr ? server.client->session.statements.get() : nullptr;
   if (names != nullptr) names->clear();
   // What is under way behind it holds.
   for (const Undo& entry : server.requests.pending()) {
@@ -365,7 +364,7 @@ void Core::on_parameter(Server& server, std::string_view body) {
   if (!index) return on_untracked(server, parsed->name, parsed->value);
   server.parameters = parameters_.with(server.parameters, *index, parsed->value);
   if (server.client != nullptr && server.chore == Chore::none && (server.ours.hidden == 0 || server.ours.restoring)) {
-    server.client->parameters = parameters_.with(server.client->parameters, *index, parsed->value);
+    server.client->session.parameters = parameters_.with(server.client->session.parameters, *index, parsed->value);
   }
 }
 
@@ -427,8 +426,8 @@ size_t Core::chore_responses(Server& server, std::string_view in) {
     }
     if (type == wire::backend::error_response && !chore_survives(server, in.substr(done - size, size))) return in.size();
     if (type == wire::backend::ready_for_query) {
-      server.status = size == 6 ? body[0] : 'E';
-      if (server.status != 'I') {
+      server.transaction.ready(size == 6 ? body[0] : 'E');
+      if (server.transaction.status() != 'I') {
         close_server(server, "housekeeping left a transaction open");
         return in.size();
       }

@@ -1,5 +1,5 @@
 // Parts of the relay's two files: requests as they pass (relay_client.cpp), and names of statements
-// (relay_statements.cpp).
+// (statement_relay.cpp).
 #pragma once
 
 #include <algorithm>

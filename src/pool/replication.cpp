@@ -35,8 +35,8 @@ void Core::replication_accepted(Server& server) {
   Client& client = *server.client;
   Pool& pool = *server.pool;
   log_arrivals_of(server);
-  client.parameters = server.parameters;
-  client.greeting.version = pool.welcome.version;
+  client.session.parameters = server.parameters;
+  client.session.greeting.version = pool.welcome.version;
   std::string bytes;
   for (const auto& [name, value] : server.login->welcome) wire::append_parameter_status(bytes, name, value);
   server.login.reset();

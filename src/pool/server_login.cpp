@@ -208,7 +208,7 @@ void Core::answer_challenge(Server& server, const wire::ScramKeys& keys) {
 void Core::logged_in(Server& server) {
   --server.pool->connecting;
   server.state = ServerState::busy;
-  server.status = 'I';
+  server.transaction.ready('I');
   if (server.arrival.witness_port != 0) return ask_for_witness(server);
   const bool physical = server.replication && server.client->physical;  // takes no SQL
   const std::string question = physical ? std::string() : directory_.verify_query(*server.pool);
@@ -262,7 +262,7 @@ void Core::probe_done(Server& server) {
 void Core::connect_query_done(Server& server) {
   if (tracking_of(*server.pool) == Tracking::off) return new_server(server);
   server.left.traces.add(traces_of(server.pool->database->connect_query));  // has names that PostgreSQL does not list
-  ask_session(server, trace::settings);
+  tracker_.ask_session(server, trace::settings);
 }
 
 void Core::new_server(Server& server) {

@@ -22,9 +22,9 @@ Traces traces_of_next(const Client& client, std::string_view input) {
   }
   const auto bind = message.type == wire::frontend::bind ? wire::parse_bind(message.body) : std::nullopt;
   if (!bind) return {};
-  const StatementRef* statement = bind->statement.empty() ? &client.texts.unnamed
-                                  : client.statements     ? client.statements->find(bind->statement)
-                                                          : nullptr;
+  const StatementRef* statement = bind->statement.empty()     ? &client.session.unnamed
+                                  : client.session.statements ? client.session.statements->find(bind->statement)
+                                                              : nullptr;
   return statement != nullptr && *statement ? (*statement)->traces : Traces{};
 }
 
@@ -51,16 +51,16 @@ bool ServerPicker::can_grow(const Pool& pool) const {
 bool ServerPicker::fits(const Server& server, const Client& client) const {
   if (client.reader && !client.reader->wanted.empty() && server.member != client.reader->wanted) return false;
   if (!server.left.temp_buffers || server.left.last_client == client.id || server.pool->failure) return true;
-  const std::string* wanted = find_setting(client.parameters->own, "temp_buffers");
-  return !client.texts.sets_temp_buffers && (wanted == nullptr || *wanted == *server.left.temp_buffers);
+  const std::string* wanted = find_setting(client.session.parameters->own, "temp_buffers");
+  return !client.session.sets_temp_buffers && (wanted == nullptr || *wanted == *server.left.temp_buffers);
 }
 
 bool ServerPicker::prepare(Client& client, std::string_view input) {
   Pool& pool = *client.pool;
-  Server* last = client.texts.draw != 0 && !pool.waiting.empty() ? last_server(client) : nullptr;
+  Server* last = client.session.draw != 0 && !pool.waiting.empty() ? last_server(client) : nullptr;
   if (last == nullptr && !pool.has_used_temp_tables) return false;
   const Traces traces = traces_of_next(client, input);
-  client.texts.sets_temp_buffers = std::ranges::count(traces.settings, "temp_buffers") != 0;
+  client.session.sets_temp_buffers = std::ranges::count(traces.settings, "temp_buffers") != 0;
   if (last == nullptr || !is_reserved(*last)) return false;
   if ((traces.kinds & trace::sequence) != 0) return true;
   last->left.reserved_until = 0;
@@ -70,7 +70,7 @@ bool ServerPicker::prepare(Client& client, std::string_view input) {
 
 Server* ServerPicker::pick(Pool& pool, const Client& client) const {
   const bool round_robin = core_.settings_.server_round_robin;
-  if (client.texts.draw != 0 || (client.texts.unlisted != 0 && !round_robin)) {
+  if (client.session.draw != 0 || (client.session.unlisted != 0 && !round_robin)) {
     Server* last = last_server(client);
     if (last != nullptr && fits(*last, client) && (!round_robin || is_reserved(*last))) return last;
   }
@@ -96,7 +96,7 @@ Server* ServerPicker::spare(Pool& pool) const {
 
 bool ServerPicker::has_server_of(const Pool& pool, const Client& client) {
   const auto is_of_member = [&](const Server& server) {
-    return server.member == client.reader->wanted && (server.client == nullptr || server.client->pins == 0);
+    return server.member == client.reader->wanted && (server.client == nullptr || server.client->session.pins == 0);
   };
   return client.reader &&
          (std::ranges::any_of(pool.lent, is_of_member) || std::ranges::any_of(pool.busy, is_of_member));
@@ -114,9 +114,9 @@ void ServerPicker::use_idle(Pool& pool) {
 }
 
 void ServerPicker::reserve(Server& server, Client& client) const {
-  client.texts.draw = std::exchange(server.left.draw, 0);
-  server.left.firmly_reserved = std::ranges::count(server.pool->followed_draws, client.texts.draw) != 0;
-  server.left.reserved_draw = client.texts.draw;
+  client.session.draw = std::exchange(server.left.draw, 0);
+  server.left.firmly_reserved = std::ranges::count(server.pool->followed_draws, client.session.draw) != 0;
+  server.left.reserved_draw = client.session.draw;
   server.left.reserved_until = core_.now_ + (server.left.firmly_reserved ? kFirmReservation : kReservation).count();
 }
 

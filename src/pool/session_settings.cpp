@@ -1,5 +1,5 @@
-// Gives a server the settings of its client: in front of the client's next statement, in the same packet, and only
-// where the server's differ.
+#include "pool/session_settings.h"
+
 #include <algorithm>
 #include <utility>
 
@@ -27,21 +27,21 @@ std::string differences(const std::vector<std::string>& names, const ParameterSe
 
 // The server gets what its client has SET: in front of the next statement, or, where that might be refused, before it
 // is sent. True: it waits.
-bool Core::fit_settings(Server& server, Client& client) {
+bool SessionSettings::fit_settings(Server& server, Client& client) {
   // The settings that could not be read stay behind on the server that the client leaves.
-  const std::string* mark = find_setting(client.parameters->own, kUnlisted);
+  const std::string* mark = find_setting(client.session.parameters->own, kUnlisted);
   const std::string* here = find_setting(server.parameters->own, kUnlisted);
   if (mark != nullptr && (here == nullptr || *here != *mark))
-    client.parameters = parameters_.without(client.parameters, kUnlisted);
+    client.session.parameters = core_.parameters_.without(client.session.parameters, kUnlisted);
   if (server.pool->database->route == Route::replica)
-    client.parameters = parameters_.without(client.parameters, "default_transaction_read_only");
-  std::string sql = settings_sql(parameters_, server, server.parameters, client.parameters);
+    client.session.parameters = core_.parameters_.without(client.session.parameters, "default_transaction_read_only");
+  std::string sql = settings_sql(core_.parameters_, server, server.parameters, client.session.parameters);
   if (sql.empty()) return false;
-  if (host_.logs_debug()) [[unlikely]]
-    log_wishes(server, client);
-  if (client.greeting.unproved || ParameterSpace::may_fail(*server.parameters, *client.parameters)) {
-    want_input(client, false);
-    start_chore(server, Chore::parameters, sql);
+  if (core_.host_.logs_debug()) [[unlikely]]
+    log_changes(server, client);
+  if (client.session.greeting.unproved || ParameterSpace::may_fail(*server.parameters, *client.session.parameters)) {
+    core_.want_input(client, false);
+    core_.start_chore(server, Chore::parameters, sql);
     return true;
   }
   server.ours.preface.clear();
@@ -50,73 +50,75 @@ bool Core::fit_settings(Server& server, Client& client) {
 }
 
 // In PgBouncer's words: what a server is told to SET for its next client, and what it makes of it.
-void Core::log_wishes(const Server& server, const Client& client) {
-  const std::string text = differences(parameters_.names(), *server.parameters, *client.parameters);
-  if (!text.empty()) host_.log(LogLevel::debug, &server, "varcache_apply: " + text);
+void SessionSettings::log_changes(const Server& server, const Client& client) {
+  const std::string text = differences(core_.parameters_.names(), *server.parameters, *client.session.parameters);
+  if (!text.empty()) core_.host_.log(LogLevel::debug, &server, "varcache_apply: " + text);
 }
 
-void Core::log_spellings(const Server& server, const Client& client) {
-  for (size_t i = 0; i < parameters_.names().size(); ++i) {
+void SessionSettings::log_spellings(const Server& server, const Client& client) {
+  for (size_t i = 0; i < core_.parameters_.names().size(); ++i) {
     const auto& has = server.parameters->values[i];
-    const auto& wanted = client.parameters->values[i];
+    const auto& wanted = client.session.parameters->values[i];
     if (!has || !wanted || *has == *wanted) continue;
-    host_.log(LogLevel::debug, &client,
-              "varcache_set_canonical: setting " + parameters_.names()[i] + " to its canonical version " + *wanted +
-                  " -> " + *has);
+    core_.host_.log(LogLevel::debug, &client,
+                    "varcache_set_canonical: setting " + core_.parameters_.names()[i] + " to its canonical version " +
+                        *wanted + " -> " + *has);
   }
 }
 
-void Core::settings_fit(Server& server) {
+void SessionSettings::settings_fit(Server& server) {
   Client& client = *server.client;
-  if (host_.logs_debug()) [[unlikely]]
+  if (core_.host_.logs_debug()) [[unlikely]]
     log_spellings(server, client);
-  server.parameters = parameters_.with_own(server.parameters, client.parameters->own);
-  client.parameters = parameters_.overlay(client.parameters, server.parameters);
-  if (std::exchange(client.greeting.unproved, false) && client.greeting.wishes) respell_startup(client);
+  server.parameters = core_.parameters_.with_own(server.parameters, client.session.parameters->own);
+  client.session.parameters = core_.parameters_.overlay(client.session.parameters, server.parameters);
+  if (std::exchange(client.session.greeting.unproved, false) && client.session.startup) respell_startup(client);
 }
 
-void Core::log_login_settings(const Server& server, Client& client) {
-  client.parameters = parameters_.overlay_known(server.pool->welcome.defaults, client.greeting.wishes);
-  const std::string text = differences(parameters_.names(), *server.pool->welcome.defaults, *client.parameters);
-  if (!text.empty()) host_.log(LogLevel::debug, &server, "varcache_apply: " + text);
+void SessionSettings::log_login_settings(const Server& server, Client& client) {
+  client.session.parameters = core_.parameters_.overlay_known(server.pool->welcome.defaults, client.session.startup);
+  const std::string text =
+      differences(core_.parameters_.names(), *server.pool->welcome.defaults, *client.session.parameters);
+  if (!text.empty()) core_.host_.log(LogLevel::debug, &server, "varcache_apply: " + text);
   log_spellings(server, client);
 }
 
 // In the server's spelling, so that a comparison tells whether a RESET has changed them.
-void Core::respell_startup(Client& client) {
-  Parameters& wishes = client.greeting.wishes;
-  for (size_t i = 0; i < parameters_.names().size(); ++i) {
-    if (wishes->values[i] && client.parameters->values[i])
-      wishes = parameters_.with(wishes, i, *client.parameters->values[i]);
+void SessionSettings::respell_startup(Client& client) {
+  Parameters& wishes = client.session.startup;
+  for (size_t i = 0; i < core_.parameters_.names().size(); ++i) {
+    if (wishes->values[i] && client.session.parameters->values[i])
+      wishes = core_.parameters_.with(wishes, i, *client.session.parameters->values[i]);
   }
 }
 
 // On a connection of its own RESET goes back to what the startup packet said, which this server has never seen. True:
 // that is set again, and the client's ReadyForQuery waits for it, so that it knows its encoding and time zone before it
 // goes on.
-bool Core::restore_wishes(Server& server) {
+bool SessionSettings::restore_startup(Server& server) {
   const Client& client = *server.client;
-  if (server.status == 'E' || !server.requests.clean() || client.pass != 0) return false;
+  if (server.transaction.status() == 'E' || !server.requests.clean() || client.pass != 0) return false;
   // Our query would take the transaction's snapshot. Where no text tells what was reset, it waits for the transaction's
   // end.
-  if (server.left.traces.reset_names.empty() && server.status != 'I') return false;
+  if (server.left.traces.reset_names.empty() && server.transaction.status() != 'I') return false;
   server.left.undone = false;
   const std::vector<std::string> names = std::exchange(server.left.traces.reset_names, {});
-  if (!client.greeting.wishes) return false;
+  if (!client.session.startup) return false;
   const auto named = [&](std::string_view name) {
     return names.empty() ||
            std::ranges::any_of(names, [&](const std::string& each) { return each == "all" || iequals(each, name); });
   };
-  ParameterSet wishes = *client.greeting.wishes;
+  ParameterSet wishes = *client.session.startup;
   std::erase_if(wishes.own, [&](const Setting& setting) { return !named(setting.name); });
-  for (size_t i = 0; i < parameters_.names().size(); ++i) {
-    if (!named(parameters_.names()[i])) wishes.values[i].reset();
+  for (size_t i = 0; i < core_.parameters_.names().size(); ++i) {
+    if (!named(core_.parameters_.names()[i])) wishes.values[i].reset();
   }
-  const std::string sql = parameters_.restore_query(wishes, *client.parameters, server.pool->access.setting_functions);
+  const std::string sql =
+      core_.parameters_.restore_query(wishes, *client.session.parameters, server.pool->access.setting_functions);
   if (sql.empty()) return false;
   std::string message;
   wire::append_query(message, sql);
-  send(server, message);
+  core_.send(server, message);
   server.requests.push(Request::query);
   server.naming.own_unnamed = false;
   server.ours.restoring = true;
@@ -125,28 +127,28 @@ bool Core::restore_wishes(Server& server) {
 }
 
 // Answers to our own Queries in front of the client's; what follows them is the client's.
-size_t Core::hidden_responses(Server& server, std::string_view in) {
+size_t SessionSettings::hidden_responses(Server& server, std::string_view in) {
   size_t done = 0;
   wire::Message message;
   while (server.ours.hidden != 0) {
     const wire::Scan scan = wire::read_message(in.substr(done), message);
     if (scan == wire::Scan::incomplete) return done;
     if (scan == wire::Scan::invalid) {
-      close_server(server, "server sent something that is no message");
+      core_.close_server(server, "server sent something that is no message");
       return in.size();
     }
     if (server.ours.restoring && message.type == wire::backend::ready_for_query) {
       server.ours.restoring = false;
       --server.ours.hidden;
-      if (server.requests.size() > 1) send_late_cancels(server);
+      if (server.requests.size() > 1) core_.send_late_cancels(server);
       return done;
     }
     const bool news = message.type == wire::backend::parameter_status || message.type == wire::backend::error_response;
-    if (server.ours.restoring && news) send(*server.client, in.substr(done, message.size()));
+    if (server.ours.restoring && news) core_.send(*server.client, in.substr(done, message.size()));
     if (message.type == wire::backend::notification_response)
-      send_notification(server, in.substr(done, message.size()));
+      core_.send_notification(server, in.substr(done, message.size()));
     done += message.size();
-    if (message.type == wire::backend::parameter_status) on_parameter(server, message.body);
+    if (message.type == wire::backend::parameter_status) core_.on_parameter(server, message.body);
     if (message.type == wire::backend::error_response && !server.ours.restoring) {
       const auto fields = wire::parse_error_response(message.body);
       server.ours.refusal = fields ? fields->message : "an error without words";
@@ -158,19 +160,19 @@ size_t Core::hidden_responses(Server& server, std::string_view in) {
 }
 
 // False: the client has gone, and its server.
-bool Core::preface_answered(Server& server) {
+bool SessionSettings::preface_answered(Server& server) {
   Client& client = *server.client;
   if (!server.ours.refusal.empty()) {
     // Its statement is on its way, and may have been carried out without its settings.
     const std::string text = "the settings of this session could not be restored (" +
                              std::exchange(server.ours.refusal, {}) +
                              "): whether the statement was carried out is not known";
-    close_client(client, {.sqlstate = "08007", .text = text});
+    core_.close_client(client, {.sqlstate = "08007", .text = text});
     return false;
   }
   if (!server.ours.preface.empty()) settings_fit(server);
   server.ours.preface.clear();
-  send_late_cancels(server);
+  core_.send_late_cancels(server);
   return true;
 }
 

@@ -44,18 +44,18 @@ std::string changed_result_error(wire::ErrorFields fields, bool failed_transacti
 
 }  // namespace
 
-void Core::undo(Server& server, const Requests::Failed& failed) {
+void StatementRelay::undo(Server& server, const Requests::Failed& failed) {
   Client& client = *server.client;
   for (const Undo& entry : failed.undone) {
     if (entry.handover) {
-      client.statements->set(entry.client_name, entry.statement);
+      client.session.statements->set(entry.client_name, entry.statement);
       if (failed.in_parse && &entry == &failed.undone.back()) server.naming.query_failed = server.naming.query_waits;
       continue;
     }
     if (entry.unnamed) {
       // A Parse that fails has dropped the earlier unnamed statement; one that is skipped has not.
       const bool dropped = failed.in_parse && &entry == &failed.undone.back();
-      if (entry.show == Show::forward) client.texts.unnamed = dropped ? nullptr : entry.previous;
+      if (entry.show == Show::forward) client.session.unnamed = dropped ? nullptr : entry.previous;
       if (entry.show == Show::hide || !dropped) server.naming.own_unnamed = entry.had_unnamed;
       server.naming.fresh_unnamed = false;
       continue;
@@ -64,18 +64,18 @@ void Core::undo(Server& server, const Requests::Failed& failed) {
     const bool parse = entry.request == Request::parse;
     if (parse && entry.show != Show::fake) server.statements.remove(entry.statement->id);
     if (!parse && entry.show == Show::hide) server.statements.restore(entry.statement->id, refreshes(server));
-    if (!client.statements || entry.client_name.empty()) continue;
+    if (!client.session.statements || entry.client_name.empty()) continue;
     if (parse)
-      client.statements->remove(entry.client_name);
+      client.session.statements->remove(entry.client_name);
     else
-      client.statements->set(entry.client_name, entry.statement);
+      client.session.statements->set(entry.client_name, entry.statement);
   }
 }
 
 // The ErrorResponse that the client receives instead of this one; empty: it receives this one.
-std::string Core::client_error(const Server& server, const Requests::Failed& failed, std::string_view body) {
+std::string StatementRelay::client_error(const Server& server, const Requests::Failed& failed, std::string_view body) {
   const wire::ErrorFields fields = wire::parse_error_response(body).value_or(wire::ErrorFields{});
-  if (failed.outdated) return changed_result_error(fields, server.endings.failed);
+  if (failed.outdated) return changed_result_error(fields, server.transaction.failed());
   std::string message;
   if (failed.refused && fields.severity == "ERROR") wire::append_error(message, server.naming.refusal);
   const size_t at = fields.message.find("PGDBA_");
@@ -83,7 +83,7 @@ std::string Core::client_error(const Server& server, const Requests::Failed& fai
   // PostgreSQL names the statement, for example when a Bind has the wrong number of parameters.
   const std::string_view ours = fields.message.substr(at, fields.message.find('"', at) - at);
   const std::string* theirs = failed.duplicate ? &*failed.duplicate : nullptr;
-  if (theirs == nullptr && server.client->statements) theirs = server.client->statements->name_of(ours);
+  if (theirs == nullptr && server.client->session.statements) theirs = server.client->session.statements->name_of(ours);
   if (theirs == nullptr) return message;
   message.assign(wire::kHeadSize, wire::backend::error_response).append(body);
   message.replace(wire::kHeadSize + static_cast<size_t>(ours.data() - body.data()), ours.size(), *theirs);
@@ -92,18 +92,18 @@ std::string Core::client_error(const Server& server, const Requests::Failed& fai
 }
 
 // Its description comes next.
-void Core::note_parsed(Server& server) {
+void StatementRelay::note_parsed(Server& server) {
   const Undo& parse = *server.requests.next_parse();
   server.naming.parsed = parse.statement;
   server.naming.parsed_name = parse.show == Show::forward ? std::optional(parse.client_name) : std::nullopt;
   server.naming.parsed_under = nullptr;
 }
 
-void Core::on_parser_settings(Server& server, std::string_view body) {
+void StatementRelay::on_parser_settings(Server& server, std::string_view body) {
   const auto row = wire::parse_data_row(body);
   if (!row || row->size() != kParserSettings.size()) return;
   auto settings = std::make_shared<ParserSettings>();
-  const ParserSettings& known = *parameters_.parser_settings(*server.client->parameters);
+  const ParserSettings& known = *core_.parameters_.parser_settings(*server.client->session.parameters);
   for (size_t i = 0; i < kParserSettings.size(); ++i) {
     const std::string* initial = server.start ? find_setting(server.start->parser, kParserSettings[i]) : nullptr;
     if (known.values[i] || initial == nullptr || (*row)[i] != *initial) settings->values[i] = (*row)[i];
@@ -113,7 +113,7 @@ void Core::on_parser_settings(Server& server, std::string_view body) {
 }
 
 // The statement that was parsed last has been described.
-void Core::on_described(Server& server, std::string_view result_message) {
+void StatementRelay::on_described(Server& server, std::string_view result_message) {
   Naming& naming = server.naming;
   const StatementRef statement = std::exchange(naming.parsed, nullptr);
   naming.looks = false;
@@ -139,9 +139,9 @@ void Core::on_described(Server& server, std::string_view result_message) {
   if (actual->shape == 0) actual->describe(shape, naming.parsed_types);
   if (actual->shape != shape) actual = statements_.renew(actual, shape, naming.parsed_types);
   Client& client = *server.client;
-  if (unnamed && client.texts.unnamed == statement) client.texts.unnamed = actual;
-  const StatementRef* current = unnamed ? nullptr : client.statements->find(*naming.parsed_name);
-  if (current != nullptr && *current == statement) client.statements->set(*naming.parsed_name, actual);
+  if (unnamed && client.session.unnamed == statement) client.session.unnamed = actual;
+  const StatementRef* current = unnamed ? nullptr : client.session.statements->find(*naming.parsed_name);
+  if (current != nullptr && *current == statement) client.session.statements->set(*naming.parsed_name, actual);
 }
 
 }  // namespace pgdba::pool

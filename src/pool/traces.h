@@ -1,8 +1,8 @@
 // What a statement's text may leave behind in its session: settings, temporary tables, locks and the like.
 //
 // Exists because a server that is lent by the transaction would show all of it to the next client. The text only raises
-// the suspicion; what is really there the server is asked when the transaction has ended (session.cpp). Invariant: what
-// a text leaves by its own words is suspected, and so is every call of a function that is not built in.
+// the suspicion; what is really there the server is asked when the transaction has ended (session_tracker.h).
+// Invariant: what a text leaves by its own words is suspected, and so is every call of a function that is not built in.
 #pragma once
 
 #include <cstdint>

@@ -46,15 +46,15 @@ void Core::fail_fast(Client& client) {
 }
 
 void Core::admit(Client& client, Pool& pool) {
-  client.tracking = tracking_of(pool);
-  if (const std::string text = client.login->untracked; !text.empty() && client.tracking == Tracking::off) {
+  client.session.tracking = tracking_of(pool);
+  if (const std::string text = client.login->untracked; !text.empty() && client.session.tracking == Tracking::off) {
     client.pool = &pool;
     ++pool.clients;
     host_.log(LogLevel::warning, &client, text + "=" + client.login->untracked_value);
     return close_client(client, {.text = text});
   }
-  client.session = pool.mode == PoolMode::session;
-  if (client.session) client.tracking = Tracking::off;  // all that it has stays where it is
+  client.session_mode = pool.mode == PoolMode::session;
+  if (client.session_mode) client.session.tracking = Tracking::off;  // all that it has stays where it is
   client.queue.unlink();
   std::string answer = std::move(client.login->answer);
   const bool at_once = !client.replication && pool.welcome.known && !checks_logins(pool);
@@ -63,7 +63,7 @@ void Core::admit(Client& client, Pool& pool) {
   if (client.replication) return admit_replication(client, pool);
   client.login.reset();
   client.pool = &pool;
-  client.rewrite = !client.session && settings_.max_prepared_statements > 0;
+  client.rewrite = !client.session_mode && settings_.max_prepared_statements > 0;
   client.request_at = now_;
   ++pool.clients;
   ++pool.stats.logins;
@@ -80,15 +80,15 @@ void Core::admit(Client& client, Pool& pool) {
 // `bytes`: what has to be said before.
 void Core::welcome_client(Client& client, std::string bytes) {
   Pool& pool = *client.pool;
-  if (tracking_of(pool) != Tracking::off) client.greeting.wishes = parameters_.unreported_as_own(pool.welcome.defaults, client.greeting.wishes);
-  client.parameters = parameters_.overlay_known(pool.welcome.defaults, client.greeting.wishes);
-  client.greeting.unproved = client.parameters != pool.welcome.defaults;
-  client.greeting.version = pool.welcome.version;
-  if (pool.welcome.told_to != client.parameters) {  // most clients of a pool say the same at login
-    pool.welcome.told_to = client.parameters;
+  if (tracking_of(pool) != Tracking::off) client.session.startup = parameters_.unreported_as_own(pool.welcome.defaults, client.session.startup);
+  client.session.parameters = parameters_.overlay_known(pool.welcome.defaults, client.session.startup);
+  client.session.greeting.unproved = client.session.parameters != pool.welcome.defaults;
+  client.session.greeting.version = pool.welcome.version;
+  if (pool.welcome.told_to != client.session.parameters) {  // most clients of a pool say the same at login
+    pool.welcome.told_to = client.session.parameters;
     pool.welcome.told.clear();
     for (const auto& [name, value] : pool.welcome.reported) {
-      const std::string* own = own_value(*client.parameters, name);
+      const std::string* own = own_value(*client.session.parameters, name);
       wire::append_parameter_status(pool.welcome.told, name, own != nullptr ? *own : value);
     }
   }
@@ -99,7 +99,7 @@ void Core::welcome_client(Client& client, std::string bytes) {
 
 // The end of every login; `bytes` is what comes before.
 void Core::say_welcome(Client& client, std::string bytes) {
-  if (client.replication || client.pool == nullptr || tracking_of(*client.pool) == Tracking::off) client.greeting.wishes.reset();
+  if (client.replication || client.pool == nullptr || tracking_of(*client.pool) == Tracking::off) client.session.startup.reset();
   client.cancel_key = new_cancel_key(client);
   keys_[client.cancel_key] = &client;
   std::string secret(4, '\0');
@@ -138,11 +138,11 @@ void Core::new_welcome(Server& server) {
 // change.
 void Core::refresh_welcome(Client& client) {
   const Pool& pool = *client.pool;
-  client.greeting.version = pool.welcome.version;
+  client.session.greeting.version = pool.welcome.version;
   if (client.own || client.replication) return;
   std::string bytes;
   for (const auto& [name, value] : pool.welcome.reported) {
-    if (!parameters_.index_of(name) && own_value(*client.parameters, name) == nullptr) wire::append_parameter_status(bytes, name, value);
+    if (!parameters_.index_of(name) && own_value(*client.session.parameters, name) == nullptr) wire::append_parameter_status(bytes, name, value);
   }
   if (!bytes.empty()) send(client, bytes);
 }

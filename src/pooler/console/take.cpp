@@ -263,19 +263,19 @@ class Taker {
 
   ConnFigures figures_of(const pool::Client& client) const {
     ConnFigures figures;
-    common(client, client.parameters, figures);
+    common(client, client.session.parameters, figures);
     const bool console = client.state == pool::ClientState::console;
     figures.user = client.user_name;
     figures.database = console ? "pgbouncer" : client.pool != nullptr ? client.pool->database->name : "";
     figures.state = state_of(client);
     figures.replication = client.replication;
     figures.request_at = client.request_at + boot_to_wall_;
-    figures.pins = pool::pins_text(client.pins);
-    figures.pinned_at = client.pinned_at + boot_to_wall_;
+    figures.pins = pool::pins_text(client.session.pins);
+    figures.pinned_at = client.session.pinned_at + boot_to_wall_;
     if (figures.state == "waiting") figures.wait_us = core_.now() - client.request_at;
     if (client.server != nullptr) figures.link = pool::Core::shown_id(*client.server);
     if (const auto peer = worker_.peer_process(client)) figures.remote_pid = peer->pid;
-    if (client.statements) figures.prepared_statements = client.statements->size();
+    if (client.session.statements) figures.prepared_statements = client.session.statements->size();
     return figures;
   }
 

@@ -572,8 +572,8 @@ TEST_F(Features, IgnoredOptionsKeepWhatIsTracked) {
   settings.ignored_startup_parameters = {"options"};
   const Client& client = login({{"options", "-c TimeZone=Portugal -c enable_seqscan=off"}});
   ASSERT_FALSE(client.dead);
-  EXPECT_EQ(client.greeting.wishes->values[*core().parameters().index_of("TimeZone")], "Portugal");
-  EXPECT_TRUE(client.greeting.wishes->own.empty());
+  EXPECT_EQ(client.session.startup->values[*core().parameters().index_of("TimeZone")], "Portugal");
+  EXPECT_TRUE(client.session.startup->own.empty());
 }
 
 // Monitoring showed each unnamed statement as one that is prepared.

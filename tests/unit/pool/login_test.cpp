@@ -193,7 +193,7 @@ TEST(PoolLogin, a_startup_packet_leaves_one_set_of_parameters) {
   rig.input(peer, packet);
   ASSERT_FALSE(client.dead);
   EXPECT_EQ(rig.core().parameters().size(), before + 1);
-  EXPECT_EQ(client.greeting.wishes->values[4], big);
+  EXPECT_EQ(client.session.startup->values[4], big);
   rig.end();
 }
 

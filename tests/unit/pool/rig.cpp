@@ -201,7 +201,7 @@ void Rig::check() {
     int here = 0;
     for (Server& server : pool->idle) {
       ++here;
-      EXPECT_TRUE(server.requests.clean() && server.status == 'I' && server.client == nullptr &&
+      EXPECT_TRUE(server.requests.clean() && server.transaction.status() == 'I' && server.client == nullptr &&
                   server.chore == Chore::none);
       EXPECT_EQ(server.state, ServerState::idle);
     }

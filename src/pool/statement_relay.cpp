@@ -1,4 +1,5 @@
-// The names of prepared statements: what a client calls one, and what its server does.
+#include "pool/statement_relay.h"
+
 #include <algorithm>
 
 #include "pool/core.h"
@@ -35,79 +36,59 @@ void append_parse_body(std::string& out, std::string_view name, std::string_view
 
 }  // namespace
 
-// Short texts of our own.
-void Core::append_query_of(std::string_view sql) {
-  char* at = batch_.own(wire::kHeadSize);
-  at[0] = wire::frontend::query;
-  wire::store_u32(at + 1, static_cast<uint32_t>(wire::kMinLength + sql.size() + 1));
-  batch_.own(sql);
-  *batch_.own(1) = '\0';
+bool StatementRelay::refreshes(const Server& server) const {
+  return core_.settings_.refresh_statements && server.client->session.tracking != Tracking::off;
 }
 
-void Core::append_parse_of(std::string_view sql) {
-  char* at = batch_.own(wire::kHeadSize + 1);
-  at[0] = wire::frontend::parse;
-  wire::store_u32(at + 1, static_cast<uint32_t>(wire::kMinLength + 1 + sql.size() + 3));
-  at[wire::kHeadSize] = '\0';
-  batch_.own(sql);
-  batch_.own(std::string_view("\0\0\0", 3));
-}
-
-void Core::append_flush() {
-  char* at = batch_.own(wire::kHeadSize);
-  at[0] = wire::frontend::flush;
-  wire::store_u32(at + 1, wire::kMinLength);
-}
-
-void Core::close_statement(Server& server, const StatementId& id) {
+void StatementRelay::close_statement(Server& server, const StatementId& id) {
   auto gone = std::make_shared<Statement>();
   gone->id = id;
   gone->server_name = server_name_of(id);
-  append_named(batch_, wire::frontend::close, "S", gone->server_name, 0);
+  append_named(core_.batch_, wire::frontend::close, "S", gone->server_name, 0);
   server.requests.push({Request::close, Show::hide, {}, std::move(gone)});
 }
 
 // Where a client's statements look for their tables.
-std::string Core::scope_of(const Client& client) const {
-  const uint32_t seen = client.server->left.traces.kinds | client.pins;
+std::string StatementRelay::scope_of(const Client& client) const {
+  const uint32_t seen = client.server->left.traces.kinds | client.session.pins;
   if ((seen & (trace::path | trace::settings | trace::resets | trace::temporary)) != 0)
     return "client " + std::to_string(client.id);
   // Pools share no servers, but they would share what is known of a statement's columns.
   std::string scope =
       refreshes(*client.server) ? client.pool->database->name + '\0' + client.pool->user : std::string();
-  if (client.tracking == Tracking::off) return scope;
+  if (client.session.tracking == Tracking::off) return scope;
   for (const std::string_view name : {"search_path", "session_authorization", "role"}) {
-    if (const std::string* value = own_value(*client.parameters, name))
+    if (const std::string* value = core_.own_value(*client.session.parameters, name))
       scope.append(1, '\0').append(name).append(*value);
   }
   return scope;
 }
 
 // True if the client's Parse of this name has not been answered, or its description has not arrived.
-bool Core::parse_in_flight(const Server& server, std::string_view name) {
+bool StatementRelay::parse_in_flight(const Server& server, std::string_view name) {
   if (server.naming.parsed && server.naming.parsed_name == name) return true;
   return std::ranges::any_of(server.requests.pending(), [&](const Undo& entry) {
     return entry.request == Request::parse && entry.show == Show::forward && entry.client_name == name;
   });
 }
 
-Core::Step Core::wait_for_description(Server& server) {
-  append_flush();
+Step StatementRelay::wait_for_description(Server& server) {
+  core_.internal_.append_flush();
   server.naming.looks = server.naming.stalled = true;
-  want_input(*server.client, false);
+  core_.want_input(*server.client, false);
   return Step::incomplete;
 }
 
-bool Core::has_other_settings(const Server& server, const Statement& statement) const {
+bool StatementRelay::has_other_settings(const Server& server, const Statement& statement) const {
   if (!statement.parser) return false;
-  const auto& current = parameters_.parser_settings(*server.client->parameters);
+  const auto& current = core_.parameters_.parser_settings(*server.client->session.parameters);
   return (server.left.traces.kinds & trace::parser) != 0 ||
          (current != statement.parser && current->key != statement.parser->key);
 }
 
 // Before a client binds or describes what it has prepared earlier. `incomplete`: first it has to be known whether the
 // result still has the columns that the client expects. `taken`: it has not, and the request has to fail.
-Core::Step Core::ready_to_use(Server& server, const StatementRef& statement, std::string_view name) {
+Step StatementRelay::ready_to_use(Server& server, const StatementRef& statement, std::string_view name) {
   ServerStatements::Known* known = server.statements.use(statement->id);
   if (known != nullptr && (known->owner == 0 || known->owner == server.client->id) &&
       (known->shape == statement->shape || (known->shape == 0 && parse_in_flight(server, name)))) {
@@ -130,47 +111,19 @@ Core::Step Core::ready_to_use(Server& server, const StatementRef& statement, std
 }
 
 // Enters the statement in the server's list, and closes the oldest ones.
-void Core::make_room(Server& server, const StatementId& id) {
+void StatementRelay::make_room(Server& server, const StatementId& id) {
   constexpr int kMostAtOnce = 12;  // what fits into a step; the limit may have become much smaller
   server.statements.add(id);
   for (int i = 0; i < kMostAtOnce; ++i) {
-    const auto oldest = server.statements.overflow(settings_.max_prepared_statements);
+    const auto oldest = server.statements.overflow(core_.settings_.max_prepared_statements);
     if (!oldest) break;
     close_statement(server, *oldest);
   }
 }
 
-// Sends messages that do not outlive the call, behind those of the batch.
-void Core::send_own(Server& server, std::string_view messages) {
-  batch_.pass(messages);
-  flush_to_server(server);
-}
-
-// Opens a portal of ours among the client's requests. A Query would end its pipeline and its unnamed statement.
-void Core::open_internal(Server& server, std::string& messages, std::string_view sql) {
-  close_internal(server, messages);  // an error may have skipped the last Close
-  wire::append_parse(messages, kInternalName, sql, {});
-  server.requests.push({Request::parse, Show::hide, {}, {}});
-  wire::append_bind(messages, kInternalName, kInternalName, {});
-  server.requests.push_hidden(Request::bind);
-  server.naming.hidden_rows = true;
-}
-
-void Core::execute_internal(Server& server, std::string& messages, size_t rows) {
-  wire::append_execute(messages, kInternalName, static_cast<int32_t>(rows));
-  server.requests.push_hidden(Request::execute);
-}
-
-void Core::close_internal(Server& server, std::string& messages) {
-  for (const char kind : {'P', 'S'}) {
-    wire::append_close(messages, kind, kInternalName);
-    server.requests.push({Request::close, Show::hide, {}, {}});
-  }
-}
-
 // With the parameter types and under the settings of the client's own Parse. One portal switches the settings: its
 // first rows set the earlier values, and the others set the values that were current when it started.
-void Core::prepare_again(Server& server, const StatementRef& statement, std::string_view name) {
+void StatementRelay::prepare_again(Server& server, const StatementRef& statement, std::string_view name) {
   const bool unknown = (server.left.traces.kinds & trace::function) != 0 && server.pool->access.setting_functions;
   const bool switches = statement->parser && (unknown || has_other_settings(server, *statement));
   std::string messages;
@@ -184,10 +137,10 @@ void Core::prepare_again(Server& server, const StatementRef& statement, std::str
     }
     names += names;
     names.back() = current.back() = ']';
-    open_internal(server, messages,
-                  "SELECT pg_catalog.set_config(n,v,true) FROM ROWS FROM (pg_catalog.unnest(ARRAY[" + names +
-                      "),pg_catalog.unnest(ARRAY[" + earlier + current + ")) s(n,v)");
-    execute_internal(server, messages, kParserSettings.size());
+    InternalRequests::open_portal(server, messages,
+                                  "SELECT pg_catalog.set_config(n,v,true) FROM ROWS FROM (pg_catalog.unnest(ARRAY[" +
+                                      names + "),pg_catalog.unnest(ARRAY[" + earlier + current + ")) s(n,v)");
+    InternalRequests::execute_portal(server, messages, kParserSettings.size());
   }
   append_parse_body(messages, name, statement->body_to_prepare());
   Undo undo{Request::parse, Show::hide, {}, statement, name.empty()};
@@ -195,16 +148,16 @@ void Core::prepare_again(Server& server, const StatementRef& statement, std::str
   if (undo.handover) undo.client_name = name;
   server.requests.push(std::move(undo));
   if (switches) {
-    execute_internal(server, messages, 0);
-    close_internal(server, messages);
+    InternalRequests::execute_portal(server, messages, 0);
+    InternalRequests::close_portal(server, messages);
   }
-  send_own(server, messages);
+  core_.internal_.send(server, messages);
 }
 
 // Its parameter types and columns tell whether a table has changed since the text was prepared first.
-void Core::describe_hidden(Server& server, std::string_view name) {
+void StatementRelay::describe_hidden(Server& server, std::string_view name) {
   if (!refreshes(server)) return;
-  char* at = batch_.own(wire::kHeadSize + 1 + name.size() + 1);
+  char* at = core_.batch_.own(wire::kHeadSize + 1 + name.size() + 1);
   at[0] = wire::frontend::describe;
   wire::store_u32(at + 1, static_cast<uint32_t>(wire::kMinLength + 1 + name.size() + 1));
   at[wire::kHeadSize] = 'S';
@@ -213,30 +166,30 @@ void Core::describe_hidden(Server& server, std::string_view name) {
 }
 
 // The running transaction may have changed a setting that the statement's meaning depends on.
-bool Core::settings_unknown(const Server& server, const Statement& statement) {
+bool StatementRelay::settings_unknown(const Server& server, const Statement& statement) {
   return statement.parser && (server.left.traces.kinds & (trace::parser | trace::function)) != 0;
 }
 
 // Behind a client's Parse.
-void Core::describe_parsed(Server& server, const Statement& statement, std::string_view name) {
+void StatementRelay::describe_parsed(Server& server, const Statement& statement, std::string_view name) {
   if (refreshes(server) && settings_unknown(server, statement) && server.pool->access.setting_functions) {
     std::string sql, messages;
     for (const std::string_view setting : kParserSettings)
       sql += (sql.empty() ? "SELECT pg_catalog.current_setting(" : ",pg_catalog.current_setting(") +
              string_literal(setting) + ')';
-    open_internal(server, messages, sql);
-    execute_internal(server, messages, 0);
-    close_internal(server, messages);
-    send_own(server, messages);
+    InternalRequests::open_portal(server, messages, sql);
+    InternalRequests::execute_portal(server, messages, 0);
+    InternalRequests::close_portal(server, messages);
+    core_.internal_.send(server, messages);
   }
   describe_hidden(server, name);
 }
 
 // A client's Parse of what the server may have already. There it is prepared again, so that it sees the tables as they
 // are.
-void Core::prepare_for(Client& client, std::string name, const StatementRef& statement) {
+void StatementRelay::prepare_for(Client& client, std::string name, const StatementRef& statement) {
   Server& server = *client.server;
-  client.statements->set(name, statement);
+  client.session.statements->set(name, statement);
   const bool unknown = settings_unknown(server, *statement);
   if (const ServerStatements::Known* known = server.statements.use(statement->id)) {
     if (!refreshes(server) && known->owner == 0 && !unknown) {
@@ -250,15 +203,15 @@ void Core::prepare_for(Client& client, std::string name, const StatementRef& sta
   }
   make_room(server, statement->id);
   if (unknown) server.statements.find(statement->id)->owner = client.id;
-  append_named(batch_, wire::frontend::parse, "", statement->server_name, statement->body().size());
-  batch_.pass(statement->body());
+  append_named(core_.batch_, wire::frontend::parse, "", statement->server_name, statement->body().size());
+  core_.batch_.pass(statement->body());
   server.requests.push({Request::parse, Show::forward, std::move(name), statement});
   describe_parsed(server, *statement, statement->name());
 }
 
 // "already exists" has to come from PostgreSQL, since it also ends a transaction. As on a direct connection, an error
 // in the new text comes first.
-void Core::prepare_duplicate(Server& server, std::string name, const StatementRef& statement) {
+void StatementRelay::prepare_duplicate(Server& server, std::string name, const StatementRef& statement) {
   std::string messages;
   wire::append_close(messages, 'S', kInternalName);
   server.requests.push({Request::close, Show::hide, {}, {}});
@@ -266,43 +219,43 @@ void Core::prepare_duplicate(Server& server, std::string name, const StatementRe
   server.requests.push({Request::parse, Show::hide, {}, {}});
   append_parse_body(messages, kInternalName, statement->body());
   server.requests.push({Request::parse, Show::duplicate, std::move(name), statement});
-  send_own(server, messages);
+  core_.internal_.send(server, messages);
 }
 
 // "DEALLOCATE name" names a statement that is called otherwise on the server, and may not be there at all: it is
 // carried out on an empty one. Gives the text to send; empty: as it is.
-std::string_view Core::deallocate(Client& client, std::string_view sql) {
+std::string_view StatementRelay::deallocate(Client& client, std::string_view sql) {
   static const std::string text = "DEALLOCATE \"" + std::string(kNobody.data(), kServerNameSize) + '"';
-  std::string name = client.statements ? deallocated_name(sql) : std::string();
-  if (name.empty() || client.statements->find(name) == nullptr) return {};
+  std::string name = client.session.statements ? deallocated_name(sql) : std::string();
+  if (name.empty() || client.session.statements->find(name) == nullptr) return {};
   Server& server = *client.server;
   server.naming.forgets = true;
   server.naming.deallocated = std::move(name);
-  append_named(batch_, wire::frontend::close, "S", kNobody, 0);
+  append_named(core_.batch_, wire::frontend::close, "S", kNobody, 0);
   server.requests.push({Request::close, Show::hide, {}, {}});
-  append_named(batch_, wire::frontend::parse, "", kNobody, 3);
-  batch_.own(std::string_view("\0\0\0", 3));  // no text, no types
+  append_named(core_.batch_, wire::frontend::parse, "", kNobody, 3);
+  core_.batch_.own(std::string_view("\0\0\0", 3));  // no text, no types
   server.requests.push({Request::parse, Show::hide, {}, {}});
   return text;
 }
 
 // SQL names statements that the client has prepared through the protocol. They are prepared under those names, and from
 // then on PostgreSQL manages them as it does those of PREPARE, which pin the client. True: a Parse has been sent.
-bool Core::hand_over_statements(Client& client, const Traces& traces) {
+bool StatementRelay::hand_over_statements(Client& client, const Traces& traces) {
   Server& server = *client.server;
-  if (server.endings.failed || server.requests.skipping()) return false;
+  if (server.transaction.failed() || server.requests.skipping()) return false;
   bool sent = false;
   for (const std::string& name : traces.statements) {
-    const StatementRef* found = client.statements ? client.statements->find(name) : nullptr;
-    std::vector<std::string>& names = client.texts.server_names;
+    const StatementRef* found = client.session.statements ? client.session.statements->find(name) : nullptr;
+    std::vector<std::string>& names = client.session.server_names;
     if ((found != nullptr || (traces.kinds & trace::prepared) != 0) && std::ranges::count(names, name) == 0)
       names.push_back(name);
     if (found == nullptr) continue;
     const StatementRef statement = *found;
-    client.statements->remove(name);
+    client.session.statements->remove(name);
     prepare_again(server, statement, name);
-    if (!client.texts.prepared_traces) client.texts.prepared_traces = std::make_unique<Traces>();
-    client.texts.prepared_traces->add(statement->traces);
+    if (!client.session.prepared_traces) client.session.prepared_traces = std::make_unique<Traces>();
+    client.session.prepared_traces->add(statement->traces);
     server.left.traces.kinds |= trace::prepared;
     sent = true;
   }
@@ -311,12 +264,12 @@ bool Core::hand_over_statements(Client& client, const Traces& traces) {
 
 // After an error in one of those Parses the server would skip the Query, so the Query waits for them. `taken`: a Sync
 // has replaced it, and the client receives that error as its result.
-Core::Step Core::query_names_statements(Client& client, const Traces& traces) {
+Step StatementRelay::query_names_statements(Client& client, const Traces& traces) {
   Server& server = *client.server;
-  if (names_in_doubt(server) && waits_for_names(client)) return Step::incomplete;
+  if (core_.names_in_doubt(server) && core_.waits_for_names(client)) return Step::incomplete;
   server.naming.query_waits = false;
   if (std::exchange(server.naming.query_failed, false)) {
-    batch_.own(std::string_view("S\0\0\0\4", 5));
+    core_.batch_.own(std::string_view("S\0\0\0\4", 5));
     server.requests.push(Request::sync);
     return Step::taken;
   }
@@ -329,14 +282,15 @@ Core::Step Core::query_names_statements(Client& client, const Traces& traces) {
 }
 
 // A client's unnamed statement may have been left on another server, and what is here may be somebody else's.
-Core::Step Core::restore_unnamed(Client& client) {
+Step StatementRelay::restore_unnamed(Client& client) {
   Server& server = *client.server;
-  const StatementRef& statement = client.texts.unnamed;
-  if (server.naming.own_unnamed || client.tracking == Tracking::off || server.requests.skipping()) return Step::passed;
+  const StatementRef& statement = client.session.unnamed;
+  if (server.naming.own_unnamed || client.session.tracking == Tracking::off || server.requests.skipping())
+    return Step::passed;
   if (statement && std::exchange(server.naming.changed, nullptr) == statement) return Step::taken;
   server.naming.own_unnamed = true;
   if (!statement || !statement->complete) {
-    batch_.own(std::string_view("C\0\0\0\6S\0", 7));
+    core_.batch_.own(std::string_view("C\0\0\0\6S\0", 7));
     server.requests.push({Request::close, Show::hide, {}, {}});
     return Step::passed;
   }
@@ -348,16 +302,16 @@ Core::Step Core::restore_unnamed(Client& client) {
 }
 
 // A Parse that keeps its name: of a client whose names are the server's, or a broken one, which PostgreSQL rejects.
-Core::Step Core::pass_parse(Client& client, std::string_view message, size_t whole) {
+Step StatementRelay::pass_parse(Client& client, std::string_view message, size_t whole) {
   Server& server = *client.server;
-  note_parse(server, message);
+  if (!server.requests.skipping()) server.transaction.parse(message);
   const std::string_view text = text_of(message);
-  if (client.tracking != Tracking::off && (message.size() < whole || may_leave_traces(text))) {
+  if (client.session.tracking != Tracking::off && (message.size() < whole || may_leave_traces(text))) {
     const Traces traces = traces_of(text, message.size() < whole);
-    if (!client.texts.prepared_traces) client.texts.prepared_traces = std::make_unique<Traces>();
-    client.texts.prepared_traces->add(traces);
-    forget_sequences(server, traces);
-    suspect(client, traces);
+    if (!client.session.prepared_traces) client.session.prepared_traces = std::make_unique<Traces>();
+    client.session.prepared_traces->add(traces);
+    core_.sequences_.discard_before(server, traces);
+    core_.tracker_.suspect(client, traces);
   }
   note_use(server, text);
   server.requests.push({Request::parse, Show::forward, {}, {}});
@@ -366,25 +320,26 @@ Core::Step Core::pass_parse(Client& client, std::string_view message, size_t who
 
 // It is kept unless it is bound at once and leaves no traces. `next`: the type of the message behind it, if that is
 // here.
-Core::Step Core::parse_unnamed(Client& client, std::string_view message, size_t whole, char next) {
+Step StatementRelay::parse_unnamed(Client& client, std::string_view message, size_t whole, char next) {
   Server& server = *client.server;
   if (server.requests.skipping()) return Step::passed;
   const std::string_view text = text_of(message);
-  const bool cut = message.size() < whole, tracked = client.tracking != Tracking::off;
-  const bool suspicious = tracked && (cut || client.pins != 0 || may_leave_traces(text));
+  const bool cut = message.size() < whole, tracked = client.session.tracking != Tracking::off;
+  const bool suspicious = tracked && (cut || client.session.pins != 0 || may_leave_traces(text));
   std::shared_ptr<Statement> kept;
   if (cut && tracked) {
     kept = make_unnamed({}, nullptr);
     kept->complete = false;
     kept->traces = traces_of(text, true);
   } else if (suspicious || (tracked && next != wire::frontend::bind)) {
-    kept = make_unnamed(message.substr(wire::kHeadSize + 1), parameters_.parser_settings(*client.parameters));
+    kept = make_unnamed(message.substr(wire::kHeadSize + 1),
+                        core_.parameters_.parser_settings(*client.session.parameters));
   }
   const std::string_view other = cut || !client.rewrite ? "" : deallocate(client, text);
-  if (kept) forget_sequences(server, kept->traces);
+  if (kept) core_.sequences_.discard_before(server, kept->traces);
   if (kept && other.empty()) hand_over_statements(client, kept->traces);
-  if (!other.empty()) append_parse_of(other);
-  note_parse(server, message);
+  if (!other.empty()) core_.internal_.append_parse(other);
+  server.transaction.parse(message);
   note_use(server, text);
   server.requests.push({Request::parse,
                         Show::forward,
@@ -393,36 +348,37 @@ Core::Step Core::parse_unnamed(Client& client, std::string_view message, size_t 
                         true,
                         server.naming.own_unnamed,
                         false,
-                        std::exchange(client.texts.unnamed, kept)});
+                        std::exchange(client.session.unnamed, kept)});
   server.naming.own_unnamed = true;
-  server.naming.fresh_unnamed = client.pins == 0 && (!kept || kept->traces.kinds == 0);
+  server.naming.fresh_unnamed = client.session.pins == 0 && (!kept || kept->traces.kinds == 0);
   if (!other.empty()) return Step::taken;
   if (!kept || cut || next == wire::frontend::bind || !refreshes(server)) return Step::passed;
-  batch_.pass(message);
+  core_.batch_.pass(message);
   describe_parsed(server, *kept, "");
   return Step::taken;
 }
 
-Core::Step Core::rewrite_parse(Client& client, std::string_view message, size_t whole, char next) {
+Step StatementRelay::rewrite_parse(Client& client, std::string_view message, size_t whole, char next) {
   Server& server = *client.server;
   if (message.size() > wire::kHeadSize && message[wire::kHeadSize] == 0)
     return parse_unnamed(client, message, whole, next);
   auto parsed = wire::parse_parse(message.substr(wire::kHeadSize));
   if (!parsed || !client.rewrite) return pass_parse(client, message, whole);
-  const bool on_server = std::ranges::count(client.texts.server_names, parsed->name) != 0;
-  if (on_server && (!client.statements || client.statements->find(parsed->name) == nullptr)) {
+  const bool on_server = std::ranges::count(client.session.server_names, parsed->name) != 0;
+  if (on_server && (!client.session.statements || client.session.statements->find(parsed->name) == nullptr)) {
     server.left.traces.kinds |= trace::prepared;
     return pass_parse(client, message, whole);
   }
   if (parsed->name.size() > kMaxName) return Step::lost;
   if (server.requests.skipping()) return Step::taken;  // PostgreSQL would not look at it either
   ++server.pool->stats.client_parses;
-  if (!client.statements) client.statements = std::make_unique<ClientStatements>();
-  const StatementRef statement = statements_.intern(message.substr(wire::kHeadSize + parsed->name.size() + 1),
-                                                    scope_of(client), parameters_.parser_settings(*client.parameters));
-  if (client.tracking != Tracking::off) forget_sequences(server, statement->traces);
+  if (!client.session.statements) client.session.statements = std::make_unique<ClientStatements>();
+  const StatementRef statement =
+      statements_.intern(message.substr(wire::kHeadSize + parsed->name.size() + 1), scope_of(client),
+                         core_.parameters_.parser_settings(*client.session.parameters));
+  if (client.session.tracking != Tracking::off) core_.sequences_.discard_before(server, statement->traces);
   hand_over_statements(client, statement->traces);
-  if (client.statements->find(parsed->name) == nullptr)
+  if (client.session.statements->find(parsed->name) == nullptr)
     prepare_for(client, std::string(parsed->name), statement);
   else
     prepare_duplicate(server, std::string(parsed->name), statement);
@@ -430,30 +386,32 @@ Core::Step Core::rewrite_parse(Client& client, std::string_view message, size_t 
 }
 
 // Replaces the statement of a Bind, of which `parsed` may be only the first part.
-[[gnu::always_inline]] inline Core::Step Core::send_bind(Server& server, const wire::BindMessage& parsed, size_t whole,
-                                                         const std::array<char, kServerNameSize + 1>& name, Show show) {
+[[gnu::always_inline]] inline Step StatementRelay::send_bind(Server& server, const wire::BindMessage& parsed,
+                                                             size_t whole,
+                                                             const std::array<char, kServerNameSize + 1>& name,
+                                                             Show show) {
   const size_t new_length = whole - 1 - parsed.statement.size() + kServerNameSize;
-  if (new_length > settings_.max_packet_size) return Step::lost;
-  char* at = batch_.own(wire::kHeadSize);
+  if (new_length > core_.settings_.max_packet_size) return Step::lost;
+  char* at = core_.batch_.own(wire::kHeadSize);
   at[0] = wire::frontend::bind;
   wire::store_u32(at + 1, static_cast<uint32_t>(new_length));
   const std::string_view portal(parsed.portal.data(), parsed.portal.size() + 1);
   if (portal.size() <= 64)
-    batch_.own(portal);
+    core_.batch_.own(portal);
   else
-    batch_.pass(portal);
-  batch_.own(std::string_view(name.data(), name.size()));
-  batch_.pass(parsed.rest);
+    core_.batch_.pass(portal);
+  core_.batch_.own(std::string_view(name.data(), name.size()));
+  core_.batch_.pass(parsed.rest);
   server.requests.push(Request::bind, show);
   return Step::taken;
 }
 
 // With a process ID of the pooler in its text or its values, a copy of the statement is bound. `passed`: it has none.
-Core::Step Core::bind_signal(Client& client, const Statement& statement, const wire::BindMessage& parsed) {
+Step StatementRelay::bind_signal(Client& client, const Statement& statement, const wire::BindMessage& parsed) {
   Server& server = *client.server;
   if (!statement.complete || server.requests.skipping()) return Step::passed;
   const std::optional<BackendSignals::Translated> translated =
-      signals_.translate(client, statement.text(), parsed.rest);
+      core_.signals_.translate(client, statement.text(), parsed.rest);
   if (!translated) return Step::incomplete;
   if (translated->text == statement.text() && translated->values == parsed.rest) return Step::passed;
   std::string messages;
@@ -466,14 +424,14 @@ Core::Step Core::bind_signal(Client& client, const Statement& statement, const w
   messages.append(wire::kHeadSize, wire::frontend::bind).append(parsed.portal).append(1, '\0');
   messages.append(kInternalName).append(1, '\0').append(translated->values);
   wire::store_u32(messages.data() + bind + 1, static_cast<uint32_t>(messages.size() - bind - 1));
-  suspect_bound(client, statement.traces, parsed.rest);
+  core_.tracker_.suspect_bound(client, statement.traces, parsed.rest);
   server.requests.push(Request::bind);
-  send_own(server, messages);
+  core_.internal_.send(server, messages);
   return Step::taken;
 }
 
 // `message` may be only the first part of `whole` bytes.
-Core::Step Core::rewrite_bind(Client& client, std::string_view message, size_t whole) {
+Step StatementRelay::rewrite_bind(Client& client, std::string_view message, size_t whole) {
   Server& server = *client.server;
   auto parsed = wire::parse_bind(message.substr(wire::kHeadSize));
   if (!parsed && message.size() == whole) {  // PostgreSQL says what is wrong with it
@@ -481,27 +439,26 @@ Core::Step Core::rewrite_bind(Client& client, std::string_view message, size_t w
     return Step::passed;
   }
   if (!parsed) return message.size() < 2 * kMaxName ? Step::incomplete : Step::lost;
-  const StatementRef* statement = parsed->statement.empty() || !client.statements || server.requests.skipping()
+  const StatementRef* statement = parsed->statement.empty() || !client.session.statements || server.requests.skipping()
                                       ? nullptr
-                                      : client.statements->find(parsed->statement);
-  note_bind(server, parsed->portal.empty(),
-            statement != nullptr        ? (*statement)->ending
-            : parsed->statement.empty() ? server.endings.unnamed_statement
-                                        : server.endings.named_statements);
+                                      : client.session.statements->find(parsed->statement);
+  server.transaction.bind(parsed->portal.empty(), statement != nullptr
+                                                      ? (*statement)->ending
+                                                      : server.transaction.parsed_ending(parsed->statement.empty()));
   const bool unnamed = parsed->statement.empty();
-  const Statement* bound = statement != nullptr ? statement->get() : unnamed ? client.texts.unnamed.get() : nullptr;
-  const Traces* traces = bound != nullptr ? &bound->traces : unnamed ? nullptr : client.texts.prepared_traces.get();
-  if (traces != nullptr && (traces->kinds == 0 || client.tracking == Tracking::off)) traces = nullptr;
+  const Statement* bound = statement != nullptr ? statement->get() : unnamed ? client.session.unnamed.get() : nullptr;
+  const Traces* traces = bound != nullptr ? &bound->traces : unnamed ? nullptr : client.session.prepared_traces.get();
+  if (traces != nullptr && (traces->kinds == 0 || client.session.tracking == Tracking::off)) traces = nullptr;
   if (traces != nullptr) [[unlikely]] {
     if (message.size() < whole && whole <= kCollect)
       return Step::incomplete;  // a setting's name may be among its values
-    if (refuses(client, *traces)) return send_bind(server, *parsed, whole, kNobody, Show::refused);
+    if (core_.tracker_.refuses(client, *traces)) return send_bind(server, *parsed, whole, kNobody, Show::refused);
     // A statement can deallocate itself, or name one that was prepared after it.
     if (statement != nullptr && !traces->statements.empty()) {
       const StatementRef alive = *statement;
       if (hand_over_statements(client, alive->traces)) return rewrite_bind(client, message, whole);
     }
-    forget_sequences(server, *traces);
+    core_.sequences_.discard_before(server, *traces);
     if ((traces->kinds & trace::signals) != 0 && bound != nullptr && message.size() == whole) {
       if (const Step step = bind_signal(client, *bound, *parsed); step != Step::passed) return step;
     }
@@ -511,9 +468,9 @@ Core::Step Core::rewrite_bind(Client& client, std::string_view message, size_t w
                                         : Step::passed;  // PostgreSQL knows the name, or says that it does not
   if (use == Step::incomplete) return use;
   if (use == Step::taken) return send_bind(server, *parsed, whole, kNobody, Show::outdated);
-  if (traces != nullptr) suspect_bound(client, *traces, parsed->rest);
+  if (traces != nullptr) core_.tracker_.suspect_bound(client, *traces, parsed->rest);
   if (statement == nullptr) {
-    if (unnamed && server.naming.fresh_unnamed) client.texts.unnamed.reset();
+    if (unnamed && server.naming.fresh_unnamed) client.session.unnamed.reset();
     server.requests.push(Request::bind);
     return Step::passed;
   }
@@ -523,17 +480,19 @@ Core::Step Core::rewrite_bind(Client& client, std::string_view message, size_t w
 }
 
 // Describe and Close.
-Core::Step Core::rewrite_target(Client& client, std::string_view message) {
+Step StatementRelay::rewrite_target(Client& client, std::string_view message) {
   Server& server = *client.server;
   const bool close = message[0] == wire::frontend::close;
   auto parsed = wire::parse_describe_or_close(message.substr(wire::kHeadSize));
   const bool named = parsed && parsed->kind == 'S' && !parsed->name.empty() && !server.requests.skipping();
-  const StatementRef* found = named && client.statements ? client.statements->find(parsed->name) : nullptr;
+  const StatementRef* found =
+      named && client.session.statements ? client.session.statements->find(parsed->name) : nullptr;
   // Closing what is not there is no error. It must not reach the server: it might be the name of somebody else's
   // statement.
-  const bool of_sql = named && (!client.rewrite || ((client.pins | server.left.traces.kinds) & trace::prepared) != 0) &&
+  const bool of_sql = named &&
+                      (!client.rewrite || ((client.session.pins | server.left.traces.kinds) & trace::prepared) != 0) &&
                       !parsed->name.starts_with("PGDBA_");
-  if (close && of_sql && found == nullptr && client.tracking != Tracking::off)
+  if (close && of_sql && found == nullptr && client.session.tracking != Tracking::off)
     server.left.traces.kinds |= trace::releases;
   if (close && named && found == nullptr && !of_sql) {
     server.requests.push({Request::close, Show::fake, {}, {}});
@@ -541,11 +500,11 @@ Core::Step Core::rewrite_target(Client& client, std::string_view message) {
   }
   if (found == nullptr) {
     if (parsed && parsed->kind == 'S' && parsed->name.empty() && !server.requests.skipping()) {
-      if (close) client.texts.unnamed.reset();
+      if (close) client.session.unnamed.reset();
       const Step use = close ? Step::passed : restore_unnamed(client);
       if (use == Step::incomplete) return use;
       if (use == Step::taken) {
-        append_named(batch_, wire::frontend::describe, "S", kNobody, 0);
+        append_named(core_.batch_, wire::frontend::describe, "S", kNobody, 0);
         server.requests.push(Request::describe, Show::outdated);
         return use;
       }
@@ -558,13 +517,13 @@ Core::Step Core::rewrite_target(Client& client, std::string_view message) {
   }
   if (close) {
     StatementRef statement = *found;
-    client.statements->remove(parsed->name);
+    client.session.statements->remove(parsed->name);
     server.requests.push({Request::close, Show::fake, std::string(parsed->name), std::move(statement)});
     return Step::taken;
   }
   const Step use = ready_to_use(server, *found, parsed->name);
   if (use == Step::incomplete) return use;
-  append_named(batch_, wire::frontend::describe, "S", use == Step::taken ? kNobody : (*found)->server_name, 0);
+  append_named(core_.batch_, wire::frontend::describe, "S", use == Step::taken ? kNobody : (*found)->server_name, 0);
   server.requests.push(Request::describe, use == Step::taken ? Show::outdated : Show::forward);
   return Step::taken;
 }

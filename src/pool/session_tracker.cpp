@@ -1,9 +1,5 @@
-// What a client has of its own in servers that are lent by the transaction: settings, which follow it, and what cannot
-// move, for which it keeps its server.
-//
-// The words of its statements raise the suspicion (traces.h). When the transaction has ended the server is asked, in
-// one Query; the client has its answer by then, and its next statement waits for ours. So it does not matter what
-// became of a SET: a ROLLBACK TO, an error, a value that PostgreSQL spells in its own way.
+#include "pool/session_tracker.h"
+
 #include <algorithm>
 #include <utility>
 
@@ -20,7 +16,6 @@ namespace pgdba::pool {
 namespace {
 
 constexpr uint32_t kPins = trace::objects | trace::irreversible;
-constexpr Moment kExpectSequences = 3'600'000'000;  // an hour: one call by hand does not cost a pool for ever
 
 }  // namespace
 
@@ -42,15 +37,15 @@ std::string pins_text(uint32_t pins) {
 }
 
 // What a text on its way may leave is asked for when its transaction has ended.
-void Core::suspect(Client& client, Traces traces) {
+void SessionTracker::suspect(Client& client, Traces traces) {
   Server& server = *client.server;
   // Whatever else has run a prepared statement, it is known before DEALLOCATE lets the server go.
-  if (client.texts.prepared_traces && (traces.kinds & (trace::executes | trace::releases)) != 0)
-    traces.add(*client.texts.prepared_traces);
+  if (client.session.prepared_traces && (traces.kinds & (trace::executes | trace::releases)) != 0)
+    traces.add(*client.session.prepared_traces);
   FunctionCatalog& functions = client.pool->functions;
   if ((traces.kinds & trace::creates) != 0) functions.forget_functions();
   if ((traces.kinds & trace::settings) == 0 &&
-      (client.tracking == Tracking::text || functions.are_stateless(traces.functions, now_)))
+      (client.session.tracking == Tracking::text || functions.are_stateless(traces.functions, core_.now_)))
     traces.kinds &= ~trace::function, traces.functions.clear();
   for (const std::string& name : traces.settings) functions.learn_parameter(name);
   if ((traces.kinds & trace::function) != 0) server.left.traces.guess_all(traces.guesses);
@@ -59,7 +54,7 @@ void Core::suspect(Client& client, Traces traces) {
   if (std::any_of(traces.settings.begin(), traces.settings.end(), moves_names)) traces.kinds |= trace::path;
   // Servers report these by themselves.
   std::erase_if(traces.settings, [&](const std::string& name) {
-    const auto index = parameters_.index_of(name);
+    const auto index = core_.parameters_.index_of(name);
     return index && server.parameters->values[*index];
   });
   if (traces.settings.empty()) traces.kinds &= ~trace::setting;
@@ -67,15 +62,16 @@ void Core::suspect(Client& client, Traces traces) {
     if (!never_refused(name) && !is_identity(name)) traces.kinds |= trace::listed;
   }
   if ((traces.kinds & trace::prepared) != 0) {
-    if (!client.texts.prepared_traces) client.texts.prepared_traces = std::make_unique<Traces>();
-    client.texts.prepared_traces->add(traces);
-    client.texts.prepared_traces->kinds &= ~(trace::prepared | trace::sequence);
+    if (!client.session.prepared_traces) client.session.prepared_traces = std::make_unique<Traces>();
+    client.session.prepared_traces->add(traces);
+    client.session.prepared_traces->kinds &= ~(trace::prepared | trace::sequence);
   }
   if ((traces.kinds & (trace::draws | trace::function)) != 0 && server.left.draw == 0)
     server.left.draw = traces.functions.empty() ? 1 : draw_key(traces.functions.front());
-  if ((traces.kinds & trace::snapshot) != 0 && is_for_readers(*client.pool)) replica_reads_.snapshot_exported(server);
+  if ((traces.kinds & trace::snapshot) != 0 && Core::is_for_readers(*client.pool))
+    core_.replica_reads_.snapshot_exported(server);
   if ((traces.kinds & (trace::temporary | trace::function)) == trace::temporary && !server.left.temp_buffers) {
-    const std::string* size = find_setting(client.parameters->own, "temp_buffers");
+    const std::string* size = find_setting(client.session.parameters->own, "temp_buffers");
     server.left.temp_buffers = size != nullptr ? *size : "";
     client.pool->has_used_temp_tables = true;
   }
@@ -83,16 +79,16 @@ void Core::suspect(Client& client, Traces traces) {
   const bool may_reset = (traces.kinds & trace::function) != 0 && client.pool->access.setting_functions;
   if ((traces.kinds & trace::resets) != 0 || may_reset) server.left.undone = true;
   if ((traces.kinds & trace::anything) == trace::anything) traces.reset_names.emplace_back("all");
-  if (!settings_.give_way) traces.databases.clear();
+  if (!core_.settings_.give_way) traces.databases.clear();
   for (const std::string& database : traces.databases) {
-    make_way(database);
-    host_.make_way_elsewhere(database);
+    core_.make_way(database);
+    core_.host_.make_way_elsewhere(database);
   }
   server.left.traces.add(traces);
 }
 
 // The same for a Bind, whose values may hold the name of a setting.
-void Core::suspect_bound(Client& client, Traces traces, std::string_view values) {
+void SessionTracker::suspect_bound(Client& client, Traces traces, std::string_view values) {
   if ((traces.kinds & (trace::settings | trace::function | trace::path)) != 0) {
     const wire::BindValues bound = wire::parse_bind_values(values).value_or(wire::BindValues{});
     for (const wire::Value& value : bound.values) {
@@ -104,153 +100,110 @@ void Core::suspect_bound(Client& client, Traces traces, std::string_view values)
   suspect(client, std::move(traces));
 }
 
-void Core::note_sequence_question(Client& client) const {
-  constexpr size_t kMostDraws = 256;
-  std::vector<uint32_t>& draws = client.pool->followed_draws;
-  if (client.texts.draw != 0 && draws.size() < kMostDraws && std::ranges::count(draws, client.texts.draw) == 0)
-    draws.push_back(client.texts.draw);
-  client.texts.asks_sequences = true;
-  client.pool->times.sequences_until = now_ + kExpectSequences;
-  if (client.pool->share != nullptr) client.pool->share->sequences_until = now_ + kExpectSequences;
-}
-
-// Of one that has not asked yet. The clients of a pool mostly run the same program, and with a connection for each
-// request every call is a first one. Only where our Query ends nothing of the client's.
-bool Core::may_ask_sequences(const Client& client) const {
-  const Pool& pool = *client.pool;
-  const Moment until = pool.share != nullptr ? pool.share->sequences_until.load() : pool.times.sequences_until;
-  if (now_ >= until && client.tracking != Tracking::server) return false;
-  return client.tracking != Tracking::off && client.server->status == 'I' && !client.server->naming.own_unnamed;
-}
-
-// Who asks for the last value of a sequence hears that nothing is known, instead of what another client's INSERT has
-// got. This goes first, also in front of what is prepared for the statement. For a Parse or a Bind.
-void Core::forget_sequences(Server& server, const Traces& traces) {
-  if ((traces.kinds & trace::sequence) == 0) return;
-  note_sequence_question(*server.client);
-  Requests& requests = server.requests;
-  if (!server.left.stranger || requests.skipping()) return;
-  if (requests.clean()) return discard_sequences(server);
-  // A Query would end what the client has begun, and its unnamed statement.
-  std::string messages;
-  open_internal(server, messages, "DISCARD SEQUENCES");
-  execute_internal(server, messages, 0);
-  send_own(server, messages);
-  server.left.stranger = false;
-  server.ours.discards = true;
-}
-
-// While the server owes nothing. In a failed transaction it would be refused, as the client's statement is.
-void Core::discard_sequences(Server& server) {
-  if (server.status == 'E') server.ours.discards = true;  // as one that has failed
-  if (server.status == 'E' || server.pass != 0 || server.requests.skipping()) return;
-  server.left.stranger = server.left.drawn = server.naming.own_unnamed = false;
-  append_query_of("DISCARD SEQUENCES");
-  ++server.ours.hidden;
-}
-
 // With pg_temp in search_path a table may be temporary without saying so; where it comes first, even that of a SELECT
 // INTO.
-bool Core::may_be_temporary(const Server& server) const {
+bool SessionTracker::may_be_temporary(const Server& server) const {
   const uint32_t seen = server.left.traces.kinds;
   const bool creates = (seen & trace::creates) != 0;
   if (creates && (seen & (trace::path | trace::settings)) != 0) return true;
-  const std::string* path = own_value(*server.client->parameters, "search_path");
+  const std::string* path = core_.own_value(*server.client->session.parameters, "search_path");
   const size_t at = path == nullptr ? std::string::npos : path->find("pg_temp");
   return at != std::string::npos && (creates || at <= 1);
 }
 
 // What the server has to be asked now that the transaction has ended; 0: nothing.
-uint32_t Core::unknown_of(const Server& server) const {
+uint32_t SessionTracker::unknown_of(const Server& server) const {
   const Client& client = *server.client;
   // A backend that was told to terminate notices it at its next query.
-  const uint32_t signaled = client.signal_holds == 0 ? client.pins & trace::signaled : 0;
-  return client.pins == 0 && server.left.traces.kinds == 0 && client.tracking != Tracking::server &&
-                 client.parameters->own.empty()
+  const uint32_t signaled = client.session.signal_holds == 0 ? client.session.pins & trace::signaled : 0;
+  return client.session.pins == 0 && server.left.traces.kinds == 0 && client.session.tracking != Tracking::server &&
+                 client.session.parameters->own.empty()
              ? 0
              : signaled | unknown_state(server);
 }
 
-uint32_t Core::unknown_state(const Server& server) const {
+uint32_t SessionTracker::unknown_state(const Server& server) const {
   const Client& client = *server.client;
-  if (client.tracking == Tracking::off) return 0;
+  if (client.session.tracking == Tracking::off) return 0;
   const uint32_t seen = server.left.traces.kinds;
-  if (client.tracking == Tracking::server || (seen & trace::function) != 0)
+  if (client.session.tracking == Tracking::server || (seen & trace::function) != 0)
     return trace::settings | trace::objects | (seen & trace::irreversible);
   uint32_t unknown = seen & (kPins | trace::setting | trace::settings);
-  if ((seen & trace::resets) != 0 && !client.parameters->own.empty()) unknown |= trace::settings;
+  if ((seen & trace::resets) != 0 && !client.session.parameters->own.empty()) unknown |= trace::settings;
   if ((seen & trace::listed) != 0) unknown |= trace::settings;
-  if ((seen != 0 || !client.parameters->own.empty()) && (client.pins & trace::temporary) == 0 &&
+  if ((seen != 0 || !client.session.parameters->own.empty()) && (client.session.pins & trace::temporary) == 0 &&
       may_be_temporary(server))
     unknown |= trace::temporary;
-  if ((seen & trace::releases) != 0) unknown |= client.pins & trace::objects;
+  if ((seen & trace::releases) != 0) unknown |= client.session.pins & trace::objects;
   // The last query had no answer.
-  return (client.pins & trace::settings) != 0 ? unknown | trace::settings | (client.pins & trace::objects) : unknown;
+  return (client.session.pins & trace::settings) != 0
+             ? unknown | trace::settings | (client.session.pins & trace::objects)
+             : unknown;
 }
 
 // The transaction has ended. True: the server stays with its client, for now or for longer.
-bool Core::session_stays(Server& server) {
+bool SessionTracker::session_stays(Server& server) {
   const uint32_t unknown = unknown_of(server);
   if (unknown != 0) {
-    want_input(*server.client, false);
+    core_.want_input(*server.client, false);
     ask_session(server, unknown);
     return true;
   }
   server.left.traces = {};
-  return server.client->pins != 0;
+  return server.client->session.pins != 0;
 }
 
 // What PostgreSQL does not list among the settings of a session, as far as the names are known.
-std::vector<std::string> Core::unlisted_settings(const Server& server, const Traces& traces) const {
+std::vector<std::string> SessionTracker::unlisted_settings(const Server& server, const Traces& traces) const {
   std::vector<std::string> names{"session_authorization", "role"};
   const auto take = [&](const std::string& name) {
     if (name.find('.') != std::string::npos && std::ranges::find(names, name) == names.end()) names.push_back(name);
   };
   for (const std::string& name : traces.settings) take(name);
-  for (const std::string& name : parameters_.names()) take(name);
+  for (const std::string& name : core_.parameters_.names()) take(name);
   for (const Setting& setting : server.parameters->own) take(setting.name);
   return names;
 }
 
-void Core::ask_session(Server& server, uint32_t unknown) {
+void SessionTracker::ask_session(Server& server, uint32_t unknown) {
   const Traces traces = std::exchange(server.left.traces, {});
   Pool& pool = *server.pool;
   SessionQuery::Request request;
   request.kinds = unknown;
   request.settings = traces.settings;
-  request.catalogs = now_ >= pool.access.plain_session_query_until;
+  request.catalogs = core_.now_ >= pool.access.plain_session_query_until;
   server.left.kept = server.parameters->own;
   if ((unknown & trace::settings) != 0) {
     request.settings = unlisted_settings(server, traces);
     std::erase_if(server.left.kept, [](const Setting& setting) { return setting.name != kUnlisted; });
     // The session may have settings that cannot be read: custom ones, and those that its current role may not see.
     Client* client = server.client;
-    if (client != nullptr && (((traces.kinds | client->pins) & (trace::settings | trace::function)) != 0 ||
-                              client->tracking == Tracking::server)) {
+    if (client != nullptr && (((traces.kinds | client->session.pins) & (trace::settings | trace::function)) != 0 ||
+                              client->session.tracking == Tracking::server)) {
       // Another value each time, or the client would find its own older settings on a server that it had before.
       server.left.kept = {
-          {std::string(kUnlisted), std::to_string(client->id) + '.' + std::to_string(++client->texts.unlisted)}};
+          {std::string(kUnlisted), std::to_string(client->id) + '.' + std::to_string(++client->session.unlisted)}};
       request.guesses = traces.guesses;
       request.guesses.insert(request.guesses.end(), pool.functions.parameters().begin(),
                              pool.functions.parameters().end());
-      request.functions = pool.functions.unknown(traces.functions, now_);
+      request.functions = pool.functions.unknown(traces.functions, core_.now_);
     }
   }
   send_session_query(server, std::move(request));
 }
 
-void Core::send_session_query(Server& server, SessionQuery::Request request) {
+void SessionTracker::send_session_query(Server& server, SessionQuery::Request request) {
   server.left.query = std::make_unique<SessionQuery>(std::move(request));
-  want_input(server, true);  // also when its client reads slowly
-  start_chore(server, Chore::session, server.left.query->sql());
+  core_.want_input(server, true);  // also when its client reads slowly
+  core_.start_chore(server, Chore::session, server.left.query->sql());
 }
 
 // The settings that the session has of its own, according to the result.
-std::vector<Setting> Core::own_settings(Server& server, const SessionQuery& query) {
+std::vector<Setting> SessionTracker::own_settings(Server& server, const SessionQuery& query) {
   std::vector<Setting> own = std::move(server.left.kept);
   const std::string initial_role = server.start ? server.start->role : "none";
   for (const auto& [name, value, guessed] : query.values) {
-    const auto index = parameters_.index_of(name);
+    const auto index = core_.parameters_.index_of(name);
     if (index && server.parameters->values[*index]) continue;
     // These end with their transaction, although PostgreSQL may list them as the session's.
     if (name == "transaction_isolation" || name == "transaction_read_only" || name == "transaction_deferrable")
@@ -270,46 +223,48 @@ std::vector<Setting> Core::own_settings(Server& server, const SessionQuery& quer
 }
 
 // The server has answered. Its client may have left meanwhile.
-void Core::session_known(Server& server) {
+void SessionTracker::session_known(Server& server) {
   const std::unique_ptr<SessionQuery> query = std::move(server.left.query);
   SessionQuery::Request request = query->request();
   if (query->denied && request.catalogs) {
-    server.pool->access.plain_session_query_until = now_ + PoolAccess::kRemembered;
+    server.pool->access.plain_session_query_until = core_.now_ + PoolAccess::kRemembered;
     request.catalogs = false;
     return send_session_query(server, std::move(request));
   }
   Client* client = server.client;
-  uint32_t pins = (client == nullptr ? 0 : client->pins & ~request.kinds) | (request.kinds & trace::irreversible);
+  uint32_t pins =
+      (client == nullptr ? 0 : client->session.pins & ~request.kinds) | (request.kinds & trace::irreversible);
   pins |= query->failed ? (request.kinds & kPins) | trace::settings : query->found;
   if (!query->failed) {
     for (const std::string& name : request.functions)
-      server.pool->functions.learn(name, query->stateless_functions.contains(name), now_);
-    server.parameters = parameters_.with_own(server.parameters, own_settings(server, *query));
+      server.pool->functions.learn(name, query->stateless_functions.contains(name), core_.now_);
+    server.parameters = core_.parameters_.with_own(server.parameters, own_settings(server, *query));
   }
   if (client == nullptr) {
-    if (server.login) return new_server(server);
+    if (server.login) return core_.new_server(server);
     leave_behind(server, pins);
-    return let_go(server);
+    return core_.let_go(server);
   }
-  if (client->signal_holds != 0) pins |= trace::signaled;
-  if (!query->failed) client->parameters = parameters_.with_own(client->parameters, server.parameters->own);
+  if (client->session.signal_holds != 0) pins |= trace::signaled;
+  if (!query->failed)
+    client->session.parameters = core_.parameters_.with_own(client->session.parameters, server.parameters->own);
   if ((pins & trace::prepared) == 0 && client->rewrite) {
-    client->texts.prepared_traces.reset();
-    client->texts.server_names = {};
+    client->session.prepared_traces.reset();
+    client->session.server_names = {};
   }
-  if ((pins & trace::signaled) != 0 && client->signal_holds == 0) {  // released while the query was running
+  if ((pins & trace::signaled) != 0 && client->session.signal_holds == 0) {  // released while the query was running
     count_pins(*client, pins);
     return ask_session(server, trace::signaled);
   }
   if (pins != 0) return pin(*client, pins);
   pin(*client, 0);
-  release(server);
-  if (!client->dead && !client->held.empty()) client_input(*client, {});
+  core_.release(server);
+  if (!client->dead && !client->held.empty()) core_.client_input(*client, {});
 }
 
 // A client has left these on the server. DISCARD ALL removes neither a library, a seed nor the size of temp_buffers,
 // and after a failed query nothing is known.
-void Core::leave_behind(Server& server, uint32_t kinds) {
+void SessionTracker::leave_behind(Server& server, uint32_t kinds) {
   if (kinds == 0) return;
   server.left.unclean = true;
   if ((kinds & (trace::irreversible | trace::temporary | trace::signaled)) == 0) return;
@@ -317,14 +272,15 @@ void Core::leave_behind(Server& server, uint32_t kinds) {
   server.close_reason = "its session cannot be reset";
 }
 
-int Core::most_pinned(const Pool& pool) const {
+int SessionTracker::most_pinned(const Pool& pool) const {
   constexpr int kLeast = 20;
-  return settings_.max_pinned_servers != 0 ? settings_.max_pinned_servers : std::max(kLeast, 2 * configured_size(pool));
+  return core_.settings_.max_pinned_servers != 0 ? core_.settings_.max_pinned_servers
+                                                 : std::max(kLeast, 2 * core_.configured_size(pool));
 }
 
 // A statement that would pin its client is refused before it runs: what a statement has done is never undone. If a
 // function or a race pins a client beyond the limit, it stays pinned, and its server counts against the pool size.
-bool Core::refuses(Client& client, const Traces& traces) const {
+bool SessionTracker::refuses(Client& client, const Traces& traces) const {
   Server& server = *client.server;
   const auto standby = std::pair<std::string, std::string>("in_hot_standby", "on");
   if ((traces.kinds & trace::writable) != 0 && client.pool->database->route == Route::replica &&
@@ -334,15 +290,15 @@ bool Core::refuses(Client& client, const Traces& traces) const {
                              .message = "cannot set transaction read-write mode on a connection for replica reads"};
     return true;
   }
-  if (traces.pins == 0 || client.pins != 0 || server.endings.failed) return false;
-  if (settings_.refuse_pins) {
+  if (traces.pins == 0 || client.session.pins != 0 || server.transaction.failed()) return false;
+  if (core_.settings_.refuse_pins) {
     server.naming.refusal = {.severity = "ERROR",
                              .sqlstate = "0A000",
                              .message = "this session would need a server of its own, which session_pinning forbids",
                              .hint = "Use a database entry with pool_mode=session."};
     return true;
   }
-  if (pinned_servers(*client.pool) < most_pinned(*client.pool)) return false;
+  if (Core::pinned_servers(*client.pool) < most_pinned(*client.pool)) return false;
   server.naming.refusal = {
       .severity = "ERROR",
       .sqlstate = "53300",
@@ -351,28 +307,28 @@ bool Core::refuses(Client& client, const Traces& traces) const {
   return true;
 }
 
-void Core::count_pins(Client& client, uint32_t pins) const {
+void SessionTracker::count_pins(Client& client, uint32_t pins) const {
   Pool& pool = *client.pool;
-  if ((std::exchange(client.pins, pins) != 0) == (pins != 0)) return;
+  if ((std::exchange(client.session.pins, pins) != 0) == (pins != 0)) return;
   const int change = pins != 0 ? 1 : -1;
   pool.pinned += change;
   if (pool.share != nullptr) pool.share->pinned += change;
-  client.pinned_at = now_;
+  client.session.pinned_at = core_.now_;
 }
 
 // The client keeps its server, because of these; none: no longer.
-void Core::pin(Client& client, uint32_t pins) {
+void SessionTracker::pin(Client& client, uint32_t pins) {
   Pool& pool = *client.pool;
-  const uint32_t before = client.pins;
+  const uint32_t before = client.session.pins;
   count_pins(client, pins);
   if (pins == 0) return;
   if (before == 0) {
-    const bool allowed = !settings_.refuse_pins && pinned_servers(pool) <= most_pinned(pool);
-    host_.log(allowed ? LogLevel::info : LogLevel::warning, &client, "keeps its server: " + pins_text(pins));
-    open_servers(pool);
+    const bool allowed = !core_.settings_.refuse_pins && Core::pinned_servers(pool) <= most_pinned(pool);
+    core_.host_.log(allowed ? LogLevel::info : LogLevel::warning, &client, "keeps its server: " + pins_text(pins));
+    core_.open_servers(pool);
   }
-  want_input(client, true);
-  resume(client);
+  core_.want_input(client, true);
+  core_.resume(client);
 }
 
 }  // namespace pgdba::pool

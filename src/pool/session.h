@@ -1,0 +1,52 @@
+// The state of one client's session that outlives its transactions.
+//
+// Invariant: unless the client is pinned, this is all that another server needs to continue the session.
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "pool/parameters.h"
+#include "pool/settings.h"
+#include "pool/statements.h"
+#include "pool/traces.h"
+
+namespace pgdba::pool {
+
+// The progress of a login's checks, which can continue after the client has been admitted.
+struct Greeting {
+  bool unproved = false;    // no server has accepted the startup parameters yet
+  bool unchecked = false;   // LoginChecks has to run before the first statement
+  uint32_t version = 0;     // of the pool's ParameterStatus values that the client has received
+  uint64_t checked_by = 0;  // the id of the server whose running check covers this login
+};
+
+struct Session {
+  Tracking tracking = Tracking::off;
+  Greeting greeting;
+
+  // Settings (session_settings.h).
+  Parameters parameters;
+  Parameters startup;              // of the startup packet; RESET returns to these
+  uint32_t unlisted = 0;           // counts the transactions that may have set custom parameters of unknown names
+  bool sets_temp_buffers = false;  // in its next message
+
+  // Prepared statements (statement_relay.h).
+  std::unique_ptr<ClientStatements> statements;
+  StatementRef unnamed;                     // kept while it may be bound on another server, or leaves traces
+  std::unique_ptr<Traces> prepared_traces;  // what an EXECUTE may leave
+  std::vector<std::string> server_names;    // statements that may exist on its pinned server under these names
+
+  // Objects that cannot move to another server (session_tracker.h).
+  uint32_t pins = 0;          // of traces.h; the client is pinned while any is set
+  uint32_t signal_holds = 0;  // calls that may signal its server (backend_signals.h)
+  int64_t pinned_at = 0;
+
+  // Sequences (sequence_values.h).
+  uint32_t draw = 0;            // draw_key() of its last statement that may have drawn from a sequence
+  bool asks_sequences = false;  // it has called lastval() or currval()
+};
+
+}  // namespace pgdba::pool
