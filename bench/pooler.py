@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """The pooler beside PgBouncer 1.24.1 on the same PostgreSQL, in one run. See bench/README.md.
 
-    bench/pooler.py [--only syscalls,instructions,cpu,kinds,workers,latency,memory,connect] [--repeat 3] [--seconds 5] [--json FILE]
+    bench/pooler.py [--only syscalls,instructions,cpu,kinds,workers,latency,memory,connect,functions] [--repeat 3] [--seconds 5] [--json FILE]
                     [--kinds WORD,…] [--released PROGRAM]
 
 Needs root, strace, valgrind, and a tree for the rival: tools/debian-tree 13 --packages "peers valgrind". Counts are exact; times are medians with their spread.
@@ -276,6 +276,20 @@ def kinds(chosen, systems, folder, postgres, options, row):
                     row(f"wake-ups per transaction, {mode}, {kind}", system, spread([each[system][1] for each in rounds], 2))
 
 
+def function_rates(poolers, folder, postgres, options):
+    """Transactions per second that only call a function, by system. Most of the cost of the session query is PostgreSQL's."""
+    postgres.run(f"{PG}/psql", "-h", "127.0.0.1", "-p", str(postgres.port), "-c", "create function balance(id int) returns int language plpgsql as "
+                 "'begin return (select abalance from pgbench_accounts where aid = id); end'")
+    script = folder / "function"
+    script.write_text("\\set aid random(1, 100000)\nSELECT balance(:aid);\n")
+    found = {system: [] for system in poolers}
+    for _ in range(options.repeat):
+        for system, pooler in poolers.items():
+            load = pgbench(pooler.port, "simple", POOL, "-T", str(options.seconds), script=("-f", str(script)))
+            found[system].append(transactions(load) / options.seconds)
+    return found
+
+
 def latency(pooler, folder, seconds, mode):
     """p50 and p99 in microseconds at 2,000 transactions a second."""
     logs = pathlib.Path(tempfile.mkdtemp(prefix="log-", dir=folder))
@@ -339,7 +353,7 @@ def spread(values, digits=1):
 
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--only", default="syscalls,instructions,cpu,kinds,workers,latency,memory,connect")
+    parser.add_argument("--only", default="syscalls,instructions,cpu,kinds,workers,latency,memory,connect,functions")
     parser.add_argument("--repeat", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=5)
     parser.add_argument("--systems", default="pgdba,pgbouncer")
@@ -401,6 +415,9 @@ def main():
                 for system in systems:
                     row(f"latency at 2,000/s, {mode}, p50 in µs", system, spread(found[system][0]))
                     row(f"latency at 2,000/s, {mode}, p99 in µs", system, spread(found[system][1]))
+            if "functions" in only:
+                for system, rates in function_rates(poolers, folder, postgres, options).items():
+                    row("transactions per second that call a function", system, spread(rates))
             if "connect" in only:
                 found = {system: [] for system in systems}
                 for _ in range(options.repeat):
