@@ -1,6 +1,7 @@
 #include "base/sql_lexer.h"
 
 #include <algorithm>
+#include <charconv>
 
 namespace pgdba::sql {
 
@@ -38,7 +39,48 @@ size_t continuation(std::string_view text, size_t at) {
   return 0;
 }
 
+char take_code(std::string_view& text, size_t prefix, size_t digits, int base) {
+  unsigned code = 0;
+  const char* end =
+      std::from_chars(text.data() + prefix, text.data() + std::min(text.size(), prefix + digits), code, base).ptr;
+  text.remove_prefix(static_cast<size_t>(end - text.data()));
+  return code < 0x80 ? static_cast<char>(code) : '?';
+}
+
+// `text` follows the escape character and is not empty.
+char take_escape(std::string_view& text, const Token& token) {
+  const char first = text[0];
+  if (first != token.escape) {
+    if (token.unicode) return first == '+' ? take_code(text, 1, 6, 16) : take_code(text, 0, 4, 16);
+    if (first >= '0' && first <= '7') return take_code(text, 0, 3, 8);
+    if (const size_t kind = std::string_view("xuU").find(first); kind != text.npos)
+      return take_code(text, 1, size_t{2} << kind, 16);
+  }
+  text.remove_prefix(1);
+  const size_t control = token.unicode ? text.npos : std::string_view("bfnrt").find(first);
+  return control == text.npos ? first : "\b\f\n\r\t"[control];
+}
+
 }  // namespace
+
+std::string Token::value() const {
+  if (verbatim) return std::string(text);
+  const char quote = kind == Kind::identifier ? '"' : '\'';
+  std::string result;
+  for (std::string_view rest = text; !rest.empty();) {
+    const char c = rest[0];
+    rest.remove_prefix(1);
+    if (rest.empty() || (c != quote && c != escape)) {
+      result += c;
+    } else if (c == escape) {
+      result += take_escape(rest, *this);
+    } else {
+      if (rest[0] == quote) result += quote;
+      rest.remove_prefix(continuation(rest, 0) + 1);
+    }
+  }
+  return result;
+}
 
 std::string_view Lexer::take(size_t size) {
   const std::string_view taken = rest_.substr(0, size);
@@ -85,11 +127,22 @@ Token Lexer::word() {
   if (prefix == 'u' && (rest_.starts_with("&'") || rest_.starts_with("&\""))) {
     rest_.remove_prefix(1);
     Token unicode = rest_[0] == '"' ? identifier() : string(false);
-    unicode.verbatim = unicode.verbatim && unicode.text.find('\\') == std::string_view::npos && !peek().is("uescape");
+    unicode.unicode = true;
+    unicode.escape = unicode_escape();
+    unicode.verbatim = unicode.verbatim && unicode.text.find(unicode.escape) == std::string_view::npos;
     return unicode;
   }
   const bool is_prefix = std::string_view("benx").find(prefix) != std::string_view::npos;
   return is_prefix && rest_.starts_with('\'') ? string(prefix == 'e') : token;
+}
+
+// The character of a UESCAPE clause that follows. It does not call next(), which could recurse without a limit.
+char Lexer::unicode_escape() const {
+  Lexer ahead = *this;
+  ahead.skip_blanks();
+  if (!iequals(ahead.take(7), "uescape")) return '\\';
+  ahead.skip_blanks();
+  return ahead.rest_.size() > 1 && ahead.rest_[0] == '\'' ? ahead.rest_[1] : '\\';
 }
 
 Token Lexer::identifier() {
@@ -119,7 +172,7 @@ Token Lexer::string(bool escape_prefix) {
   }
   const std::string_view text = take(end).substr(1);
   take(1);
-  return {Token::Kind::string, text, verbatim && text.find('\\') == std::string_view::npos};
+  return {Token::Kind::string, text, verbatim && text.find('\\') == std::string_view::npos, escapes ? '\\' : '\0'};
 }
 
 Token Lexer::dollar_quoted() {

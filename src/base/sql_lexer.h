@@ -30,12 +30,16 @@ struct Token {
   Kind kind = Kind::end;
   std::string_view text;  // without the quotes; a symbol is one character
   bool verbatim = true;   // `text` is the value: it has no escapes, doubled quotes or continuation lines
+  char escape = 0;        // the character that begins an escape; 0: there is none
+  bool unicode = false;   // written with U&
 
   [[nodiscard]] bool is(std::string_view word) const { return kind == Kind::word && iequals(text, word); }
   [[nodiscard]] bool is(char symbol) const { return kind == Kind::symbol && text[0] == symbol; }
   [[nodiscard]] bool is_name() const { return kind == Kind::word || kind == Kind::identifier; }
   [[nodiscard]] bool is_end() const { return kind == Kind::end; }
-  [[nodiscard]] std::string name() const { return kind == Kind::word ? lower(text) : std::string(text); }
+  [[nodiscard]] std::string name() const { return kind == Kind::word ? lower(text) : value(); }
+  // The text with its escapes resolved. An escaped character outside of ASCII becomes '?'.
+  [[nodiscard]] std::string value() const;
 };
 
 // Copy it to look ahead.
@@ -47,6 +51,7 @@ class Lexer {
 
   Token next();
   [[nodiscard]] Token peek() const { return Lexer(*this).next(); }
+  [[nodiscard]] size_t remaining() const { return rest_.size(); }  // bytes behind the last token
   // Of the tokens read so far.
   [[nodiscard]] bool ambiguous() const { return ambiguous_; }
 
@@ -54,6 +59,7 @@ class Lexer {
   std::string_view take(size_t size);
   void skip_blanks();
   Token word();
+  [[nodiscard]] char unicode_escape() const;
   Token identifier();
   Token string(bool escape_prefix);
   Token dollar_quoted();
