@@ -5,7 +5,6 @@
 // (fake_postgres.h).
 #include <algorithm>
 #include <array>
-#include <deque>
 #include <memory>
 
 #include "pool/core.h"
@@ -27,12 +26,6 @@ struct Side {
   std::string unsent;
   bool over = false;  // lost, or told so: from now on it hears less than the shadow says
   int count = 0;
-  // What its startup packet has set is back when a RESET has been answered, so it sends nothing behind one until then.
-  struct Pause {
-    size_t sent, heard;
-  };
-  std::deque<Pause> pauses;
-  size_t sent = 0;
   bool has_options = false;
 };
 
@@ -90,7 +83,6 @@ struct RelayWorld {
     static constexpr std::string_view texts[] = {"one",  "two",     "three",      "begin",      "commit",              "rollback",    "bad",
                                                  "copy", "set CET", "unparsable", "set path a", "create temp table t", "drop table t", "reset path"};
     std::string text(texts[(how >> 2) % std::size(texts)]);
-    if (side.has_options && text == "reset path") text = "one";
     if (text == "three" && what % 20 != 2 && !name.empty()) text = FakePostgres::kWholeRow;
     std::string bytes;
     switch (what % 20) {
@@ -138,9 +130,8 @@ struct RelayWorld {
                                  "set session authorization " + tag, "reset session authorization",
                                  "set search_path = " + tag + ", \"Odd one\"", "reset search_path", "drop database db"};
     const std::string& text = texts[what % std::size(texts)];
-    const bool pauses = side.has_options && (text.starts_with("reset") || text == "discard all");
     std::string bytes;
-    if (how < 5 || pauses || text == "discard all") {
+    if (how < 5 || text == "discard all") {
       wire::append_query(bytes, text);
     } else if (how == 5) {
       wire::append_parse(bytes, "s1", text, {});
@@ -152,7 +143,6 @@ struct RelayWorld {
       wire::append_execute(bytes, "");
     }
     put(side, bytes);
-    if (pauses) side.pauses.push_back({side.sent + side.unsent.size(), side.shadow.out().size()});
   }
 
   static void put(Side& side, const std::string& bytes) {
@@ -169,10 +159,7 @@ struct RelayWorld {
 
   void send(Side& side, size_t most) {
     if (side.peer->conn == nullptr || (honest && !side.peer->wanted)) return;
-    while (!side.pauses.empty() && side.peer->out.size() >= side.pauses.front().heard) side.pauses.pop_front();
-    if (!side.pauses.empty()) most = std::min(most, side.pauses.front().sent - side.sent);
     const std::string piece = side.unsent.substr(0, most);
-    side.sent += piece.size();
     side.unsent.erase(0, piece.size());
     moved_bytes += piece.size();
     if (!piece.empty()) core->client_input(static_cast<Client&>(*side.peer->conn), piece);

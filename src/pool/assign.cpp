@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "pool/core.h"
+#include "pool/relay_text.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"
@@ -158,6 +159,8 @@ void Core::link(Server& server, Client& client) {
   server.client = &client;
   server.check.used = true;
   if (server.left.reserved_until != 0 || server.left.firmly_reserved) picker_.assigned(server, client);
+  const bool foreign_plans = server.left.function_plans != 0 && server.left.last_client != client.id;
+  if (foreign_plans) [[unlikely]] session_settings_.check_function_plans(server, client);
   server.left.stranger = server.left.stranger || server.left.last_client != client.id || client.last_server != server.id;
   // A view or an operator can draw from a sequence, which no text shows.
   if (client.session.tracking == Tracking::server && server.left.last_client != 0) server.left.drawn = true;
@@ -168,6 +171,8 @@ void Core::link(Server& server, Client& client) {
   ++pool.stats.assignments;
   pool.stats.wait_us += static_cast<uint64_t>(now_ - client.request_at);
   if (client.session.greeting.version != pool.welcome.version) [[unlikely]] refresh_welcome(client);
+  if (client.session.role.contradicts(server.role)) [[unlikely]]
+    return close_client(client, {.sqlstate = "28000", .text = "the role of this session has been dropped: connect again"});
   if (client.reader && replica_reads_.checks_position(server)) return;
   if (client.session.greeting.unchecked && server.start) [[unlikely]] return login_checks_.check_before_first_statement(server);
   if (server.parameters != client.session.parameters && settings_.rules.own_parameters && session_settings_.fit_settings(server, client)) return;
@@ -214,6 +219,7 @@ void Core::unlink(Server& server) {
   if (server.naming.changed) [[unlikely]] server.naming.changed = nullptr;
   server.ours.preface.clear();
   if (server.left.traces.kinds != 0) [[unlikely]] server.left.traces = {};
+  if (!server.ours.portal_resets.empty()) [[unlikely]] server.ours.portal_resets.clear();
   want_input(*client, true);
   want_input(server, true);
 }
@@ -230,6 +236,7 @@ void Core::release(Server& server) {
 
 void Core::let_go(Server& server) {
   server.left.draw = 0;
+  server.check.has_served = true;
   if (server.left.exports_snapshot) [[unlikely]] replica_reads_.snapshot_ended(server);
   if (server.outdated) return close_server(server, "the defaults of its role or database have changed");
   if (server.close_when_free || server.pool->database->server_lifetime.value_or(settings_.server_lifetime).count() == 0) {
@@ -459,7 +466,12 @@ void Core::chore_failed(Server& server, std::string_view error_body) {
     login_failed(server, {.text = why, .sqlstate = "08006", .at = now_});
     return;
   }
-  if (Client* client = server.client; client != nullptr) {
+  if (server.client != nullptr && is_caused_by_earlier_client(server, said)) {
+    server.close_when_free = true;
+    server.close_reason = why;
+    wait_again(*server.client);
+    serve_queue(*server.pool);
+  } else if (Client* client = server.client; client != nullptr) {
     // Its own words, not those for a server that is lost; and it goes first, or it would be told twice.
     server.client = nullptr;
     client->server = nullptr;

@@ -98,7 +98,8 @@ void Core::adopt(Transfer transfer, Pool& pool) {
     return;
   }
   // An order that came while it was on its way.
-  if (pool.paused || paused_ || server.connected_at <= pool.times.reconnected_at) {
+  const bool outdated = server.start && pool.defaults.supersede(server.start->fingerprint, server.connected_at);
+  if (outdated || pool.paused || paused_ || server.connected_at <= pool.times.reconnected_at) {
     close_server(server, "database configuration changed");
     return;
   }

@@ -79,12 +79,15 @@ void Core::read_startup(Client& client, const wire::FirstPacket& packet) {
   const auto take = [&](const std::string& name, const std::string& value, bool option) {
     if (auto index = parameters_.index_of(name)) {
       wishes.values[*index] = value;
+      client.session.greeting.packet.push_back({name, value});
     } else if (!ignored(name) && !(option && ignores_options)) {
       if (login.untracked.empty()) {
         login.untracked = "unsupported startup parameter" + std::string(option ? " in options: " : ": ") + name;
         login.untracked_value = value;
       }
+      if (ends_with_transaction(pgdba::lower(name))) return;  // it would last only for the login
       wishes.own.push_back({pgdba::lower(name), value});
+      client.session.greeting.packet.push_back({name, value});
     }
   };
   // PostgreSQL applies `options` first, so that a parameter of the packet takes precedence.
@@ -108,6 +111,7 @@ void Core::read_startup(Client& client, const wire::FirstPacket& packet) {
     const std::string* given = packet.find("application_name");
     const std::string name = (given == nullptr ? "app" : *given) + " - " + host_.peer_text(client);
     wishes.values[*parameters_.index_of("application_name")] = name;
+    client.session.greeting.packet.push_back({"application_name", name});
   }
   std::vector<Setting> own = std::exchange(wishes.own, {});
   client.session.startup = parameters_.with_own(parameters_.intern(std::move(wishes)), std::move(own));

@@ -23,6 +23,7 @@
 #include "pool/session_query.h"
 #include "pool/settings.h"
 #include "pool/share.h"
+#include "pool/startup_resets.h"
 #include "pool/statements.h"
 #include "pool/traces.h"
 #include "pool/transaction.h"
@@ -169,6 +170,8 @@ struct OwnQueries {
   uint8_t hidden = 0;      // our own Queries in front of the client's requests that have not been answered
   std::string preface;     // the first of them: the client's settings
   std::string refusal;     // of the preface
+  std::unique_ptr<Insertions> insertions;  // into the running Query
+  PortalResets portal_resets;
   bool restoring = false;  // the hidden Query sets that again, and its ReadyForQuery is the client's
 };
 
@@ -176,6 +179,7 @@ struct OwnQueries {
 struct Leftovers {
   bool reset_due = false;                 // a session has ended there
   bool unclean = false;                   // somebody has left what the next client must not find
+  bool foreign_plans = false;             // functions have cached constants under another client's settings
   bool stranger = false;                  // what it remembers of sequences is another client's
   bool drawn = false;                     // by the texts it may remember anything of them
   bool undone = false;                    // a RESET may have taken what its client's startup packet has set
@@ -184,6 +188,7 @@ struct Leftovers {
   uint32_t draw = 0, reserved_draw = 0;   // draw_key() in this transaction, and of the reservation
   Moment reserved_until = 0;              // for the last client (server_picker.h)
   std::optional<std::string> temp_buffers;  // the session's own value when it first used a temporary table; empty: none
+  size_t function_plans = 0;              // ParserSettings::hash under which functions have run; 0: none have
   uint64_t last_client = 0;               // its id
   Traces traces;                          // what the client's statements may have left since it was last known
   std::unique_ptr<SessionQuery> query;    // with Chore::session
@@ -211,6 +216,7 @@ struct Parting {
 // What has happened since a server was last known to answer.
 struct LastCheck {
   bool used = false;    // was lent since its last check
+  bool has_served = false;  // has been released by a client
   uint32_t losses = 0;  // its pool's, when it was connected or checked last
 };
 
@@ -238,6 +244,7 @@ struct Server : Conn {
   std::vector<std::pair<std::string, std::string>> reported;  // the current value of each ParameterStatus
   std::unique_ptr<SessionStart> start;                        // null without login checks
   std::unique_ptr<LoginQuery> login_query;                    // with Chore::login
+  RoleIdentity role;
   bool outdated = false;                                      // a new session of its role would begin differently
   ServerStatements statements;
   std::unique_ptr<ServerLogin> login;
@@ -285,6 +292,7 @@ struct Welcome {
   Parameters defaults;                                        // the tracked ones among them
   std::string told;                                           // made of it for the last client; good for all with the same parameters
   Parameters told_to;                                         // those; null: none
+  std::map<std::pair<size_t, std::string>, std::string> spellings;  // PostgreSQL's, by tracked parameter and startup value
   bool known = false;
   uint32_t version = 0;                                       // grows when a server says something else than those before
 };
@@ -341,6 +349,8 @@ struct Pool {
   int clients = 0;
   Welcome welcome;
   PoolAccess access;
+  KnownDefaults defaults;
+  ConfiguredDateStyle date_style;
   Readers readers;
   std::vector<uint32_t> followed_draws;  // statements behind which clients have called lastval() or currval()
   bool has_used_temp_tables = false;

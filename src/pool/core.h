@@ -210,6 +210,7 @@ class Core {
   friend class ServerPicker;
   friend class SessionSettings;
   friend class SessionTracker;
+  friend class StartupResets;
   friend class StatementRelay;
 
   // core.cpp
@@ -310,6 +311,7 @@ class Core {
   Step take_request(Client& client, Walk& walk);
   Step take_query(Client& client, Walk& walk);
   void pass_named(Client& client, Walk& walk);
+  Step take_traced_query(Client& client, const Walk& walk, Step step);
   bool suspect_query(Client& client, Traces traces);
   Step rewrite_named(Client& client, Walk& walk);
   void pass_before(Walk& walk);
@@ -411,6 +413,7 @@ class Core {
   BackendSignals signals_{*this};
   ReplicaReads replica_reads_{*this};
   ServerPicker picker_{*this};
+  StartupResets startup_resets_{*this};
   InternalRequests internal_{*this};
   SequenceValues sequences_{*this};
   SessionSettings session_settings_{*this};

@@ -25,8 +25,11 @@ class LoginChecks {
   void answered(Server& server);
 
  private:
-  void start(Server& server, const Parameters& startup);
+  void start(Server& server, const Session& session);
   bool retries_with_less_access(Server& server, const LoginQuery& query);
+  [[nodiscard]] std::pair<Parameters, bool> in_known_spelling(const Pool& pool, Parameters startup) const;
+  void learn_spellings(const Server& server, const Session& session) const;
+  bool learn_date_style(Server& server, const LoginQuery& query) const;
   void probe_answered(Server& server, const LoginQuery& query);
   void finish(Server& server, Client& client);
   void retire_outdated(Pool& pool, const std::string& fingerprint);

@@ -1,5 +1,7 @@
 #include "pool/login_query.h"
 
+#include <algorithm>
+#include <charconv>
 #include <set>
 
 #include "wire/pg_parse.h"
@@ -33,6 +35,23 @@ constexpr std::string_view kDefaults =
     "pg_catalog.pg_roles g WHERE pg_catalog.pg_has_role(r.oid,g.oid,'member') ORDER BY 1) END)";
 
 }  // namespace
+
+void KnownDefaults::note(const std::string& fingerprint, int64_t now) {
+  if (fingerprint != fingerprint_) since_ = now;
+  fingerprint_ = fingerprint;
+  read_at_ = now;
+}
+
+bool KnownDefaults::confirm(const std::string& fingerprint, int64_t opened_at, int64_t now) {
+  // The hosts of one entry can differ permanently.
+  constexpr int kMostChanges = 3;
+  // Most roles have no defaults, and their first connection is not opened twice.
+  if (fingerprint_.empty() && fingerprint.ends_with(' ')) fingerprint_ = fingerprint;
+  const bool same = fingerprint == fingerprint_;
+  changes_ = same ? 0 : std::min(changes_, kMostChanges) + 1;
+  note(fingerprint, now);
+  return (same && since_ <= opened_at) || changes_ > kMostChanges;
+}
 
 std::string LoginQuery::sql() const {
   const std::string user = string_literal(user_) + "::pg_catalog.name";
@@ -96,8 +115,22 @@ bool LoginQuery::may_call_setting_functions() const {
   return rows_.front()[setting_functions] == "t";
 }
 
+bool LoginQuery::has_default(std::string_view name) const {
+  return std::ranges::any_of(rows_, [&](const auto& row) {
+    return decode_hex(row[default_settings]).find(std::string(name) + '=') != std::string::npos;
+  });
+}
+
+uint32_t LoginQuery::role() const {
+  const std::string& digits = rows_.front()[role_oid];
+  uint32_t oid = 0;
+  if (access_ == CatalogAccess::tables) std::from_chars(digits.data(), digits.data() + digits.size(), oid);
+  return oid;
+}
+
 void LoginQuery::read_start(SessionStart& start) const {
   start.fingerprint = fingerprint();
+  start.superuser = rows_.front()[role_is_superuser] == "t";
   if (shown_.size() != 1 + kParserSettings.size()) return;
   start.role = shown_[0];
   for (size_t i = 0; i < kParserSettings.size(); ++i)

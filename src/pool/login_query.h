@@ -20,9 +20,35 @@ enum class CatalogAccess : uint8_t { tables, functions, none };
 // The state in which a server connection began.
 struct SessionStart {
   std::string fingerprint;
+  bool superuser = false;
+  std::string date_style;       // ConfiguredDateStyle::value; empty: no default hides it
   ParameterSet parameters;      // after connect_query
   std::string role = "none";    // what RESET ROLE returns to
   std::vector<Setting> parser;  // the settings of kParserSettings
+};
+
+// The fingerprint that a pool has read last. A backend loads the defaults before its first query can read them, so
+// that query describes the backend only if the same fingerprint was read before the connection was opened.
+class KnownDefaults {
+ public:
+  void note(const std::string& fingerprint, int64_t now);
+  // The same for a new connection. False: the defaults may have changed during its login.
+  bool confirm(const std::string& fingerprint, int64_t opened_at, int64_t now);
+  [[nodiscard]] bool supersede(const std::string& fingerprint, int64_t opened_at) const {
+    return read_at_ > opened_at && fingerprint != fingerprint_;
+  }
+
+ private:
+  std::string fingerprint_;
+  int64_t since_ = 0, read_at_ = 0;
+  int changes_ = 0;  // seen by consecutive new connections
+};
+
+// The value of PostgreSQL's configuration file, if a default of the role or the database hides it.
+struct ConfiguredDateStyle {
+  std::string value;
+  int64_t valid_until = 0;
+  bool wanted = false;  // the next connection reads it
 };
 
 struct LoginRefusal {
@@ -46,6 +72,8 @@ class LoginQuery {
   [[nodiscard]] std::optional<LoginRefusal> refusal() const;  // in PostgreSQL's words
   [[nodiscard]] std::string fingerprint() const;
   [[nodiscard]] bool may_call_setting_functions() const;
+  [[nodiscard]] bool has_default(std::string_view name) const;
+  [[nodiscard]] uint32_t role() const;  // its OID; 0: not known
   void read_start(SessionStart& start) const;
 
   std::string error_state, error_message;  // empty: there was no error

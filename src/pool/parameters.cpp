@@ -63,6 +63,14 @@ std::string list_elements(std::string_view list) {
   return sql;
 }
 
+// SET separates the elements with a comma and a space, and quotes those that need it.
+bool is_spelled_as_by_set(std::string_view list) {
+  const size_t comma = list.find(", ");
+  const std::string_view first = list.substr(0, comma);
+  const bool plain = !first.empty() && first[0] > '9' && first.find_first_not_of("abcdefghijklmnopqrstuvwxyz_0123456789") == first.npos;
+  return (plain || first == "\"$user\"") && (comma == list.npos || is_spelled_as_by_set(list.substr(comma + 2)));
+}
+
 // Lists are set by set_config() where possible, which keeps their spelling.
 void append_setting(std::string& sql, const Setting& setting, bool functions) {
   if (is_plain(setting.name) && (!is_list(setting.name) || !functions)) {
@@ -163,6 +171,7 @@ bool is_read_by_parser(std::string_view name) { return std::ranges::find(kParser
 void ParserSettings::make_key() {
   key.clear();
   for (const auto& value : values) key += value ? '=' + *value + '\0' : std::string(1, '\0');
+  hash = std::hash<std::string>{}(key) | 1;
 }
 
 const std::shared_ptr<const ParserSettings>& ParameterSpace::parser_settings(const ParameterSet& set) const {
@@ -174,6 +183,17 @@ const std::shared_ptr<const ParserSettings>& ParameterSpace::parser_settings(con
   }
   made->make_key();
   return set.parser = std::move(made);
+}
+
+std::string set_statement(const Setting& setting, bool local, bool functions) {
+  const bool list = is_list(setting.name);
+  if (functions && (!is_plain(setting.name) || (list && !is_spelled_as_by_set(setting.value))))
+    return fmt::format("SELECT pg_catalog.set_config({},{},{})", string_literal(setting.name), string_literal(setting.value), local);
+  return (local ? "SET LOCAL " : "SET ") + quoted_name(setting.name) + '=' + (list ? list_elements(setting.value) : string_literal(setting.value));
+}
+
+bool ends_with_transaction(std::string_view name) {
+  return name == "transaction_isolation" || name == "transaction_read_only" || name == "transaction_deferrable";
 }
 
 bool is_identity(std::string_view name) { return name == kUser || name == kRole; }
@@ -296,11 +316,13 @@ Parameters ParameterSpace::unreported_as_own(const Parameters& server, const Par
   return all;
 }
 
-std::string ParameterSpace::set_query(const Parameters& from, const Parameters& to, bool functions) const {
+std::string ParameterSpace::set_query(const Parameters& from, const Parameters& to, bool functions, bool default_role) const {
   std::string sql;
   // A role that stays is left for a moment where it might lack the right to what has to be set.
   const bool same = same_identity(from->own, to->own) && !(has_identity(from->own) && sets_what_may_be_refused(from->own, to->own));
   if (!same && has_identity(from->own)) sql += "SET SESSION AUTHORIZATION DEFAULT;RESET ROLE;";
+  const bool leaves_default_role = default_role && sets_what_may_be_refused(from->own, to->own);
+  if (leaves_default_role) sql += "SET ROLE NONE;";
   const bool anew = begins_anew(from->own, to->own);
   if (anew) sql += "RESET ALL;";
   for (size_t i = 0; i < names_.size(); ++i) {
@@ -315,6 +337,7 @@ std::string ParameterSpace::set_query(const Parameters& from, const Parameters& 
     sql += ';';
   }
   append_own(sql, anew ? std::vector<Setting>() : from->own, to->own, functions);
+  if (leaves_default_role) sql += "RESET ROLE;";
   if (same) return sql;
   for (const std::string_view name : {kUser, kRole}) {
     if (const std::string* value = find_setting(to->own, name)) append_setting(sql, {std::string(name), *value}, functions);
@@ -327,7 +350,7 @@ std::string ParameterSpace::restore_query(const ParameterSet& wishes, const Para
   const auto add = [&](std::string_view name, std::string_view value) {
     if (!functions) return append_setting(rows, {std::string(name), std::string(value)}, false);
     rows += (rows.empty() ? "(" : ",(") + string_literal(name) + ',' + string_literal(value);
-    rows += name == kRole ? ",'none')" : ",'')";  // what is left of one that is not listed
+    rows += name == kRole ? ",'none')" : name.find('.') != name.npos ? ",'')" : ",NULL)";  // what is left of one that is not listed
   };
   for (size_t i = 0; i < names_.size(); ++i) {
     if (wishes.values[i] && now.values[i] && wishes.values[i] != now.values[i]) add(lower(names_[i]), *wishes.values[i]);
@@ -336,7 +359,8 @@ std::string ParameterSpace::restore_query(const ParameterSet& wishes, const Para
   if (rows.empty() || !functions) return rows;
   return "SELECT pg_catalog.set_config(n,v,false) FROM (VALUES " + rows +
          ") w(n,v,unset) LEFT JOIN pg_catalog.pg_show_all_settings() ON pg_catalog.lower(name COLLATE pg_catalog.\"C\") OPERATOR(pg_catalog.=) n "
-         "WHERE COALESCE(source OPERATOR(pg_catalog.<>) 'session',pg_catalog.current_setting(n,true) OPERATOR(pg_catalog.=) unset)";
+         "WHERE COALESCE(source OPERATOR(pg_catalog.<>) 'session',"
+         "unset IS NOT NULL AND pg_catalog.current_setting(n,true) OPERATOR(pg_catalog.=) unset)";
 }
 
 bool ParameterSpace::may_fail(const ParameterSet& from, const ParameterSet& to) {

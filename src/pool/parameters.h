@@ -37,6 +37,7 @@ bool is_read_by_parser(std::string_view name);
 struct ParserSettings {
   std::array<std::optional<std::string>, kParserSettings.size()> values;  // nothing: the server's default
   std::string key;                                                        // equal for equal values
+  size_t hash = 0;                                                        // of the key; odd
   void make_key();
 };
 
@@ -72,7 +73,8 @@ class ParameterSpace {
   // `wishes`, in which the additional parameters that `server` does not report are settings like any other.
   Parameters unreported_as_own(const Parameters& server, const Parameters& wishes);
   // The statements that turn `from` into `to`, one Query's text; empty when there is nothing to do. `functions`: set_config() may be called.
-  [[nodiscard]] std::string set_query(const Parameters& from, const Parameters& to, bool functions = true) const;
+  // `default_role`: RESET ROLE returns to a role that may lack the privileges of the login.
+  [[nodiscard]] std::string set_query(const Parameters& from, const Parameters& to, bool functions = true, bool default_role = false) const;
   // The statement that sets those of `wishes` again that a RESET has taken back to the server's own values; empty when it cannot have.
   [[nodiscard]] std::string restore_query(const ParameterSet& wishes, const ParameterSet& now, bool functions = true) const;
   [[nodiscard]] const std::shared_ptr<const ParserSettings>& parser_settings(const ParameterSet& set) const;
@@ -97,6 +99,10 @@ std::string hex_expression(const std::string& text_expression);  // of its bytes
 std::string decode_hex(std::string_view digits);
 bool is_plain(std::string_view value);  // printable ASCII
 
+// One statement. It is a SET, which takes no snapshot, unless only set_config() keeps the spelling.
+std::string set_statement(const Setting& setting, bool local, bool functions);
+// PostgreSQL can list these as the session's own.
+bool ends_with_transaction(std::string_view name);
 // role or session_authorization.
 bool is_identity(std::string_view name);
 // Whether the same names may mean other tables when this setting changes: search_path may hold "$user".

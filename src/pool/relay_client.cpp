@@ -84,6 +84,7 @@ void Core::pace(Conn& source, const Conn& sink) {
     batch_.pass(server.ours.preface);
     ++server.ours.hidden;
   }
+  if (server.left.foreign_plans) [[unlikely]] session_settings_.discard_plans(server);
   // Who may ask begins without another client's values, for no text tells whether an INSERT draws its own.
   if (server.left.stranger && (client.session.asks_sequences || (server.left.drawn && sequences_.expects_call(client))))
       [[unlikely]] {
@@ -122,29 +123,43 @@ void Core::part_with(Client& client, const Walk& walk, const Farewell& farewell)
   }
   if (tracked && (!whole || may_leave_traces(text))) [[unlikely]] {
     pass_before(walk);
-    Traces traces = traces_of(text, !whole);
-    if (whole && tracker_.refuses(client, traces)) {
-      internal_.append_query("statement refused by the pooler");  // PostgreSQL's syntax error also aborts the transaction
-      server.requests.push(Request::query, Show::refused);
-      return Step::taken;
-    }
-    if (client.rewrite && step == Step::passed && whole && !traces.statements.empty()) {
-      if (const Step names = statement_relay_.query_names_statements(client, traces); names != Step::passed) return names;
-    }
-    const bool signals = whole && (traces.kinds & trace::signals) != 0;
-    const auto translated = signals ? signals_.translate(client, text, {}) : std::nullopt;
-    if ((signals && !translated) || !suspect_query(client, std::move(traces))) return Step::incomplete;
-    if (translated && translated->text != text) {
-      std::string query;
-      wire::append_query(query, translated->text);
-      internal_.send(server, query);
-      step = Step::taken;
-    }
+    return take_traced_query(client, walk, step);
   }
   note_use(server, text);
   server.requests.push(Request::query);
   if (!server.transaction.may_commit()) server.transaction.statement(ending_of_query(message, !whole));
   return step;
+}
+
+// A Query that may change the session. `step` is `taken` if another Query has already replaced it.
+Step Core::take_traced_query(Client& client, const Walk& walk, Step step) {
+  Server& server = *client.server;
+  const bool whole = walk.whole();
+  const std::string_view text = text_of(walk.seen());
+  Traces traces = traces_of(text, !whole);
+  if (whole && tracker_.refuses(client, traces)) {
+    internal_.append_query("statement refused by the pooler");  // PostgreSQL's syntax error also aborts the transaction
+    server.requests.push(Request::query, Show::refused);
+    return Step::taken;
+  }
+  if (client.rewrite && step == Step::passed && whole && !traces.statements.empty()) {
+    if (const Step names = statement_relay_.query_names_statements(client, traces); names != Step::passed) return names;
+  }
+  if (!startup_resets_.ready_for_query(client, traces)) return Step::incomplete;
+  const bool signals = whole && (traces.kinds & trace::signals) != 0;
+  const auto translated = signals ? signals_.translate(client, text, {}) : std::nullopt;
+  const bool changed = translated && translated->text != text;
+  const std::vector<Reset> resets = changed ? std::vector<Reset>() : std::exchange(traces.resets, {});
+  if ((signals && !translated) || !suspect_query(client, std::move(traces))) return Step::incomplete;
+  note_use(server, text);
+  if (!server.transaction.may_commit()) server.transaction.statement(ending_of_query(walk.seen(), !whole));
+  if (startup_resets_.send_query(client, text, resets)) return Step::taken;
+  server.requests.push(Request::query);
+  if (!changed) return step;
+  std::string query;
+  wire::append_query(query, translated->text);
+  internal_.send(server, query);
+  return Step::taken;
 }
 
 // `lost`: the client is, too.
@@ -164,6 +179,7 @@ void Core::part_with(Client& client, const Walk& walk, const Farewell& farewell)
       if (!server.transaction.may_commit()) server.transaction.statement(Ending::none);
       return Step::passed;
     case wire::frontend::execute:
+      if (!server.ours.portal_resets.empty()) [[unlikely]] return startup_resets_.execute(client, walk);
       requests.push(Request::execute);
       server.transaction.execute(walk.seen());
       return Step::passed;
@@ -219,8 +235,7 @@ size_t Core::forward_requests(Client& client, std::string_view in) {
 // False: a Query of ours has to go first, and that waits until what is under way has been answered.
 bool Core::suspect_query(Client& client, Traces traces) {
   Server& server = *client.server;
-  if ((traces.kinds & trace::sequence) != 0) {
-    sequences_.note_call(client);
+  if (sequences_.may_read(client, traces)) {
     if (server.left.stranger && !server.requests.empty()) {
       internal_.append_flush();
       server.naming.forgets = true;

@@ -127,7 +127,8 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
   server.naming.parsed = nullptr;
   if (std::exchange(server.ours.discards, false)) server.left.stranger = true;
   if ((server.left.traces.kinds & trace::setting) != 0) server.left.traces.kinds |= trace::listed;
-  const std::string replacement = walk.whole() ? StatementRelay::client_error(server, failed, body) : std::string();
+  std::string replacement = walk.whole() ? StatementRelay::client_error(server, failed, body) : std::string();
+  if (replacement.empty() && walk.whole() && server.ours.insertions) replacement = server.ours.insertions->with_client_position(walk.seen());
   if (replacement.empty()) return Response::shown;
   pass_before(walk);
   batch_.pass(replacement);
@@ -138,6 +139,12 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
 [[gnu::always_inline]] inline Core::Response Core::take_response(Server& server, Walk& walk) {
   Requests& requests = server.requests;
   const char type = *walk.at;
+  if (server.ours.insertions) [[unlikely]] {
+    const bool of_rows = type == wire::backend::row_description || type == wire::backend::data_row;
+    if (of_rows && server.ours.insertions->running()) return Response::hidden;
+    if (type == wire::backend::command_complete && walk.whole() && server.ours.insertions->complete(walk.body())) return Response::hidden;
+    if (type == wire::backend::ready_for_query) server.ours.insertions.reset();
+  }
   switch (type) {
     case wire::backend::parse_complete:
       if (requests.next_parse() != nullptr) StatementRelay::note_parsed(server);
@@ -323,7 +330,8 @@ void Core::on_error(Server& server, std::string_view body, bool expected) {
 void Core::on_complete_tag(Server& server, std::string_view body) {
   server.transaction.command_completed();
   if (!body.starts_with('D') && !body.starts_with('R')) return;
-  if (body.starts_with("RESET") || body.starts_with("DISCARD ALL")) server.left.undone = true;  // in session mode no text is read
+  const bool reads_texts = server.client != nullptr && server.client->session.tracking != Tracking::off;
+  if (!reads_texts && (body.starts_with("RESET") || body.starts_with("DISCARD ALL"))) server.left.undone = true;
   if (body.starts_with("DISCARD SEQUENCES")) server.ours.discards = false;
   // "DEALLOCATE ALL" and "DISCARD ALL", NUL included.
   static constexpr std::string_view deallocate("DEALLOCATE ALL", 15), discard("DISCARD ALL", 12);

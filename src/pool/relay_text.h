@@ -21,15 +21,15 @@ inline constexpr std::string_view kInternalName = "PGDBA_internal";
   return {body.data(), std::min(body.find('\0'), body.size())};
 }
 
-// ParameterSpace::set_query() for this server. PostgreSQL applies startup parameters before a role's default role,
-// which may lack the right to set them.
+// ParameterSpace::set_query() for this server.
 inline std::string settings_sql(const ParameterSpace& space, const Server& server, const Parameters& from,
                                 const Parameters& to) {
-  std::string sql = space.set_query(from, to, server.pool->access.setting_functions);
-  if (sql.empty() || !server.start || server.start->role == "none" || !ParameterSpace::may_fail(*from, *to)) return sql;
-  const auto identity = [](const Setting& setting) { return is_identity(setting.name); };
-  if (std::ranges::any_of(from->own, identity) || std::ranges::any_of(to->own, identity)) return sql;
-  return "SET ROLE NONE;" + sql + "RESET ROLE;";
+  return space.set_query(from, to, server.pool->access.setting_functions, server.start && server.start->role != "none");
+}
+
+// PostgreSQL fixes temp_buffers when a session first uses a temporary table.
+inline bool is_caused_by_earlier_client(const Server& server, std::string_view error_message) {
+  return server.check.has_served && error_message.find("\"temp_buffers\"") != std::string_view::npos;
 }
 
 // From here on the last value of a sequence may be the client's own.

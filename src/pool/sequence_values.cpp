@@ -22,6 +22,17 @@ void SequenceValues::note_call(Client& client) const {
   if (client.pool->share != nullptr) client.pool->share->sequences_until = core_.now_ + kExpectSequences;
 }
 
+// A function whose definition has not been read yet may call them too.
+bool SequenceValues::may_read(Client& client, const Traces& traces) const {
+  const FunctionCatalog& functions = client.pool->functions;
+  if ((traces.kinds & trace::sequence) != 0 || functions.read_sequences(traces.functions)) {
+    note_call(client);
+    return true;
+  }
+  return client.server->left.drawn && client.session.tracking != Tracking::text &&
+         !functions.unknown(traces.functions, core_.now_).empty();
+}
+
 // Of one that has not asked yet. The clients of a pool mostly run the same program, and with a connection for each
 // request every call is a first one. Only where our Query ends nothing of the client's.
 bool SequenceValues::expects_call(const Client& client) const {
@@ -35,11 +46,10 @@ bool SequenceValues::expects_call(const Client& client) const {
 // Who asks for the last value of a sequence hears that nothing is known, instead of what another client's INSERT has
 // got. This goes first, also in front of what is prepared for the statement. For a Parse or a Bind.
 void SequenceValues::discard_before(Server& server, const Traces& traces) {
-  if ((traces.kinds & trace::sequence) == 0) return;
-  note_call(*server.client);
+  if (!may_read(*server.client, traces)) return;
   Requests& requests = server.requests;
   if (!server.left.stranger || requests.skipping()) return;
-  if (requests.clean()) return discard(server);
+  if (requests.clean() && !server.naming.own_unnamed) return discard(server);
   // A Query would end what the client has begun, and its unnamed statement.
   std::string messages;
   InternalRequests::open_portal(server, messages, "DISCARD SEQUENCES");

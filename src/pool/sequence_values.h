@@ -15,6 +15,7 @@ class SequenceValues {
   explicit SequenceValues(Core& core) : core_(core) {}
 
   void note_call(Client& client) const;
+  bool may_read(Client& client, const Traces& traces) const;
   [[nodiscard]] bool expects_call(const Client& client) const;
   void discard_before(Server& server, const Traces& traces);
   void discard(Server& server);

@@ -43,6 +43,8 @@ void Core::server_connected(Server& server) {
       if (each.name != "user" && each.name != "database") parameters.push_back(each);
     }
   } else {
+    server.login->reads_date_style = checks_logins(pool) && std::exchange(server.pool->date_style.wanted, false);
+    if (server.login->reads_date_style) parameters.push_back({"DateStyle", ""});
     for (const auto& [name, value] : pool.database->startup) parameters.push_back({name, value});
     // The route falls back to the primary, and a replica can be promoted.
     if (pool.database->route == Route::replica) parameters.push_back({"default_transaction_read_only", "on"});

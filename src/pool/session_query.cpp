@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <utility>
 
 #include "base/text.h"
 #include "pool/traces.h"
@@ -45,18 +46,29 @@ std::string values_list(const std::vector<std::string>& names) {
   return list;
 }
 
-// The custom parameters that these functions, and the functions that they call, mention.
-std::string mentioned_parameters(const std::vector<std::string>& functions) {
-  const std::string source =
-      " FROM called,pg_catalog.pg_proc p,pg_catalog.regexp_matches(COALESCE(pg_catalog.pg_get_function_sqlbody(p.oid),"
-      "p.prosrc) COLLATE pg_catalog.\"C\",";
-  const std::string matches =
-      ",'gi') m WHERE p.proname OPERATOR(pg_catalog.=) f AND p.oid OPERATOR(pg_catalog.>=) 16384";
-  return "(WITH RECURSIVE called(f) AS (SELECT f::pg_catalog.name COLLATE pg_catalog.\"C\" FROM (" +
-         values_list(functions) + ") v(f) UNION SELECT pg_catalog.lower(m[1])::pg_catalog.name" + source +
-         R"re(E'(\\w+)"?\\s*\\(')re" + matches + ") SELECT DISTINCT 'g',m[1] COLLATE pg_catalog.\"default\"," +
-         value_of_setting("m[1]") + source +
-         R"re(E'(?:''|\\mset\\s+(?:session\\s+)?"?)([a-z_]\\w*(?:\\.[a-z_]\\w*)+)')re" + matches + ')';
+// What the definitions of these functions, and of the functions that they call, mention: custom parameters ('g'),
+// setseed() ('r'), LOAD ('d'), and lastval() or currval() ('v').
+std::string mentions(const std::vector<std::string>& functions) {
+  const auto matches = [](const char* pattern) {
+    return " FROM called,pg_catalog.pg_proc p,pg_catalog.regexp_matches(COALESCE(pg_catalog.pg_get_function_sqlbody("
+           "p.oid),p.prosrc) COLLATE pg_catalog.\"C\"," +
+           string_literal(pattern) +
+           ",'gi') m WHERE p.proname OPERATOR(pg_catalog.=) f AND p.oid OPERATOR(pg_catalog.>=) 16384";
+  };
+  return "(WITH RECURSIVE called(caller,f) AS (SELECT f,f::pg_catalog.name COLLATE pg_catalog.\"C\" FROM (" +
+         values_list(functions) + ") v(f) UNION SELECT caller,pg_catalog.lower(m[1])::pg_catalog.name" +
+         matches(R"re((\w+)"?\s*\()re") + ") SELECT 'g',m[1] COLLATE pg_catalog.\"default\"," +
+         value_of_setting("m[1]") + matches(R"re((?:'|\mset\s+(?:session\s+)?"?)([a-z_]\w*(?:\.[a-z_]\w*)+))re") +
+         " UNION SELECT CASE WHEN m[1] IS NOT NULL THEN 'r' WHEN m[2] IS NOT NULL THEN 'd' ELSE 'v' END,"
+         "caller COLLATE pg_catalog.\"default\",NULL" +
+         matches(R"re(\m(?:(setseed)|lastval|currval)\s*\(|(?:^|;|\mbegin)\s*(load)\s+')re") + ')';
+}
+
+// Returns no rows.
+std::string become_locally(const std::string& user) {
+  return "SELECT WHERE CASE WHEN SESSION_USER OPERATOR(pg_catalog.<>) " + string_literal(user) +
+         " THEN pg_catalog.set_config('session_authorization'," + string_literal(user) +
+         ",true) IS NULL END;SET LOCAL ROLE NONE;";
 }
 
 // Languages 12 and 13 are "internal" and "c".
@@ -72,7 +84,7 @@ std::string stateless_among(const std::vector<std::string>& functions) {
 bool FunctionCatalog::are_stateless(const std::vector<std::string>& names, int64_t now) const {
   return !names.empty() && std::ranges::all_of(names, [&](const std::string& name) {
     const auto known = functions_.find(name);
-    return known != functions_.end() && known->second.stateless && now < known->second.valid_until;
+    return known != functions_.end() && known->second.facts.stateless && now < known->second.valid_until;
   });
 }
 
@@ -85,9 +97,25 @@ std::vector<std::string> FunctionCatalog::unknown(const std::vector<std::string>
   return missing;
 }
 
-void FunctionCatalog::learn(const std::string& name, bool stateless, int64_t now) {
+uint32_t FunctionCatalog::irreversible(const std::vector<std::string>& names, int64_t now) const {
+  uint32_t kinds = 0;
+  for (const std::string& name : names) {
+    const auto known = functions_.find(name);
+    if (known != functions_.end() && now < known->second.valid_until) kinds |= known->second.facts.irreversible;
+  }
+  return kinds;
+}
+
+bool FunctionCatalog::read_sequences(const std::vector<std::string>& names) const {
+  return std::ranges::any_of(names, [&](const std::string& name) {
+    const auto known = functions_.find(name);
+    return known != functions_.end() && known->second.facts.reads_sequences;
+  });
+}
+
+void FunctionCatalog::learn(const std::string& name, FunctionFacts facts, int64_t now) {
   if (functions_.size() >= kMostFunctions) functions_.clear();
-  functions_[name] = {stateless, now + kDefinitionLifetime};
+  functions_[name] = {facts, now + kDefinitionLifetime};
 }
 
 void FunctionCatalog::learn_parameter(const std::string& name) {
@@ -98,12 +126,19 @@ void FunctionCatalog::learn_parameter(const std::string& name) {
 std::string SessionQuery::sql() const {
   std::string text;
   const auto add = [&](std::string_view part) { text.append(text.empty() ? "" : " UNION ALL ").append(part); };
-  for (const std::string& name : request_.settings)
-    add("SELECT 's'," + string_literal(name) + ',' + value_of_setting(string_literal(name)));
+  std::string before;
+  for (const bool identity : {true, false}) {
+    for (const std::string& name : request_.settings) {
+      if (is_identity(name) == identity)
+        add("SELECT 's'," + string_literal(name) + ',' + value_of_setting(string_literal(name)));
+    }
+    if (identity && !request_.superuser.empty())
+      before = std::exchange(text, {}) + ';' + become_locally(request_.superuser);
+  }
   if (!request_.guesses.empty())
     add("SELECT 'g',n," + value_of_setting("n") + " FROM (" + values_list(request_.guesses) + ") v(n)");
   if (!request_.functions.empty() && request_.catalogs) {
-    add(mentioned_parameters(request_.functions));
+    add(mentions(request_.functions));
     add(stateless_among(request_.functions));
   }
   // The list comes last and takes precedence: an extension's setting has a value even if the session has not set it.
@@ -116,7 +151,7 @@ std::string SessionQuery::sql() const {
     if ((request_.kinds & query.kind) == 0) continue;
     add(query.kind == trace::temporary && !request_.catalogs ? kAnyTemporarySchema : query.sql);
   }
-  return text;
+  return before + text;
 }
 
 void SessionQuery::read_row(std::string_view body) {
@@ -133,7 +168,10 @@ void SessionQuery::read_row(std::string_view body) {
     case 'c': found |= trace::cursor; return;
     case 'l': found |= trace::lock; return;
     case 'p': found |= trace::prepared; return;
-    case 'f': stateless_functions.emplace(name); return;
+    case 'f': functions[std::string(name)].stateless = true; return;
+    case 'v': functions[std::string(name)].reads_sequences = true; return;
+    case 'r':
+    case 'd': found |= functions[std::string(name)].irreversible |= kind == 'r' ? trace::seed : trace::library; return;
     default: values.push_back({lower(name), std::nullopt, kind == 'g'});
   }
   if ((*row)[2]) values.back().value = decode_hex(*(*row)[2]);

@@ -16,6 +16,12 @@
 
 namespace pgdba::pool {
 
+struct FunctionFacts {
+  bool stateless = false;
+  bool reads_sequences = false;
+  uint32_t irreversible = 0;  // of trace::irreversible, according to its definition
+};
+
 // What a pool has learned about the functions that its clients call.
 class FunctionCatalog {
  public:
@@ -23,7 +29,9 @@ class FunctionCatalog {
   [[nodiscard]] bool are_stateless(const std::vector<std::string>& names, int64_t now) const;
   // Those whose definitions have to be read.
   [[nodiscard]] std::vector<std::string> unknown(const std::vector<std::string>& names, int64_t now) const;
-  void learn(const std::string& name, bool stateless, int64_t now);
+  [[nodiscard]] uint32_t irreversible(const std::vector<std::string>& names, int64_t now) const;
+  [[nodiscard]] bool read_sequences(const std::vector<std::string>& names) const;
+  void learn(const std::string& name, FunctionFacts facts, int64_t now);
   void forget_functions() { functions_.clear(); }
 
   // PostgreSQL does not list custom parameters, so their names are collected from function definitions and SQL text.
@@ -32,7 +40,7 @@ class FunctionCatalog {
 
  private:
   struct Function {
-    bool stateless = false;
+    FunctionFacts facts;
     int64_t valid_until = 0;
   };
   std::map<std::string, Function> functions_;
@@ -46,6 +54,7 @@ class SessionQuery {
     std::vector<std::string> settings;   // read by name
     std::vector<std::string> guesses;    // custom parameters that count only if they have a value
     std::vector<std::string> functions;  // their definitions are searched for custom parameters
+    std::string superuser;               // the login, if it can see settings that the current role cannot
     bool catalogs = true;                // system catalogs are readable
   };
   struct Value {
@@ -61,7 +70,7 @@ class SessionQuery {
 
   uint32_t found = 0;
   std::vector<Value> values;
-  std::set<std::string> stateless_functions;
+  std::map<std::string, FunctionFacts> functions;
   bool failed = false;
   bool denied = false;  // it failed for lack of a privilege or of a function
 

@@ -23,6 +23,17 @@ std::string differences(const std::vector<std::string>& names, const ParameterSe
   return text;
 }
 
+// By a function, or in session mode. PostgreSQL does not show whether an empty custom parameter or the role "none"
+// results from RESET or from SET, and a value that the client has removed must not return.
+bool may_be_reset_unseen(const Server& server, std::string_view name) {
+  if (server.client->session.tracking == Tracking::off) return true;
+  const Traces& seen = server.left.traces;
+  if ((seen.kinds & trace::function) == 0 || !server.pool->access.setting_functions) return false;
+  if (!is_identity(name)) return name.find('.') == std::string_view::npos;
+  const std::string* before = find_setting(server.parameters->own, name);
+  return before != nullptr && *before != "none" && std::ranges::count(seen.settings, name) == 0;
+}
+
 }  // namespace
 
 // The server gets what its client has SET: in front of the next statement, or, where that might be refused, before it
@@ -47,6 +58,21 @@ bool SessionSettings::fit_settings(Server& server, Client& client) {
   server.ours.preface.clear();
   wire::append_query(server.ours.preface, sql);
   return false;
+}
+
+// PL/pgSQL caches its statements, with constants converted under the settings of the first call.
+void SessionSettings::check_function_plans(Server& server, const Client& client) const {
+  server.left.foreign_plans =
+      server.left.function_plans != core_.parameters_.parser_settings(*client.session.parameters)->hash;
+}
+
+// Before the client's first request. PostgreSQL would parse the prepared statements again under the current settings.
+void SessionSettings::discard_plans(Server& server) {
+  server.left.foreign_plans = false;
+  server.left.function_plans = 0;
+  server.statements.invalidate();
+  core_.internal_.append_query("DISCARD PLANS");
+  ++server.ours.hidden;
 }
 
 // In PgBouncer's words: what a server is told to SET for its next client, and what it makes of it.
@@ -101,12 +127,16 @@ bool SessionSettings::restore_startup(Server& server) {
   // Our query would take the transaction's snapshot. Where no text tells what was reset, it waits for the transaction's
   // end.
   if (server.left.traces.reset_names.empty() && server.transaction.status() != 'I') return false;
-  server.left.undone = false;
+  server.left.undone = server.transaction.status() != 'I' && (server.left.traces.kinds & trace::function) != 0;
   const std::vector<std::string> names = std::exchange(server.left.traces.reset_names, {});
   if (!client.session.startup) return false;
   const auto named = [&](std::string_view name) {
-    return names.empty() ||
-           std::ranges::any_of(names, [&](const std::string& each) { return each == "all" || iequals(each, name); });
+    return std::ranges::any_of(names,
+                               [&](const std::string& each) {
+                                 return each == "all" || iequals(each, name) ||
+                                        (each == "session_authorization" && name == "role");
+                               }) ||
+           may_be_reset_unseen(server, name);
   };
   ParameterSet wishes = *client.session.startup;
   std::erase_if(wishes.own, [&](const Setting& setting) { return !named(setting.name); });

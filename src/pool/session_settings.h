@@ -15,6 +15,8 @@ class SessionSettings {
   explicit SessionSettings(Core& core) : core_(core) {}
 
   bool fit_settings(Server& server, Client& client);
+  void check_function_plans(Server& server, const Client& client) const;
+  void discard_plans(Server& server);
   void settings_fit(Server& server);
   void log_login_settings(const Server& server, Client& client);
   void respell_startup(Client& client);

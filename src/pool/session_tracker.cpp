@@ -20,15 +20,12 @@ constexpr uint32_t kPins = trace::objects | trace::irreversible;
 }  // namespace
 
 std::string pins_text(uint32_t pins) {
-  static constexpr std::pair<uint32_t, std::string_view> names[] = {{trace::temporary, "temporary tables"},
-                                                                    {trace::channel, "LISTEN"},
-                                                                    {trace::cursor, "a cursor WITH HOLD"},
-                                                                    {trace::lock, "advisory locks"},
-                                                                    {trace::prepared, "PREPARE"},
-                                                                    {trace::library, "LOAD"},
-                                                                    {trace::signaled, "a pending signal"},
-                                                                    {trace::seed, "a seed for random()"},
-                                                                    {trace::settings, "settings that are not known"}};
+  static constexpr std::pair<uint32_t, std::string_view> names[] = {
+      {trace::temporary, "temporary tables"}, {trace::channel, "LISTEN"},
+      {trace::cursor, "a cursor WITH HOLD"},  {trace::lock, "advisory locks"},
+      {trace::prepared, "PREPARE"},           {trace::library, "LOAD"},
+      {trace::dblink, "a dblink connection"}, {trace::signaled, "a pending signal"},
+      {trace::seed, "a seed for random()"},   {trace::settings, "settings that are not known"}};
   std::string text;
   for (const auto& [pin, name] : names) {
     if ((pins & pin) != 0) text += (text.empty() ? "" : ", ") + std::string(name);
@@ -48,7 +45,6 @@ void SessionTracker::suspect(Client& client, Traces traces) {
       (client.session.tracking == Tracking::text || functions.are_stateless(traces.functions, core_.now_)))
     traces.kinds &= ~trace::function, traces.functions.clear();
   for (const std::string& name : traces.settings) functions.learn_parameter(name);
-  if ((traces.kinds & trace::function) != 0) server.left.traces.guess_all(traces.guesses);
   if ((traces.kinds & trace::settings) != 0)
     traces.settings.insert(traces.settings.end(), traces.guesses.begin(), traces.guesses.end());
   if (std::any_of(traces.settings.begin(), traces.settings.end(), moves_names)) traces.kinds |= trace::path;
@@ -77,8 +73,7 @@ void SessionTracker::suspect(Client& client, Traces traces) {
   }
   // A function can run RESET too. Only pg_show_all_settings() tells that from a SET.
   const bool may_reset = (traces.kinds & trace::function) != 0 && client.pool->access.setting_functions;
-  if ((traces.kinds & trace::resets) != 0 || may_reset) server.left.undone = true;
-  if ((traces.kinds & trace::anything) == trace::anything) traces.reset_names.emplace_back("all");
+  if (may_reset || !traces.reset_names.empty() || !traces.resets.empty()) server.left.undone = true;
   if (!core_.settings_.give_way) traces.databases.clear();
   for (const std::string& database : traces.databases) {
     core_.make_way(database);
@@ -92,11 +87,12 @@ void SessionTracker::suspect_bound(Client& client, Traces traces, std::string_vi
   if ((traces.kinds & (trace::settings | trace::function | trace::path)) != 0) {
     const wire::BindValues bound = wire::parse_bind_values(values).value_or(wire::BindValues{});
     for (const wire::Value& value : bound.values) {
+      if (value) traces.guess_within(*value);
       if (!value || value->size() > 127) continue;
-      traces.guess(*value);
       if ((traces.kinds & trace::path) != 0 && is_read_by_parser(lower(*value))) traces.kinds |= trace::parser;
     }
   }
+  traces.resets.clear();  // StartupResets handles them
   suspect(client, std::move(traces));
 }
 
@@ -169,12 +165,19 @@ void SessionTracker::ask_session(Server& server, uint32_t unknown) {
   const Traces traces = std::exchange(server.left.traces, {});
   Pool& pool = *server.pool;
   SessionQuery::Request request;
-  request.kinds = unknown;
+  request.kinds = unknown | pool.functions.irreversible(traces.functions, core_.now_);
   request.settings = traces.settings;
+  if ((traces.kinds & trace::function) != 0) {
+    constexpr size_t kSeveral = 2;
+    const size_t current = core_.parameters_.parser_settings(*server.parameters)->hash;
+    size_t& plans = server.left.function_plans;
+    plans = (plans == 0 || plans == current) && (traces.kinds & trace::parser) == 0 ? current : kSeveral;
+  }
   request.catalogs = core_.now_ >= pool.access.plain_session_query_until;
   server.left.kept = server.parameters->own;
   if ((unknown & trace::settings) != 0) {
     request.settings = unlisted_settings(server, traces);
+    if (server.start && server.start->superuser && pool.access.setting_functions) request.superuser = pool.user;
     std::erase_if(server.left.kept, [](const Setting& setting) { return setting.name != kUnlisted; });
     // The session may have settings that cannot be read: custom ones, and those that its current role may not see.
     Client* client = server.client;
@@ -205,9 +208,7 @@ std::vector<Setting> SessionTracker::own_settings(Server& server, const SessionQ
   for (const auto& [name, value, guessed] : query.values) {
     const auto index = core_.parameters_.index_of(name);
     if (index && server.parameters->values[*index]) continue;
-    // These end with their transaction, although PostgreSQL may list them as the session's.
-    if (name == "transaction_isolation" || name == "transaction_read_only" || name == "transaction_deferrable")
-      continue;
+    if (ends_with_transaction(name)) continue;
     const bool unset = !value || value->empty();  // empty is what remains of another client's
     if (guessed && (!unset || std::ranges::count(query.request().guesses, name) == 0))
       server.pool->functions.learn_parameter(name);
@@ -237,7 +238,7 @@ void SessionTracker::session_known(Server& server) {
   pins |= query->failed ? (request.kinds & kPins) | trace::settings : query->found;
   if (!query->failed) {
     for (const std::string& name : request.functions)
-      server.pool->functions.learn(name, query->stateless_functions.contains(name), core_.now_);
+      server.pool->functions.learn(name, query->functions[name], core_.now_);
     server.parameters = core_.parameters_.with_own(server.parameters, own_settings(server, *query));
   }
   if (client == nullptr) {
@@ -245,6 +246,7 @@ void SessionTracker::session_known(Server& server) {
     leave_behind(server, pins);
     return core_.let_go(server);
   }
+  if (server.pool->functions.read_sequences(request.functions)) core_.sequences_.note_call(*client);
   if (client->session.signal_holds != 0) pins |= trace::signaled;
   if (!query->failed)
     client->session.parameters = core_.parameters_.with_own(client->session.parameters, server.parameters->own);

@@ -469,6 +469,8 @@ Step StatementRelay::rewrite_bind(Client& client, std::string_view message, size
   if (use == Step::incomplete) return use;
   if (use == Step::taken) return send_bind(server, *parsed, whole, kNobody, Show::outdated);
   if (traces != nullptr) core_.tracker_.suspect_bound(client, *traces, parsed->rest);
+  if (traces != nullptr || !server.ours.portal_resets.empty())
+    core_.startup_resets_.bind(client, parsed->portal, traces);
   if (statement == nullptr) {
     if (unnamed && server.naming.fresh_unnamed) client.session.unnamed.reset();
     server.requests.push(Request::bind);

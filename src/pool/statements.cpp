@@ -120,6 +120,10 @@ void ServerStatements::restore(const StatementId& id, bool described) {
   index_.emplace(id, std::prev(order_.end()));
 }
 
+void ServerStatements::invalidate() {
+  for (Known& known : order_) known.shape = kNoShape;
+}
+
 void ServerStatements::clear() {
   order_.clear();
   index_.clear();

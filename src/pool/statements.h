@@ -135,6 +135,7 @@ class ServerStatements {
   void remove(const StatementId& id);
   // Back in, as the next to go: a Close that the server skipped. Its columns were forgotten.
   void restore(const StatementId& id, bool described = true);
+  void invalidate();  // each one is prepared again before its next use
   void clear();
   [[nodiscard]] size_t size() const { return index_.size(); }
 

@@ -1,6 +1,7 @@
 // Reads a text token by token, for the few texts that the filter in traces.cpp cannot rule out.
 #include <algorithm>
 #include <array>
+#include <utility>
 
 #include "base/sql_lexer.h"
 #include "pool/builtin_functions.h"
@@ -25,7 +26,7 @@ bool is_keyword(const Token& token, std::initializer_list<std::string_view> word
 
 class Reading {
  public:
-  Reading(std::string_view text, Lexer::Strings strings) : lexer_(text, strings) {}
+  Reading(std::string_view text, Lexer::Strings strings) : lexer_(text, strings), size_(text.size()) {}
 
   [[nodiscard]] bool ambiguous() const { return lexer_.ambiguous(); }
 
@@ -36,14 +37,16 @@ class Reading {
         begins = true;
         continue;
       }
+      if (begins) ++statements_;
       if (begins && token.kind == Token::Kind::word) first_word(token.text);
       if (token.is_name()) any_word(token, before_);
       if (token.is_name() && !begins && lexer_.peek().is('(')) function(token);
-      if (token.kind == Token::Kind::string) literal(token.text);
+      if (token.kind == Token::Kind::string) token.verbatim ? literal(token.text) : literal(token.value());
       if (token.is('(') && is_keyword(before_, {"on", "operator"})) call_may_follow_parenthesis_ = true;
       if (token.is_name() && !before_.is('.')) qualified_after_ = before_;
       begins = false;
     }
+    for (Reset& reset : found_.resets) reset.alone = statements_ == 1;
     return std::move(found_);
   }
 
@@ -53,6 +56,7 @@ class Reading {
     in_declare_ = is("declare");
     in_update_ = false;
     if (is("prepare") || is("deallocate")) statement_name();
+    if (is("set") || is("reset")) ++set_commands_;
     if (is("set"))
       set();
     else if (is("reset"))
@@ -64,7 +68,7 @@ class Reading {
     else if (is("prepare"))
       pin(lexer_.peek().is("transaction") ? 0U : trace::prepared);
     else if (is("discard"))
-      found_.kinds |= trace::releases, goes_back(lower(lexer_.peek().text));
+      discard();
     else if (is("unlisten") || is("close") || is("deallocate"))
       found_.kinds |= trace::releases;
     else if (is("do"))
@@ -100,7 +104,7 @@ class Reading {
 
   void literal(std::string_view text) {
     if (text.find("pg_temp") != std::string_view::npos) found_.kinds |= trace::temporary;
-    found_.guess(text);
+    found_.guess_within(text);
   }
 
   // The one that is made, dropped or changed; its new name; the template.
@@ -128,7 +132,7 @@ class Reading {
         trace::settings | trace::temporary | trace::channel | trace::cursor | trace::prepared | trace::function;
     Lexer ahead = lexer_;
     for (Token token = ahead.next(); token.kind != Token::Kind::end && !token.is(';'); token = ahead.next()) {
-      if (token.kind == Token::Kind::string) body(lower(token.text));
+      if (token.kind == Token::Kind::string) body(lower(token.value()));
     }
   }
 
@@ -164,18 +168,21 @@ class Reading {
   // The setting that SET means by these words; empty: none of the session. In front of a dot no word is a keyword.
   static std::string setting_of(const Token& token, Lexer& ahead) {
     if (!token.is_name()) return {};
-    std::string whole = lower(token.text);
+    std::string whole = lower(token.value());
     if (const Token next = ahead.peek(); !next.is('.')) {
       if (token.is("transaction") || token.is("constraints")) return {};
       if (token.is("authorization")) return "session_authorization";
-      if (token.is("time") && next.is("zone")) return "timezone";
+      if (token.is("time") && next.is("zone")) {
+        ahead.next();
+        return "timezone";
+      }
       if (token.is("xml") && next.is("option")) return "xmloption";
       if (token.is("names")) return "client_encoding";
       if (token.is("schema")) return "search_path";
     }
     while (ahead.peek().is('.')) {
       ahead.next();
-      whole += '.' + lower(ahead.next().text);
+      whole += '.' + lower(ahead.next().value());
     }
     return whole;
   }
@@ -183,15 +190,32 @@ class Reading {
   void goes_back(std::string setting) {
     found_.kinds |= trace::resets;
     if (setting == "all" || is_read_by_parser(setting)) found_.kinds |= trace::parser;
-    if (setting == "session_authorization") found_.reset_names.emplace_back("role");
     found_.reset_names.push_back(std::move(setting));
+  }
+
+  // `ahead` is behind the command's last token.
+  void reset_command(Reset reset, const Lexer& ahead) {
+    if (!reset.local) found_.kinds |= trace::resets;
+    if (reset.name == "all" || is_read_by_parser(reset.name)) found_.kinds |= trace::parser;
+    if (const Token next = ahead.peek(); !next.is_end() && !next.is(';')) return goes_back(std::move(reset.name));
+    found_.kinds |= trace::defaults;
+    reset.ordinal = set_commands_;
+    reset.end = size_ - ahead.remaining();
+    found_.resets.push_back(std::move(reset));
+  }
+
+  void discard() {
+    found_.kinds |= trace::releases;
+    Lexer ahead = lexer_;
+    if (ahead.next().is("all")) reset_command({.name = "all", .discards = true}, ahead);
   }
 
   void reset() {
     Lexer ahead = lexer_;
-    const Token token = ahead.next();
-    goes_back(token.is("session") && ahead.peek().is("authorization") ? "session_authorization"
-                                                                      : setting_of(token, ahead));
+    Token token = ahead.next();
+    if (token.is("session") && ahead.peek().is("authorization")) token = ahead.next();
+    std::string setting = setting_of(token, ahead);
+    reset_command({.name = std::move(setting)}, ahead);
   }
 
   void set() {
@@ -204,18 +228,18 @@ class Reading {
     if (local && moves_names(setting)) found_.kinds |= trace::path;
     if (is_read_by_parser(setting)) found_.kinds |= trace::parser;
     if (setting.ends_with("transaction_read_only")) read_only_value(ahead);
-    if ((local && setting != "seed") || setting.empty()) return;
-    if (setting == "characteristics") {
+    if (setting.empty()) return;
+    if (setting == "characteristics" && !local) {
       for (const char* each : {"isolation", "read_only", "deferrable"})
         name(std::string("default_transaction_") + each);
       return;
     }
     Token value = ahead.next();
-    if (value.is("to") || value.is('=') || value.is("zone")) value = ahead.next();
+    if (value.is("to") || value.is('=')) value = ahead.next();
     // "SET x TO DEFAULT" is a RESET.
     if (value.is("default") || (setting == "timezone" && value.is("local")))
-      goes_back(std::move(setting));
-    else
+      reset_command({.name = std::move(setting), .local = local}, ahead);
+    else if (!local || setting == "seed")
       name(std::move(setting));
   }
 
@@ -273,9 +297,10 @@ class Reading {
   }
 
   void function(const Token& token) {
-    const std::string_view word = token.text;
     if (!is_call(token)) return;
-    const bool foreign = (before_.is('.') && !iequals(earlier_.text, "pg_catalog")) || !token.verbatim;
+    const std::string word = token.name();
+    const bool foreign = (before_.is('.') && earlier_.name() != "pg_catalog") || word != lower(word);
+    if (word == "dblink_connect" || word == "dblink_connect_u") pin(trace::dblink);
     if (foreign) return found_.call(token.name());
     if (iequals(word, "set_config"))
       set_config();
@@ -330,6 +355,8 @@ class Reading {
   }
 
   Lexer lexer_;
+  size_t size_;
+  size_t statements_ = 0, set_commands_ = 0;
   Traces found_;
   Token before_, earlier_;                    // the two tokens before the current one
   Token qualified_after_;                     // the token before the current qualified name
@@ -343,8 +370,19 @@ class Reading {
 Traces traces_of(std::string_view text, bool cut) {
   Reading standard(text, Lexer::Strings::standard);
   Traces traces = standard.read();
-  if (standard.ambiguous()) traces.add(Reading(text, Lexer::Strings::escapes).read());
-  if (cut || standard.ambiguous()) traces.kinds |= trace::anything;
+  if (standard.ambiguous()) {
+    const Traces other = Reading(text, Lexer::Strings::escapes).read();
+    traces.add(other);
+    traces.statements.insert(traces.statements.end(), other.statements.begin(), other.statements.end());
+  }
+  if (!cut && !standard.ambiguous()) return traces;
+  for (const Reset& reset : std::exchange(traces.resets, {})) traces.reset_names.push_back(reset.name);
+  // The two readings cover standard_conforming_strings, but not a backslash that is the second byte of a character.
+  const auto may_be_one_character = [](char first, char second) {
+    return static_cast<unsigned char>(first) >= 0x80 && second == '\\';
+  };
+  if (cut || std::ranges::adjacent_find(text, may_be_one_character) != text.end()) traces.kinds |= trace::anything;
+  if ((traces.kinds & trace::setting) != 0) traces.kinds |= trace::listed;
   if (cut) traces.databases.clear();  // half a name may be another database's
   return traces;
 }

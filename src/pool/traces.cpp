@@ -92,7 +92,11 @@ bool any_is_suspect(std::string_view sql, size_t at, const std::array<uint64_t, 
 
 void Traces::add(const Traces& more) {
   kinds |= more.kinds;
+  if ((more.kinds & (trace::function | trace::settings)) != 0) guess_all(more.guesses);
   for (const std::string& name : more.functions) call(name);
+  for (const Reset& reset : more.resets) {
+    if (!reset.local && std::ranges::count(reset_names, reset.name) == 0) reset_names.push_back(reset.name);
+  }
   for (const std::string& name : more.reset_names) {
     if (std::find(reset_names.begin(), reset_names.end(), name) == reset_names.end()) reset_names.push_back(name);
   }
@@ -114,6 +118,17 @@ void Traces::guess(std::string_view text) {
     return;
   const auto fits = [](char c) { return c == '.' || (is_word(c) && static_cast<unsigned char>(c) < 0x80); };
   if (std::all_of(text.begin(), text.end(), fits)) guesses.push_back(lower(text));
+}
+
+void Traces::guess_within(std::string_view value) {
+  constexpr size_t kLongest = 4096;
+  // In binary format, arrays begin with 0 and jsonb with 1.
+  if (value.empty() || std::string_view("{[\0\1", 4).find(value[0]) == std::string_view::npos) return guess(value);
+  value = value.substr(0, kLongest);
+  for (size_t at = 0, end = 0; at < value.size(); at = end + 1) {
+    for (end = at; end < value.size() && (is_word(value[end]) || value[end] == '.');) ++end;
+    guess(value.substr(at, end - at));
+  }
 }
 
 void Traces::guess_all(const std::vector<std::string>& names) {

@@ -42,12 +42,24 @@ inline constexpr uint32_t signaled = 1U << 20;  // only as a pin: its client is 
 inline constexpr uint32_t draws = 1U << 21;     // names INSERT or nextval()
 inline constexpr uint32_t snapshot = 1U << 22;  // calls pg_export_snapshot()
 inline constexpr uint32_t writable = 1U << 23;  // asks for read-write transactions
+inline constexpr uint32_t defaults = 1U << 24;  // has the commands of Traces::resets
+inline constexpr uint32_t dblink = 1U << 25;    // opens a connection that DISCARD ALL does not close
 
-inline constexpr uint32_t irreversible = library | seed;
+inline constexpr uint32_t irreversible = library | seed | dblink;
 // What a query on the server can find, and what ties a client to that server.
 inline constexpr uint32_t objects = temporary | channel | cursor | lock | prepared;
 inline constexpr uint32_t anything = settings | objects | resets | releases | function | parser;
 }  // namespace trace
+
+// A RESET, DISCARD ALL or SET TO DEFAULT command of a text.
+struct Reset {
+  std::string name;  // or "all"
+  bool local = false;
+  bool discards = false;
+  bool alone = false;  // the text has no other statement
+  size_t ordinal = 0;  // among the text's SET and RESET commands, from 1
+  size_t end = 0;      // the offset behind its last token
+};
 
 struct Traces {
   uint32_t kinds = 0;
@@ -56,7 +68,8 @@ struct Traces {
   std::vector<std::string> settings;    // in small letters: PostgreSQL makes no difference
   std::vector<std::string> statements;  // the names behind PREPARE, EXECUTE and DEALLOCATE
   std::vector<std::string> databases;
-  std::vector<std::string> reset_names;  // with trace::resets: the settings that go back, or "all"
+  std::vector<Reset> resets;             // add() turns them into reset_names
+  std::vector<std::string> reset_names;  // settings that are reset at an unknown place, or "all"
   std::vector<std::string>
       guesses;  // where a setting's name is not spelt out: the literals and values that might be it
 
@@ -64,6 +77,7 @@ struct Traces {
   void call(std::string_view name);
   // Takes a text that looks like the name of a setting which PostgreSQL does not list.
   void guess(std::string_view text);
+  void guess_within(std::string_view value);  // also the elements of an array or of JSON
   void guess_all(const std::vector<std::string>& names);
   // Of a text that cannot be seen.
   static Traces unseen() {

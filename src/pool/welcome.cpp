@@ -100,6 +100,7 @@ void Core::welcome_client(Client& client, std::string bytes) {
 // The end of every login; `bytes` is what comes before.
 void Core::say_welcome(Client& client, std::string bytes) {
   if (client.replication || client.pool == nullptr || tracking_of(*client.pool) == Tracking::off) client.session.startup.reset();
+  if (!client.session.greeting.unchecked) client.session.greeting.packet = std::vector<Setting>();
   client.cancel_key = new_cancel_key(client);
   keys_[client.cancel_key] = &client;
   std::string secret(4, '\0');

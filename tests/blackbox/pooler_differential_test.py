@@ -26,9 +26,7 @@ def check_seeds(seeds, seconds, pooled=True):
 
 
 def test_one_minute(program):
-    """Later seeds find open faults. Seed 10, in about one run of twenty: a new client gets the defaults from before an ALTER ROLE.
-    Seed 53: a statement that follows RESET in a pipeline does not see the startup parameters."""
-    check_seeds(range(1, 10), 60)
+    check_seeds(range(1, 201), 60)
 
 
 @pytest.mark.timeout(4000)

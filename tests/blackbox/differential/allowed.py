@@ -4,26 +4,36 @@ Code that tolerates a difference, or avoids generating it, cites the identifier.
 """
 
 ALLOWED = {
-    "backend-identity": "`pg_backend_pid()`, `pg_stat_activity`, `pg_prepared_statements` and the name of the temporary schema describe the "
-                        "server connection, not the client.",
-    "log-messages": "Messages of the levels `LOG` and `DEBUG` describe the work of the server connection, which includes the pooler's own queries.",
-    "indirect-calls": "The pooler does not detect a change of session state by a function that the SQL text does not name, such as one called by a "
-                      "trigger or a view, unless `session_tracking = server` is set.",
-    "sequence-cache": "Values that a sequence preallocates with `CACHE` belong to the server connection.",
-    "connection-limits": "A `CONNECTION LIMIT` above zero counts server connections, not clients.",
-    "login-revoked": "A connected client whose role can no longer log in receives PostgreSQL's login error when it needs a new server connection.",
-    "login-warnings": "Warnings about a role's invalid default settings are sent to the server connection at its login, not to each client.",
-    "computed-names": "A custom parameter whose name appears in no SQL text, value or function definition can be lost between transactions.",
-    "hidden-calls": "The pooler does not detect `setseed()` inside a function, or a call of a user-defined function that has the name of a "
-                    "built-in one.",
-    "custom-unset": "A custom parameter that the session has not set can read as an empty string instead of NULL or an error, and the "
-                    "reverse.",
-    "role-defaults": "`ALTER ROLE` and `ALTER DATABASE` also change the default settings of clients that are already connected.",
-    "sequence-values": "`lastval()` and `currval()` can fail after the client has changed server connections. The first calls in a pool can "
-                       "return another client's value.",
-    "unnamed-statement": "An unnamed statement that was bound together with its Parse has to be parsed again in the next transaction.",
+    "backend-identity":
+        "`pg_backend_pid()`, `pg_stat_activity`, `pg_prepared_statements`, the name of the temporary schema, `LOG` and `DEBUG` messages, "
+        "`idle_session_timeout`, a `CONNECTION LIMIT` above zero and a sequence's `CACHE` apply to the server connection, not to the client.",
+    "indirect-calls":
+        "Unless `session_tracking = server` is set, the pooler misses the effects of a function that the SQL text does not name, or that has the"
+        " name of a built-in function.",
+    "login-revoked":
+        "While PostgreSQL refuses a role's logins, its connected clients share the existing server connections or receive the login error. The "
+        "pooler tries again after `server_login_retry`.",
+    "login-warnings":
+        "Clients receive no warnings about invalid role defaults. The startup parameters `transaction_isolation`, `transaction_read_only` and "
+        "`transaction_deferrable`, which have no lasting effect, are not validated.",
+    "role-defaults":
+        "`ALTER ROLE` and `ALTER DATABASE` also change the default settings of clients that are already connected.",
+    "custom-parameters":
+        "A custom parameter that the session has not set can read as an empty string instead of NULL or an error, and the reverse. One whose "
+        "name appears in no SQL text, value or function definition can be lost between transactions.",
+    "function-reset":
+        "A function that resets a startup parameter selects the server's default until the transaction ends, or permanently for a custom "
+        "parameter. If it sets the role to `none`, the startup role returns after the transaction.",
+    "sequence-values":
+        "`lastval()` and `currval()` can fail after the client has changed server connections. The first calls in a pool can return another "
+        "client's value where PostgreSQL would report an error or an older value.",
+    "reparse":
+        "PostgreSQL parses a prepared statement again after events such as DDL, under the settings of that time. If the client has changed a "
+        "setting such as `DateStyle` since its Parse, the statement's constants can follow either value.",
+    "extra-errors":
+        "An unnamed statement that was bound together with its Parse does not exist in the next transaction. In a failed transaction, any use of"
+        " a prepared statement can return 25P02. Whether `SET temp_buffers` fails depends on the server connection's earlier temporary tables.",
 }
 
 # Whole families of statements that the tests leave out, each with the difference that it would show.
-EXCLUDED_FAMILIES = {"setseed": "hidden-calls", "shadowing": "hidden-calls", "custom_unset": "custom-unset", "alter_role_live": "role-defaults",
-                     "sequences": "sequence-values", "unnamed": "unnamed-statement"}
+EXCLUDED_FAMILIES = {"shadowing": "indirect-calls", "custom_unset": "custom-parameters", "alter_role_live": "role-defaults"}

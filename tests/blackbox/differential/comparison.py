@@ -7,7 +7,12 @@ from .program import Send, abbreviated
 from .session import CLOSED, TIMEOUT
 
 NO_ANSWER, NOT_RELEASED = "no answer", "different resources after a disconnection"
-LOGIN_REFUSED = re.compile(r"permission denied for database|is not permitted to log in|too many connections for (role|database)")
+TEMP_BUFFERS = '^invalid value for parameter "(?i:temp_buffers)": [0-9]'
+PERMITTED_ERRORS = {
+    "login-revoked": "permission denied for database|is not permitted to log in|too many connections for (role|database)",
+    "sequence-values": "is not yet defined in this session",
+    "extra-errors": f"unnamed prepared statement does not exist|{TEMP_BUFFERS}",
+}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -22,9 +27,16 @@ class Difference:
         return "\n".join(lines("direct:", self.direct) + lines("pooled:", self.pooled))
 
 
-def ends_comparison(step, pooled):
-    """Whether the answer is a permitted difference after which the two runs are no longer comparable (login-revoked)."""
-    return isinstance(step, Send) and any(event[0] == "error" and LOGIN_REFUSED.search(event[3]) for event in pooled.events)
+def ends_comparison(step, direct, pooled):
+    """Whether the answers show a permitted difference, after which the two runs are no longer comparable."""
+    def errors(answer, pattern):
+        return sum(event[0] == "error" and bool(re.search(pattern, event[3])) for event in answer.events)
+    if direct.events[-2:] == [("NoData",), ("ReadyForQuery", "E")] and errors(pooled, "current transaction is aborted"):
+        return True  # extra-errors
+    if errors(direct, "bind message supplies") and errors(pooled, "current transaction is aborted") and direct.events[-1] == pooled.events[-1]:
+        return True  # extra-errors
+    return isinstance(step, Send) and (any(errors(pooled, pattern) > errors(direct, pattern) for pattern in PERMITTED_ERRORS.values())
+                                       or errors(direct, TEMP_BUFFERS) > errors(pooled, TEMP_BUFFERS))
 
 
 def label(event):

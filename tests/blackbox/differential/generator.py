@@ -66,7 +66,11 @@ class Generator:
         return (family is None or family in self.families) and self.random.random() < probability
 
     def program(self):
-        steps = [Administer(self.default_change()[0], "role_defaults") for _ in range(3) if self.chance(0.7, "role_defaults")]
+        steps = []
+        for client in self.clients:
+            if "sequences" in self.families and client.endswith("1"):  # the first call in each pool (sequence-values)
+                steps += [Connect(client), Send(client, (Query(("select lastval()",)),), "sequences"), Disconnect(client)]
+        steps += [Administer(self.default_change()[0], "role_defaults") for _ in range(3) if self.chance(0.7, "role_defaults")]
         actions = ["observe", "write", "reconnect", *(name for name in self.families if name not in MODIFIERS)]
         weights = [WEIGHTS.get(name, 1) for name in actions]
         for action in self.random.choices(actions, weights, k=self.random.choice([40, 80, 120])):
@@ -92,12 +96,17 @@ class Generator:
         parameters, options = {}, []
         for _ in range(self.random.choice([0, 1, 2, 3]) if "startup" in self.families else 0):
             name, value = ("role", "reader") if self.chance(0.1, "roles") else self.sql.any_assignment(client)
+            if name in ("transaction_isolation", "transaction_read_only", "transaction_deferrable"):
+                continue  # login-warnings
+            self.sql.startup_names.add((client, name))
             if self.chance(0.5):
                 parameters[self.random.choice([name, name.lower(), name.upper()])] = value
             else:
                 options.append(syntax.startup_option(self.random, name, value))
         if self.chance(0.03, "startup"):
-            options.append(self.random.choice(["-e", "-S 2048", "-fs"]))  # DateStyle, work_mem and enable_seqscan
+            switch, name = self.random.choice([("-e", "DateStyle"), ("-S 2048", "work_mem"), ("-fs", "enable_seqscan")])
+            self.sql.startup_names.add((client, name))
+            options.append(switch)
         return Connect(client, tuple(parameters.items()), tuple(options))
 
     def reconnect(self, client):
@@ -249,7 +258,7 @@ class Generator:
         return self.administer(self.role_change(client)[0], "alter_role_live")
 
     def block_logins(self, client, family, live):
-        """Only the limit 0 is used (connection-limits)."""
+        """Only the limit 0 is used (backend-identity)."""
         role = "ann" if role_of(client) == SUPERUSER else role_of(client)
         choices = [(f"alter role {role} nologin", f"alter role {role} login", (role,)),
                    (f"alter role {role} connection limit 0", f"alter role {role} connection limit -1", (role,)),

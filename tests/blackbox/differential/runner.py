@@ -9,6 +9,7 @@ from harness.wire import Failed
 
 from . import schema
 from .program import Administer, Connect, Disconnect, Inspect, Send, role_of
+from .reparsing import Reparsing
 from .session import TIMEOUT, Answer, Session
 
 
@@ -77,10 +78,13 @@ class Run:
 
     def record(self, program):
         """The executed steps with their answers."""
-        transcript = []
+        transcript, pool_size, reparsing = [], program.pool_size, Reparsing()
         for step in (*program.steps, Inspect()):
-            if self.can_execute(step, program.pool_size):
+            if self.can_execute(step, pool_size) and not reparsing.affects(step):
+                if step.family == "login_rights_live":
+                    pool_size = 1  # the pool may be unable to grow (login-revoked)
                 transcript.append((step, self.execute(step)))
+                reparsing.note(step, step.client in self.sessions and self.sessions[step.client].in_transaction)
                 # A SERIALIZABLE READ ONLY DEFERRABLE transaction waits for other transactions. The program ends before such a step.
                 if TIMEOUT in transcript[-1][1].events:
                     return transcript[:-1]

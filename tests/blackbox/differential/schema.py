@@ -4,7 +4,7 @@ DATABASE = "shop"
 LOGIN_ROLES = ("ann", "bob", "boss")
 SUPERUSER = "boss"
 
-# No trigger or view changes the session (indirect-calls), and no sequence has a CACHE (sequence-cache).
+# No trigger or view changes the session (indirect-calls), and no sequence has a CACHE (backend-identity).
 SETUP = """
 grant all on schema public to public;
 alter default privileges grant all on tables to public;

@@ -42,7 +42,7 @@ def columns(body):
 def report(kind, body):
     fields = {part[:1]: printable(part[1:]) for part in body.split(b"\0") if part}
     severity = fields.get(b"V") or fields[b"S"]
-    if severity in ("LOG", "DEBUG"):  # log-messages
+    if severity in ("LOG", "DEBUG"):  # backend-identity
         return None
     text = re.sub(r"pg_temp_\d+", "pg_temp_N", fields[b"M"])  # backend-identity
     return "error" if kind == "E" else "notice", fields[b"C"], severity, re.sub(r"(OID:? |relation |role )\d{5,}", r"\1N", text)
@@ -94,6 +94,8 @@ class Session:
                     sender = "own" if body[:4] == self.wire.key[:4] else "foreign"
                     answer.notifications.append((sender, *map(printable, body[4:].split(b"\0")[:2])))
                 elif found := event(kind, body):
+                    if found[0] == "error" and answer.events and answer.events[-1][0] == "ParameterDescription":
+                        answer.events.pop()  # the first half of the answer to a Describe that failed
                     answer.events.append(found)
         except (wire.Failed, TimeoutError) as error:
             answer.events.append(TIMEOUT if isinstance(error, TimeoutError) else CLOSED)

@@ -64,6 +64,11 @@ class Statements:
         if "encodings" in families:
             self.focus += [Setting("client_encoding", syntax.MULTIBYTE_ENCODINGS)] * 3
         self.sensitive = [SENSITIVE[0], *random.sample(SENSITIVE, 3)]
+        self.startup_names = set()  # pairs of client and setting
+
+    def unless_in_startup(self, client, name, sql):
+        """function-reset"""
+        return f"reset {name}" if (client, name) in self.startup_names else sql
 
     def pick(self, *choices):
         choice = self.random.choice(choices)
@@ -140,7 +145,8 @@ class Statements:
     def reset(self, client):
         name = self.any_assignment(client)[0]
         return self.pick("reset all", f"RESET{self.gap()}ALL", *[f"reset{self.gap()}{self.identifier(name)}"] * 2, f"set {name} to default",
-                         f"set local {name} to default", f"select set_config('{name}', null, false)", "set time zone local", "reset time zone")
+                         f"set local {name} to default", self.unless_in_startup(client, name, f"select set_config('{name}', null, false)"),
+                         "set time zone local", "reset time zone")
 
     def discard(self, _client):
         return self.pick("discard all", f"DISCARD{self.gap()}ALL", "discard plans", "discard sequences", "discard temp")
@@ -168,7 +174,7 @@ class Statements:
     def functions(self, client):
         name, value = self.assignment(client)
         if "roles" in self.families and self.random.random() < 0.2:
-            name, value = "role", self.random.choice(["reader", "none"])
+            name, value = "role", self.random.choice(["reader", "reader" if (client, "role") in self.startup_names else "none"])  # function-reset
         elif "custom" in self.families and self.random.random() < 0.2:
             name, value = self.assignment(client, CUSTOM)
             return self.pick(f"do $$begin perform set_config('{name}', {self.literal(value)}, false); end$$",
@@ -179,11 +185,12 @@ class Statements:
                          Statement("select public.change($1, $2)", values=(name, value)), f"select public.change_locally({pair})",
                          f"select public.change_and_fail({pair})", f"call public.change_and_commit({pair}, {self.random.choice(['true', 'false'])})",
                          f"do $$begin perform set_config({pair}, false); end$$", f"do {self.literal(f'begin {command}; end')}",
-                         f"select public.run({self.literal(command)})", f"call public.run_procedure('reset {name}')",
+                         f"select public.run({self.literal(command)})",
+                         self.unless_in_startup(client, name, f"call public.run_procedure('reset {name}')"),
                          "select public.varying_effect()", f"values (public.change({pair}))")
 
     def function_custom(self, _client):
-        # The name is always a literal of the text (computed-names).
+        # The name is always a literal of the text (custom-parameters).
         return self.pick(*pinning("select public.enter('a')", "select public.enter('b')", "select set_config(lower('app.tenant'), 'b', false)"),
                          "select * from public.notes order by 1", "select coalesce(current_setting('app.tenant', true), '')")
 

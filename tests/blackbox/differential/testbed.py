@@ -109,7 +109,7 @@ class Testbed:
                     answer = expected
                 self.compared_steps += 1
                 difference = self.crash() or compare(expected, answer)
-                if difference and ends_comparison(step, answer):
+                if difference and ends_comparison(step, expected, answer):
                     break
                 if difference:
                     return Failure(program.with_steps(step for step, _ in transcript[:count] if step != Inspect()), difference)
@@ -123,7 +123,8 @@ def running_testbed(binaries=CHOSEN_BIN, program=PROGRAM, pooled=True, seconds=2
         pooler = None
         if pooled:
             users = "".join(f'"{role}" ""\n' for role in schema.LOGIN_ROLES)
-            pooler = Pooler(folder, {"*": f"host=127.0.0.1 port={postgres.port}"}, users, pool_mode="transaction")
+            pooler = Pooler(folder, {"*": f"host=127.0.0.1 port={postgres.port}"}, users, pool_mode="transaction",
+                            server_login_retry=0)  # login-revoked
             pooler.arguments[0] = os.path.abspath(program)
         with Wire(postgres.port, database=schema.DATABASE, seconds=120) as administrator:
             yield Testbed(postgres, administrator, pooler, seconds)

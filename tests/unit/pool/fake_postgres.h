@@ -199,10 +199,14 @@ class FakePostgres {
       wire::append_command_complete(out_, "SELECT 1");
       return ready();
     }
+    if (const size_t inserted = text.find(";SET "); inserted != std::string_view::npos && status_ != 'E') {
+      run(std::string(text.substr(0, inserted)), Copy::simple);
+      text.remove_prefix(inserted + 1);
+    }
     if (run(std::string(text), Copy::simple)) ready();
   }
 
-  // The pooler's question what the session has (session.cpp).
+  // The pooler's question what the session has (session_query.h).
   void asked(std::string_view text) {
     const auto row = [&](std::string_view kind, wire::Value name, wire::Value value) {
       const wire::Value values[] = {kind, name, value};
@@ -277,6 +281,7 @@ class FakePostgres {
     static const std::map<std::string, char> makes{{"create temp table t", 't'}, {"listen n", 'n'}, {"declare c cursor with hold", 'c'}};
     static const std::map<std::string, char> ends{{"drop table t", 't'}, {"discard temp", 't'}, {"unlisten *", 'n'}, {"close c", 'c'}};
     if (text.starts_with("set path ") || text.starts_with("set role ")) session_.settings[text.substr(4, 4)] = text.substr(9);
+    else if (text.starts_with("SET \"path\"=")) session_.settings["path"] = between(text, "=E'", '\'');
     else if (text.starts_with("set search_path = ")) session_.settings["search_path"] = text.substr(18);
     else if (text.starts_with("select set_config('")) session_.settings[between(text, "('", '\'')] = between(text, ",'", '\'');
     else if (text.starts_with("set session authorization ")) authorize(text.substr(26));

@@ -118,7 +118,7 @@ TEST(Traces, AreWhatTheWordsSay) {
       {"prepare p as select 1", "prepared"},
       {"prepare transaction 'x'", "-"},
       {"deallocate p", "releases"},
-      {"discard temp", "resets releases"},
+      {"discard temp", "releases"},
       {"load 'auto_explain'", "library"},
       {"do $$ begin perform pg_advisory_lock(1); end $$", "settings temporary channel cursor lock prepared function"},
       {"select lastval()", "sequence"},
@@ -128,7 +128,7 @@ TEST(Traces, AreWhatTheWordsSay) {
       {"alter database x rename to y", "database"},
       {"create database y template x", "database"},
       {"create table t (a int)", "-"},
-      {"select 'a\\'; set x = 1 --'", "x settings temporary channel cursor lock prepared resets releases function"},
+      {"select 'a\\'; set x = 1 --'", "x"},
   };
   for (const Row& row : rows) EXPECT_EQ(shown(row.sql), row.leaves) << row.sql;
 }
