@@ -11,6 +11,11 @@ constexpr bool is_high(char c) {
   return static_cast<unsigned char>(c) >= 0x80;
 }
 
+// In client encodings such as SJIS, the second byte of a character can be ASCII punctuation from '@' on.
+bool continues_word(std::string_view text, size_t at) {
+  return is_word(text[at]) || (is_high(text[at - 1]) && text[at] >= '@');
+}
+
 size_t block_comment_size(std::string_view text) {
   size_t at = 2;
   for (int depth = 1; depth > 0 && at < text.size(); ++at) {
@@ -119,8 +124,7 @@ Token Lexer::next() {
 
 Token Lexer::word() {
   size_t size = 1;
-  // In client encodings such as SJIS, the second byte of a character can be ASCII punctuation from '@' on.
-  while (size < rest_.size() && (is_word(rest_[size]) || (is_high(rest_[size - 1]) && rest_[size] >= '@'))) ++size;
+  while (size < rest_.size() && continues_word(rest_, size)) ++size;
   const Token token{Token::Kind::word, take(size)};
   if (size != 1) return token;
   const char prefix = to_lower(token.text[0]);
@@ -177,7 +181,7 @@ Token Lexer::string(bool escape_prefix) {
 
 Token Lexer::dollar_quoted() {
   size_t tag = 1;
-  while (tag < rest_.size() && is_word(rest_[tag]) && rest_[tag] != '$') ++tag;
+  while (tag < rest_.size() && continues_word(rest_, tag) && rest_[tag] != '$') ++tag;
   if (tag >= rest_.size() || rest_[tag] != '$' || (tag > 1 && is_digit(rest_[1]))) return {};
   const std::string_view mark = take(tag + 1);
   const Token token{Token::Kind::string, take(rest_.find(mark))};

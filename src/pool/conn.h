@@ -155,6 +155,7 @@ struct Naming {
   std::string deallocated;     // the client's name for a statement that a DEALLOCATE on its way is for
   StatementRef parsed;         // the last ParseComplete's, until its columns are known
   std::optional<std::string> parsed_name;  // what its client calls it; nothing: it was prepared for a Bind
+  std::string handed_over;                 // its name, if it was prepared for SQL that names it
   std::string parsed_types;                // its ParameterDescription
   std::shared_ptr<const ParserSettings> parsed_under;  // the settings at that Parse, if the server was asked for them
   StatementRef changed;                    // was prepared again, and has other columns than its client expects

@@ -39,7 +39,7 @@ std::string clean_application_name(const Server& server, std::string_view name) 
 
 // PostgreSQL applies them in order, with the privileges of the login.
 std::string startup_sql(const Server& server, const std::vector<Setting>& packet) {
-  std::string settings, identity;
+  std::string settings, identity, last;
   const auto is_date_style = [](const Setting& each) { return iequals(each.name, "datestyle"); };
   if (!server.start->date_style.empty() && std::ranges::any_of(packet, is_date_style))
     settings = "SET DateStyle=" + string_literal(server.start->date_style) + ';';
@@ -47,12 +47,13 @@ std::string startup_sql(const Server& server, const std::vector<Setting>& packet
     const std::string name = lower(each.name);
     if (name == "default_transaction_read_only" && server.pool->database->route == Route::replica) continue;
     if (name == "application_name") each.value = clean_application_name(server, each.value);
-    (is_identity(name) ? identity : settings) +=
-        set_statement(each, false, server.pool->access.setting_functions) + ';';
+    // exit_on_error would turn the error about a later parameter into the loss of the server.
+    std::string& part = name == "exit_on_error" ? last : is_identity(name) ? identity : settings;
+    part += set_statement(each, false, server.pool->access.setting_functions) + ';';
   }
   const bool default_role =
       server.start->role != "none" && std::ranges::none_of(server.start->parameters.own, is_identity, &Setting::name);
-  return (default_role ? "SET ROLE NONE;" + settings + "RESET ROLE;" : settings) + identity;
+  return (default_role ? "SET ROLE NONE;" + settings + "RESET ROLE;" : settings) + identity + last;
 }
 
 }  // namespace
@@ -132,7 +133,11 @@ void LoginChecks::serve_newcomers(Pool& pool) {
     return core_.publish(pool);
   }
   const auto queried = [](const Server& server) { return server.chore == Chore::session; };
-  const bool expected = checking || std::ranges::any_of(pool.lent, queried) ||
+  // After PostgreSQL has refused a connection, the next attempt decides the login.
+  const bool retries = pool.failure && pool.failure->from_server && !pool.failure->sqlstate.starts_with("57P") &&
+                       !core_.moving(pool, *pool.failure) &&
+                       (pool.lent.empty() || pool.connecting > 0 || !pool.busy.empty());
+  const bool expected = checking || retries || std::ranges::any_of(pool.lent, queried) ||
                         (!pool.failure && (pool.connecting > 0 || pool.asked || !pool.busy.empty()));
   const bool lost_all = Core::losses_of(pool) != 0 && pool.servers == pool.connecting && !pool.asked;
   const Micros longest = pool.database->route == Route::fixed ? kLongestLoginWait : kLongestClusterLoginWait;

@@ -44,8 +44,7 @@ std::string quoted_name(std::string_view name) {
 }
 
 bool is_list(std::string_view name) {
-  static constexpr std::string_view lists[] = {"search_path", "temp_tablespaces", "session_preload_libraries", "local_preload_libraries"};
-  return std::any_of(std::begin(lists), std::end(lists), [&](std::string_view list) { return iequals(name, list); });
+  return iequals(name, "search_path") || iequals(name, "temp_tablespaces") || (name.find('.') == name.npos && lower(name).ends_with("_libraries"));
 }
 
 // The elements of a list, for SET, which takes one literal as one element.

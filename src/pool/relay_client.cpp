@@ -51,6 +51,7 @@ bool Core::names_in_doubt(const Server& server) const {
 // True: what is under way has to be answered first.
 bool Core::waits_for_names(Client& client) {
   Server& server = *client.server;
+  if (server.naming.forgets && !server.naming.looks && server.requests.needs_flush()) internal_.append_flush();
   flush_to_server(server);
   emit_fakes(client);  // these are answered
   server.naming.stalled = names_in_doubt(server);

@@ -64,6 +64,8 @@ class Requests {
   [[nodiscard]] bool skipping() const { return skipping_; }
   // Nothing is owed, and nothing that was sent waits for a Sync: another client may follow.
   [[nodiscard]] bool clean() const { return count_ == 0 && !skipping_ && !unsynced_ && surplus_ == 0; }
+  // The server may hold back responses until it receives a Sync or a Flush.
+  [[nodiscard]] bool needs_flush() const { return count_ != 0 && unsynced_; }
   // How many ReadyForQuery are due is known exactly.
   [[nodiscard]] bool certain() const { return surplus_ == 0; }
   // A Parse or Close of a known statement is under way, and a Sync behind it: whether it happens is not known before it is

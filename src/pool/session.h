@@ -49,6 +49,7 @@ struct Session {
   StatementRef unnamed;                     // kept while it may be bound on another server, or leaves traces
   std::unique_ptr<Traces> prepared_traces;  // what an EXECUTE may leave
   std::vector<std::string> server_names;    // statements that may exist on its pinned server under these names
+  std::vector<std::string> outdated_names;  // those of them whose columns differ from what the client was told
 
   // Objects that cannot move to another server (session_tracker.h).
   uint32_t pins = 0;          // of traces.h; the client is pinned while any is set

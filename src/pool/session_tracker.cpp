@@ -39,6 +39,7 @@ void SessionTracker::suspect(Client& client, Traces traces) {
   // Whatever else has run a prepared statement, it is known before DEALLOCATE lets the server go.
   if (client.session.prepared_traces && (traces.kinds & (trace::executes | trace::releases)) != 0)
     traces.add(*client.session.prepared_traces);
+  if ((traces.kinds & trace::deallocates) != 0 && client.rewrite) server.naming.forgets = true;
   FunctionCatalog& functions = client.pool->functions;
   if ((traces.kinds & trace::creates) != 0) functions.forget_functions();
   if ((traces.kinds & trace::settings) == 0 &&
@@ -253,6 +254,7 @@ void SessionTracker::session_known(Server& server) {
   if ((pins & trace::prepared) == 0 && client->rewrite) {
     client->session.prepared_traces.reset();
     client->session.server_names = {};
+    client->session.outdated_names = {};
   }
   if ((pins & trace::signaled) != 0 && client->session.signal_holds == 0) {  // released while the query was running
     count_pins(*client, pins);

@@ -125,7 +125,6 @@ bool StartupResets::ready_for_query(Client& client, const Traces& traces) {
   Server& server = *client.server;
   const auto affects = [&](const Reset& reset) { return !affected(client, reset).empty(); };
   if (server.requests.empty() || std::ranges::none_of(traces.resets, affects)) return true;
-  core_.internal_.append_flush();
   server.naming.forgets = true;
   return !core_.waits_for_names(client);
 }
@@ -201,7 +200,6 @@ Step StartupResets::execute(Client& client, Walk& walk) {
   core_.pass_before(walk);
   std::string messages(walk.seen());
   append_hidden(server, messages, portal->second);
-  server.ours.portal_resets.erase(portal);
   core_.internal_.send(server, messages);
   return Step::taken;
 }

@@ -97,6 +97,7 @@ void StatementRelay::note_parsed(Server& server) {
   server.naming.parsed = parse.statement;
   server.naming.parsed_name = parse.show == Show::forward ? std::optional(parse.client_name) : std::nullopt;
   server.naming.parsed_under = nullptr;
+  server.naming.handed_over = parse.handover ? parse.client_name : "";
 }
 
 void StatementRelay::on_parser_settings(Server& server, std::string_view body) {
@@ -119,6 +120,12 @@ void StatementRelay::on_described(Server& server, std::string_view result_messag
   naming.looks = false;
   if (statement == nullptr) return;
   const size_t shape = shape_of(naming.parsed_types, result_message);
+  if (!naming.handed_over.empty()) {
+    if (statement->shape != 0 && statement->shape != shape)
+      server.client->session.outdated_names.push_back(naming.handed_over);
+    naming.looks = naming.query_waits && server.requests.size() > 1;  // the Query waits for all of its statements
+    return;
+  }
   const bool unnamed = statement->server_name[0] == '\0';
   const bool other_settings = naming.parsed_under && naming.parsed_under->key != statement->parser->key;
   // A later Parse in the same pipeline may have replaced it on the server; that one's description follows.

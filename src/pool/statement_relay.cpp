@@ -14,6 +14,7 @@ namespace {
 
 // A statement's name longer than this is refused by nothing in PostgreSQL, but it is a client's mistake or an attack.
 constexpr size_t kMaxName = 16384;
+constexpr size_t kLongestIdentifier = 63;
 
 // The name of no statement but for the moment of a DEALLOCATE.
 const std::array<char, kServerNameSize + 1> kNobody = server_name_of({});
@@ -32,6 +33,11 @@ void append_parse_body(std::string& out, std::string_view name, std::string_view
   std::array<char, wire::kHeadSize> head{wire::frontend::parse};
   wire::store_u32(head.data() + 1, static_cast<uint32_t>(wire::kMinLength + name.size() + 1 + body.size()));
   out.append(head.data(), head.size()).append(name).append(1, '\0').append(body);
+}
+
+// PostgreSQL knows the name, or reports that it does not. `taken`: the request has to fail.
+Step use_server_name(const Client& client, std::string_view name) {
+  return std::ranges::count(client.session.outdated_names, name) != 0 ? Step::taken : Step::passed;
 }
 
 }  // namespace
@@ -254,9 +260,11 @@ bool StatementRelay::hand_over_statements(Client& client, const Traces& traces) 
     const StatementRef statement = *found;
     client.session.statements->remove(name);
     prepare_again(server, statement, name);
+    if ((traces.kinds & trace::deallocates) == 0 && name.size() <= kLongestIdentifier) describe_hidden(server, name);
     if (!client.session.prepared_traces) client.session.prepared_traces = std::make_unique<Traces>();
     client.session.prepared_traces->add(statement->traces);
     server.left.traces.kinds |= trace::prepared;
+    core_.flush_to_server(server);
     sent = true;
   }
   return sent;
@@ -367,6 +375,7 @@ Step StatementRelay::rewrite_parse(Client& client, std::string_view message, siz
   const bool on_server = std::ranges::count(client.session.server_names, parsed->name) != 0;
   if (on_server && (!client.session.statements || client.session.statements->find(parsed->name) == nullptr)) {
     server.left.traces.kinds |= trace::prepared;
+    std::erase(client.session.outdated_names, parsed->name);
     return pass_parse(client, message, whole);
   }
   if (parsed->name.size() > kMaxName) return Step::lost;
@@ -465,7 +474,7 @@ Step StatementRelay::rewrite_bind(Client& client, std::string_view message, size
   }
   const Step use = statement != nullptr ? ready_to_use(server, *statement, parsed->statement)
                    : unnamed            ? restore_unnamed(client)
-                                        : Step::passed;  // PostgreSQL knows the name, or says that it does not
+                                        : use_server_name(client, parsed->statement);
   if (use == Step::incomplete) return use;
   if (use == Step::taken) return send_bind(server, *parsed, whole, kNobody, Show::outdated);
   if (traces != nullptr) core_.tracker_.suspect_bound(client, *traces, parsed->rest);

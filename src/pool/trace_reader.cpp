@@ -56,6 +56,7 @@ class Reading {
     in_declare_ = is("declare");
     in_update_ = false;
     if (is("prepare") || is("deallocate")) statement_name();
+    if (is("discard") || is("deallocate")) found_.kinds |= trace::deallocates;
     if (is("set") || is("reset")) ++set_commands_;
     if (is("set"))
       set();
@@ -365,24 +366,40 @@ class Reading {
   bool in_update_ = false;
 };
 
+void add_reading(Traces& traces, std::string_view text, Lexer::Strings strings) {
+  const Traces other = Reading(text, strings).read();
+  traces.add(other);
+  traces.statements.insert(traces.statements.end(), other.statements.begin(), other.statements.end());
+}
+
+// The text as in client encodings such as SJIS, where the second byte of a character can be a backslash.
+std::string without_second_byte_backslashes(std::string_view text) {
+  std::string masked(text);
+  for (size_t at = 0; at + 1 < masked.size(); ++at) {
+    if (static_cast<unsigned char>(masked[at]) >= 0x80 && masked[++at] == '\\') masked[at] = '_';
+  }
+  return masked;
+}
+
 }  // namespace
 
 Traces traces_of(std::string_view text, bool cut) {
   Reading standard(text, Lexer::Strings::standard);
   Traces traces = standard.read();
-  if (standard.ambiguous()) {
-    const Traces other = Reading(text, Lexer::Strings::escapes).read();
-    traces.add(other);
-    traces.statements.insert(traces.statements.end(), other.statements.begin(), other.statements.end());
-  }
   if (!cut && !standard.ambiguous()) return traces;
   for (const Reset& reset : std::exchange(traces.resets, {})) traces.reset_names.push_back(reset.name);
-  // The two readings cover standard_conforming_strings, but not a backslash that is the second byte of a character.
+  if (standard.ambiguous()) add_reading(traces, text, Lexer::Strings::escapes);
   const auto may_be_one_character = [](char first, char second) {
     return static_cast<unsigned char>(first) >= 0x80 && second == '\\';
   };
-  if (cut || std::ranges::adjacent_find(text, may_be_one_character) != text.end()) traces.kinds |= trace::anything;
+  if (standard.ambiguous() && std::ranges::adjacent_find(text, may_be_one_character) != text.end()) {
+    const std::string masked = without_second_byte_backslashes(text);
+    add_reading(traces, masked, Lexer::Strings::standard);
+    add_reading(traces, masked, Lexer::Strings::escapes);
+    traces.kinds |= trace::anything;  // the encodings differ in which bytes begin a character
+  }
   if ((traces.kinds & trace::setting) != 0) traces.kinds |= trace::listed;
+  if (cut) traces.kinds |= trace::anything;
   if (cut) traces.databases.clear();  // half a name may be another database's
   return traces;
 }

@@ -103,6 +103,27 @@ def test_sql_can_name_a_statement_that_the_driver_prepared(same, sql, results):
 
 # A used server connection behaves like a new one.
 
+def test_bind_fails_if_sql_has_named_a_statement_whose_columns_changed(same):
+    """The driver would decode the new type as the old one."""
+    def scenario(at):
+        client = at.connect()
+        client.rows(parse("s", "select v from orders"), SYNC)
+        at.administer("alter table orders alter v type real")
+        outcome(client, "execute s")
+        return outcome(client, run("s"))
+    same(scenario, "error 0A000")
+
+
+@pytest.mark.parametrize("sql", ["deallocate s", "deallocate all", "discard all"])
+def test_statement_is_gone_for_the_rest_of_the_pipeline(same, sql):
+    def scenario(at):
+        client = at.connect()
+        client.rows(parse("s", "select 1"), SYNC)
+        at.occupy_server()
+        return outcome(client, parse("", sql), bind(""), execute(), run("s"))
+    same(scenario, "error 26000")
+
+
 def test_set_role_none_does_not_reach_the_next_client(same):
     def scenario(at):
         at.administer("alter role shop set role = reader")

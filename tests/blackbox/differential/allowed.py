@@ -12,7 +12,7 @@ ALLOWED = {
         " name of a built-in function.",
     "login-revoked":
         "While PostgreSQL refuses a role's logins, its connected clients share the existing server connections or receive the login error. The "
-        "pooler tries again after `server_login_retry`.",
+        "pooler tries again after `server_login_retry`. A client whose current role has been dropped or revoked can be disconnected.",
     "login-warnings":
         "Clients receive no warnings about invalid role defaults. The startup parameters `transaction_isolation`, `transaction_read_only` and "
         "`transaction_deferrable`, which have no lasting effect, are not validated.",
@@ -29,10 +29,12 @@ ALLOWED = {
         "client's value where PostgreSQL would report an error or an older value.",
     "reparse":
         "PostgreSQL parses a prepared statement again after events such as DDL, under the settings of that time. If the client has changed a "
-        "setting such as `DateStyle` since its Parse, the statement's constants can follow either value.",
+        "setting such as `DateStyle` since its Parse, the statement's constants can follow either value. Once SQL has named a driver's "
+        "statement, `EXECUTE` can return changed columns instead of error 0A000.",
     "extra-errors":
         "An unnamed statement that was bound together with its Parse does not exist in the next transaction. In a failed transaction, any use of"
-        " a prepared statement can return 25P02. Whether `SET temp_buffers` fails depends on the server connection's earlier temporary tables.",
+        " a prepared statement can return 25P02. A Bind with the wrong number of parameters can return another error. Whether `SET temp_buffers`"
+        " fails depends on the server connection's earlier temporary tables.",
 }
 
 # Whole families of statements that the tests leave out, each with the difference that it would show.

@@ -27,13 +27,17 @@ class Difference:
         return "\n".join(lines("direct:", self.direct) + lines("pooled:", self.pooled))
 
 
-def ends_comparison(step, direct, pooled):
-    """Whether the answers show a permitted difference, after which the two runs are no longer comparable."""
+def ends_comparison(steps, direct, pooled):
+    """Whether the answers to the last of these steps show a permitted difference, after which the two runs are no longer comparable."""
     def errors(answer, pattern):
         return sum(event[0] == "error" and bool(re.search(pattern, event[3])) for event in answer.events)
+    step = steps[-1]
+    named_by_sql = any(re.search("execute|prepare|deallocate", str(each)) for each in steps if each.client == step.client)
+    if named_by_sql and errors(direct, "cached plan must not change") != errors(pooled, "cached plan must not change"):
+        return True  # reparse
     if direct.events[-2:] == [("NoData",), ("ReadyForQuery", "E")] and errors(pooled, "current transaction is aborted"):
         return True  # extra-errors
-    if errors(direct, "bind message supplies") and errors(pooled, "current transaction is aborted") and direct.events[-1] == pooled.events[-1]:
+    if errors(direct, "bind message supplies") and [event[0] for event in direct.events] == [event[0] for event in pooled.events]:
         return True  # extra-errors
     return isinstance(step, Send) and (any(errors(pooled, pattern) > errors(direct, pattern) for pattern in PERMITTED_ERRORS.values())
                                        or errors(direct, TEMP_BUFFERS) > errors(pooled, TEMP_BUFFERS))

@@ -264,8 +264,8 @@ class Generator:
                    (f"alter role {role} connection limit 0", f"alter role {role} connection limit -1", (role,)),
                    (f"revoke connect on database {DATABASE} from public", f"grant connect on database {DATABASE} to public", ("ann", "bob")),
                    (f"alter database {DATABASE} connection limit 0", f"alter database {DATABASE} connection limit -1", ("ann", "bob"))]
-        # A session of a dropped role cannot be continued on another server connection (login-revoked).
-        choices += [] if live else [(f"drop role {role}", create_role(role), (role,))]
+        # A session that uses a dropped role, also by SET ROLE, cannot continue on another server connection (login-revoked).
+        choices += [] if live else [(f"drop role {role}", create_role(role), (role, SUPERUSER))]
         block, allow, roles = self.random.choice(choices)
         self.later.append(lambda: self.administer(allow, family) + self.reconnect_all(roles))
         return self.administer(block, family, () if live else roles) + self.reconnect(client)

@@ -109,7 +109,7 @@ class Testbed:
                     answer = expected
                 self.compared_steps += 1
                 difference = self.crash() or compare(expected, answer)
-                if difference and ends_comparison(step, expected, answer):
+                if difference and ends_comparison([each for each, _ in transcript[:count]], expected, answer):
                     break
                 if difference:
                     return Failure(program.with_steps(step for step, _ in transcript[:count] if step != Inspect()), difference)

@@ -199,7 +199,7 @@ class FakePostgres {
       wire::append_command_complete(out_, "SELECT 1");
       return ready();
     }
-    if (const size_t inserted = text.find(";SET "); inserted != std::string_view::npos && status_ != 'E') {
+    if (const size_t inserted = text.find(";SE"); inserted != std::string_view::npos && status_ != 'E') {
       run(std::string(text.substr(0, inserted)), Copy::simple);
       text.remove_prefix(inserted + 1);
     }
@@ -282,6 +282,7 @@ class FakePostgres {
     static const std::map<std::string, char> ends{{"drop table t", 't'}, {"discard temp", 't'}, {"unlisten *", 'n'}, {"close c", 'c'}};
     if (text.starts_with("set path ") || text.starts_with("set role ")) session_.settings[text.substr(4, 4)] = text.substr(9);
     else if (text.starts_with("SET \"path\"=")) session_.settings["path"] = between(text, "=E'", '\'');
+    else if (text.starts_with("SELECT pg_catalog.set_config(n,v,n")) session_.settings["path"] = between(text, "'none',E'", '\'');
     else if (text.starts_with("set search_path = ")) session_.settings["search_path"] = text.substr(18);
     else if (text.starts_with("select set_config('")) session_.settings[between(text, "('", '\'')] = between(text, ",'", '\'');
     else if (text.starts_with("set session authorization ")) authorize(text.substr(26));
