@@ -19,16 +19,16 @@ Result<Stanza> ask_stanza(Runner& runner, const Repository& repository) {
   const std::string place = fmt::format("{} in {}", repository.plan.stanza, repository.plan.repo);
   // With another key pgBackRest finds noise, and may quote it, which is no JSON.
   if (said->find("CryptoError") != std::string::npos || said->find("FormatError") != std::string::npos) {
-    return fail(Errc::denied,
-                fmt::format("{} cannot be read {}: PGDBA_BACKUP_KEY must hold the key that it was encrypted with",
-                            place, repository.keys.cipher.empty() ? "without a key" : "with this key"));
+    return fail(Errc::denied, fmt::format("could not read {} {}: set PGDBA_BACKUP_KEY to its encryption key", place,
+                                          repository.keys.cipher.empty() ? "without a key" : "with this key"));
   }
   auto stanzas = parse_info(*said);
   if (!stanzas) return tl::unexpected(stanzas.error());
-  const std::string problem = stanzas->empty() ? "nothing is there" : stanzas->front().problem;
+  const std::string problem = stanzas->empty() ? "no stanza was found" : stanzas->front().problem;
   if (problem.empty()) return std::move(stanzas->front());
   if (problem == "missing stanza path")
-    return fail(Errc::unavailable, fmt::format("there is no {}: is it moved, or not mounted?", place));
+    return fail(Errc::unavailable,
+                fmt::format("could not find {}; check whether it was moved or is not mounted", place));
   return fail(Errc::unavailable, fmt::format("{} cannot be used: {}", place, problem.substr(0, problem.find('\n'))));
 }
 
@@ -41,15 +41,15 @@ Result<Stanza> find_stanza(Runner& runner, Repository repository, const std::str
   const bool several = std::ranges::any_of(
       names, [&](const std::string& name) { return cluster_of(name) != cluster_of(names.front()); });
   if (several || (names.empty() && !all->empty()))
-    return fail(Errc::denied, fmt::format("{} has backups of {}; say with --stanza which are meant",
-                                          repository.plan.repo, join(*all, ", ")));
+    return fail(Errc::denied,
+                fmt::format("{} has backups of {}; select one with --stanza", repository.plan.repo, join(*all, ", ")));
   Result<Stanza> best = fail(Errc::denied, repository.plan.repo + " has no backup");
   for (const std::string& name : names) {
     repository.plan.stanza = name;
     auto stanza = ask_stanza(runner, repository);
     // One that cannot be read may be the newest.
     if (!stanza && names.size() > 1)
-      stanza.error().text += fmt::format(". --stanza chooses one of {}", join(names, ", "));
+      stanza.error().text += fmt::format(". Use --stanza to select one of {}", join(names, ", "));
     if (!stanza) return stanza;
     if (!stanza->backups.empty() && (!best || best->backups.back().stop < stanza->backups.back().stop))
       best = std::move(stanza);
@@ -88,8 +88,8 @@ Result<void> check_not_wal_g(Runner& runner, const Repository& repository) {
     return {};
   return fail(Errc::denied,
               repository.plan.repo +
-                  " has backups of WAL-G's, which pgBackRest does not read. Keep them for `wal-g backup-fetch` "
-                  "(docs/existing-server.md brings its result in), and give new backups another --repo");
+                  " contains WAL-G backups, which pgBackRest cannot read. Keep them for `wal-g backup-fetch` (see "
+                  "docs/existing-server.md to adopt the result), and use another --repo for new backups");
 }
 
 Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::string& cluster,

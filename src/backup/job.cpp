@@ -62,7 +62,8 @@ Answer carry_out(const wire::JsonValue& given) {
       {"uri_style", uri_style_job}, {"undo_overrides", undo_overrides_job}};
   const auto found = kJobs.find(given["order"].text("job"));
   if (found == kJobs.end())
-    return fail(Errc::denied, fmt::format("this pgdba knows no job '{}'", given["order"].text("job")));
+    return fail(Errc::denied,
+                fmt::format("this version of pgdba does not support job '{}'", given["order"].text("job")));
   net::Loop loop;
   Job job(loop, given);
   remove_orphans(job.layout);
@@ -101,9 +102,10 @@ Result<net::Rows> Job::ask(const pg::HostPort& server, std::string sql, Duration
 Result<Repository> Job::repository() {
   const bool own = order["plan"].is_null();
   const auto plan = wire::parse_backup_plan(own ? member["plan"] : order["plan"]);
-  if (!plan) return fail(Errc::denied, "this cluster has no backups");
+  if (!plan) return fail(Errc::denied, "backups are not configured for this cluster");
   // The cluster's keys are never used for a repository that the caller names.
-  if (!own && order["keys"].is_null()) return fail(Errc::denied, "an order that names a repository must have its keys");
+  if (!own && order["keys"].is_null())
+    return fail(Errc::denied, "a request that specifies a repository must include its keys");
   auto keys = own ? find_keys(*this, plan->keys) : keys_of(order["keys"]);
   if (!keys) return tl::unexpected(keys.error());
   Repository out{*plan, std::move(*keys), own ? work() : scratch.path};
@@ -115,7 +117,7 @@ Result<local::FileLock> Job::turn(const std::string& name, Duration patience) co
   if (auto made = local::make_private_folder(work()); !made) return tl::unexpected(made.error());
   auto lock = local::FileLock::take(fmt::format("{}/{}.lock", work(), name), patience,
                                     [&](pid_t) { say("waiting for another " + name); });
-  if (!lock) return fail(Errc::denied, fmt::format("another {} is under way", name));
+  if (!lock) return fail(Errc::denied, fmt::format("another {} is in progress", name));
   return lock;
 }
 
@@ -123,16 +125,17 @@ Result<void> Job::check_room(uint64_t bytes) const {
   std::error_code unknown;
   const uint64_t needed = bytes + bytes / 10, available = std::filesystem::space(layout.state_dir, unknown).available;
   if (available > needed) return {};
-  return fail(Errc::denied, fmt::format("it needs {} in {}, which has {} free", human_bytes(needed), layout.state_dir,
-                                        human_bytes(available)));
+  return fail(Errc::denied, fmt::format("not enough disk space: {} is required in {}, which has {} free",
+                                        human_bytes(needed), layout.state_dir, human_bytes(available)));
 }
 
 Result<void> Job::check_no_own_archive() const {
   if (member.boolean("own_archive"))
-    return fail(Errc::denied,
-                "its own settings file has an archive_command: move that into `pgdba cluster config`, and reload");
+    return fail(
+        Errc::denied,
+        "its local configuration file sets archive_command; move the setting to `pgdba cluster config`, and reload");
   if (const auto names = pg::archive_overrides(layout); !names.empty())
-    return fail(Errc::denied, fmt::format("ALTER SYSTEM has set its {}: move that into `pgdba cluster config`",
+    return fail(Errc::denied, fmt::format("ALTER SYSTEM has set {}; move the configuration to `pgdba cluster config`",
                                           join(names, " and ")));
   return {};
 }
@@ -144,8 +147,9 @@ void say(const std::string& line) {
 int job_main() {
   log::set_level(log::Level::error);
   const char* text = std::getenv("PGDBA_BACKUP_JOB");
-  const Answer given = text != nullptr ? wire::parse_json_value(text)
-                                       : fail(Errc::denied, "only an agent starts this command: pgdba backup --help");
+  const Answer given =
+      text != nullptr ? wire::parse_json_value(text)
+                      : fail(Errc::denied, "this command is for internal use by the agent; see pgdba backup --help");
   ::unsetenv("PGDBA_BACKUP_JOB");  // it holds passwords
   const Answer answer = given.and_then(carry_out);
   wire::JsonValue last;

@@ -85,7 +85,7 @@ Result<void> wait_until_archived(Job& job, const Repository& repository, const s
   for (std::optional<BootTime> give_up;; std::this_thread::sleep_for(500ms)) {
     for (; is_queued(job, segment); std::this_thread::sleep_for(20ms)) {
       if (loop.now() >= deadline)
-        return fail(Errc::timeout, fmt::format("archiving does not keep up: {} still waits", segment));
+        return fail(Errc::timeout, fmt::format("WAL archiving is falling behind: {} is still queued", segment));
     }
     if (!catalog) {
       auto read = ask_catalog(job.runner, repository);

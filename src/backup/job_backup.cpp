@@ -67,7 +67,7 @@ Result<Arguments> replica_options(Job& job, const Repository& repository, const 
               "WHERE status = 'streaming' AND current_setting('recovery_min_apply_delay') = '0'",
               3s);
   if (!rows) return tl::unexpected(rows.error());
-  if (rows->empty()) return fail(Errc::unavailable, "it does not stream, or replays with a delay");
+  if (rows->empty()) return fail(Errc::unavailable, "it is not streaming, or is a delayed replica");
   const std::string data(rows->text(0, "data").value_or(""));
   Arguments out = server_options(
       job, 2, data,
@@ -75,7 +75,7 @@ Result<Arguments> replica_options(Job& job, const Repository& repository, const 
   out.emplace_back("--backup-standby");
   if (is_loopback(at->host)) return out;
   if (!job.runner.run({"pgbackrest", "--config=/dev/null", "--io-timeout=2", "server-ping", at->host}, 10s))
-    return fail(Errc::unavailable, fmt::format("nothing answers at its port {}", kServerPort));
+    return fail(Errc::unavailable, fmt::format("no response on port {}", kServerPort));
   auto tls = certify(job, repository.keys, kClientName, "--pg2-host");
   if (!tls) return tls;
   out.insert(out.end(), tls->begin(), tls->end());
@@ -126,7 +126,7 @@ Result<void> copy_database(Job& job, const Repository& repository, bool full, Ba
         [&](const Arguments& given) { return copy_from(job, repository, other.text("name"), given, run); });
     if (done && !run.newest_damaged()) return {};
     if (done) continue;
-    say(fmt::format("not from {}: {}", other.text("name"), done.error().text));
+    say(fmt::format("could not back up from {}: {}", other.text("name"), done.error().text));
     if (options) break;
   }
   return copy_from(job, repository, job.member.text("name"), {type}, run);
@@ -198,7 +198,7 @@ Answer serve_job(Job& job) {
        "--io-timeout=60", "--log-level-console=off", "--log-level-stderr=error", "server"});
   repository->plan.stanza.clear();  // that command takes none
   const auto ended = pgbackrest(job.runner, *repository, *arguments, kServing);
-  return fail(Errc::unavailable, ended ? "pgbackrest server was ended" : ended.error().text);
+  return fail(Errc::unavailable, ended ? "pgbackrest server was terminated" : ended.error().text);
 }
 
 Answer survey_job(Job& job) {

@@ -40,7 +40,7 @@ class ContentChecks {
   Result<void> read_tables() {
     const auto read = run_client({server_.program("pg_dumpall"), "--file=/dev/null", "--no-sync"});
     if (!read && log_shows_damage(server_.server_log())) return drill_failed("a table cannot be read", read.error());
-    note(read, "every table reads to its end", "read all tables");
+    note(read, "all tables are readable", "read all tables");
     return {};
   }
 
@@ -53,7 +53,7 @@ class ContentChecks {
     // Damage in a table is a result row, which pg_amcheck prints with its block number.
     if (!whole && (log_shows_damage(server_.server_log()) || contains_any(output_, {"\", block "})))
       return drill_failed("tables or indexes are damaged", whole.error());
-    note(whole, "all tables and indexes are whole", "check tables and indexes");
+    note(whole, "all tables and indexes are intact", "check tables and indexes");
     return {};
   }
 
@@ -71,7 +71,7 @@ class ContentChecks {
     const auto pages = job_.runner.run({server_.program("pg_checksums"), "--check", "--pgdata=" + data}, kLongWork);
     if (!pages && contains_any(pages.error().text, {"checksum verification failed", "could not read block"}))
       return drill_failed("pages are damaged", pages.error());
-    note(pages, "the checksums of all pages are right", "verify page checksums");
+    note(pages, "all page checksums are valid", "verify page checksums");
     return {};
   }
 
@@ -117,8 +117,8 @@ Result<bool> find_latest_commit(const Job& job, PrivateServer& server) {
   if (!rows && !contains_any(rows.error().text, {"SQLSTATE 42P01"}))
     return fail(Errc::denied, "could not look for the latest commit in the restored data: " + rows.error().text);
   if (!rows || rows->empty())
-    return fail(Errc::invalid, "the commit that was archived a moment ago is not in it: WAL is missing or broken");
-  say("the commit that was archived a moment ago is in it");
+    return fail(Errc::invalid, "the restored data lacks the latest archived commit: WAL is missing or damaged");
+  say("the restored data contains the latest archived commit");
   return true;
 }
 
@@ -131,10 +131,10 @@ Result<bool> look_inside(Job& job, const std::string& data) {
   if (auto started = server.start(kLongWork); !started) {
     if (!server.was_launched() || contains_any(started.error().text, {kNoSpace}))
       return fail(Errc::denied, "could not run the test on this member: " + started.error().text);
-    return drill_failed("it does not start", started.error());
+    return drill_failed("the restored server did not start", started.error());
   }
   if (!server.preload_error().empty()) say("shared_preload_libraries are not loaded: " + server.preload_error());
-  say("it starts and has replayed the archived WAL");
+  say("the restored server started and replayed the archived WAL");
   auto verified = find_latest_commit(job, server);
   if (!verified) return verified;
   ContentChecks checks(job, server);
@@ -167,7 +167,7 @@ Answer drill_job(Job& job) {
   if (auto done = restore_files(job.runner, *repository, order, say_percent(say, "restored")); !done) {
     if (contains_any(done.error().text, {kNoSpace}))
       return fail(Errc::denied, "could not run the test on this member: " + done.error().text);
-    return drill_failed("it cannot be restored", done.error());
+    return drill_failed("could not restore the backup", done.error());
   }
   say(fmt::format("{} is restored on {}", newest.label, job.member.text("name")));
   if (const auto later = later_tablespaces(order.data_dir, {job.layout.data_dir}); !later.empty())

@@ -52,8 +52,10 @@ Result<RestoredLeader> ask_restored_leader(Job& job, const pg::HostPort& address
   const auto rows = job.runner.ask(pg::target_for(address, job.login("rewind"), "postgres", "pgdba_backup"), sql);
   if (!rows) return tl::unexpected(rows.error());
   const auto field = [&](const char* name) { return std::string(rows->text(0, name).value_or("")); };
-  if (!field("history").starts_with(origin)) return fail(Errc::denied, "the leader's data is not the restored one");
-  if (field("kept") != "t") return fail(Errc::denied, "the leader does not have its first WAL any more");
+  if (!field("history").starts_with(origin))
+    return fail(Errc::denied, "the leader is not running on the restored data");
+  if (field("kept") != "t")
+    return fail(Errc::denied, "the leader no longer has the first WAL segment after the restore");
   return RestoredLeader{address,         field("timeline"), field("history"),       field("segment"),
                         field("target"), field("rules"),    field("history_files"), field("altered")};
 }

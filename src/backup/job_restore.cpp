@@ -45,7 +45,7 @@ Answer clone_job(Job& job) {
   auto catalog = ask_catalog(job.runner, *repository);
   if (!catalog) return tl::unexpected(catalog.error());
   if (catalog->spans.empty() || !catalog->spans.back().missing.empty())
-    return fail(Errc::denied, "no backup has all WAL until now");
+    return fail(Errc::denied, "no backup has continuous WAL up to the present");
   const auto label = choose_backup({}, catalog->stanza.backups, catalog->spans, false);
   if (!label) return tl::unexpected(label.error());
   const auto done =
@@ -61,8 +61,9 @@ Answer clone_job(Job& job) {
 Answer movable_job(Job& job) {
   const pg::Layout& layout = job.layout;
   if (const auto elsewhere = pg::folders_elsewhere(layout); !elsewhere.empty())
-    return fail(Errc::denied, fmt::format("a part of its data lies in {}, where the restored data would overwrite it",
-                                          join(elsewhere, ", ")));
+    return fail(Errc::denied,
+                fmt::format("a part of its data is stored in {}, where the restored data would overwrite it",
+                            join(elsewhere, ", ")));
   if (auto good = job.check_no_own_archive(); !good) return answer_of(good);
   struct statx data {};
   const bool known = ::statx(AT_FDCWD, layout.data_dir.c_str(), AT_SYMLINK_NOFOLLOW, STATX_TYPE, &data) == 0;
@@ -70,9 +71,10 @@ Answer movable_job(Job& job) {
   if (fixed || ::access(pg::folder_of(layout.data_dir).c_str(), W_OK) != 0)
     return fail(
         Errc::denied,
-        layout.data_dir + " is a link, a mount point or in a folder of somebody else's, so it cannot be kept aside");
+        layout.data_dir +
+            " cannot be moved aside: it is a symbolic link or a mount point, or its parent directory is not writable");
   if (const std::string wanted = job.order.text("postgres"); wanted != std::to_string(job.member.integer("postgres")))
-    return fail(Errc::denied, fmt::format("the backup is of PostgreSQL {}, and this member runs {}", wanted,
+    return fail(Errc::denied, fmt::format("the backup is from PostgreSQL {}, and this member runs {}", wanted,
                                           job.member.integer("postgres")));
   return answer_of(job.check_room(static_cast<uint64_t>(job.order.integer("bytes"))));
 }
@@ -94,7 +96,7 @@ Answer stage_job(Job& job) {
   const auto restored = restore_server(job.runner, *repository, order, home, say);
   if (!restored) return tl::unexpected(restored.error());
   if (!local::list_folder(order.data_dir + "/pg_tblspc").empty())
-    return fail(Errc::denied, "the backup has tablespaces, which a restore in place has no folders for");
+    return fail(Errc::denied, "the backup has tablespaces, for which an in-place restore has no directories");
   auto done = make_new_stanza(job, order.data_dir);
   // A member without pg_hba in its settings goes by this file.
   if (auto rules = local::read_file(job.layout.in_data("pg_hba.base.conf")); done && rules)

@@ -24,9 +24,11 @@ Result<void> check_version(Job& job) {
   auto read = write_settings(trial);
   if (read) read = create_stanza(job.runner, trial, job.layout.data_dir);
   if (read || read.error().text.find("version") == std::string::npos) return read;
-  return fail(Errc::denied,
-              fmt::format("its pgbackrest does not know PostgreSQL {}; apt.postgresql.org has a newer one",
-                          job.member.integer("postgres")));
+  return fail(
+      Errc::denied,
+      fmt::format(
+          "the installed pgbackrest does not support PostgreSQL {}; install a newer one from apt.postgresql.org",
+          job.member.integer("postgres")));
 }
 
 // A folder that pgBackRest may have: empty, its own, or still to be made.
@@ -34,12 +36,12 @@ Result<void> check_folder(const Job& job, const std::string& folder) {
   const auto refuse = [&](const std::string& why) { return fail(Errc::denied, fmt::format("{} {}", folder, why)); };
   for (const std::string& own : {job.layout.data_dir, job.layout.state_dir}) {
     if ((local::real_path(folder) + "/").starts_with(local::real_path(own) + "/"))
-      return refuse("lies in a folder of the database itself");
+      return refuse("is inside one of the database's own directories");
   }
-  if (local::exists(folder) && !local::is_folder(folder)) return refuse("is not a folder");
+  if (local::exists(folder) && !local::is_folder(folder)) return refuse("is not a directory");
   for (const std::string& name : local::list_folder(folder)) {
     if (name != "archive" && name != "backup" && name != "lost+found" && !name.starts_with(kMark))
-      return refuse("has other files, such as " + name);
+      return refuse("contains other files, such as " + name);
   }
   return {};
 }
@@ -50,7 +52,7 @@ Result<void> check_folder(const Job& job, const std::string& folder) {
 Result<Keys> find_keys(Job& job, const std::string& name) {
   if (!is_word(name))
     return fail(Errc::invalid,
-                "pgdba_backup.keys of the configuration is damaged: pgdba backup enable --repo … writes it anew");
+                "pgdba_backup.keys in the configuration is damaged; rewrite it with: pgdba backup enable --repo …");
   auto text = local::read_file(keys_file(job.work(), name));
   const std::string sql = fmt::format("SELECT pg_read_file(current_setting('data_directory') || '{}') AS keys",
                                       keys_file(".pgdba/backup", name));
@@ -62,13 +64,14 @@ Result<Keys> find_keys(Job& job, const std::string& name) {
     text = rows.map([](const net::Rows& found) { return std::string(found.text(0, "keys").value_or("")); });
   }
   if (!text)
-    return fail(Errc::unavailable,
-                "this member lacks the repository's keys, and no other gave them: " + text.error().text);
+    return fail(
+        Errc::unavailable,
+        "this member lacks the repository's keys, and could not fetch them from another member: " + text.error().text);
   return wire::parse_json_value(*text).map(keys_of);
 }
 
 Result<void> keep_repository(const Repository& repository) {
-  if (!is_word(repository.plan.keys)) return fail(Errc::denied, "the plan names no keys");
+  if (!is_word(repository.plan.keys)) return fail(Errc::denied, "the backup configuration specifies no keys");
   const auto kept = read_repository(repository.work);
   // Another version of pgdba may have written other settings for the same plan.
   const std::string settings = local::read_file(repository.settings_file()).value_or("");
@@ -87,14 +90,13 @@ Answer examine_job(Job& job) {
   if (!repository) return tl::unexpected(repository.error());
   const wire::BackupPlan& plan = repository->plan;
   if (std::error_code unknown; std::filesystem::is_symlink(job.layout.data_dir, unknown))
+    return fail(Errc::denied, job.layout.data_dir +
+                                  " is a symbolic link, but archive_command looks for its settings next to the real "
+                                  "directory; set data_dir to the real path");
+  if (was_restored_from(job.layout.data_dir, plan.stanza))
     return fail(
         Errc::denied,
-        job.layout.data_dir +
-            " is a link, and archive_command finds its settings beside the real folder: name that one as data_dir");
-  if (was_restored_from(job.layout.data_dir, plan.stanza))
-    return fail(Errc::denied,
-                fmt::format("this cluster was restored from {}, so it must not archive there: leave out --stanza",
-                            plan.stanza));
+        fmt::format("this cluster was restored from {}, so it must not archive there; omit --stanza", plan.stanza));
   auto good = job.check_no_own_archive();
   if (good) good = check_version(job);
   if (good && (plan.in_s3() || !local::list_folder(plan.repo).empty())) good = check_not_wal_g(job.runner, *repository);
@@ -112,13 +114,13 @@ Answer uri_style_job(Job& job) {
 
 Answer mark_job(Job& job) {
   const std::string folder = job.order.text("folder"), word = job.order.text("word"), step = job.order.text("step");
-  if (!is_word(word) || !folder.starts_with('/')) return fail(Errc::denied, "a mark needs a folder and a word");
+  if (!is_word(word) || !folder.starts_with('/'))
+    return fail(Errc::denied, "a marker file requires an absolute directory path and an identifier");
   const std::string mark = fmt::format("{}/{}{}", folder, kMark, word);
   if (step == "remove") return answer_of(local::remove_tree(mark));
   if (step == "find" && !local::exists(mark)) {
-    return fail(Errc::denied, fmt::format("its {} is not the folder that the leader has, so the archive would break at "
-                                          "the first failover. Mount one folder "
-                                          "on all members, or take s3://",
+    return fail(Errc::denied, fmt::format("directory {} is not shared with the leader, so the archive would break at "
+                                          "the first failover. Mount the same directory on all members, or use s3://",
                                           folder));
   }
   std::error_code shown_below;

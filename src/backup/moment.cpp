@@ -55,7 +55,7 @@ std::string format_here(WallTime time) {
 
 std::string describe(const Moment& moment) {
   switch (moment.kind) {
-    case Moment::Kind::latest: return "the newest that is archived";
+    case Moment::Kind::latest: return "the end of the archived WAL";
     case Moment::Kind::backup: return "the end of backup " + moment.name;
     case Moment::Kind::lsn: return "LSN " + format_lsn(moment.lsn);
     case Moment::Kind::name: return fmt::format("the restore point '{}'", moment.name);

@@ -230,7 +230,7 @@ Result<void> PrivateServer::stop() {
     const local::ActAsCaller caller;  // what does not end is killed
     process_.reset();
   }
-  if (!ended) return tl::unexpected(std::move(ended.error()).context("while PostgreSQL was stopped"));
+  if (!ended) return tl::unexpected(std::move(ended.error()).context("while stopping PostgreSQL"));
   if (!ended->success())
     return fail(Errc::invalid, fmt::format("PostgreSQL {}: {}", ended->describe(), fatal_lines(log)));
   return {};

@@ -80,7 +80,7 @@ Result<std::string> check_end_of_route(const RestoreOrder& order, const Backup& 
         "the archive has no commit after the target; a transaction that committed after {} was closed for archiving "
         "is not restored",
         last.name);
-  return fail(Errc::not_found, fmt::format("the WAL behind {} does not lead to {}: it ends with {}", order.label,
+  return fail(Errc::not_found, fmt::format("the WAL after {} does not reach {}: it ends with {}", order.label,
                                            describe(target), last.name));
 }
 

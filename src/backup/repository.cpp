@@ -75,7 +75,7 @@ Result<Repository> read_repository(const std::string& work) {
   auto copy = local::read_file(plan_file(work)).and_then(wire::parse_json_value);
   if (!copy) return tl::unexpected(copy.error());
   const auto plan = wire::parse_backup_plan(*copy);
-  if (!plan) return fail(Errc::invalid, plan_file(work) + " names no repository");
+  if (!plan) return fail(Errc::invalid, plan_file(work) + " does not specify a repository");
   auto keys = local::read_file(keys_file(work, plan->keys)).and_then(wire::parse_json_value);
   if (!keys) return tl::unexpected(keys.error());
   return Repository{*plan, keys_of(*keys), work};
@@ -173,7 +173,7 @@ Result<std::string> pgbackrest(Runner& runner, const Repository& repository, con
   auto said = runner.run(std::move(argv), patience, {{"PGPASSFILE", repository.passfile()}}, progress);
   if (!said && said.error().code == Errc::not_found)
     return fail(Errc::unavailable,
-                "pgbackrest, which makes and keeps the backups, is not installed: sudo apt-get install pgbackrest");
+                "pgbackrest is required for backups but is not installed: sudo apt-get install pgbackrest");
   return said;
 }
 

@@ -108,8 +108,8 @@ Result<std::string> choose_backup(const Moment& moment, const std::vector<Backup
                                   const std::vector<Span>& spans, bool grows) {
   if (backups.empty()) return fail(Errc::invalid, "there is no backup yet");
   const auto impossible = [&] {
-    return fail(Errc::invalid,
-                fmt::format("no backup leads to {}. What can be restored: {}", describe(moment), describe(spans)));
+    return fail(Errc::invalid, fmt::format("no backup can be recovered to {}. Recoverable range: {}", describe(moment),
+                                           describe(spans)));
   };
   if (moment.kind == Moment::Kind::time) {
     for (auto span = spans.rbegin(); span != spans.rend(); ++span) {
@@ -171,7 +171,7 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
                                 const NewHome& home, const Say& say) {
   if (auto done = restore_files(runner, repository, order, say_percent(say, "restored")); !done)
     return tl::unexpected(done.error());
-  say(fmt::format("{} is restored; replaying the WAL behind it", order.label));
+  say(fmt::format("{} is restored; replaying WAL", order.label));
   const pg::FileSystem disk(order.data_dir);
   const auto stop = prepare_recovery(runner, repository, order, say);
   if (!stop) return tl::unexpected(stop.error());
@@ -188,7 +188,7 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
   // They would read from the slots of the cluster that this came from, and skip what lies in between.
   const auto disabled = server.ask("UPDATE pg_subscription SET subenabled = false WHERE subenabled RETURNING subname");
   if (!disabled) return tl::unexpected(disabled.error());
-  if (!disabled->empty()) say("its subscriptions are disabled until ALTER SUBSCRIPTION … ENABLE");
+  if (!disabled->empty()) say("restored subscriptions are disabled until ALTER SUBSCRIPTION … ENABLE");
   auto done = set_passwords(server, home.roles);
   if (done && !home.more_sql.empty()) done = server.ask(home.more_sql).map([](const net::Rows&) {});
   if (done) done = server.stop();

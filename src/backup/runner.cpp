@@ -38,7 +38,7 @@ Task<Result<Ran>> run_to_end(net::Loop& loop, net::ProcessSpec& spec, const Runn
     if (loop.now() < deadline) continue;
     (void)(*process)->kill_group(SIGTERM);  // pgBackRest removes its locks then
     (void)co_await (*process)->wait(loop.after(5s));
-    co_return fail(Errc::timeout, "it took too long");
+    co_return fail(Errc::timeout, "timed out");
   }
 }
 

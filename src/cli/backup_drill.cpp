@@ -16,7 +16,7 @@ namespace {
 Outcome<wire::JsonValue> drill_somewhere(const BackupSite& site, const wire::JsonValue& xid) {
   Sight sight = site.action->look_again(2s);
   std::ranges::stable_partition(sight.members, [&](const MemberSight& member) { return sight.leader != member.name; });
-  Outcome<wire::JsonValue> done = give_up(Exit::unreachable, "no member answers", site.action->status_command());
+  Outcome<wire::JsonValue> done = give_up(Exit::unreachable, "no member is reachable", site.action->status_command());
   for (const MemberSight& member : sight.members) {
     if (!member.status) continue;
     done = site.run(member, job("drill").set("xid", xid));
@@ -39,13 +39,14 @@ Done backup_drill(Context& context, const BackupOptions& options) {
   if (done || done.error().exit == Exit::failed) note.set("ok", done.has_value());
   site->action->before = site->action->look_again(2s);
   if (auto noted = site->run_on_all(note); !noted)
-    context.terminal.warn("`status` may not learn of this drill: " + noted.error().text);
+    context.terminal.warn("could not record this restore test for `status`: " + noted.error().text);
   if (!done && done.error().exit == Exit::failed && done.error().next.empty())
-    done.error().next = fmt::format("pgdba backup{} --full   makes one that does not rest on older ones", site->flag());
+    done.error().next =
+        fmt::format("pgdba backup{} --full   takes a backup that does not depend on older ones", site->flag());
   if (!done) return tl::unexpected(done.error());
   if (!done->boolean("commit_verified"))
     context.terminal.warn("the latest commit was not verified, because a member runs an earlier version of pgdba");
-  context.terminal.say(fmt::format("{} restores: {}, checked in {}", done->text("label"),
+  context.terminal.say(fmt::format("{} passed the restore test: {}, checked in {}", done->text("label"),
                                    human_bytes(static_cast<uint64_t>(done->integer("bytes"))),
                                    human_seconds(context.terminal.elapsed_seconds())));
   return Exit::done;

@@ -34,7 +34,7 @@ Outcome<void> make_keys(const BackupOptions& options, Setup& setup) {
   backup::Keys& keys = setup.repository.keys;
   const bool is_new = setup.repository.plan.stanza.empty();
   if (!is_new && options.encrypt && *options.encrypt == keys.cipher.empty())
-    return give_up(Exit::refused, "backups that exist stay encrypted, or not, as they are",
+    return give_up(Exit::refused, "cannot enable or disable encryption for existing backups",
                    "another --repo, after pgdba backup disable");
   if (options.encrypt == false) keys.cipher = {};
   setup.new_key = is_new && keys.cipher.empty() && options.encrypt.value_or(setup.repository.plan.in_s3());
@@ -81,17 +81,19 @@ Outcome<Setup> plan_setup(Context& context, const BackupOptions& options, const 
 Outcome<void> check_setup(const BackupSite& site, const Setup& setup) {
   const wire::BackupPlan& plan = setup.repository.plan;
   const ClusterAction& action = *site.action;
-  if (!action.before.leader_answers) return give_up(Exit::refused, "nobody leads", action.status_command());
+  if (!action.before.leader_answers)
+    return give_up(Exit::refused, "the cluster has no leader", action.status_command());
   for (const MemberSight& member : action.before.members) {
     if (!member.status)
-      return give_up(Exit::refused, member.name + " does not answer, and every member has to try the repository",
+      return give_up(Exit::refused,
+                     member.name + " is unreachable, and every member must test access to the repository",
                      action.status_command());
   }
   if (action.target.local && (plan.repo + "/").starts_with(action.target.local->root + "/"))
-    return give_up(Exit::refused, plan.repo + " lies in the cluster's own folder, which `down --purge` deletes",
-                   "another --repo FOLDER");
+    return give_up(Exit::refused, plan.repo + " is inside the cluster directory, which `down --purge` deletes",
+                   "another --repo DIR");
   if (site.plan && site.plan->enabled && (site.plan->repo != plan.repo || site.plan->stanza != plan.stanza))
-    return give_up(Exit::refused, fmt::format("backups of {} go to {} already", site.name(), site.plan->repo),
+    return give_up(Exit::refused, fmt::format("backups of {} are already stored in {}", site.name(), site.plan->repo),
                    "pgdba backup disable" + site.flag());
   // While backups are enabled, other archive settings have no effect.
   if (site.plan && site.plan->enabled) return site.run_on_all(job("examine", setup.repository));
@@ -101,11 +103,11 @@ Outcome<void> check_setup(const BackupSite& site, const Setup& setup) {
   const std::string command = site.config["postgresql"]["parameters"].text("archive_command", kNoArchive);
   const bool by_hand = command.find("pgbackrest") != std::string::npos;
   if (!command.empty() && command != kNoArchive && !backup::is_our_command(command) && !(by_hand && setup.takes_over)) {
-    return give_up(
-        Exit::refused, fmt::format("{} archives already, by archive_command = {}", site.name(), command),
-        by_hand ? "the same command with --stanza NAME takes that repository over"
-                : fmt::format("pgdba cluster config set{} postgresql.parameters.archive_command=null   if that may end",
-                              site.flag()));
+    return give_up(Exit::refused, fmt::format("{} already archives with archive_command = {}", site.name(), command),
+                   by_hand ? "the same command with --stanza NAME adopts that repository"
+                           : fmt::format("pgdba cluster config set{} postgresql.parameters.archive_command=null   "
+                                         "stops the existing archiving",
+                                         site.flag()));
   }
   return site.run_on_all(job("examine", setup.repository));
 }
@@ -140,9 +142,8 @@ Outcome<void> begin_archiving(Terminal& terminal, const BackupSite& site, const 
     return tl::unexpected(made.error());
   if (setup.new_key) {
     terminal.say(
-        fmt::format("The backups are encrypted. Their key is shown this once; keep it away from these machines, since "
-                    "nothing can be restored "
-                    "without it when they are gone:\n\n  PGDBA_BACKUP_KEY={}\n",
+        fmt::format("The backups are encrypted. The key is shown only once. Store it outside these hosts: if they are "
+                    "lost, nothing can be restored without it:\n\n  PGDBA_BACKUP_KEY={}\n",
                     setup.repository.keys.cipher.reveal()));
   }
   if (auto kept = site.run_on_all(job("settle", setup.repository)); !kept) return kept;
@@ -151,7 +152,7 @@ Outcome<void> begin_archiving(Terminal& terminal, const BackupSite& site, const 
   if (before["archive_mode"] != "always") parameters.set("archive_mode", "on");
   if (before["archive_timeout"].is_null()) parameters.set("archive_timeout", kArchiveTimeout);
   if (auto set = site.patch_config(archiving_patch(plan, std::move(parameters))); !set) return set;
-  terminal.phase(fmt::format("{} archives to {}; {}, and {} full ones are kept", site.name(), plan.repo,
+  terminal.phase(fmt::format("{} archives to {}; {}, and {} full backups are kept", site.name(), plan.repo,
                              describe_schedule(plan), plan.keep));
   return {};
 }
@@ -180,14 +181,14 @@ Done backup_enable(Context& context, const BackupOptions& options) {
   plan.keep = options.keep.value_or(plan.keep);
   const std::string what =
       fmt::format("{} to {}{}", site->name(), plan.repo,
-                  setup->restarts ? ", and restart one node after the other, with another leader at the end" : "");
+                  setup->restarts ? ", and perform a rolling restart that changes the leader" : "");
   if (context.terminal.options().dry_run) {
-    context.terminal.data(fmt::format("would archive {}, then make a backup; {}, and {} full ones are kept\n", what,
+    context.terminal.data(fmt::format("would archive {}, then take a backup; {}, and {} full backups are kept\n", what,
                                       describe_schedule(plan), plan.keep));
     return Exit::done;
   }
   if (setup->restarts)
-    good = context.terminal.confirm(fmt::format("Archive {}? Clients of the pooler wait a moment.", what));
+    good = context.terminal.confirm(fmt::format("Archive {}? Pooler clients will wait briefly.", what));
   context.terminal.restart_clock();
   if (good) good = begin_archiving(context.terminal, *site, *setup);
   if (!good) return tl::unexpected(good.error());
@@ -197,7 +198,7 @@ Done backup_enable(Context& context, const BackupOptions& options) {
   auto made = backup_now(context, options);
   if (made && context.terminal.table())
     context.terminal.say(
-        fmt::format("From now on: pgdba backup{0}   pgdba backup list{0}   pgdba backup drill{0}", site->flag()));
+        fmt::format("Next: pgdba backup{0}   pgdba backup list{0}   pgdba backup drill{0}", site->flag()));
   return made;
 }
 
@@ -210,11 +211,11 @@ Done backup_disable(Context& context, const BackupOptions& options) {
   }
   const std::string what = fmt::format("archiving {} to {}", site->name(), site->plan->repo);
   if (context.terminal.options().dry_run) {
-    context.terminal.data(fmt::format("would stop {}; what is there stays\n", what));
+    context.terminal.data(fmt::format("would stop {}; existing backups are kept\n", what));
     return Exit::done;
   }
   if (auto sure =
-          context.terminal.confirm(fmt::format("Stop {}? Nothing that is written from now on can be restored.", what));
+          context.terminal.confirm(fmt::format("Stop {}? Later writes will not be recoverable from backups.", what));
       !sure)
     return tl::unexpected(sure.error());
   const wire::JsonValue& before = site->config["postgresql"]["parameters"];
@@ -228,9 +229,8 @@ Done backup_disable(Context& context, const BackupOptions& options) {
       parameters_patch(std::move(parameters)).set(wire::kBackupKey, wire::JsonValue().set("enabled", false)));
   if (!set) return tl::unexpected(set.error());
   context.terminal.say(
-      fmt::format("{0} archives no more. Its backups stay in {1} and their keys on the members; `pgdba restore --repo "
-                  "{1} --name {0} --to latest` "
-                  "brings them back",
+      fmt::format("WAL archiving is stopped for {0}. Existing backups remain in {1} and their keys on the members; "
+                  "restore them with `pgdba restore --repo {1} --name {0} --to latest`",
                   site->name(), site->plan->repo));
   return Exit::done;
 }

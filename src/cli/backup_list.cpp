@@ -48,11 +48,12 @@ Done backup_list(Context& context, const BackupOptions& options) {
   }
   if (catalog.stanza.backups.empty())
     return give_up(Exit::failed, fmt::format("{} has no backup of {} yet", repo, origin->name), "pgdba backup");
-  terminal.data(fmt::format("{} can be restored\n{}\n{}{} with the WAL, in {}, stanza {}\n", origin->name,
+  terminal.data(fmt::format("{} can be restored\n{}\n{}{} including WAL, in {}, stanza {}\n", origin->name,
                             ranges(catalog.spans), table.render(terminal), human_bytes(catalog.stored), repo,
                             catalog.stanza.name));
   if (!catalog.earlier.empty())
-    terminal.data(fmt::format("other data that had this name, for --stanza: {}\n", fmt::join(catalog.earlier, ", ")));
+    terminal.data(fmt::format("other stanzas with this cluster name (select with --stanza): {}\n",
+                              fmt::join(catalog.earlier, ", ")));
   return Exit::done;
 }
 

@@ -15,7 +15,8 @@ Done backup_now(Context& context, const BackupOptions& options) {
   const double seconds = terminal.elapsed_seconds();
   const backup::Catalog catalog = backup::catalog_of(*done);
   if (catalog.stanza.backups.empty())
-    return give_up(Exit::failed, "pgbackrest ended well, but there is no backup", "pgdba backup list" + site->flag());
+    return give_up(Exit::failed, "pgbackrest reported success, but there is no backup",
+                   "pgdba backup list" + site->flag());
   const backup::Backup& made = catalog.stanza.backups.back();
   const std::string source = done->text("read_from");
   if (terminal.structured()) {
@@ -37,7 +38,7 @@ Done backup_now(Context& context, const BackupOptions& options) {
   }
   if (made.damaged)
     return give_up(Exit::partly,
-                   fmt::format("{} is damaged: {} has pages with a wrong checksum, and no other member provided a "
+                   fmt::format("{} is damaged: {} has pages with invalid checksums, and no other member provided a "
                                "valid backup; older backups were not expired",
                                made.label, source),
                    "pgdba doctor" + site->flag());

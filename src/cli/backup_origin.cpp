@@ -42,7 +42,7 @@ uint32_t leader_timeline(const Sight& sight) {
 Outcome<Origin> ask_here(Context& context, Origin origin) {
   wire::BackupPlan& plan = origin.repository.plan;
   if (!plan.in_s3() && !local::is_folder(plan.repo))
-    return give_up(Exit::usage, plan.repo + " is not a folder", "ls -ld " + plan.repo);
+    return give_up(Exit::usage, plan.repo + " is not a directory", "ls -ld " + plan.repo);
   if (auto chosen = choose_reader(origin); !chosen) return tl::unexpected(chosen.error());
   const local::ActAs act(origin.identity);
   const backup::ScratchFolder scratch("/tmp/pgdba-backup-" + backup::random_word());
@@ -145,13 +145,13 @@ Outcome<backup::Moment> read_moment(const Terminal& terminal, const RestoreOptio
     terminal.say(
         fmt::format("'{0}' is read as a time; for a restore point of that name, use --to 'name:{0}'", options.to));
   if (moment->kind == backup::Moment::Kind::time && moment->time > now)
-    return give_up(Exit::usage, fmt::format("--to: {} is still to come", backup::describe(*moment)),
+    return give_up(Exit::usage, fmt::format("--to: {} is in the future", backup::describe(*moment)),
                    "pgdba restore --to latest");
   // It would cost a whole restore to learn that no restore point has this name.
   if (moment->kind == backup::Moment::Kind::name && options.backup.empty() && moment->name == options.to &&
       nearest(options.to, {"latest", "yesterday"})) {
-    return give_up(Exit::usage, fmt::format("--to {} would be the name of a restore point", options.to),
-                   "--to latest   or   --to '1 day ago'   or, if it is one, --to name:" + options.to);
+    return give_up(Exit::usage, fmt::format("--to {} would be interpreted as the name of a restore point", options.to),
+                   "--to latest   or   --to '1 day ago'   or, for a restore point, --to name:" + options.to);
   }
   return std::move(*moment);
 }

@@ -26,13 +26,13 @@ Outcome<wire::JsonValue> call_jobs(ClusterAction& action, const MemberSight& mem
                  : action.send(member.endpoint, "GET", path + "/" + id, "", 15s);
   if (!answer && answer.error().exit == Exit::refused) return tl::unexpected(answer.error());
   if (answer && answer->status == 501)
-    return give_up(Exit::refused, member.name + " runs Patroni, or a pgdba that makes no backups",
+    return give_up(Exit::refused, member.name + " runs Patroni, or a version of pgdba without backup support",
                    "restart its agent with this version of pgdba");
   auto json = answer && answer->status == 200
                   ? wire::parse_json_value(answer->body)
                   : fail(Errc::unavailable, answer ? message_of(*answer) : answer.error().text);
   if (!json)
-    return give_up(Exit::unreachable, fmt::format("{} was lost: {}", member.name, json.error().text),
+    return give_up(Exit::unreachable, fmt::format("lost contact with {}: {}", member.name, json.error().text),
                    action.status_command());
   return std::move(*json);
 }
@@ -88,8 +88,8 @@ Outcome<BackupSite> BackupSite::find_enabled(Context& context, const TargetOptio
 
 Failure BackupSite::no_backups() const {
   if (plan) return {Exit::refused, fmt::format("backups of {} are disabled", name()), "pgdba backup enable" + flag()};
-  return {Exit::refused, fmt::format("{} has no backups", name()),
-          fmt::format("pgdba backup enable{} --repo FOLDER", flag())};
+  return {Exit::refused, fmt::format("backups are not configured for {}", name()),
+          fmt::format("pgdba backup enable{} --repo DIR", flag())};
 }
 
 Outcome<wire::JsonValue> BackupSite::run(const MemberSight& member, const wire::JsonValue& order) const {
@@ -106,7 +106,7 @@ Outcome<wire::JsonValue> BackupSite::run(const MemberSight& member, const wire::
       if (const std::string* line = (*said)[shown].as_text()) context.terminal.phase(*line);
     }
     if (context.loop.now() < spoke + patience) continue;
-    context.terminal.phase(member.name + " is still at work");
+    context.terminal.phase(member.name + " is still working");
     patience *= 2;
   }
   if (!report) return report;
@@ -140,9 +140,9 @@ Outcome<wire::JsonValue> BackupSite::run_on_leader(const wire::JsonValue& order)
     if (done.error().next.empty()) done.error().next = "pgdba status" + flag();
     const bool same = sight && sight->leader == leader.name && sight->leader_sight()->timeline == leader.timeline;
     if (attempt == kLeaders || !sight || (same && done.error().exit != Exit::unreachable)) return done;
-    context.terminal.phase(fmt::format("{} leads now: it begins again there", *sight->leader));
+    context.terminal.phase(fmt::format("{} is now the leader; retrying there", *sight->leader));
   }
-  return give_up(Exit::failed, "nobody leads", "pgdba status" + flag());
+  return give_up(Exit::failed, "the cluster has no leader", "pgdba status" + flag());
 }
 
 const MemberSight& BackupSite::any_member() const {

@@ -39,14 +39,14 @@ Outcome<std::string> tidy_place(std::string repo, const Target* target) {
     return repo;
   }
   if (repo.empty() || repo.find("://") != std::string::npos)
-    return give_up(Exit::usage, "--repo has to name a folder or s3://bucket/prefix",
+    return give_up(Exit::usage, "--repo must be a directory or s3://bucket/prefix",
                    "pgdba backup enable --repo /backup");
   const bool here = target == nullptr || (target->local && !target->in_containers());
   if (!here && !repo.starts_with('/'))
-    return give_up(Exit::usage, "--repo is a folder as the members see it, so it has to begin with /");
+    return give_up(Exit::usage, "--repo must be an absolute path, because it refers to a directory on the members");
   repo = here ? local::real_path(repo) : local::absolute(repo);
   if (auto problem = local::problem_with_root(repo))
-    return give_up(Exit::refused, fmt::format("{} {}", repo, *problem), "another --repo FOLDER");
+    return give_up(Exit::refused, fmt::format("{} {}", repo, *problem), "another --repo DIR");
   return repo;
 }
 
@@ -55,7 +55,7 @@ Outcome<void> name_store(const RepositoryOptions& options, const Target* target,
   if (endpoint.starts_with("https://")) endpoint.erase(0, endpoint.find("//") + 2);
   if (endpoint.ends_with('/')) endpoint.pop_back();
   if (endpoint.find('/') != std::string::npos)
-    return give_up(Exit::usage, "--endpoint has to be HOST or HOST:PORT; pgBackRest speaks S3 over TLS only");
+    return give_up(Exit::usage, "--endpoint must be HOST or HOST:PORT; pgBackRest supports S3 over TLS only");
   const std::string style = first_of({options.uri_style, variable(target, "PGDBA_S3_URI_STYLE")});
   if (!style.empty() && style != "auto" && style != "host" && style != "path")
     return give_up(Exit::usage, "--uri-style must be auto, host or path");
@@ -75,12 +75,12 @@ Outcome<void> name_store(const RepositoryOptions& options, const Target* target,
     out.keys.s3_key = out.keys.s3_secret = {};
     return {};
   }
-  for (const auto& [key, name, question] : {std::tuple{&out.keys.s3_key, "PGDBA_S3_KEY", "Access key of the store: "},
-                                            {&out.keys.s3_secret, "PGDBA_S3_SECRET", "Its secret: "}}) {
+  for (const auto& [key, name, question] : {std::tuple{&out.keys.s3_key, "PGDBA_S3_KEY", "S3 access key: "},
+                                            {&out.keys.s3_secret, "PGDBA_S3_SECRET", "S3 secret key: "}}) {
     *key = Secret(first_of({variable(target, name), key->reveal()}));
     if (key->empty()) *key = Secret(Terminal::ask(question, true).value_or(""));
     if (key->empty())
-      return give_up(Exit::usage, "the store's keys are missing",
+      return give_up(Exit::usage, "the S3 credentials are missing",
                      "the same command with PGDBA_S3_KEY and PGDBA_S3_SECRET in its environment, or with "
                      "--credentials instance-role");
   }
@@ -101,7 +101,7 @@ Outcome<backup::Repository> name_repository(const RepositoryOptions& options, co
   out.plan.stanza = first_of({options.stanza, out.plan.stanza});
   if (out.plan.stanza.find_first_not_of("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-") !=
       std::string::npos)
-    return give_up(Exit::usage, "--stanza takes letters, digits, '_', '.' and '-'");
+    return give_up(Exit::usage, "--stanza may contain only letters, digits, '_', '.' and '-'");
   out.keys.cipher = Secret(first_of({variable(target, "PGDBA_BACKUP_KEY"), out.keys.cipher.reveal()}));
   if (out.plan.in_s3()) return name_store(options, target, out).map([&] { return out; });
   if (!first_of({options.endpoint, options.region, options.store_ca, options.uri_style, options.credentials}).empty())
@@ -116,13 +116,13 @@ Outcome<void> read_schedule(const BackupOptions& options, WallTime now, wire::Ba
   } else if (!options.every.empty()) {
     const auto ago = backup::parse_moment(options.every + " ago", now);
     if (!ago || ago->kind != backup::Moment::Kind::time || now - ago->time < 1s)
-      return give_up(Exit::usage, "--every takes a time such as 6h or 7d, or never");
+      return give_up(Exit::usage, "--every must be an interval such as 6h or 7d, or never");
     plan.every = std::chrono::round<std::chrono::seconds>(now - ago->time);
   }
   if (options.at.empty()) return {};
   const auto today = backup::parse_moment(options.at, now);
   if (!today || today->kind != backup::Moment::Kind::time)
-    return give_up(Exit::usage, "--at takes a time of day, such as 02:30 or '02:30 UTC'");
+    return give_up(Exit::usage, "--at must be a time of day, such as 02:30 or '02:30 UTC'");
   plan.at = std::chrono::seconds(wire::epoch_seconds(today->time)) % 24h;
   return {};
 }
@@ -130,8 +130,8 @@ Outcome<void> read_schedule(const BackupOptions& options, WallTime now, wire::Ba
 std::string describe_schedule(const wire::BackupPlan& plan) {
   if (plan.every == 0s) return "no backup is scheduled";
   const std::string at = fmt::format("{:02}:{:02} UTC", plan.at / 1h, plan.at % 1h / 1min);
-  if (plan.every == 24h) return "a backup is made each day at " + at;
-  return fmt::format("a backup is made every {}, counted from {}",
+  if (plan.every == 24h) return "a backup is taken daily at " + at;
+  return fmt::format("a backup is taken every {}, starting at {}",
                      human_seconds(static_cast<double>(plan.every.count())), at);
 }
 

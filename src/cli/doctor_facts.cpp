@@ -43,7 +43,8 @@ void problem_facts(const FullSight& full, const std::string& reason, const Comma
   std::vector<std::string> texts = full.sight.problems;
   if (!reason.empty()) texts.push_back(reason);
   // Whether somebody leads is not known then.
-  if (full.sight.answers == 0) std::ranges::replace(texts, std::string("no leader"), std::string("no member answers"));
+  if (full.sight.answers == 0)
+    std::ranges::replace(texts, std::string("no leader"), std::string("no member is reachable"));
   for (const std::string& text : texts) {
     if (full.machine && std::ranges::find(full.machine->etcd_problems, text) != full.machine->etcd_problems.end())
       continue;
@@ -93,8 +94,8 @@ void warning_facts(const FullSight& full, const Commands& commands, Facts& facts
 std::string waits_for(const wire::NodeStatus& status) {
   std::vector<std::string> out;
   for (const auto& [name, change] : status.pending_restart_reason)
-    out.push_back(fmt::format("{} ({} now, then {})", name, change.old_value, change.new_value));
-  return !status.pending_restart ? "" : out.empty() ? "it does not say which" : join(out, ", ");
+    out.push_back(fmt::format("{} (currently {}, pending {})", name, change.old_value, change.new_value));
+  return !status.pending_restart ? "" : out.empty() ? "names not reported" : join(out, ", ");
 }
 
 void member_facts(const Sight& sight, const Commands& commands, Facts& facts) {
@@ -187,7 +188,7 @@ std::string Commands::logs(const std::string& part) const {
 
 std::string Commands::look_at_etcd() const {
   if (target_.managed) return "pgdba logs" + flag_;
-  return node_ ? "sudo pgdba node start   (on each server that is down; if none is, look at the network)"
+  return node_ ? "sudo pgdba node start   (on each server that is down; if none is, check the network)"
                : "etcdctl endpoint health --cluster";
 }
 
@@ -234,7 +235,7 @@ void quorum_facts(const FullSight& full, WallTime now, const Commands& commands,
                                                   : "start";
     fact.set("text", lost).set("mend", "pgdba " + verb + commands.flag());
   } else if (sight.answers > 0 && std::ranges::all_of(sight.members, deaf)) {
-    fact.set("text", lost + ", or the members that answer are cut off from it").set("mend", commands.look_at_etcd());
+    fact.set("text", lost + ", or the responding members cannot reach it").set("mend", commands.look_at_etcd());
   } else {
     return;
   }

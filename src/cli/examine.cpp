@@ -98,13 +98,13 @@ void ask_for_disks(Rest& rest, const Target& target, Examination& seen, const Co
     std::ranges::copy(disks, std::back_inserter(seen.facts[doctor::kFarDisks]));
   }
   if (!silent.empty())
-    seen.unknown.push_back({"", fmt::format("the disk of {} is seen there only", join(silent, ", "))});
+    seen.unknown.push_back({"", fmt::format("disk usage of {} can only be checked locally", join(silent, ", "))});
 }
 
 void note_silence(Examination& seen) {
   for (const MemberSight& member : seen.full.sight.members) {
     if (!member.status)
-      seen.unknown.push_back({member.name, fmt::format("its agent does not answer ({})", member.state)});
+      seen.unknown.push_back({member.name, fmt::format("its agent is unreachable ({})", member.state)});
   }
   if (!seen.full.machine_unknown.empty()) seen.unknown.push_back({"", seen.full.machine_unknown});
   if (seen.config.empty() && seen.full.sight.answers > 0)
@@ -202,7 +202,7 @@ std::string doctor_text(const Terminal& terminal, const Target& target, const Ex
   if (no_problem && !seen.unknown.empty()) {
     out += "no problem was found, but some checks could not run:\n";
   } else if (no_problem) {
-    out += fmt::format("{}  nothing is wrong with {}\n", terminal.tint(Tint::good, "fine  "),
+    out += fmt::format("{}  no problems found in {}\n", terminal.tint(Tint::good, "fine  "),
                        target.name.empty() ? seen.full.sight.scope : target.name);
   }
   for (const Unknown& item : seen.unknown) {

@@ -56,7 +56,7 @@ Failure why_no_recovery(const Error& error, const backup::Moment& moment) {
   if (error.code != Errc::not_found) return {Exit::failed, error.text, "pgdba backup list"};
   return {Exit::failed, error.text,
           moment.kind == backup::Moment::Kind::name
-              ? "the same command with --backup LABEL of an older one: pgdba backup list"
+              ? "the same command with --backup LABEL of an older backup: pgdba backup list"
               : "pgdba restore --to latest"};
 }
 
@@ -80,10 +80,10 @@ Done restore_as_processes(Context& context, const RestoreOptions& options, const
     const local::ActAs act(origin.identity);
     auto lock = local::FileLock::take(cluster->root + "/lock", 1s);
     if (!lock)
-      return give_up(Exit::refused, fmt::format("another pgdba command works in {}", cluster->root),
+      return give_up(Exit::refused, fmt::format("another pgdba command is running in {}", cluster->root),
                      "the same command later");
     if (local::exists(local::cluster_file_path(cluster->root)))
-      return give_up(Exit::refused, "another command has made a cluster in " + cluster->root);
+      return give_up(Exit::refused, "another command has created a cluster in " + cluster->root);
     restored = make_cluster(context, origin, order, *cluster);
     if (!restored) {
       for (const std::string& name : local::list_folder(cluster->root))
@@ -112,8 +112,8 @@ wire::JsonValue origin_order(const Origin& origin, const backup::RestoreOrder& o
 }
 
 void say_last_transaction(Terminal& terminal, const std::optional<WallTime>& time) {
-  terminal.phase(time ? "its last transaction is of " + backup::format_here(*time)
-                      : "it has no transaction after the backup's start");
+  terminal.phase(time ? "the last restored transaction completed at " + backup::format_here(*time)
+                      : "no transaction was replayed after the start of the backup");
 }
 
 Failure incomplete_restore(const std::string& cluster) {
@@ -123,8 +123,8 @@ Failure incomplete_restore(const std::string& cluster) {
 
 void say_how_to_fetch(const Terminal& terminal, const std::string& cluster) {
   terminal.say(
-      fmt::format("One table back: (eval \"$(pgdba env --name {0})\"; pg_dump -t TABLE postgres) > table.sql\n"
-                  "When you are done: pgdba down --name {0} --purge",
+      fmt::format("To export one table: (eval \"$(pgdba env --name {0})\"; pg_dump -t TABLE postgres) > "
+                  "table.sql\nWhen you are done: pgdba down --name {0} --purge",
                   cluster));
 }
 
@@ -140,11 +140,12 @@ void take_settings(Context& context, const TargetOptions& cluster, const wire::J
   }
   if (names.empty()) return;
   if (site && site->patch_config(parameters_patch(std::move(others)))) {
-    context.terminal.say(fmt::format(
-        "settings taken over from the backup: {}. Those that need it wait for: pgdba cluster restart{} --pending",
-        join(names, ", "), site->flag()));
+    context.terminal.say(
+        fmt::format("settings restored from the backup: {}. To apply those that require a restart: pgdba cluster "
+                    "restart{} --pending",
+                    join(names, ", "), site->flag()));
   } else {
-    context.terminal.warn(fmt::format("settings of the old cluster were not taken over: {}", join(names, ", ")));
+    context.terminal.warn(fmt::format("could not apply settings of the original cluster: {}", join(names, ", ")));
   }
 }
 

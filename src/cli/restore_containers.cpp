@@ -94,7 +94,7 @@ Done restore_in_containers(Context& context, const RestoreOptions& options, cons
   auto start = new_cluster(context, options, origin);
   if (!start) return tl::unexpected(start.error());
   if (!options.data_dir.empty())
-    return give_up(Exit::usage, "--data-dir is for clusters of processes; containers keep their data in volumes");
+    return give_up(Exit::usage, "--data-dir cannot be used with containers, which store their data in volumes");
   const std::string folder = context.registry.docker_folder(start->name) + "/compose";
   auto config = local::ask_docker(local::compose_call(first.compose->folder, "", {"config", "--format", "json"}))
                     .and_then(wire::parse_json_value);
@@ -112,7 +112,7 @@ Done restore_in_containers(Context& context, const RestoreOptions& options, cons
   if (written) written = local::make_private_folder(folder);
   if (written) written = local::write_atomic(folder + "/docker-compose.yml", wire::format_yaml_value(project.file()));
   if (written)
-    written = local::write_atomic(local::env_file_path(folder), "# All values stand in docker-compose.yml.\n");
+    written = local::write_atomic(local::env_file_path(folder), "# All values are set in docker-compose.yml.\n");
   if (!written) return tl::unexpected(as_failure(written.error()));
   UpOptions containers;
   containers.name = start->name;
@@ -120,7 +120,7 @@ Done restore_in_containers(Context& context, const RestoreOptions& options, cons
   containers.compose_dir = folder;
   containers.timeout_s = options.timeout_s;
   if (auto running = up_docker(context, containers); !running) return running;
-  context.terminal.phase(start->name + " is still empty: the backup comes now");
+  context.terminal.phase(start->name + " is running but empty; restoring the backup");
   TargetOptions target;
   target.name = start->name;
   Origin inside = origin;

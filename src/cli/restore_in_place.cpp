@@ -39,7 +39,7 @@ wire::JsonValue patch_after(const BackupSite& site, const std::string& stanza, c
 Outcome<void> wait_replaced(BackupSite& site, const std::string& id, Duration patience) {
   ClusterAction& action = *site.action;
   const auto late = [&](const char* what) {
-    return give_up(Exit::timed_out, fmt::format("{} yet; the members go on without this command", what),
+    return give_up(Exit::timed_out, fmt::format("{} yet; the members continue in the background", what),
                    "pgdba status" + site.flag());
   };
   const int present = action.before.answers;
@@ -48,8 +48,8 @@ Outcome<void> wait_replaced(BackupSite& site, const std::string& id, Duration pa
     return sight.leader_answers && site.read_config() && site.config[wire::kBackupKey].text("restored") == id;
   };
   if (!action.wait_until(leads, action.context.loop.after(patience)))
-    return late("nobody leads with the restored data");
-  action.context.terminal.phase(fmt::format("{} leads with the restored data", *action.before.leader));
+    return late("no leader is running with the restored data");
+  action.context.terminal.phase(fmt::format("{} is the leader with the restored data", *action.before.leader));
   const auto whole = [&](const Sight& sight) {
     return std::ranges::count_if(
                sight.members, [&](const MemberSight& m) { return m.state == "streaming" && !sight.soon_in_sync(m); }) +
@@ -57,7 +57,7 @@ Outcome<void> wait_replaced(BackupSite& site, const std::string& id, Duration pa
            present;
   };
   const auto sight = action.wait_until(whole, action.context.loop.after(patience));
-  if (!sight) return late("the restored cluster serves, but not all replicas have cloned it");
+  if (!sight) return late("the restored cluster is available, but not all replicas have cloned it");
   action.before = *sight;
   return {};
 }
@@ -86,15 +86,16 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
   } else if (order.moment.kind != backup::Moment::Kind::backup) {
     terminal.warn(source.name + " runs an older pgdba, which may replay a DROP DATABASE that follows the target");
   }
-  if (ask && Terminal::ask(fmt::format("Everything written to {0} since then leaves it. Type {0} to go on: ",
-                                       site.name())) != site.name()) {
+  if (ask && Terminal::ask(fmt::format(
+                 "All writes to {0} after the recovery target will be removed from it. Type {0} to continue: ",
+                 site.name())) != site.name()) {
     (void)site.run(source, job("discard"));
     return give_up(Exit::refused, "not confirmed; nothing was changed");
   }
   site.action->before = site.action->look_again(2s);
   if (const auto plan = site.plan; !site.read_config() || plan != site.plan)
     return give_up(Exit::refused,
-                   "the settings of the backups have changed meanwhile, or cannot be read; nothing was changed",
+                   "the backup settings were changed concurrently or could not be read; nothing was changed",
                    "the same command again");
   // A member that does not take this order clones the leader.
   for (const MemberSight& member : site.action->before.members) {
@@ -108,7 +109,8 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
       source, job("replace").set("id", id).set("members", members).set("patch", patch_after(site, stanza, id)));
   // Without an answer it may have been ordered all the same.
   if (!ordered && ordered.error().exit == Exit::refused) return tl::unexpected(ordered.error());
-  terminal.phase("all members stop; what was written since then stays only in the data that they keep aside");
+  terminal.phase(
+      "stopping all members; writes after the recovery target remain only in the old data directories, which are kept");
   return wait_replaced(site, id, patience).map([&] { return *staged; });
 }
 
@@ -118,7 +120,7 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
   if (!site) return tl::unexpected(site.error());
   const bool ask = options.confirm != site->name();
   if (ask && !terminal.options().dry_run && (!options.confirm.empty() || ::isatty(STDIN_FILENO) == 0))
-    return give_up(Exit::refused, "a restore in place wants the cluster's name typed; nothing was changed",
+    return give_up(Exit::refused, "an in-place restore must be confirmed with the cluster name; nothing was changed",
                    "the same command with --confirm " + site->name());
   const auto origin = origin_for(*site, options.place, true);
   if (!origin) return tl::unexpected(origin.error());
@@ -126,10 +128,11 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
   if (!order) return tl::unexpected(order.error());
   const bool has_gap = !origin->catalog.spans.empty() && !origin->catalog.spans.back().missing.empty();
   if (!ask && moment.kind == backup::Moment::Kind::latest && (has_gap || origin->lags))
-    return give_up(Exit::refused, "the archive lacks the newest WAL, so `latest` is older than it sounds",
-                   "pgdba backup list" + site->flag() + "   and --to a time");
+    return give_up(Exit::refused,
+                   "the archive lacks the newest WAL, so `latest` would not include the most recent writes",
+                   "pgdba backup list" + site->flag() + "   then pass a timestamp to --to");
   if (auto good = check_movable(*site, *origin, *order); !good) return tl::unexpected(good.error());
-  const std::string what = fmt::format("{}, in place of what {} has now", describe(*origin, *order), site->name());
+  const std::string what = fmt::format("{}, replacing the current data of {}", describe(*origin, *order), site->name());
   if (terminal.options().dry_run) {
     terminal.data(fmt::format("would restore {}\n", what));
     return Exit::done;
@@ -143,20 +146,21 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
     take_settings(context, options.target, (*staged)["parameters"]);
   Done result = Exit::done;
   if (!staged->boolean("complete", true)) result = tl::unexpected(incomplete_restore(site->name()));
-  terminal.say(fmt::format("{} is restored. Each member keeps its data of before until: pgdba restore{} --discard-old",
-                           site->name(), site->flag()));
+  terminal.say(
+      fmt::format("{} is restored. Each member keeps its old data until you run: pgdba restore{} --discard-old",
+                  site->name(), site->flag()));
   if (before)
-    terminal.say(
-        fmt::format("The backups of before stay: pgdba restore{} --stanza {} --to …", site->flag(), before->stanza));
+    terminal.say(fmt::format("Earlier backups remain available: pgdba restore{} --stanza {} --to …", site->flag(),
+                             before->stanza));
   if (!before || !before->enabled) {
-    terminal.warn(fmt::format("it archives nothing until: pgdba backup enable{}", site->flag()));
+    terminal.warn(fmt::format("WAL archiving is disabled until you run: pgdba backup enable{}", site->flag()));
     return result;
   }
   BackupOptions first;
   first.target = options.target;
   auto made = backup_now(context, first);
   if (!made)
-    return give_up(Exit::partly, "it is restored, but has no backup of its own yet: " + made.error().text,
+    return give_up(Exit::partly, "the cluster is restored, but has no backup of its own yet: " + made.error().text,
                    "pgdba backup" + site->flag());
   return result ? made : result;
 }
@@ -164,7 +168,8 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
 Done discard_old_data(Context& context, const RestoreOptions& options) {
   const auto site = BackupSite::find(context, options.target);
   if (!site) return tl::unexpected(site.error());
-  const std::string what = fmt::format("the data that the members of {} had before a restore in place", site->name());
+  const std::string what =
+      fmt::format("the old data that the members of {} kept from an in-place restore", site->name());
   if (context.terminal.options().dry_run) {
     context.terminal.data(fmt::format("would delete {}\n", what));
     return Exit::done;
@@ -174,8 +179,8 @@ Done discard_old_data(Context& context, const RestoreOptions& options) {
   if (!done) return tl::unexpected(done.error());
   for (const MemberSight& member : site->action->before.members) {
     if (!member.status)
-      return give_up(Exit::partly, member.name + " does not answer and keeps its old data",
-                     "the same command when it is back");
+      return give_up(Exit::partly, member.name + " is unreachable, so its old data was not deleted",
+                     "the same command when the member is reachable");
   }
   context.terminal.say("deleted " + what);
   return Exit::done;

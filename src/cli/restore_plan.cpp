@@ -40,7 +40,7 @@ void remove_leftover(const std::string& root, const std::string& work) {
 }
 
 tl::unexpected<Failure> name_is_taken(const std::string& name) {
-  return give_up(Exit::refused, fmt::format("there is a cluster {} already", name),
+  return give_up(Exit::refused, fmt::format("cluster {} already exists", name),
                  fmt::format("pgdba restore … --as OTHER   or   pgdba down --name {} --purge", name));
 }
 
@@ -87,7 +87,8 @@ Outcome<local::ClusterFile> plan_restore(Context& context, const RestoreOptions&
   if (!made->is_new) return name_is_taken(wanted->name);
   if (const std::string& postgres = origin.catalog.stanza.postgres; std::to_string(made->cluster.pg_major) != postgres)
     return give_up(Exit::failed,
-                   fmt::format("the backup is of PostgreSQL {}, and only {} is here", postgres, made->cluster.pg_major),
+                   fmt::format("the backup is from PostgreSQL {}, but only version {} was found", postgres,
+                               made->cluster.pg_major),
                    "sudo apt-get install postgresql-" + postgres);
   if (auto free = check_ports(local::Machine(made->cluster)); !free)
     return give_up(free.error().exit, free.error().text, "the same command without --port-offset");

@@ -34,7 +34,8 @@ constexpr std::array kClusterChecks = {
     Check{.name = "quorum",
           .asks = kQuorum,
           .urgent = [](const Fact&) { return std::optional(Urgency::now); },
-          .says = "{text}: nobody can hold the leader lock until most of etcd's members run and reach each other",
+          .says = "{text}: no member can hold the leader lock until a majority of etcd members are running and can "
+                  "reach each other",
           .mend = "{mend}"},
     Check{.name = "failure",
           .asks = kProblems,
@@ -61,7 +62,7 @@ constexpr std::array kClusterChecks = {
         .asks = kProblems,
         .urgent =
             [](const Fact& fact) { return fact.is("text", "no leader") ? std::optional(Urgency::now) : std::nullopt; },
-        .says = "no leader: nobody can write",
+        .says = "no leader: writes are unavailable",
         .mend = "pgdba cluster recover --dry-run{flag}"},
     Check{.name = "down",
           .asks = kProblems,
@@ -77,7 +78,7 @@ constexpr std::array kClusterChecks = {
     Check{.name = "coming",
           .asks = kProblems,
           .urgent = [](const Fact& fact) { return on_its_way(fact) ? std::optional(Urgency::soon) : std::nullopt; },
-          .says = "{text}: until then it cannot take over",
+          .says = "{text}: it cannot take over yet",
           .mend = "{logs}"},
     Check{.name = "status",
           .asks = kProblems,
@@ -98,7 +99,7 @@ constexpr std::array kClusterChecks = {
                            ? std::optional(Urgency::now)
                            : std::nullopt;
               },
-          .says = "no replica confirms writes: what the primary acknowledges now is on one disk only",
+          .says = "no synchronous standby: acknowledged writes are currently stored on one disk only",
           .mend = "{logs}"},
     Check{.name = "lag",
           .asks = kMembers,
@@ -108,8 +109,8 @@ constexpr std::array kClusterChecks = {
                            ? std::optional(Urgency::soon)
                            : std::nullopt;
               },
-          .says = "{member} is {lag_bytes:bytes} and {lag_seconds:time} behind: a failover to it takes as long as it "
-                  "needs to catch up",
+          .says = "{member} is {lag_bytes:bytes} and {lag_seconds:time} behind: a failover to it must wait until it "
+                  "catches up",
           .mend = "{logs}"},
     Check{.name = "replay",
           .from = From::members,
@@ -125,13 +126,13 @@ constexpr std::array kClusterChecks = {
               [](const Fact& fact) {
                 return fact.text("waits_for").empty() ? std::nullopt : std::optional(Urgency::soon);
               },
-          .says = "{member} has to restart before these settings hold: {waits_for}",
+          .says = "{member} must be restarted to apply these settings: {waits_for}",
           .mend = "pgdba cluster restart --pending{flag}"},
     Check{
         .name = "pause",
         .asks = kCluster,
         .urgent = [](const Fact& fact) { return fact.is("paused", "t") ? std::optional(Urgency::soon) : std::nullopt; },
-        .says = "the cluster is paused: nobody takes over from a lost primary",
+        .says = "the cluster is paused: automatic failover is disabled",
         .mend = "pgdba cluster resume{flag}"},
     Check{.name = "warning",
           .asks = kWarnings,
@@ -150,7 +151,7 @@ constexpr std::array kClusterChecks = {
                 return fact.above("members", 1) && fact.is("mode", "off") ? std::optional(Urgency::advice)
                                                                           : std::nullopt;
               },
-          .says = "replication is asynchronous: the newest writes are lost with the primary",
+          .says = "replication is asynchronous: the most recent writes can be lost if the primary fails",
           .mend = "pgdba cluster config set synchronous_mode=quorum{flag}"},
 };
 

@@ -31,8 +31,8 @@ constexpr std::array kDatabaseChecks = {
                        : fact.above("ids", kManyXids)  ? std::optional(Urgency::soon)
                                                        : std::nullopt;
               },
-          .says = "{datname} has used {ids:number} of 2147483648 transaction ids since it was last frozen; at the end "
-                  "nobody can write",
+          .says = "{datname} has used {ids:number} of 2147483648 transaction IDs since it was last frozen; writes fail "
+                  "at the limit",
           .mend = "{psql} -d {datname:shell} -c vacuum"},
     Check{.name = "connections",
           .from = From::members,
@@ -45,7 +45,7 @@ constexpr std::array kDatabaseChecks = {
                        : fact.above("percent", 80) ? std::optional(Urgency::soon)
                                                    : std::nullopt;
               },
-          .says = "{used} of {most} connections of {member} are taken; the pooler needs fewer",
+          .says = "{used} of {most} connections on {member} are in use; connecting through the pooler requires fewer",
           .mend = "{psql} -c 'select usename, application_name, state, count(*) from pg_stat_activity group by 1, 2, 3 "
                   "order by 4 desc'"},
     Check{.name = "transaction",
@@ -55,8 +55,8 @@ constexpr std::array kDatabaseChecks = {
                   "WHERE backend_type = 'client backend' AND pid <> pg_backend_pid() AND xact_start IS NOT NULL ORDER "
                   "BY xact_start LIMIT 3",
           .urgent = by_age,
-          .says = "a transaction of {usename} in {datname} on {member} is {age:time} old ({state}): since then no dead "
-                  "row can be removed",
+          .says = "a transaction of {usename} in {datname} on {member} is {age:time} old ({state}): VACUUM cannot "
+                  "remove rows deleted or updated since it began",
           .mend = "{psql} -c 'select pg_terminate_backend({pid})'"},
     Check{.name = "prepared",
           .from = From::primary,
@@ -64,8 +64,8 @@ constexpr std::array kDatabaseChecks = {
                   "' || quote_literal(gid) AS statement "
                   "FROM pg_prepared_xacts ORDER BY prepared LIMIT 3",
           .urgent = by_age,
-          .says = "a prepared transaction of {owner} in {database} waits since {age:time}: it holds its locks, also "
-                  "through a restart",
+          .says = "a prepared transaction of {owner} in {database} has been pending for {age:time}: it holds its "
+                  "locks, even across a restart",
           .mend = "{psql} -d {database:shell} -c {statement:shell}"},
 };
 

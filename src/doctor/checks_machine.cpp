@@ -42,8 +42,8 @@ constexpr std::array kMachineChecks = {
                 const double off = std::max(fact.number("ahead").value_or(0), -fact.number("ahead").value_or(0));
                 return off > 60 ? std::optional(Urgency::now) : off > 2 ? std::optional(Urgency::soon) : std::nullopt;
               },
-          .says = "the clock of {member} differs by {ahead:time} from the others: times in logs, rows and certificates "
-                  "are wrong",
+          .says = "the clock of {member} differs by {ahead:time} from the others: timestamps in logs, rows and "
+                  "certificates are wrong",
           .mend = "sudo timedatectl set-ntp true"},
     Check{.name = "certificate",
           .asks = kCertificates,
@@ -54,8 +54,8 @@ constexpr std::array kMachineChecks = {
                        : fact.below("days", 30)    ? std::optional(Urgency::soon)
                                                    : std::nullopt;
               },
-          .says = "the certificate of {member} ends in {days:number} days, and nobody reaches it then. It should have "
-                  "renewed itself; the keeper's log says why not",
+          .says = "the certificate of {member} expires in {days:number} days; TLS connections will then fail. It was "
+                  "not renewed automatically; see the keeper's log for the reason",
           .mend = "{logs}"},
     Check{.name = "certificate",
           .asks = kCertificates,
@@ -64,16 +64,16 @@ constexpr std::array kMachineChecks = {
                 return fact.is("whose", "authority") && fact.below("days", 180) ? std::optional(Urgency::soon)
                                                                                 : std::nullopt;
               },
-          .says = "the cluster's certificate authority ends in {days:number} days, and every certificate with it. It "
-                  "should have renewed itself; the keeper's log says why not",
+          .says = "the cluster's certificate authority expires in {days:number} days; all certificates will then be "
+                  "invalid. It was not renewed automatically; see the keeper's log for the reason",
           .mend = "{logs}"},
     Check{
         .name = "memory",
         .from = From::members,
         .asks = kMachine,
         .urgent = [](const Fact& fact) { return too_many_buffers(fact) ? std::optional(Urgency::soon) : std::nullopt; },
-        .says = "shared_buffers = {shared_buffers} is too much for {member}, whose machine has {memory:bytes}: the "
-                "kernel may end PostgreSQL",
+        .says = "shared_buffers = {shared_buffers} is too large for {member}, whose host has {memory:bytes}: the OOM "
+                "killer may terminate PostgreSQL",
         .mend =
             "pgdba cluster config set postgresql.parameters.shared_buffers=VALUE{flag}   (a quarter of the memory)"},
     Check{.name = "memory",
@@ -85,7 +85,7 @@ constexpr std::array kMachineChecks = {
                                                                              : std::nullopt;
               },
           .says = "{max_connections} connections with work_mem = {work_mem} may need more than the {memory:bytes} of "
-                  "{member}'s machine; the pooler serves as many clients with fewer",
+                  "memory on {member}'s host; the pooler serves the same clients with fewer connections",
           .mend = "pgdba cluster config set postgresql.parameters.max_connections=100{flag}"},
     Check{.name = "processors",
           .from = From::members,
@@ -96,8 +96,8 @@ constexpr std::array kMachineChecks = {
                            ? std::optional(Urgency::advice)
                            : std::nullopt;
               },
-          .says = "max_connections = {max_connections} is much for the {processors} processors of {member}: with so "
-                  "many at work each is slow; the pooler lets them queue",
+          .says = "max_connections = {max_connections} is high for the {processors} processors of {member}: that many "
+                  "active sessions slow each other down; the pooler queues them instead",
           .mend = "pgdba cluster config set postgresql.parameters.max_connections=200{flag}"},
     Check{.name = "etcd",
           .asks = kEtcd,
@@ -114,7 +114,7 @@ constexpr std::array kMachineChecks = {
                 return fact.text("text").starts_with("etcd is full") ? std::nullopt : std::optional(Urgency::advice);
               },
           .says = "{text}",
-          .mend = "apt-cache policy etcd-server   (is there a newer one? docs/etcd.md)"},
+          .mend = "apt-cache policy etcd-server   (check for a newer version; see docs/etcd.md)"},
     Check{.name = "version",
           .asks = kCluster,
           .urgent =
@@ -122,7 +122,7 @@ constexpr std::array kMachineChecks = {
                 return fact.text("programs").empty() ? std::nullopt : std::optional(Urgency::advice);
               },
           .says = "members run different versions of pgdba: {programs}",
-          .mend = "pgdba --version   (on each; docs/update.md)"},
+          .mend = "pgdba --version   (on each member; see docs/update.md)"},
     Check{.name = "version",
           .asks = kCluster,
           .urgent =
@@ -139,7 +139,7 @@ constexpr std::array kMachineChecks = {
                   "(17, date '2029-11-08'), (18, date '2030-11-14')) AS known(major, ends) "
                   "WHERE major = current_setting('server_version_num')::int / 10000 AND ends < current_date",
           .urgent = [](const Fact&) { return std::optional(Urgency::advice); },
-          .says = "PostgreSQL {major} gets no fixes since {ends}, not even for security",
+          .says = "PostgreSQL {major} reached end of life on {ends} and receives no bug or security fixes",
           .mend = "apt-cache search '^postgresql-[0-9]+$'"},
 };
 

@@ -58,23 +58,23 @@ constexpr std::array kStorageChecks = {
         .from = From::members,
         .asks = kDamage,
         .urgent = [](const Fact& fact) { return fact.is("replica", "t") ? std::optional(Urgency::now) : std::nullopt; },
-        .says = "{checksum_failures} pages of {datname} were read with a wrong checksum on {member}: its disk or "
-                "memory damages data",
+        .says = "{checksum_failures} pages of {datname} were read with an invalid checksum on {member}: its disk or "
+                "memory is corrupting data",
         .mend = "pgdba cluster reinit {member}{flag}"},
     Check{
         .name = "damage",
         .from = From::members,
         .asks = kDamage,
         .urgent = [](const Fact& fact) { return fact.is("replica", "f") ? std::optional(Urgency::now) : std::nullopt; },
-        .says = "{checksum_failures} pages of {datname} were read with a wrong checksum on the primary {member}: let "
-                "another member lead, then clone this one anew",
+        .says = "{checksum_failures} pages of {datname} were read with an invalid checksum on the primary {member}: "
+                "switch over to another member, then reinitialize this one",
         .mend = "pgdba cluster switchover{flag}"},
     Check{.name = "archive",
           .from = From::primary,
           .asks = kArchiver,
           .urgent = [](const Fact&) { return std::optional(Urgency::now); },
-          .says = "archive_command fails for {last_failed_wal}: {waiting} WAL files wait on the disk, and no backup "
-                  "can be restored to a later moment",
+          .says = "archive_command fails for {last_failed_wal}: {waiting} WAL files are queued on disk, and no backup "
+                  "can be recovered past that point",
           .mend = "{logs}",
           .subject = "last_failed_wal"},
     Check{.name = "slot",
@@ -86,8 +86,8 @@ constexpr std::array kStorageChecks = {
                            ? std::optional(Urgency::soon)
                            : std::nullopt;
               },
-          .says = "replication slot {slot_name} has no reader and holds {held:bytes} of WAL on {member}; if nobody "
-                  "needs it any more, drop it",
+          .says = "replication slot {slot_name} is inactive and retains {held:bytes} of WAL on {member}; drop it if it "
+                  "is no longer needed",
           .mend = "{psql} -c \"select pg_drop_replication_slot('{slot_name}')\"",
           .subject = "slot_name"},
     Check{.name = "slot",
@@ -98,20 +98,21 @@ constexpr std::array kStorageChecks = {
                 return fact.is("active", "f") && fact.find("reader") && keeps_extra(fact) ? std::optional(Urgency::soon)
                                                                                           : std::nullopt;
               },
-          .says = "{member} holds {held:bytes} of WAL for {reader}, which is not there",
+          .says = "{member} retains {held:bytes} of WAL for {reader}, which is not connected",
           .mend = "pgdba status{flag}",
           .subject = "slot_name"},
-    Check{.name = "slot",
-          .from = From::members,
-          .asks = kSlots,
-          .urgent =
-              [](const Fact& fact) {
-                return fact.is("active", "t") && fact.above("held", 10 * kGb) ? std::optional(Urgency::soon)
-                                                                              : std::nullopt;
-              },
-          .says = "the reader of replication slot {slot_name} is slow: {member} holds {held:bytes} of WAL for it",
-          .mend = "{psql} -c 'select * from pg_stat_replication'",
-          .subject = "slot_name"},
+    Check{
+        .name = "slot",
+        .from = From::members,
+        .asks = kSlots,
+        .urgent =
+            [](const Fact& fact) {
+              return fact.is("active", "t") && fact.above("held", 10 * kGb) ? std::optional(Urgency::soon)
+                                                                            : std::nullopt;
+            },
+        .says = "the consumer of replication slot {slot_name} is lagging: {member} retains {held:bytes} of WAL for it",
+        .mend = "{psql} -c 'select * from pg_stat_replication'",
+        .subject = "slot_name"},
     Check{.name = "slot",
           .from = From::members,
           .asks = kSlots,
@@ -120,8 +121,8 @@ constexpr std::array kStorageChecks = {
                 return fact.is("wal_status", "lost") && !fact.find("reader") ? std::optional(Urgency::soon)
                                                                              : std::nullopt;
               },
-          .says = "the WAL that replication slot {slot_name} needs is gone from {member}: its reader has to begin "
-                  "anew, with a new slot",
+          .says = "WAL required by replication slot {slot_name} has been removed from {member}: its consumer must be "
+                  "reinitialized with a new slot",
           .mend = "{psql} -c \"select pg_drop_replication_slot('{slot_name}')\"",
           .subject = "slot_name"},
     Check{.name = "first backup",
@@ -137,19 +138,19 @@ constexpr std::array kStorageChecks = {
                 return fact.above("age", fact.number("too_old").value_or(0)) ? std::optional(Urgency::soon)
                                                                              : std::nullopt;
               },
-          .says = "no backup has been made for {age:time}",
+          .says = "no backup has been taken for {age:time}",
           .mend = "pgdba backup{flag}"},
     Check{.name = "no backup",
           .asks = kBackups,
           .urgent =
               [](const Fact& fact) { return fact.is("archives", "f") ? std::optional(Urgency::advice) : std::nullopt; },
-          .says = "the cluster's configuration has no backups, and replicas repeat each wrong DELETE",
-          .mend = "pgdba backup enable{flag} --repo FOLDER"},
+          .says = "backups are not configured; replication is not a backup",
+          .mend = "pgdba backup enable{flag} --repo DIR"},
     Check{.name = "drill",
           .asks = kBackups,
           .urgent =
               [](const Fact& fact) { return fact.is("drilled", "f") ? std::optional(Urgency::advice) : std::nullopt; },
-          .says = "nobody has tried yet whether the backups restore",
+          .says = "no restore test has been run on the backups yet",
           .mend = "pgdba backup drill{flag}"},
     Check{.name = "checksums",
           .from = From::primary,
@@ -158,8 +159,8 @@ constexpr std::array kStorageChecks = {
               [](const Fact& fact) {
                 return fact.is("data_checksums", "off") ? std::optional(Urgency::advice) : std::nullopt;
               },
-          .says = "no checksums: nobody notices a page that a disk has damaged. With every member stopped cleanly, "
-                  "type on each of them",
+          .says = "data checksums are disabled, so corrupted pages go undetected. Stop all members cleanly, then run "
+                  "this on each",
           .mend = "pg_checksums --enable --pgdata DATA_DIRECTORY"},
 };
 
