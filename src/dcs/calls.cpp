@@ -112,7 +112,7 @@ Task<Result<void>> Calls::probe(Self self, size_t endpoint, BootTime limit) {
 }
 
 Task<Result<void>> Calls::authenticate(Self self, size_t endpoint, std::string stale, BootTime limit) {
-  if (self->options.user.empty()) co_return fail(Errc::denied, "etcd wants a user and a password");
+  if (self->options.user.empty()) co_return fail(Errc::denied, "etcd requires a user name and password");
   if (self->token != stale) co_return Result<void>();  // somebody else got a new one meanwhile
   auto connection = co_await connect(self, endpoint, limit);
   if (!connection) co_return tl::unexpected(connection.error());
@@ -123,7 +123,7 @@ Task<Result<void>> Calls::authenticate(Self self, size_t endpoint, std::string s
   if (!response) co_return fail(Errc::unavailable, response.error().text);
   if (response->status != 200) {
     auto error = etcd::parse_error(response->body);
-    if (!error) co_return fail(Errc::unavailable, fmt::format("HTTP status {} to a login", response->status));
+    if (!error) co_return fail(Errc::unavailable, fmt::format("login returned HTTP status {}", response->status));
     Errc code = etcd::errc_of(*error);
     // Authentication switched off at etcd: then no token is needed.
     if (error->message.find("authentication is not enabled") != std::string::npos) co_return Result<void>();
@@ -139,7 +139,7 @@ Task<Result<void>> Calls::authenticate(Self self, size_t endpoint, std::string s
 
 Task<Result<BootTime>> Calls::read(Self self, std::string path, std::string body, Decode decode, Backing backing,
                                    BootTime deadline) {
-  Error last{Errc::unavailable, "the time was over before anything was sent"};
+  Error last{Errc::unavailable, "timed out before the request was sent"};
   // One attempt without an answer leaves the outcome open (a keepalive may still prolong), whatever came after it.
   bool open = false;
   auto give_up = [&] { return fail(open ? Errc::timeout : last.code, last.text); };
@@ -181,7 +181,7 @@ Task<Result<BootTime>> Calls::read(Self self, std::string path, std::string body
       if (final) co_return tl::unexpected(last);
       self->endpoints.failed(endpoint, self->loop.now(), last);
     }
-    if (self->endpoints.all_foreign()) co_return fail(Errc::conflict, "the endpoints belong to another etcd cluster than before");
+    if (self->endpoints.all_foreign()) co_return fail(Errc::conflict, "the endpoints now belong to a different etcd cluster");
     BootTime again = self->loop.now() + pause_after(round);
     if (again >= deadline) co_return give_up();
     co_await self->loop.sleep_until(again);
@@ -189,7 +189,7 @@ Task<Result<BootTime>> Calls::read(Self self, std::string path, std::string body
 }
 
 Task<Result<BootTime>> Calls::write(Self self, std::string path, std::string body, Decode decode, BootTime deadline) {
-  Error last{Errc::unavailable, "the time was over before anything was sent"};
+  Error last{Errc::unavailable, "timed out before the request was sent"};
   auto not_applied = [&] { return fail(Errc::unavailable, last.text); };
   bool logged_in = false;
   for (int round = 0;; ++round) {
@@ -245,7 +245,7 @@ Task<Result<BootTime>> Calls::write(Self self, std::string path, std::string bod
       }
       break;  // logged in: once more from the start
     }
-    if (self->endpoints.all_foreign()) co_return fail(Errc::conflict, "the endpoints belong to another etcd cluster than before");
+    if (self->endpoints.all_foreign()) co_return fail(Errc::conflict, "the endpoints now belong to a different etcd cluster");
     BootTime again = self->loop.now() + pause_after(round);
     if (again >= deadline) co_return not_applied();
     co_await self->loop.sleep_until(again);

@@ -61,9 +61,9 @@ Task<void> ClusterWatch::run() {
           break;
         case WatchBatch::Kind::compacted:
         case WatchBatch::Kind::foreign:
-          log::info(kLog, "reading the cluster again: {}",
-                    batch->kind == WatchBatch::Kind::compacted ? "the history after our last reading was compacted"
-                                                                    : "the endpoints belong to another etcd cluster now");
+          log::info(kLog, "reloading the cluster state: {}",
+                    batch->kind == WatchBatch::Kind::compacted ? "etcd history since the last read was compacted"
+                                                                    : "the endpoints now belong to a different etcd cluster");
           usable = false;
           break;
       }
@@ -95,12 +95,12 @@ Task<Result<void>> ClusterWatch::read(BootTime deadline) {
     }
     if (range.error().code == Errc::conflict && attempt == 0) {
       if (uint64_t other = store_.foreign_cluster(); other != 0) {
-        log::warning(kLog, "etcd was wiped or restored: another cluster id cluster_id={:x} before={:x}", other, view_.cluster_id);
+        log::warning(kLog, "etcd was wiped or restored: its cluster ID changed cluster_id={:x} before={:x}", other, view_.cluster_id);
         store_.accept_cluster(other);
         continue;
       }
     }
-    failed(range.error(), "reading the cluster");
+    failed(range.error(), "reading the cluster state");
     co_return tl::unexpected(std::move(range.error()));
   }
 }
@@ -154,13 +154,13 @@ void ClusterWatch::settle_proofs() {
 
 void ClusterWatch::heard() {
   if (trouble_.empty()) return;
-  log::info(kLog, "etcd answers again");
+  log::info(kLog, "etcd is reachable again");
   trouble_.clear();
 }
 
 void ClusterWatch::failed(const Error& error, const char* doing) {
   if (trouble_ == error.text) return;  // once per reason
-  trouble_ = error.text.empty() ? "no answer" : error.text;
+  trouble_ = error.text.empty() ? "no response" : error.text;
   log::warning(kLog, "{}: {} ({})", doing, trouble_, to_string(error.code));
 }
 

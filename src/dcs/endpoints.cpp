@@ -34,7 +34,7 @@ std::optional<size_t> Endpoints::find(const net::Url& url) const {
 void Endpoints::add(const net::Url& url) {
   std::optional<size_t> known = find(url);
   if (known && !list_[*known].left_out) return;
-  log::info("dcs", "etcd has another member endpoint={}", url.origin());
+  log::info("dcs", "discovered an etcd member endpoint={}", url.origin());
   if (known) {
     list_[*known].left_out = false;
     list_[*known].failed.reset();
@@ -70,7 +70,7 @@ Result<void> Endpoints::check(size_t i, const wire::etcd::Header& header, Backin
     if (endpoint.older_writes >= 2) {
       // No quorum goes back to an older term. Emptied or restored on all members, etcd begins anew; its cluster id, a hash of
       // the configured addresses, is the same. What that means for the cluster is for ha/ to say (W13).
-      log::warning("dcs", "etcd has begun anew: its raft term went back endpoint={} term={} before={}", endpoint.url.origin(),
+      log::warning("dcs", "etcd was reset: its raft term decreased endpoint={} term={} before={}", endpoint.url.origin(),
                    header.raft_term, term_before);
       endpoint.older_writes = 0;
       raft_term_ = header.raft_term;
@@ -78,7 +78,7 @@ Result<void> Endpoints::check(size_t i, const wire::etcd::Header& header, Backin
   }
   const bool may_be_cut_off = backing == Backing::memory || backing == Backing::lease;
   if (header.raft_term < raft_term_ && may_be_cut_off && !nobody_better) {
-    return fail(Errc::unavailable, fmt::format("{} is behind: raft term {}, {} was seen", endpoint.url.origin(),
+    return fail(Errc::unavailable, fmt::format("{} is behind: its raft term is {}, but term {} was already seen", endpoint.url.origin(),
                                                header.raft_term, raft_term_));
   }
   raft_term_ = std::max(raft_term_, header.raft_term);
@@ -88,12 +88,12 @@ Result<void> Endpoints::check(size_t i, const wire::etcd::Header& header, Backin
 Result<void> Endpoints::stranger(Endpoint& endpoint, uint64_t cluster) {
   std::string text = fmt::format("{} belongs to etcd cluster {:x}, not to {:x}", endpoint.url.origin(), cluster, cluster_);
   if (!endpoint.configured) {
-    log::info("dcs", "an address that etcd advertises is another etcd here, and is left out endpoint={}", endpoint.url.origin());
+    log::info("dcs", "ignoring an advertised etcd address that reaches a different etcd from this host endpoint={}", endpoint.url.origin());
     endpoint.left_out = true;
     return fail(Errc::unavailable, std::move(text));
   }
   if (endpoint.foreign_cluster != cluster) {
-    log::warning("dcs", "an endpoint belongs to another etcd cluster than before endpoint={} cluster={:x} before={:x}",
+    log::warning("dcs", "an endpoint now belongs to a different etcd cluster endpoint={} cluster={:x} before={:x}",
                  endpoint.url.origin(), cluster, cluster_);
   }
   endpoint.foreign_cluster = cluster;
@@ -107,7 +107,7 @@ void Endpoints::succeeded(size_t i, BootTime now, bool quorum) {
   endpoint.failed.reset();
   if (announced_ && preferred_ == i) return;
   if (announced_ && !list_[preferred_].failed) return;  // a watch or a second call elsewhere does not move the others
-  log::info("dcs", "etcd answers endpoint={}{}", endpoint.url.origin(),
+  log::info("dcs", "connected to etcd endpoint={}{}", endpoint.url.origin(),
             announced_ ? " instead_of=" + list_[preferred_].url.origin() : "");
   announced_ = true;
   preferred_ = i;
@@ -116,7 +116,7 @@ void Endpoints::succeeded(size_t i, BootTime now, bool quorum) {
 void Endpoints::failed(size_t i, BootTime now, const Error& why) {
   Endpoint& endpoint = list_[i];
   if (!endpoint.failed) {
-    log::info("dcs", "etcd endpoint fails endpoint={} problem={}", endpoint.url.origin(), log::quoted(why.text));
+    log::info("dcs", "etcd endpoint failed endpoint={} problem={}", endpoint.url.origin(), log::quoted(why.text));
   }
   endpoint.failed = now;
   endpoint.idle.clear();

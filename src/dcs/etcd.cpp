@@ -138,7 +138,7 @@ Result<std::unique_ptr<Store>> make_etcd_store(net::Loop& loop, EtcdOptions opti
     tls = tls || url->tls;
     urls.push_back(std::move(*url));
   }
-  if (urls.empty()) return fail(Errc::invalid, "no etcd endpoint is given");
+  if (urls.empty()) return fail(Errc::invalid, "no etcd endpoint is configured");
   std::shared_ptr<net::TlsClient> client;
   if (tls) {
     auto made = net::TlsClient::make(options.tls);

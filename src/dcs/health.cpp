@@ -47,16 +47,16 @@ bool ends_renewed_leases(std::string_view version) {
 Findings judge(const std::vector<MemberReport>& members) {
   Findings out;
   if (std::ranges::any_of(members, &MemberReport::no_space)) {
-    out.problems.push_back(fmt::format(
-        "etcd is full (alarm NOSPACE) and refuses to write: the primary goes on, but nobody can take over from it. "
-        "Make room: {}; etcdctl alarm disarm",
-        make_room(members)));
+    out.problems.push_back(
+        fmt::format("etcd is full (alarm NOSPACE) and rejects writes: the primary keeps running, but failover is not "
+                    "possible. To free space, run: {}; etcdctl alarm disarm",
+                    make_room(members)));
   } else if (!members.empty()) {
     const auto fullest = std::ranges::max_element(members, {}, percent_used);
     if (percent_used(*fullest) >= kWarnPercent) {
       out.notes.push_back(
-          fmt::format("etcd uses {} % of its quota ({}); when it is full nobody can be elected. Make room: {}. "
-                      "With --auto-compaction-retention=1h it does so by itself",
+          fmt::format("etcd uses {} % of its quota ({}); when it is full, no leader can be elected. To free space, "
+                      "run: {}. With --auto-compaction-retention=1h, etcd compacts automatically",
                       percent_used(*fullest), fullest->name, make_room(members)));
     }
   }
@@ -67,7 +67,7 @@ Findings judge(const std::vector<MemberReport>& members) {
   for (auto& [version, names] : old) {
     std::ranges::sort(names);
     out.notes.push_back(fmt::format(
-        "etcd {} ({}) can end leases that were renewed, and the leader lock with them; 3.4.31, 3.5.13 and later do not",
+        "etcd {} ({}) can revoke renewed leases, and the leader lock with them; fixed in 3.4.31, 3.5.13 and later",
         version, fmt::join(names, ", ")));
   }
   return out;

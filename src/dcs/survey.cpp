@@ -141,7 +141,7 @@ class Survey {
     // Once for each, and again only after it was gone: numbers in the text change all the time.
     const bool full = !calls_->findings.problems.empty();
     if (full && !std::exchange(told_full_, true)) log::error("dcs", "{}", calls_->findings.problems.front());
-    if (!full && std::exchange(told_full_, false)) log::info("dcs", "etcd has room again");
+    if (!full && std::exchange(told_full_, false)) log::info("dcs", "etcd is no longer full");
     const size_t notes = calls_->findings.notes.size();
     if (notes > std::exchange(told_notes_, notes)) {
       for (const std::string& note : calls_->findings.notes) log::warning("dcs", "{}", note);

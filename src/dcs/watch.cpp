@@ -54,7 +54,7 @@ class Stream {
 
   Result<void> take(std::string_view chunk) {
     line_ += chunk;
-    if (line_.size() > etcd::kMaxEtcdAnswer) return fail(Errc::invalid, "a message of the watch is too long");
+    if (line_.size() > etcd::kMaxEtcdAnswer) return fail(Errc::invalid, "watch message is too long");
     size_t begin = 0;
     for (size_t end; (end = line_.find('\n', begin)) != std::string::npos; begin = end + 1) {
       if (auto ok = message(std::string_view(line_).substr(begin, end - begin)); !ok) return ok;
@@ -156,7 +156,7 @@ Task<Error> follow(Shared state, size_t endpoint, bool nobody_better) {
   if (!head) co_return head.error();
   if (head->status != 200) {
     auto error = etcd::parse_error(head->body);
-    if (!error) co_return Error{Errc::unavailable, fmt::format("HTTP status {} to a watch", head->status)};
+    if (!error) co_return Error{Errc::unavailable, fmt::format("watch request returned HTTP status {}", head->status)};
     co_return Error{etcd::errc_of(*error), error->message};
   }
   Stream stream(state, endpoint, nobody_better);
@@ -167,7 +167,7 @@ Task<Error> follow(Shared state, size_t endpoint, bool nobody_better) {
     if (!chunk.empty()) {
       asked = false;
       if (auto ok = stream.take(chunk); !ok) co_return ok.error();
-      if (state->ended) co_return Error{Errc::cancelled, "the watch has ended"};
+      if (state->ended) co_return Error{Errc::cancelled, "the watch is closed"};
     }
     if (std::string thanks = stream.thanks(); !thanks.empty()) {
       auto sent = co_await http.send_more(std::move(thanks), calls->loop.now() + silence);
@@ -176,12 +176,12 @@ Task<Error> follow(Shared state, size_t endpoint, bool nobody_better) {
     while (state->waiting.size() >= max_waiting) co_await state->taken.wait_for(1s);
     auto next = co_await http.next_chunk(calls->loop.now() + silence);
     if (next) {
-      if (next->empty()) co_return Error{Errc::unavailable, "etcd ended the stream"};
+      if (next->empty()) co_return Error{Errc::unavailable, "etcd closed the stream"};
       chunk = std::move(*next);
       continue;
     }
     if (next.error().code != Errc::timeout) co_return next.error();
-    if (asked || !stream.created()) co_return Error{Errc::unavailable, "etcd is silent"};
+    if (asked || !stream.created()) co_return Error{Errc::unavailable, "etcd is not responding"};
     asked = true;
     chunk.clear();
     auto sent = co_await http.send_more(stream.question(), calls->loop.now() + silence);
@@ -229,9 +229,9 @@ class EtcdWatch final : public Watch {
  private:
   static Task<Result<WatchBatch>> next_of(Shared state, BootTime deadline) {
     while (state->waiting.empty()) {
-      if (state->ended) co_return fail(Errc::cancelled, "the watch has ended");
+      if (state->ended) co_return fail(Errc::cancelled, "the watch is closed");
       if (!co_await state->arrived.wait_until(deadline) && state->waiting.empty()) {
-        if (!state->endpoint.empty()) co_return fail(Errc::timeout, "no news");
+        if (!state->endpoint.empty()) co_return fail(Errc::timeout, "no new events");
         co_return fail(Errc::unavailable, state->problem);
       }
     }

@@ -79,7 +79,7 @@ Result<Url> parse_url(std::string_view text) {
   std::string_view authority = rest.substr(0, slash);
   if (slash != std::string_view::npos) url.target = rest.substr(slash);
   if (url.target.empty() || url.target[0] != '/') url.target.insert(0, "/");
-  if (authority.find('@') != std::string_view::npos) return bad("credentials do not belong into a URL");
+  if (authority.find('@') != std::string_view::npos) return bad("credentials are not allowed in a URL");
   if (authority.starts_with('[')) {
     size_t end = authority.find(']');
     if (end == std::string_view::npos) return bad("no ] after the address");

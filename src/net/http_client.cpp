@@ -80,11 +80,11 @@ struct HttpConnection::Impl {
       if (!done) co_return tl::unexpected(done.error());
       if (*done || (only_head && parser->header_done())) co_return Result<void>();
       auto size = co_await stream.read_some(chunk.data(), chunk.size(), deadline);
-      if (!size) co_return fail(Errc::timeout, "no complete answer: " + size.error().text);
+      if (!size) co_return fail(Errc::timeout, "incomplete response: " + size.error().text);
       if (*size == 0) {
         auto complete = parser->feed_end();
         if (complete && *complete) co_return Result<void>();
-        co_return fail(Errc::timeout, "the connection was closed before the answer was complete");
+        co_return fail(Errc::timeout, "the connection was closed before the response was complete");
       }
       buffer.append(chunk.data(), *size);
     }
@@ -119,7 +119,7 @@ Task<Result<void>> HttpConnection::connect(BootTime deadline) {
 Task<Result<Response>> HttpConnection::request(Request request, BootTime deadline) {
   Impl& impl = *impl_;
   if (!usable()) co_return fail(Errc::unavailable, "not connected to " + impl.url.origin());
-  if (boot_now() >= deadline) co_return fail(Errc::unavailable, "the time was over before the request was sent");
+  if (boot_now() >= deadline) co_return fail(Errc::unavailable, "timed out before the request was sent");
   Impl::Exchange exchange(impl);
   impl.parser.emplace(impl.limits.header_bytes, impl.limits.body_bytes, request.method == "HEAD");
   auto sent = co_await impl.send(request, false, deadline);
@@ -134,7 +134,7 @@ Task<Result<Response>> HttpConnection::request(Request request, BootTime deadlin
 Task<Result<Response>> HttpConnection::start_stream(Request request, bool more_body, BootTime deadline) {
   Impl& impl = *impl_;
   if (!usable()) co_return fail(Errc::unavailable, "not connected to " + impl.url.origin());
-  if (boot_now() >= deadline) co_return fail(Errc::unavailable, "the time was over before the request was sent");
+  if (boot_now() >= deadline) co_return fail(Errc::unavailable, "timed out before the request was sent");
   Impl::Exchange exchange(impl);
   impl.parser.emplace(impl.limits.header_bytes, 0, false);
   auto sent = co_await impl.send(request, more_body, deadline);
@@ -163,7 +163,7 @@ Task<Result<std::string>> HttpConnection::next_chunk(BootTime deadline) {
     if (*size == 0) {
       auto complete = impl.parser->feed_end();
       if (complete && *complete) co_return std::string();
-      co_return fail(Errc::unavailable, "the stream broke off");
+      co_return fail(Errc::unavailable, "the stream was interrupted");
     }
     impl.buffer.append(chunk.data(), *size);
   }

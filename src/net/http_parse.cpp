@@ -127,7 +127,7 @@ Result<bool> ResponseParser::feed(std::string& buffer) {
   impl_->started = impl_->started || !buffer.empty();
   while (true) {
     error_code ec = feed_all(*impl_->parser, buffer, impl_->header_limit);
-    if (ec) return fail(Errc::invalid, "bad HTTP answer: " + ec.message());
+    if (ec) return fail(Errc::invalid, "invalid HTTP response: " + ec.message());
     bool interim = impl_->parser->is_done() && impl_->parser->get().result_int() / 100 == 1;
     if (!interim) return impl_->parser->is_done();
     impl_->reset();
@@ -135,10 +135,10 @@ Result<bool> ResponseParser::feed(std::string& buffer) {
 }
 
 Result<bool> ResponseParser::feed_end() {
-  if (!impl_->parser->got_some()) return fail(Errc::unavailable, "the connection was closed without an answer");
+  if (!impl_->parser->got_some()) return fail(Errc::unavailable, "the connection was closed without a response");
   error_code ec;
   impl_->parser->put_eof(ec);
-  if (ec) return fail(Errc::unavailable, "the connection was closed inside an answer");
+  if (ec) return fail(Errc::unavailable, "the connection was closed in the middle of a response");
   return impl_->parser->is_done();
 }
 

@@ -102,7 +102,7 @@ struct HttpServer::Impl {
       if (self->closed) break;
       if (ec) {
         // Out of descriptors, most likely: a place is made, and the rest of the program gets a moment.
-        log::warning("http", "cannot accept problem={}", log::quoted(ec.message()));
+        log::warning("http", "could not accept a connection problem={}", log::quoted(ec.message()));
         (void)self->make_room();
         co_await self->loop.sleep_for(100ms);
         continue;

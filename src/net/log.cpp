@@ -308,7 +308,7 @@ Result<Level> parse_level(std::string_view text) {
   if (name == "warning" || name == "warn") return Level::warning;
   if (name == "error" || name == "critical" || name == "fatal") return Level::error;
   if (name == "off") return Level::off;
-  return fail(Errc::invalid, fmt::format("\"{}\" is no log level (trace, debug, info, warning, error, off)", text));
+  return fail(Errc::invalid, fmt::format("invalid log level \"{}\" (valid levels: trace, debug, info, warning, error, off)", text));
 }
 
 std::string quoted(std::string_view text) {

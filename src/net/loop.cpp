@@ -178,7 +178,7 @@ void Loop::run() {
     Timer patience(impl.context, boot_now() + 2s);
     patience.async_wait([&](const error_code& ec) {
       if (ec) return;
-      for (const auto& job : impl.jobs) log::error("loop", "a task does not end after cancelling task={}", job->name);
+      for (const auto& job : impl.jobs) log::error("loop", "a task did not finish after cancellation task={}", job->name);
       impl.context.stop();
     });
     if (!impl.jobs.empty()) impl.context.run();

@@ -166,7 +166,7 @@ Task<Result<T>> with_deadline(Loop& loop, Task<Result<T>> task, BootTime deadlin
   std::optional<Result<T>> result;
   bool ended = co_await loop.run_until(detail::store(std::move(task), result), deadline);
   if (ended || result) co_return std::move(*result);
-  co_return fail(Errc::timeout, "no answer within the deadline");
+  co_return fail(Errc::timeout, "timed out waiting for a response");
 }
 
 // All results, in the order of the tasks.
@@ -187,7 +187,7 @@ Result<T> run_blocking(Loop& loop, Task<Result<T>> task, BootTime deadline) {
   std::optional<Result<T>> result;
   bool ended = loop.run_blocking(detail::store(std::move(task), result), deadline);
   if (ended || result) return std::move(*result);
-  return fail(Errc::timeout, "no answer within the deadline");
+  return fail(Errc::timeout, "timed out waiting for a response");
 }
 
 }  // namespace pgdba::net

@@ -308,7 +308,7 @@ Task<Result<void>> PgConnection::Impl::attempt(std::shared_ptr<Impl> self, PgTar
   Exchange exchange(*self);
   self->conn.reset(PQconnectStartParams(names.data(), values.data(), 0));
   PGconn* conn = self->conn.get();
-  if (conn == nullptr) co_return fail(Errc::unavailable, "no memory for a connection");
+  if (conn == nullptr) co_return fail(Errc::unavailable, "out of memory while creating a connection");
   if (PQstatus(conn) == CONNECTION_BAD) {
     Error error = self->connect_error(PQerrorMessage(conn));
     // Without an attempt on the network it is the settings that are wrong; a socket that is not there is neither.
@@ -325,7 +325,7 @@ Task<Result<void>> PgConnection::Impl::attempt(std::shared_ptr<Impl> self, PgTar
     if (auto taken = self->take_socket(); !taken) co_return tl::unexpected(taken.error());
     Wait what = next == PGRES_POLLING_READING ? Wait::wait_read : Wait::wait_write;
     if (!co_await wait(self, what, deadline)) {
-      co_return fail(Errc::timeout, "no answer from PostgreSQL within the deadline");
+      co_return fail(Errc::timeout, "timed out waiting for a response from PostgreSQL");
     }
     next = PQconnectPoll(conn);
   }
@@ -346,7 +346,7 @@ Task<Result<void>> PgConnection::Impl::connect(std::shared_ptr<Impl> self, PgTar
     if (!resolved) co_return fail(Errc::unavailable, resolved.error().text);
     addresses = std::move(*resolved);
   }
-  Result<void> last = fail(Errc::timeout, "the time was over before the first attempt");
+  Result<void> last = fail(Errc::timeout, "timed out before the first connection attempt");
   for (size_t i = 0; i < addresses.size(); ++i) {
     BootTime now = boot_now();
     if (now >= deadline) break;
@@ -379,7 +379,7 @@ void PgConnection::Impl::take_rows(PGresult* r, Rows& rows) {
 
 Task<Result<Rows>> PgConnection::Impl::query(std::shared_ptr<Impl> self, std::string sql,
                                              std::vector<std::optional<std::string>> parameters, BootTime deadline) {
-  if (self->busy) co_return fail(Errc::bug, "a query is under way on this connection");
+  if (self->busy) co_return fail(Errc::bug, "another query is already in progress on this connection");
   if (!self->conn) co_return fail(Errc::unavailable, "not connected");
   PGconn* conn = self->conn.get();
   self->sqlstate.clear();
@@ -400,7 +400,7 @@ Task<Result<Rows>> PgConnection::Impl::query(std::shared_ptr<Impl> self, std::st
     if (left < 0) co_return lost("sending");
     bool ready = false;
     co_await self->loop.run_until(wait_both(self, ready), deadline);
-    if (!ready) co_return fail(Errc::timeout, "the query could not be sent within the deadline");
+    if (!ready) co_return fail(Errc::timeout, "timed out sending the query");
     if (PQconsumeInput(conn) == 0) co_return lost("sending");
   }
 
@@ -409,9 +409,9 @@ Task<Result<Rows>> PgConnection::Impl::query(std::shared_ptr<Impl> self, std::st
   while (true) {
     while (PQisBusy(conn) != 0) {
       if (!co_await wait(self, Wait::wait_read, deadline)) {
-        co_return fail(Errc::timeout, "no answer to the query within the deadline");
+        co_return fail(Errc::timeout, "timed out waiting for the query result");
       }
-      if (PQconsumeInput(conn) == 0) co_return lost("waiting for the answer");
+      if (PQconsumeInput(conn) == 0) co_return lost("waiting for the result");
     }
     PgResult result(PQgetResult(conn));
     if (!result) break;
@@ -421,7 +421,7 @@ Task<Result<Rows>> PgConnection::Impl::query(std::shared_ptr<Impl> self, std::st
       case PGRES_TUPLES_OK: take_rows(result.get(), rows); break;
       case PGRES_COPY_IN:
       case PGRES_COPY_OUT:
-      case PGRES_COPY_BOTH: co_return fail(Errc::bug, "COPY is not for this connection, which is closed now");
+      case PGRES_COPY_BOTH: co_return fail(Errc::bug, "COPY is not supported on this connection; the connection was closed");
       default:
         if (const char* state = PQresultErrorField(result.get(), PG_DIAG_SQLSTATE)) self->sqlstate = state;
         Errc code = errc_of_sqlstate(self->sqlstate);

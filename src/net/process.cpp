@@ -86,7 +86,7 @@ bool readable_by(int fd, BootTime deadline) {
 tl::unexpected<Error> killed_late(std::string_view name, std::string_view output) {
   std::string_view tail = trim(output);
   if (tail.size() > 500) tail.remove_prefix(tail.size() - 500);
-  return fail(Errc::timeout, fmt::format("{} did not end in time and was killed{}{}", name, tail.empty() ? "" : ": ", tail));
+  return fail(Errc::timeout, fmt::format("{} timed out and was killed{}{}", name, tail.empty() ? "" : ": ", tail));
 }
 
 // `read_end` is set when the output is captured.
@@ -103,7 +103,7 @@ Result<Spawned> launch(const ProcessSpec& spec, Fd& read_end) {
       break;
     case ProcessSpec::Output::capture: {
       int ends[2];
-      if (pipe2(ends, O_CLOEXEC) != 0) return tl::unexpected(system_error(Errc::unavailable, "no pipe", errno));
+      if (pipe2(ends, O_CLOEXEC) != 0) return tl::unexpected(system_error(Errc::unavailable, "could not create a pipe", errno));
       read_end = Fd(ends[0]);
       plan.out = Fd(ends[1]);
       break;
@@ -126,7 +126,7 @@ Result<RunAs> find_user(const std::string& name) {
   passwd entry{};
   passwd* found = nullptr;
   getpwnam_r(name.c_str(), &entry, buffer.data(), buffer.size(), &found);
-  if (found == nullptr) return fail(Errc::not_found, fmt::format("there is no user {}", name));
+  if (found == nullptr) return fail(Errc::not_found, fmt::format("user {} does not exist", name));
   int count = 64;
   std::vector<gid_t> groups(static_cast<size_t>(count));
   if (getgrouplist(name.c_str(), found->pw_gid, groups.data(), &count) < 0) {
@@ -169,7 +169,7 @@ Result<ExitStatus> reap_child(pid_t pid, BootTime deadline) {
     (void)pidfd_signal(pidfd.get(), SIGKILL);
     // A process that waits for a dead disk does not even end by SIGKILL.
     if (readable_by(pidfd.get(), boot_now() + 2s)) waitpid(pid, nullptr, WNOHANG);
-    return fail(Errc::timeout, fmt::format("process {} did not end in time and was killed", pid));
+    return fail(Errc::timeout, fmt::format("process {} timed out and was killed", pid));
   }
   int status = 0;
   while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
@@ -305,14 +305,14 @@ Task<Result<ExitStatus>> Process::wait(BootTime deadline) {
   std::shared_ptr<Impl> impl = impl_;
   while (!impl->finished) {
     if (!co_await impl->ended.wait_until(deadline) && !impl->finished) {
-      co_return fail(Errc::timeout, fmt::format("process {} still runs", impl->pid));
+      co_return fail(Errc::timeout, fmt::format("process {} is still running", impl->pid));
     }
   }
   co_return *impl->status;
 }
 
 Result<void> Process::signal(int signal) {
-  if (impl_->look()) return fail(Errc::not_found, fmt::format("process {} has ended", impl_->pid));
+  if (impl_->look()) return fail(Errc::not_found, fmt::format("process {} has exited", impl_->pid));
   return pidfd_signal(impl_->pidfd.native_handle(), signal);
 }
 
@@ -336,7 +336,7 @@ Task<Result<ProcessResult>> run_process(Loop& loop, ProcessSpec spec, BootTime d
 // ---- ProcessWatch
 
 Result<uint64_t> process_start_time(pid_t pid) {
-  auto gone = [&] { return fail(Errc::not_found, fmt::format("there is no process {}", pid)); };
+  auto gone = [&] { return fail(Errc::not_found, fmt::format("process {} does not exist", pid)); };
   Fd file(open(fmt::format("/proc/{}/stat", pid).c_str(), O_RDONLY | O_CLOEXEC));
   if (!file) return gone();
   std::array<char, 4096> buffer;
@@ -373,11 +373,11 @@ struct ProcessWatch::Impl {
 
 Result<std::unique_ptr<ProcessWatch>> ProcessWatch::open(Loop& loop, pid_t pid, std::optional<uint64_t> start_time) {
   int fd = pid > 0 ? pidfd_open(pid) : -1;
-  if (fd < 0) return fail(Errc::not_found, fmt::format("there is no process {}", pid));
+  if (fd < 0) return fail(Errc::not_found, fmt::format("process {} does not exist", pid));
   auto impl = std::make_shared<Impl>(loop, pid, fd);
   auto now = process_start_time(pid);
   if (!now || (start_time && *now != *start_time)) {
-    return fail(Errc::not_found, fmt::format("process {} is gone{}", pid, now ? ", another one has its number" : ""));
+    return fail(Errc::not_found, fmt::format("process {} no longer exists{}", pid, now ? "; its PID was reused" : ""));
   }
   impl->job = loop.start(Impl::watch(impl), "process watch");
   return std::unique_ptr<ProcessWatch>(new ProcessWatch(std::move(impl)));
@@ -397,7 +397,7 @@ Task<bool> ProcessWatch::exited(BootTime deadline) {
 }
 
 Result<void> ProcessWatch::signal(int signal) {
-  if (!impl_->alive()) return fail(Errc::not_found, fmt::format("process {} has ended", impl_->pid));
+  if (!impl_->alive()) return fail(Errc::not_found, fmt::format("process {} has exited", impl_->pid));
   return pidfd_signal(impl_->pidfd.native_handle(), signal);
 }
 

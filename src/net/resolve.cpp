@@ -74,7 +74,7 @@ Task<Result<std::vector<std::string>>> resolve(Loop& loop, std::string host, Boo
   }
   if (!entry->addresses.empty()) co_return entry->addresses;
   if (!entry->asking && entry->failure) co_return tl::unexpected(*entry->failure);
-  co_return fail(Errc::unavailable, fmt::format("resolving \"{}\" takes too long", host));
+  co_return fail(Errc::unavailable, fmt::format("timed out resolving \"{}\"", host));
 }
 
 }  // namespace pgdba::net

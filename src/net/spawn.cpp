@@ -94,7 +94,7 @@ int child_main(void* argument) {
   if (plan.own_session) {
     if (setsid() < 0) failed("start a session");
   } else if (plan.own_group) {
-    if (setpgid(0, 0) != 0) failed("make a process group");
+    if (setpgid(0, 0) != 0) failed("create a process group");
   }
   if (plan.switch_user) {
     if (syscall(SYS_setgroups, plan.groups.size(), plan.groups.data()) != 0) failed("set groups");
@@ -183,7 +183,7 @@ Result<Spawned> spawn(SpawnPlan plan) {
   ChildContext context{&plan, argv.data(), env.data(), getpid(), nullptr, 0};
 
   void* stack = mmap(nullptr, stack_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
-  if (stack == MAP_FAILED) return fail(Errc::unavailable, "no memory for a child's stack");
+  if (stack == MAP_FAILED) return fail(Errc::unavailable, "out of memory for a child process stack");
   // No handler of ours may run in the child on our memory.
   sigset_t all, before;
   sigfillset(&all);

@@ -190,7 +190,7 @@ Task<Result<size_t>> Stream::read_some(char* data, size_t size, BootTime deadlin
   co_await impl->loop.run_until(Impl::read(impl, asio::buffer(data, size), out), deadline);
   if (!out.ec) co_return out.size;
   if (out.ec == asio::error::timed_out || out.ec == asio::error::operation_aborted) {
-    if (impl->socket.is_open()) co_return fail(Errc::timeout, "nothing came within the deadline");
+    if (impl->socket.is_open()) co_return fail(Errc::timeout, "timed out waiting for data");
     co_return fail(Errc::unavailable, "the connection was closed");
   }
   // Many servers end TLS without a close_notify; HTTP's own framing tells whether something is missing.

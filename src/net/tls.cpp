@@ -81,7 +81,7 @@ Result<std::shared_ptr<TlsContext>> TlsContext::server(const TlsServerOptions& o
     auto mode = ssl::verify_peer;
     if (options.client_certificate == Certificate::required) mode |= ssl::verify_fail_if_no_peer_cert;
     context.set_verify_mode(mode, ec);
-    if (options.ca_file.empty()) return fail(Errc::invalid, "client certificates need a CA file to check them with");
+    if (options.ca_file.empty()) return fail(Errc::invalid, "a CA file is required to verify client certificates");
   }
   return out;
 }

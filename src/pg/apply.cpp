@@ -93,7 +93,7 @@ Task<Result<void>> Server::confirm_reload(std::string generation, BootTime deadl
   }
   auto rules = co_await query(std::string(kWrongRules), {}, deadline);
   if (!rules) co_return tl::unexpected(std::move(rules.error()).context("while confirming a reload"));
-  if (auto wrong = rules->text(0, 0)) co_return fail(Errc::invalid, fmt::format("PostgreSQL does not take pg_hba.conf: {}", *wrong));
+  if (auto wrong = rules->text(0, 0)) co_return fail(Errc::invalid, fmt::format("PostgreSQL rejected pg_hba.conf: {}", *wrong));
   confirmed_generation_ = generation;
   co_return Result<void>{};
 }
@@ -105,7 +105,7 @@ Task<Error> Server::why_not_loaded() {
       {}, loop_.after(500ms));
   const std::string_view text = why ? why->text(0, 0).value_or("") : "";
   if (text.empty()) co_return Error{Errc::timeout, "PostgreSQL has not loaded the new configuration in time"};
-  co_return Error{Errc::invalid, fmt::format("PostgreSQL does not take the configuration: {}", text)};
+  co_return Error{Errc::invalid, fmt::format("PostgreSQL rejected the configuration: {}", text)};
 }
 
 // The startup process takes the frozen configuration only where it waits for WAL. What keeps it from getting there:

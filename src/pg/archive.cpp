@@ -119,7 +119,7 @@ Task<void> fill_gap(Server& server, GapCheck& check) {
     missing->push_back(name);
   }
   if (!found || missing->empty()) co_return;
-  log::warning(kLog, "the last primary has not archived {} to {}: this agent does it", missing->back(),
+  log::warning(kLog, "the previous primary did not archive {} to {}; this agent will archive them", missing->back(),
                missing->front());
   std::function<Result<void>()> copy = [layout, missing] { return set_copies_aside(layout, *missing); };
   if (auto copied = co_await server.loop().offload(copy); !copied) log::error(kLog, "{}", copied.error().text);
@@ -150,11 +150,10 @@ Task<Result<void>> Server::keep_unarchived(NextUse next, BootTime deadline) {
   };
   auto done = co_await net::with_deadline(loop_, on_files(set_aside), deadline);
   if (!names->empty())
-    log::info(kLog, "set aside, to be archived by this agent: {} files, from {} to {}", names->size(), names->front(),
+    log::info(kLog, "saved {} files for archiving by this agent, from {} to {}", names->size(), names->front(),
               names->back());
   if (on_set_aside) on_set_aside();
-  if (!done)
-    co_return tl::unexpected(std::move(done.error()).context("while setting aside WAL that is not archived yet"));
+  if (!done) co_return tl::unexpected(std::move(done.error()).context("while saving unarchived WAL"));
   co_return Result<void>{};
 }
 
@@ -231,8 +230,9 @@ void Archiver::give_up_old(const std::vector<std::string>& names) {
     struct stat mark {};
     if (::stat(fmt::format("{}/archive_status/{}.ready", folder(layout), name).c_str(), &mark) != 0) continue;
     if (std::time(nullptr) - mark.st_mtime < std::chrono::duration_cast<std::chrono::seconds>(kKept).count()) continue;
-    log::error(kLog, "given up after {} days, and missing in the archive unless somebody put it there: {}", kKept / 24h,
-               name);
+    log::error(kLog,
+               "gave up archiving after {} days; {} is missing from the archive unless it was archived by other means",
+               kKept / 24h, name);
     (void)forget_unarchived(layout, name);
   }
 }

@@ -91,7 +91,8 @@ void add_hba_lines(const Settings& settings, const FileInputs& inputs, const std
   warnings.insert(warnings.end(), hba.warnings.begin(), hba.warnings.end());
   auto text = read_file(hba_file);
   if (!text || lines == std::string::npos) {
-    warnings.push_back(fmt::format("{} cannot be read: the other members come in only if it lets them", hba_file));
+    warnings.push_back(
+        fmt::format("could not read {}: the other members can connect only if it already allows them", hba_file));
     return;
   }
   std::string wanted = without_block(*text);
@@ -99,7 +100,7 @@ void add_hba_lines(const Settings& settings, const FileInputs& inputs, const std
   wanted += fmt::format("{}{}{}", kHbaBegins, std::string_view(hba.text).substr(lines + kConfigured.size()), kHbaEnds);
   if (auto written = write_behind(hba_file, wanted); !written) {
     warnings.push_back(fmt::format(
-        "{}: add the lines of pg_hba by hand, or the other members do not come in before the restart that is pending",
+        "{}: add the pg_hba entries manually, or the other members cannot connect until the pending restart",
         written.error().text));
   }
 }
@@ -110,7 +111,9 @@ Task<Result<OwnFiles>> files_of_running(Server& server, BootTime deadline) {
       "'unix_socket_directories') "
       "OR (source = 'command line' AND context <> 'internal')",
       {}, deadline);
-  if (!rows) co_return tl::unexpected(std::move(rows.error()).context("while asking for its configuration files"));
+  if (!rows)
+    co_return tl::unexpected(
+        std::move(rows.error()).context("while querying the server's configuration file locations"));
   OwnFiles out;
   for (size_t i = 0; i < rows->size(); ++i) {
     const std::string name(rows->text(i, 0).value_or(""));
@@ -176,7 +179,8 @@ Task<Result<void>> begin_guard(Server& server, BootTime deadline) {
     if (status.state == GuardStatus::State::ready) break;
     if (status.state == GuardStatus::State::refused)
       co_return fail(Errc::conflict, "the guardian refused: " + status.problem);
-    if (server.loop().now() >= deadline) co_return fail(Errc::timeout, "the guardian did not get ready in time");
+    if (server.loop().now() >= deadline)
+      co_return fail(Errc::timeout, "timed out waiting for the guardian to become ready");
     co_await server.loop().sleep_for(1ms);
   }
   if (auto going = server.guard().go(); !going) co_return going;
@@ -203,25 +207,26 @@ Task<Result<Attended>> shortcomings(Server& server, BootTime deadline) {
       continue;
     out.waits[name] = {now->second, wanted};
     out.lacks.push_back(
-        fmt::format("{} is {} here, and {} in the cluster's settings, which hold from the restart on: to keep it, "
-                    "pgdba cluster config set postgresql.parameters.{}={}",
+        fmt::format("{} is {} on this server but {} in the cluster configuration, which applies after the restart; to "
+                    "keep the current value, run: pgdba cluster config set postgresql.parameters.{}={}",
                     name, now->second, wanted, name, now->second));
   }
   if (has["wal_level"] == "minimal" || has["max_wal_senders"] == "0") {
     out.lacks.emplace_back(
-        "nobody can follow this server before it is restarted: it runs with wal_level = minimal or max_wal_senders = "
-        "0");
+        "replicas cannot stream from this server until it is restarted: it runs with wal_level = minimal or "
+        "max_wal_senders = 0");
   }
   if (has["data_checksums"] == "off" && has["wal_log_hints"] == "off") {
     out.lacks.emplace_back(
-        "this server has neither checksums nor wal_log_hints: until it is restarted pg_rewind cannot mend it as a "
-        "former primary, and it is cloned instead");
+        "this server has neither checksums nor wal_log_hints: until it is restarted, it cannot rejoin as a former "
+        "primary with pg_rewind and is cloned instead");
   }
   const std::string wanted = join(server.inputs().listen_addresses, ",");
   if (has["listen_addresses"] != wanted) {
     out.waits["listen_addresses"] = {has["listen_addresses"], wanted};
     out.lacks.push_back(
-        fmt::format("this server listens on '{}', and on '{}' from its restart on: the other members have to reach it",
+        fmt::format("this server listens on '{}' and will listen on '{}' after its restart; make sure that the other "
+                    "members can reach it",
                     has["listen_addresses"], wanted));
   }
   co_return out;
@@ -237,7 +242,7 @@ Task<Result<Attended>> attend(Server& server, BootTime deadline) {
   };
   if (auto prepared = co_await server.on_files(prepare); !prepared) co_return tl::unexpected(prepared.error());
   auto postmaster = postmaster_elsewhere(layout);
-  if (!postmaster) co_return fail(Errc::conflict, "the server that ran here has ended");
+  if (!postmaster) co_return fail(Errc::conflict, "the existing server has exited");
   if (auto launched = server.guard().attend(layout.data_dir, server.settings().log_file, *postmaster); !launched)
     co_return tl::unexpected(launched.error());
   if (auto begun = co_await begin_guard(server, deadline); !begun) co_return tl::unexpected(begun.error());
@@ -300,7 +305,7 @@ Task<Result<void>> recovered(Server& server, int64_t log_start, BootTime deadlin
     auto control = co_await read_control(server.loop(), server.install(), server.settings().layout.data_dir,
                                          server.loop().after(5s));
     if (ready && control && control->file.state == model::ControlState::in_production) co_return Result<void>{};
-    if (server.loop().now() >= deadline) co_return fail(Errc::timeout, "the recovery of this backup is not over yet");
+    if (server.loop().now() >= deadline) co_return fail(Errc::timeout, "recovery of this backup has not finished yet");
     co_await server.loop().sleep_for(pause);
   }
 }

@@ -102,12 +102,12 @@ Result<void> usable_passfile(const std::string& path) {
   if (path.empty()) return {};
   if (!path.starts_with('/')) return fail(Errc::invalid, fmt::format("{} is not an absolute path", path));
   for (char c : path) {
-    if (static_cast<unsigned char>(c) < 0x20) return fail(Errc::invalid, "its path holds a control character");
+    if (static_cast<unsigned char>(c) < 0x20) return fail(Errc::invalid, "its path contains a control character");
   }
   struct stat info {};
   if (::lstat(path.c_str(), &info) == 0) {
-    if (!S_ISREG(info.st_mode)) return fail(Errc::invalid, fmt::format("{} is no ordinary file", path));
-    if (info.st_uid != ::geteuid()) return fail(Errc::denied, fmt::format("{} belongs to uid {}, not to us ({})", path, info.st_uid, ::geteuid()));
+    if (!S_ISREG(info.st_mode)) return fail(Errc::invalid, fmt::format("{} is not a regular file", path));
+    if (info.st_uid != ::geteuid()) return fail(Errc::denied, fmt::format("{} is owned by uid {}, not by the current user (uid {})", path, info.st_uid, ::geteuid()));
   } else if (errno != ENOENT) {
     return fail(Errc::denied, fmt::format("{}: {}", path, std::strerror(errno)));
   }

@@ -163,11 +163,9 @@ Result<void> make(const std::string& path) {
   fs::create_directories(path, error);
   if (!error && ::access(path.c_str(), R_OK | W_OK | X_OK) == 0) return {};
   const std::string why = error ? error.message() : std::strerror(errno);
-  return fail(
-      Errc::denied,
-      fmt::format("the folder {} is needed for a tablespace or for WAL, and cannot be made or written: {}; make it, "
-                  "owned by the user that PostgreSQL runs as (uid {})",
-                  path, why, ::geteuid()));
+  return fail(Errc::denied, fmt::format("could not create or write to directory {}, which is needed for a tablespace "
+                                        "or for WAL: {}; create it, owned by the user that PostgreSQL runs as (uid {})",
+                                        path, why, ::geteuid()));
 }
 
 Result<std::string> take_own(const std::string& path) {
@@ -245,9 +243,9 @@ Result<std::vector<std::string>> remove_elsewhere(const Layout& layout) {
 std::string describe_left(const std::vector<std::string>& left, bool shared_machine) {
   if (left.empty()) return {};
   if (shared_machine)
-    return fmt::format("{} stays as it is: other members of this machine may use it", join(left, ", "));
+    return fmt::format("not removing {}: possibly in use by other members on this host", join(left, ", "));
   return fmt::format(
-      "files of the former copy stay in {}: another server may use them. If none does, free the space: rm -r {}",
+      "files of the previous copy remain in {}: another server may use them. If none does, free the space: rm -r {}",
       join(left, ", "), join(left, " "));
 }
 
@@ -288,7 +286,7 @@ Result<std::vector<std::string>> own_elsewhere(const Layout& layout) {
     if (auto other = std::ranges::find_if(*names, [&](const std::string& name) { return is_key(name) && name != key; });
         other != names->end()) {
       return fail(Errc::invalid,
-                  fmt::format("{}/{} is another member's, and pg_rewind would delete it", link.target, *other));
+                  fmt::format("{}/{} belongs to another member, and pg_rewind would delete it", link.target, *other));
     }
     if (is_own(layout, link.target)) out.push_back(link.target);
   }

@@ -26,7 +26,7 @@ Result<std::string> rename_failed(const fs::path& path, const char* witness) {
   const fs::path to = path.string() + ".failed";
   std::error_code error;
   if (fs::exists(to, error)) {
-    if (!fs::exists(to / witness, error)) return fail(Errc::denied, fmt::format("{} is in the way", to.string()));
+    if (!fs::exists(to / witness, error)) return fail(Errc::denied, fmt::format("{} already exists", to.string()));
     fs::remove_all(to, error);
   }
   if (!error) fs::rename(path, to, error);
@@ -45,7 +45,8 @@ Result<void> mark_failed_bootstrap(const Layout& layout, const std::string& why)
 std::optional<std::string> failed_bootstrap(const Layout& layout) {
   auto text = read_file(mark_of(layout), 64 << 10);
   if (text) return std::string(trim(*text));
-  return text.error().code == Errc::not_found ? std::nullopt : std::optional<std::string>("its reason cannot be read");
+  return text.error().code == Errc::not_found ? std::nullopt
+                                              : std::optional<std::string>("the reason could not be read");
 }
 
 namespace {

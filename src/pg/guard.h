@@ -32,7 +32,7 @@ class Guard {
   // Watches a postmaster that runs already and that somebody else has started; `go` as after a launch.
   virtual Result<void> attend(const std::string& data_dir, const std::string& log_file, int postmaster) {
     (void)data_dir, (void)log_file, (void)postmaster;
-    return fail(Errc::bug, "this guard watches only what it starts");
+    return fail(Errc::bug, "this guardian can monitor only a server that it started");
   }
   virtual Result<void> go() = 0;
   virtual void stop_fast(BootTime until) = 0;

@@ -147,7 +147,7 @@ std::string parse_line(std::string_view text, int major, std::optional<Line>& ou
     return fmt::format("unknown connection type '{}'", line.type);
   line.local = line.type == "local";
   size_t at = 3;
-  if (fields.size() < (line.local ? 4U : 5U)) return "it is not complete";
+  if (fields.size() < (line.local ? 4U : 5U)) return "it is incomplete";
   line.database = fields[1];
   line.user = fields[2];
   if (!line.local) {
@@ -214,7 +214,7 @@ Hba render_hba(const Settings& settings, const std::vector<std::string>& lines, 
     std::string_view text = trim(line);
     std::optional<Line> one;
     if (text.find('\n') != std::string_view::npos) {
-      out.warnings.push_back(fmt::format("pg_hba line '{}' was left out: it holds a line end", text));
+      out.warnings.push_back(fmt::format("pg_hba line '{}' was left out: it contains a line break", text));
       continue;
     }
     if (std::string why = parse_line(text, major, one); !why.empty()) {

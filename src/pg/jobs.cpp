@@ -67,7 +67,7 @@ Result<void> may_be_wiped(const Layout& layout) {
   auto why = unusable_why(layout);
   if (!why) return tl::unexpected(why.error());
   if (empty || data_dir_major(layout.data_dir) != 0 || *why) return {};
-  return fail(Errc::denied, fmt::format("{} is not empty and is no PostgreSQL data directory: pgdba does not delete it",
+  return fail(Errc::denied, fmt::format("{} is not empty and is not a PostgreSQL data directory; refusing to delete it",
                                         layout.data_dir));
 }
 
@@ -89,14 +89,15 @@ Result<void> remove_contents(const fs::path& folder) {
 Result<std::vector<std::string>> wipe_now(const Layout& layout, const std::string& why) {
   if (auto may = may_be_wiped(layout); !may) return tl::unexpected(may.error());
   if (std::vector<std::string> mounts = mounted_below(layout.data_dir); !mounts.empty()) {
-    return fail(Errc::denied, fmt::format("{} is mounted inside the data directory, and pgdba does not delete what is there: mount it elsewhere "
-                                          "(for WAL: basebackup option waldir), or unmount it",
+    return fail(Errc::denied, fmt::format("{} is mounted inside the data directory, and pgdba does not delete its "
+                                          "contents: mount it elsewhere (for WAL: basebackup option waldir), or unmount "
+                                          "it",
                                           join(mounts, ", ")));
   }
   // Made by mkfs, and fsck makes it again; pg_basebackup and initdb want an empty folder.
   std::error_code found;
   if (fs::remove(layout.in_data("lost+found"), found); found) {
-    return fail(Errc::denied, fmt::format("{} cannot be removed ({}), and PostgreSQL takes only an empty folder: set data_dir to a folder below {}",
+    return fail(Errc::denied, fmt::format("{} cannot be removed ({}), and PostgreSQL requires an empty directory: set data_dir to a subdirectory of {}",
                                           layout.in_data("lost+found"), found.message(), layout.data_dir));
   }
   if (auto marked = mark_unusable(layout, why); !marked) return tl::unexpected(marked.error());
@@ -252,7 +253,7 @@ Task<Result<void>> source_checkpoint(Server& server, HostPort source, uint32_t t
     if (!rows) co_return tl::unexpected(std::move(rows.error()).context("the source of the rewind"));
     if (rows->integer(0, "timeline_id").value_or(0) >= timeline) co_return Result<void>{};
     if (server.loop().now() >= deadline)
-      co_return fail(Errc::unavailable, "the source has made no checkpoint since its promotion");
+      co_return fail(Errc::unavailable, "the source has not completed a checkpoint since its promotion");
     show(progress, "waiting for the source's checkpoint");
     co_await server.loop().sleep_for(100ms);
   }
@@ -306,10 +307,10 @@ Task<Result<void>> copy_source(Server& server, HostPort source, std::vector<Sour
     show(progress, "restoring a backup");
     auto ran = co_await run_job(server.loop(), std::move(method), deadline);
     if (ran && data_dir_major(server.settings().layout.data_dir) != 0) {
-      log::info("pg", "this replica was made from a backup, not from the leader");
+      log::info("pg", "this replica was created from a backup, not from the leader");
       co_return ran;
     }
-    log::warning("pg", "a method to make this replica failed, the next one is tried: {}", ran ? "it left no data" : ran.error().text);
+    log::warning("pg", "replica creation method failed, trying the next one: {}", ran ? "it produced no data" : ran.error().text);
     if (auto wiped = co_await wipe_offloaded(server, "a clone was interrupted", deadline); !wiped) co_return wiped;
   }
   show(progress, "pg_basebackup");
@@ -342,7 +343,7 @@ Task<Result<void>> rehearse_rewind(Server& server, const std::vector<std::string
     auto leaves = answer.ends.find(end->timeline);
     bool fits = end->timeline == answer.timeline || (leaves != answer.ends.end() && end->lsn <= leaves->second);
     if (!fits)
-      co_return fail(Errc::invalid, fmt::format("pg_rewind sees nothing to do, but our WAL ends at {} on timeline {}",
+      co_return fail(Errc::invalid, fmt::format("pg_rewind found nothing to rewind, but local WAL ends at {} on timeline {}",
                                                 format_lsn(end->lsn), end->timeline));
   }
   co_return Result<void>{};
@@ -364,7 +365,7 @@ Task<Result<void>> init_db(Server& server, Progress* progress, BootTime deadline
   auto why = unusable_why(layout);
   if (!why) co_return tl::unexpected(why.error());
   if (data_dir_major(layout.data_dir) != 0 && !*why)
-    co_return fail(Errc::conflict, fmt::format("{} holds a data directory", layout.data_dir));
+    co_return fail(Errc::conflict, fmt::format("{} already contains a data directory", layout.data_dir));
   show(progress, "wiping");
   if (auto wiped = co_await wipe_offloaded(server, "initdb was interrupted", deadline); !wiped) co_return wiped;
   show(progress, "initdb");
@@ -403,7 +404,7 @@ Task<Result<void>> clone(Server& server, std::string conn_url, Progress* progres
   Server::JobMark job(server);
   if (auto stopped = co_await server.make_sure_stopped(deadline); !stopped) co_return stopped;
   // Nothing is destroyed for a source that does not answer, nor for a copy that has no room.
-  show(progress, "asking the source");
+  show(progress, "querying the source");
   if (auto answer = co_await fetch_history(server, conn_url, std::min(deadline, server.loop().after(5s))); !answer) {
     co_return tl::unexpected(std::move(answer.error()).context("the source of the clone"));
   }
@@ -450,7 +451,7 @@ Task<Result<void>> rewind(Server& server, std::string conn_url, Progress* progre
   if (!applied) co_return tl::unexpected(applied.error());
 
   // pg_rewind wants a server that was shut down cleanly. Getting there changes the data, so first: is the source there?
-  show(progress, "asking the source");
+  show(progress, "querying the source");
   auto answer = co_await fetch_history(server, conn_url, std::min(deadline, server.loop().after(5s)));
   if (!answer) co_return tl::unexpected(std::move(answer.error()).context("the source of the rewind"));
   if (auto checkpoint = co_await source_checkpoint(server, *source, answer->timeline, progress, deadline); !checkpoint)

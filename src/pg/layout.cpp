@@ -22,7 +22,7 @@ Result<void> make_private(const std::string& path) {
       if (::mkdir(path.c_str(), 0700) == 0 || errno == EEXIST) return {};
     }
     return fail(errno == EACCES ? Errc::denied : Errc::unavailable,
-                fmt::format("cannot make {}: {}", path, std::strerror(errno)));
+                fmt::format("cannot create {}: {}", path, std::strerror(errno)));
   }
   return {};
 }
@@ -59,27 +59,27 @@ Result<void> prepare(const Layout& layout) {
   for (const std::string* path : {&layout.data_dir, &layout.state_dir, &layout.run_dir}) {
     if (!path->starts_with('/')) return fail(Errc::invalid, fmt::format("'{}' is not an absolute path", *path));
     if (path->find_first_of(kNotInPaths) != std::string::npos) {
-      return fail(Errc::invalid, fmt::format("'{}': quotes, backslashes, commas, %, $ and line ends are not possible "
-                                             "in paths of PostgreSQL's configuration",
+      return fail(Errc::invalid, fmt::format("'{}': quotes, backslashes, commas, %, $ and line breaks are not allowed in "
+                                             "PostgreSQL configuration paths",
                                              *path));
     }
     if (auto made = make_private(*path); !made) return made;
     struct stat info {};
     if (::stat(path->c_str(), &info) != 0 || !S_ISDIR(info.st_mode))
-      return fail(Errc::invalid, fmt::format("{} is not a folder", *path));
+      return fail(Errc::invalid, fmt::format("{} is not a directory", *path));
     if (info.st_uid != ::geteuid())
-      return fail(Errc::denied, fmt::format("{} belongs to uid {}, not to us ({})", *path, info.st_uid, ::geteuid()));
+      return fail(Errc::denied, fmt::format("{} is owned by uid {}, not by the current user (uid {})", *path, info.st_uid, ::geteuid()));
     // PostgreSQL accepts 0750 for its data directory; the other two hold what only we may touch.
     mode_t allowed = path == &layout.data_dir ? 0750 : 0700;
     if ((info.st_mode & 0777 & ~allowed) != 0 && ::chmod(path->c_str(), 0700) != 0) {
       return fail(Errc::denied,
-                  fmt::format("{} is open to others and its mode cannot be changed: {}", *path, std::strerror(errno)));
+                  fmt::format("{} is accessible to other users and its mode cannot be changed: {}", *path, std::strerror(errno)));
     }
   }
   if (!fits(layout)) {
     return fail(Errc::invalid,
-                fmt::format("{} is too long for a unix socket ({} bytes, {} at most): choose a shorter data directory, or "
-                            "set unix_socket_directories to a short folder",
+                fmt::format("{} is too long for a unix socket ({} bytes, maximum {}): choose a shorter data directory "
+                            "path, or set unix_socket_directories to a short path",
                             layout.run_dir, longest_socket(layout).size(), kLongestSocket));
   }
   return {};

@@ -130,7 +130,7 @@ Result<void> skip_timelines(const Layout& layout, const std::vector<uint32_t>& t
 // Five lines; the last says that the others are all there.
 Result<void> write_freeze_record(const Layout& layout, const model::FreezeRecord& record) {
   for (const std::string* text : {&record.leader, &record.nonce}) {
-    if (text->find('\n') != std::string::npos) return fail(Errc::bug, "a line end in the freeze record");
+    if (text->find('\n') != std::string::npos) return fail(Errc::bug, "the freeze record contains a line break");
   }
   return write_durably(layout.freeze_record(),
                        fmt::format("term {}\nleader {}\ncluster {}\nnonce {}\nend\n", record.term, record.leader,

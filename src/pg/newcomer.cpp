@@ -62,8 +62,8 @@ model::Newcomer look_for_newcomer(const Layout& layout) {
 std::string port_obstacle(const model::Newcomer& newcomer, uint16_t configured) {
   if (!newcomer.unclaimed || newcomer.port == 0 || newcomer.port == configured) return {};
   return fmt::format(
-      "PostgreSQL runs here on port {}, and postgresql.listen says {}: write {} there and in connect_address, and "
-      "start the agent again",
+      "PostgreSQL is running on port {}, but postgresql.listen specifies {}: set port {} there and in connect_address, "
+      "then restart the agent",
       newcomer.port, configured, newcomer.port);
 }
 

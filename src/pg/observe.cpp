@@ -113,7 +113,7 @@ Task<void> Observer::Impl::read_data_dir(LocalPg& out, BootTime deadline) {
                                         reading = reading_files]() -> Result<void> {
     // A reading that was given up may still be under way on a disk that hangs.
     std::unique_lock lock(*reading, std::try_to_lock);
-    if (!lock.owns_lock()) return fail(Errc::timeout, "the last reading has not ended");
+    if (!lock.owns_lock()) return fail(Errc::timeout, "the previous read is still in progress");
     auto facts = read_files(layout, *known);
     if (!facts) return tl::unexpected(facts.error());
     fresh_files->emplace(std::move(*facts));
@@ -128,7 +128,7 @@ Task<void> Observer::Impl::read_data_dir(LocalPg& out, BootTime deadline) {
       unreadable.clear();
     } else if (done.error().code != Errc::timeout && unreadable != done.error().text) {
       unreadable = done.error().text;
-      log::error("pg", "the data directory cannot be read, what is known of it stays as it was: {}", unreadable);
+      log::error("pg", "could not read the data directory, keeping its last known state: {}", unreadable);
     }
     if (!last_files) co_await loop.sleep_for(200ms);
   } while (!last_files);
@@ -265,7 +265,7 @@ Task<Result<RawAnswers>> Observer::Impl::query(BootTime deadline) {
   }
   connecting = kConnecting;
   auto raw = read_answers(*rows, asked_at, db->server_version());
-  if (!raw) co_return fail(Errc::bug, "the observation query gave no row");
+  if (!raw) co_return fail(Errc::bug, "the monitoring query returned no row");
   if (fresh) {
     fresh = false;
     connection_generation = raw->generation;
@@ -411,7 +411,7 @@ Task<void> Observer::Impl::ask(LocalPg& out, BootTime deadline) {
     out.access_refused = is_access_refusal(raw.error());
     if (out.access_refused && denied != raw.error().text) {
       denied = raw.error().text;
-      log::error("pg", "PostgreSQL does not let its own agent in, so it can do nothing here: {}", denied);
+      log::error("pg", "PostgreSQL rejects the agent's connection, so the agent cannot manage this node: {}", denied);
     }
     co_return;
   }

@@ -75,8 +75,7 @@ Result<void> append_folder(std::string& out, const std::string& folder, int dept
 }
 
 Result<void> append_file(std::string& out, const std::string& path, int depth) {
-  if (depth > kDeepest)
-    return fail(Errc::invalid, fmt::format("{}: more than {} files include each other", path, kDeepest));
+  if (depth > kDeepest) return fail(Errc::invalid, fmt::format("{}: include nesting depth exceeds {}", path, kDeepest));
   auto text = read_file(path);
   if (!text) return tl::unexpected(std::move(text.error()).context(fmt::format("while reading {}", path)));
   for (const std::string& line : split(*text, '\n')) {

@@ -57,7 +57,8 @@ Task<Result<void>> Server::end_sessions_that_would_not_wait(BootTime deadline) {
     if (left->integer(0, "sessions") == 0) co_return Result<void>{};
     co_await loop_.sleep_for(2ms);
   }
-  co_return fail(Errc::timeout, "not promoted: sessions whose commits would not wait for a standby do not end");
+  co_return fail(Errc::timeout,
+                 "not promoted: could not terminate sessions whose commits would not wait for a standby");
 }
 
 // The question is a small one: it competes with the promotion for the processor.
@@ -86,7 +87,7 @@ Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, Bo
     if (state->text(0, 0).value_or("") == "f") co_return Result<void>{};
     const bool in_force = state->text(0, 1).value_or("") == "t";
     if (in_force && timeline != 0 && state->integer(0, "newest").value_or(0) >= timeline)
-      co_return fail(Errc::conflict, fmt::format("not promoted: timeline {} has begun elsewhere",
+      co_return fail(Errc::conflict, fmt::format("not promoted: timeline {} was already started on another node",
                                                  state->integer(0, "newest").value_or(0)));
     if (in_force) {
       if (loaded.sync_names.kind != model::SyncNames::Kind::none) {

@@ -27,7 +27,7 @@ bool outlives_data(const std::string& name) {
 Result<void> keep_aside(const Layout& layout, const std::string& kept) {
   std::error_code error;
   std::filesystem::create_directories(kept, error);
-  if (error) return fail(Errc::unavailable, fmt::format("cannot make {}: {}", kept, error.message()));
+  if (error) return fail(Errc::unavailable, fmt::format("cannot create {}: {}", kept, error.message()));
   if (auto synced = fsync_folder(kept_data(layout)); !synced) return synced;
   // An agent that starts in between makes an empty data directory again.
   if (!exists(kept + "/data")) {
@@ -50,7 +50,7 @@ Result<void> replace_data(const Layout& layout, const std::string& id, bool sour
   const std::string mark = layout.in_state("backup.replaced." + id);
   if (!exists(mark)) {
     if (source && !exists(staged_data(layout, id)))
-      return fail(Errc::not_found, "the restored data is gone; docs/backup.md says how to call the restore off");
+      return fail(Errc::not_found, "the restored data is missing; see docs/backup.md for how to cancel the restore");
     if (auto kept = keep_aside(layout, kept_data(layout) + "/" + id); !kept) return kept;
     if (auto marked = write_durably(mark, ""); !marked) return marked;
   }

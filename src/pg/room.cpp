@@ -42,9 +42,10 @@ Result<void> room_for(const std::string& data_dir, uint64_t need) {
   if (unused >= need) return {};
   const uint64_t old = folder_size(data_dir);
   if (unused + old >= need) return {};
-  return fail(Errc::unavailable, fmt::format("no room for a copy: the source has {}, the disk of {} {} without the "
-                                             "data that is there now; nothing was deleted",
-                                             in_mb(need), data_dir, in_mb(unused + old)));
+  return fail(Errc::unavailable,
+              fmt::format("not enough disk space for a clone: the source has {}, but the disk of {} would have only {} "
+                          "free after removing the current data; nothing was deleted",
+                          in_mb(need), data_dir, in_mb(unused + old)));
 }
 
 }  // namespace pgdba::pg

@@ -158,8 +158,8 @@ Task<Result<void>> Server::wait_for_guardian(BootTime deadline) {
     if (status.state == GuardStatus::State::refused)
       co_return fail(Errc::conflict, "the guardian refused: " + status.problem);
     if (status.state == GuardStatus::State::all_dead)
-      co_return fail(Errc::cancelled, "the guardian gave up before the start");
-    if (loop_.now() >= deadline) co_return fail(Errc::timeout, "the guardian did not get ready in time");
+      co_return fail(Errc::cancelled, "the guardian exited before starting PostgreSQL");
+    if (loop_.now() >= deadline) co_return fail(Errc::timeout, "timed out waiting for the guardian to become ready");
     co_await loop_.sleep_for(1ms);
   }
 }
@@ -202,7 +202,7 @@ Task<Result<void>> Server::end_earlier_start(BootTime deadline) {
   const Layout& layout = settings_.layout;
   GuardStatus status = guard_.status();
   while (status.alive && !guards(status)) {
-    if (loop_.now() >= deadline) co_return fail(Errc::timeout, "the last guardian does not exit");
+    if (loop_.now() >= deadline) co_return fail(Errc::timeout, "timed out waiting for the previous guardian to exit");
     co_await loop_.sleep_for(1ms);
     status = guard_.status();
   }
@@ -210,9 +210,9 @@ Task<Result<void>> Server::end_earlier_start(BootTime deadline) {
     guard_.kill();  // left by a start that was cancelled
     if (auto stopped = co_await stop(StopMode::immediate, {}, deadline); !stopped) co_return stopped;
   } else if (status.alive) {
-    co_return fail(Errc::conflict, fmt::format("PostgreSQL runs already (postmaster {})", status.postmaster_pid));
+    co_return fail(Errc::conflict, fmt::format("PostgreSQL is already running (postmaster {})", status.postmaster_pid));
   } else if (auto foreign = living_postmaster(layout)) {
-    co_return fail(Errc::conflict, fmt::format("a postmaster without guardian runs here (pid {})", *foreign));
+    co_return fail(Errc::conflict, fmt::format("a postmaster is running without a guardian (pid {})", *foreign));
   } else if (auto clean = co_await stop_unguarded(deadline); !clean) {
     co_return clean;
   }
@@ -258,7 +258,7 @@ Task<Result<void>> Server::start(bool as_primary, BootTime deadline) {
   const StartSettings with = co_await settings_to_start_with(as_primary, deadline);
   for (std::string& argument : with.arguments()) command.push_back(std::move(argument));
   if (!kept) {  // a standby keeps such segments, and archives them, only with this
-    log::warning("archive", "{}: this standby archives as well until its next start", kept.error().text);
+    log::warning("archive", "{}: this standby will also archive WAL until its next start", kept.error().text);
     command.insert(command.end(), {"-c", "archive_mode=always"});
   }
   if (auto launched = guard_.launch(layout.data_dir, settings_.log_file, command, as_primary); !launched)
@@ -270,7 +270,7 @@ Task<Result<void>> Server::start(bool as_primary, BootTime deadline) {
     if (auto removed = co_await on_files(remove); !removed) co_return removed;
   }
   // The last moment at which a removal from a start that was cancelled could make a standby a primary (G2).
-  if (!as_primary && !exists(layout.standby_signal())) co_return fail(Errc::conflict, "standby.signal is gone again");
+  if (!as_primary && !exists(layout.standby_signal())) co_return fail(Errc::conflict, "standby.signal was removed unexpectedly");
   if (auto going = guard_.go(); !going) co_return going;
   abandon.dismiss();
   auto started = co_await wait_for_sockets(log_start, deadline);
@@ -339,14 +339,14 @@ void Server::put_signal_back(int start) {
 }
 
 Task<Result<void>> Server::make_sure_stopped(BootTime deadline, NextUse next) {
-  if (guards(guard_.status())) co_return fail(Errc::conflict, "PostgreSQL runs");
+  if (guards(guard_.status())) co_return fail(Errc::conflict, "PostgreSQL is running");
   if (auto foreign = living_postmaster(settings_.layout))
-    co_return fail(Errc::conflict, fmt::format("a postmaster without guardian runs here (pid {})", *foreign));
+    co_return fail(Errc::conflict, fmt::format("a postmaster is running without a guardian (pid {})", *foreign));
   db_.reset();
   wal_end_.reset();
   if (auto clean = co_await stop_unguarded(deadline); !clean) co_return clean;
   auto kept = co_await keep_unarchived(next, deadline);
-  if (!kept) co_return tl::unexpected(std::move(kept.error()).context("nothing was deleted: make room, or mend archive_command"));
+  if (!kept) co_return tl::unexpected(std::move(kept.error()).context("nothing was deleted: free disk space or fix archive_command"));
   co_return kept;
 }
 
@@ -384,7 +384,7 @@ Task<Result<void>> Server::stop_guarded(StopMode mode, Duration budget, BootTime
       mode == StopMode::fast ? loop_.after(budget + kGuardianPatience) : loop_.after(kGuardianPatience);
   // Until the guardian itself is gone: it holds the lock of the data directory.
   while (guard_.status().alive) {
-    if (loop_.now() >= deadline) co_return fail(Errc::timeout, "PostgreSQL is not all dead yet");
+    if (loop_.now() >= deadline) co_return fail(Errc::timeout, "some PostgreSQL processes have not exited yet");
     if (loop_.now() >= patience && guard_.status().state != GuardStatus::State::killing) {
       // The guardian is frozen. We are the first wall.
       if (auto clean = co_await stop_unguarded(deadline); !clean) co_return clean;
@@ -455,9 +455,9 @@ Task<Result<void>> Server::checkpoint(BootTime deadline) {
 
 Task<Result<WalEnd>> Server::find_end_of_wal(BootTime deadline) {
   if (guards(guard_.status()) || living_postmaster(settings_.layout))
-    co_return fail(Errc::conflict, "PostgreSQL runs: its WAL goes on");
+    co_return fail(Errc::conflict, "cannot determine the end of WAL while PostgreSQL is running");
   auto control = co_await read_control(loop_, install_, settings_.layout.data_dir, deadline);
-  if (!control) co_return tl::unexpected(std::move(control.error()).context("while measuring WAL"));
+  if (!control) co_return tl::unexpected(std::move(control.error()).context("while determining the end of WAL"));
   co_return co_await last_record(*control, deadline);
 }
 
@@ -474,7 +474,7 @@ Task<Result<WalEnd>> Server::last_record(ControlData control, BootTime deadline)
     return find_wal_end(layout, data, (*histories)->all, *stop);
   };
   auto found = co_await net::with_deadline(loop_, loop_.offload(find), deadline);
-  if (!found) co_return tl::unexpected(std::move(found.error()).context("while measuring WAL"));
+  if (!found) co_return tl::unexpected(std::move(found.error()).context("while determining the end of WAL"));
   co_return *found;
 }
 

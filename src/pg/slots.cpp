@@ -34,7 +34,7 @@ Result<void> write_made_slots(const Layout& layout, const std::set<std::string>&
   text += "\n";
   for (const std::string& name : names) text += name + "\n";
   auto written = write_if_different(record_of(layout), text);
-  if (!written) return tl::unexpected(std::move(written.error()).context("while noting which slots are made"));
+  if (!written) return tl::unexpected(std::move(written.error()).context("while saving the list of managed slots"));
   return {};
 }
 
@@ -114,7 +114,7 @@ Task<Result<void>> sync_slots(Server& server, SlotWork work, BootTime deadline) 
   for (const std::string& name : work.make) {
     if (goes_on)
       goes_on = co_await statements.run("SELECT pg_create_physical_replication_slot($1, true)", with(name),
-                                        fmt::format("while making the slot {}", name));
+                                        fmt::format("while creating the slot {}", name));
   }
   for (const auto& [name, to] : work.advance) {
     if (goes_on)
@@ -149,14 +149,15 @@ Task<Result<void>> tend_logical_slots(Server& server, model::DeclaredSlots make,
   for (const auto& [name, kind] : make) {
     Statements statements(server, deadline);
     if (auto open = co_await statements.open(kind.database); !open) {
-      all_made = tl::unexpected(std::move(open.error()).context(fmt::format("while making the logical slot {}", name)));
+      all_made =
+          tl::unexpected(std::move(open.error()).context(fmt::format("while creating the logical slot {}", name)));
       continue;
     }
     std::string sql = server.install().major() >= 17 && kind.failover
                           ? "SELECT pg_create_logical_replication_slot($1, $2, failover => true)"
                           : "SELECT pg_create_logical_replication_slot($1, $2)";
     co_await statements.run(std::move(sql), with_both(name, kind.plugin),
-                            fmt::format("while making the logical slot {}", name));
+                            fmt::format("while creating the logical slot {}", name));
     if (auto made = statements.result(); !made) all_made = made;
   }
   if (advance.empty() || !all_made) co_return all_made;
@@ -186,7 +187,7 @@ std::optional<std::string> from_hex(std::string_view hex) {
 Result<void> write_slot(const Layout& layout, const std::string& name, const std::string& state) {
   const std::string folder = layout.in_data("pg_replslot/" + name);
   if (::mkdir(folder.c_str(), 0700) != 0 && errno != EEXIST)
-    return fail(Errc::unavailable, fmt::format("cannot make {}: {}", folder, std::strerror(errno)));
+    return fail(Errc::unavailable, fmt::format("cannot create {}: {}", folder, std::strerror(errno)));
   if (auto written = write_durably(folder + "/state", state); !written) return written;
   return fsync_folder(layout.in_data("pg_replslot"));
 }
@@ -221,9 +222,8 @@ Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std
     if (there->text(0, 0).value_or("f") != "t") {
       co_return fail(
           Errc::not_found,
-          fmt::format(
-              "this member has no WAL from {} on, which the logical slot {} needs, until its reader has gone on",
-              restart, name));
+          fmt::format("this member lacks the WAL at {}, which the logical slot {} needs until its consumer advances",
+                      restart, name));
     }
     if (auto bytes = from_hex(state->text(0, 0).value_or(""))) states[name] = std::move(*bytes);
   }

@@ -65,7 +65,7 @@ Task<Result<void>> write_wal(Server& server, BootTime deadline) {
   auto done = co_await server.query(wire::probe_transaction(), {}, deadline);
   if (done) co_return Result<void>{};
   if (done.error().code != Errc::timeout) (void)co_await server.query("ROLLBACK", {}, deadline);  // the session is shared
-  co_return tl::unexpected(std::move(done.error()).context("while writing a little WAL"));
+  co_return tl::unexpected(std::move(done.error()).context("while writing a WAL record"));
 }
 
 Task<Result<void>> begin_segment(Server& server, BootTime deadline) {
@@ -92,7 +92,7 @@ Task<Result<void>> end_walsender(Server& server, int pid, BootTime deadline) {
   auto done = co_await server.query(
       "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = $1::int AND backend_type = 'walsender'",
       with(std::to_string(pid)), deadline);
-  if (!done) co_return tl::unexpected(std::move(done.error()).context("while ending a walsender"));
+  if (!done) co_return tl::unexpected(std::move(done.error()).context("while terminating a walsender"));
   co_return Result<void>{};
 }
 
@@ -111,7 +111,7 @@ Task<Result<UpstreamAnswer>> fetch_history(Server& server, std::string conn_url,
   out.timeline = static_cast<uint32_t>(system->integer(0, "timeline").value_or(0));
   auto flushed = parse_lsn(system->text(0, "xlogpos").value_or(""));
   if (out.system_id == 0 || out.timeline == 0 || !flushed)
-    co_return fail(Errc::invalid, "IDENTIFY_SYSTEM gave no answer that we understand");
+    co_return fail(Errc::invalid, "unexpected response to IDENTIFY_SYSTEM");
   out.flush_lsn = *flushed;
   // Unknown under Patroni: an error, and the session goes on.
   if (auto term = co_await db.query("SHOW pgdba.term", {}, deadline))

@@ -87,7 +87,7 @@ StartSettings start_settings(const std::map<std::string, std::string>& parameter
     const int64_t configured = given == out.values.end() ? unset : parse_int(given->second).value_or(unset);
     if (configured >= least) return;
     out.values[std::string(name)] = std::to_string(least);
-    out.raised.push_back(fmt::format("{} = {} for now, not {}: {}", name, least, configured, why));
+    out.raised.push_back(fmt::format("temporarily using {} = {} instead of {}: {}", name, least, configured, why));
   };
   for (const auto& [name, unset] : kBounded) {
     auto primary = control.settings.find(std::string(name));
@@ -95,16 +95,16 @@ StartSettings start_settings(const std::map<std::string, std::string>& parameter
     const auto value = parse_int(primary->second);
     if (!value) continue;
     if (!as_primary) {
-      at_least(name, *value, unset, "a standby may not have less than its primary had");
+      at_least(name, *value, unset, "the value on a standby must not be lower than on its primary");
     } else if (name == kPrepared && facts.prepared_transactions) {
       at_least(name, *value, unset, "there may be prepared transactions");
     }
   }
-  at_least(kSlots, static_cast<int64_t>(facts.slots), 10, "so many replication slots are here");
+  at_least(kSlots, static_cast<int64_t>(facts.slots), 10, "required by the existing replication slots");
   auto level = out.values.find(std::string(kWalLevel));
   if (facts.logical_slot && level != out.values.end() && level->second != "logical") {
-    out.raised.push_back(
-        fmt::format("wal_level = logical for now, not {}: there are logical replication slots", level->second));
+    out.raised.push_back(fmt::format(
+        "temporarily using wal_level = logical instead of {}: there are logical replication slots", level->second));
     level->second = "logical";
   }
   return out;

@@ -82,7 +82,7 @@ Task<Result<void>> pooler_auth(net::Loop& loop, net::PgConnection& db, const Poo
       "COMMIT",
       quote_identifier(pooler.user), kLookupSearchPath, quote_literal(kLookupBody));
   auto done = co_await db.query(std::move(sql), {}, deadline);
-  if (!done) co_return tl::unexpected(std::move(done.error()).context("while making the pooler's lookup function"));
+  if (!done) co_return tl::unexpected(std::move(done.error()).context("while creating the pooler's lookup function"));
   co_return Result<void>{};
 }
 

@@ -70,7 +70,7 @@ Result<bool> clean_auto_conf(const Layout& layout) {
     if (name.empty() || !wins_over_files(name)) {
       kept += line + "\n";
     } else if (goes_to_command_line(name)) {  // somebody's wish, unlike what pg_basebackup leaves there
-      log::warning("postgres", "ALTER SYSTEM does not set {}, which is the same on all members: pgdba cluster config set postgresql.parameters.{}=…", name, name);
+      log::warning("postgres", "ALTER SYSTEM cannot set {}, which must be the same on all members; use: pgdba cluster config set postgresql.parameters.{}=…", name, name);
     }
   }
   while (kept.ends_with("\n\n")) kept.pop_back();
@@ -127,7 +127,7 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
     if (auto done = write(path, *text); !done) return tl::unexpected(done.error());
   }
   if (out.access_changed && serves && !settings.create_tablespace) {
-    log::info("pg", "CREATE TABLESPACE is refused here (pg_tblspc: Permission denied): all nodes of this machine would write into its one folder");
+    log::info("pg", "CREATE TABLESPACE is disabled (pg_tblspc: Permission denied): all nodes on this host would write to the same directory");
   }
   if (config.upstream == PgConfig::Upstream::member) {
     if (auto removed = remove_history_stubs(layout); !removed) return tl::unexpected(removed.error());
@@ -171,7 +171,7 @@ Result<PgConfig> read_ha_config(const Layout& layout) {
   auto ha = read_file(layout.ha_conf());
   if (!ha) return tl::unexpected(ha.error());
   auto config = ha_config_in(*ha);
-  if (!config) return fail(Errc::invalid, fmt::format("{} is not as this agent writes it", layout.ha_conf()));
+  if (!config) return fail(Errc::invalid, fmt::format("{} is not in the format that this agent writes", layout.ha_conf()));
   return *config;
 }
 

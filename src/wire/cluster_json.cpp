@@ -118,14 +118,14 @@ Result<model::SyncState> parse_sync(std::string_view text) {
   if (const js::value* quorum = find(*object, "quorum"); quorum && !quorum->is_null()) {
     auto number = integer_of(*quorum);
     if (!number || *number < 0 || *number > 1'000'000)
-      return fail(Errc::invalid, "quorum: expected a whole number from 0 on");
+      return fail(Errc::invalid, "quorum: expected a non-negative integer");
     sync.quorum = static_cast<int>(*number);
   }
   const js::value* standbys = find(*object, "sync_standby");
   if (!standbys || standbys->is_null()) return sync;
   if (!standbys->is_string()) {
     return fail(Errc::invalid,
-                fmt::format("sync_standby: expected names with commas between, got {}", kind_name(*standbys)));
+                fmt::format("sync_standby: expected comma-separated names, got {}", kind_name(*standbys)));
   }
   for (const std::string& name : split(view(standbys->get_string()), ',')) {
     if (!is_blank(name)) sync.standbys.emplace(trim(name));

@@ -67,7 +67,7 @@ class ConfigFields {
       auto text = setting_text(*value);
       if (text && !value->is_bool()) read = parse_duration(*text);
       if (read && (*read < low || *read > std::chrono::seconds(kLongest))) read.reset();
-      store(name, *value, read, target, base, "a number of seconds, or a text like \"30s\" or \"5min\"");
+      store(name, *value, read, target, base, "a number of seconds, or a string like \"30s\" or \"5min\"");
       return;
     }
   }
@@ -95,7 +95,7 @@ class ConfigFields {
       } else if (auto text = setting_text(item.value())) {
         target[setting] = *text;
       } else {
-        warn(fmt::format("{}.{}", name, key), item.value(), "a text, a number or a boolean", "it is left out");
+        warn(fmt::format("{}.{}", name, key), item.value(), "a string, a number or a boolean", "it is ignored");
       }
     }
   }
@@ -120,7 +120,7 @@ class ConfigFields {
   const js::object* child(std::string_view name) {
     const js::value* value = present(name);
     if (!value) return nullptr;
-    if (!value->is_object()) warn(name, *value, "an object", "it is left out");
+    if (!value->is_object()) warn(name, *value, "an object", "it is ignored");
     return value->if_object();
   }
 
@@ -134,7 +134,7 @@ class ConfigFields {
   void store(std::string_view name, const js::value& value, std::optional<T> read, T& target, const T& base,
              std::string_view wanted) {
     target = read ? std::move(*read) : base;
-    if (!read) warn(name, value, wanted, "the value in force before stays");
+    if (!read) warn(name, value, wanted, "the previous value remains in effect");
   }
 
   void warn(std::string_view name, const js::value& value, std::string_view wanted, std::string_view consequence) {
@@ -173,19 +173,19 @@ ConfigReading read_object(const js::object& object, const DynamicConfig& base) {
   f.seconds({"ttl"}, c.timings.ttl, base.timings.ttl, 1s);
   f.seconds({"loop_wait"}, c.timings.loop_wait, base.timings.loop_wait, 1ms);
   f.seconds({"retry_timeout"}, c.timings.retry_timeout, base.timings.retry_timeout, 1ms);
-  constexpr std::string_view size = "a number of bytes, or a text like \"1MB\"";
+  constexpr std::string_view size = "a number of bytes, or a string like \"1MB\"";
   f.number("maximum_lag_on_failover", c.maximum_lag_on_failover, base.maximum_lag_on_failover, 0, unlimited, size,
            true);
   f.number("maximum_lag_on_syncnode", c.maximum_lag_on_syncnode, base.maximum_lag_on_syncnode, -1, unlimited, size,
            true);
   f.number("max_timelines_history", c.max_timelines_history, base.max_timelines_history, 0, 1'000'000,
-           "a whole number from 0 on");
+           "a non-negative integer");
   f.seconds({"primary_start_timeout", "master_start_timeout"}, c.primary_start_timeout, base.primary_start_timeout, 0s);
   f.seconds({"primary_stop_timeout", "master_stop_timeout"}, c.primary_stop_timeout, base.primary_stop_timeout, 0s);
   f.sync_mode("synchronous_mode", c.synchronous_mode, base.synchronous_mode);
   f.boolean("synchronous_mode_strict", c.synchronous_mode_strict, base.synchronous_mode_strict);
   f.number("synchronous_node_count", c.synchronous_node_count, base.synchronous_node_count, 0, 1000,
-           "a whole number from 0 to 1000");
+           "an integer from 0 to 1000");
   f.boolean("failsafe_mode", c.failsafe_mode, base.failsafe_mode);
   f.boolean("pause", c.pause, base.pause);
   f.boolean("check_timeline", c.check_timeline, base.check_timeline);
@@ -214,7 +214,7 @@ std::vector<std::string> adjusted_times(const model::Timings& wanted, bool patro
   const auto s = [](Duration d) { return std::chrono::duration<double>(d).count(); };
   std::vector<std::string> out;
   if (used.ttl != wanted.ttl) {
-    out.push_back(fmt::format("ttl: members use {} s, the least that is safe{}", s(used.ttl), patroni_members ? " while one of them runs Patroni" : ""));
+    out.push_back(fmt::format("ttl: members use {} s, the minimum safe value{}", s(used.ttl), patroni_members ? " while one of them runs Patroni" : ""));
   }
   if (used.ttl >= 20s && (used.loop_wait != wanted.loop_wait || used.retry_timeout != wanted.retry_timeout)) {
     out.push_back(fmt::format("ttl: members use loop_wait = {} s and retry_timeout = {} s, so that loop_wait + 2 * retry_timeout is not more than ttl = {} s",

@@ -98,7 +98,7 @@ void diff(const js::object& before, const js::object& after, const std::string& 
 
 Result<PatchedConfig> patch_config(std::string_view config, std::string_view patch) {
   auto target = parse_json_object(config, kMaxConfig);
-  if (!target) return tl::unexpected(std::move(target.error()).context("the present configuration"));
+  if (!target) return tl::unexpected(std::move(target.error()).context("the current configuration"));
   auto changes = parse_json_object(patch, kMaxConfig);
   if (!changes) return tl::unexpected(std::move(changes.error()).context("the patch"));
   PatchedConfig out;
@@ -116,9 +116,9 @@ Result<std::string> restyle_json(std::string_view json, JsonStyle style) {
 
 Result<std::vector<ConfigChange>> diff_config(std::string_view before, std::string_view after) {
   auto a = parse_json_object(before, kMaxConfig);
-  if (!a) return tl::unexpected(std::move(a.error()).context("the configuration before"));
+  if (!a) return tl::unexpected(std::move(a.error()).context("the old configuration"));
   auto b = parse_json_object(after, kMaxConfig);
-  if (!b) return tl::unexpected(std::move(b.error()).context("the configuration after"));
+  if (!b) return tl::unexpected(std::move(b.error()).context("the new configuration"));
   std::vector<ConfigChange> changes;
   diff(*a, *b, "", changes);
   return changes;

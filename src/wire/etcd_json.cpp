@@ -105,7 +105,7 @@ std::string format_range(std::string_view key, bool prefix, bool serializable) {
 
 Result<std::string> format_txn(const Txn& txn) {
   if (txn.then_ops.empty() && txn.else_ops.empty()) {
-    return fail(Errc::bug, "a transaction without operations proves nothing: etcd answers it from one member's memory");
+    return fail(Errc::bug, "a transaction without operations confirms nothing: etcd serves it from one member's memory");
   }
   JsonWriter json;
   json.begin_object();
@@ -167,7 +167,7 @@ Header header_of(const Reader& answer) {
 // Every answer of a live member names its cluster: what does not is not etcd.
 Result<Header> need_header(const Reader& answer) {
   Header header = header_of(answer);
-  if (header.cluster_id == 0) return fail(Errc::invalid, "an answer without a header is not etcd's");
+  if (header.cluster_id == 0) return fail(Errc::invalid, "not an etcd response: the header is missing");
   return header;
 }
 
@@ -198,7 +198,7 @@ Result<T> parse_answer(std::string_view text, Fill fill) {
   T out;
   out.header = *header;
   fill(root, out);
-  if (root.broken()) return fail(Errc::invalid, "a field of etcd's answer has the wrong type");
+  if (root.broken()) return fail(Errc::invalid, "a field in the etcd response has the wrong type");
   return out;
 }
 
@@ -245,7 +245,7 @@ Result<Lease> parse_lease_keepalive(std::string_view text) {
   auto header = need_header(root);
   if (!header) return tl::unexpected(header.error());
   Lease out{*header, root.i64("ID"), root.i64("TTL")};
-  if (root.broken()) return fail(Errc::invalid, "a field of etcd's answer has the wrong type");
+  if (root.broken()) return fail(Errc::invalid, "a field in the etcd response has the wrong type");
   return out;
 }
 
@@ -291,7 +291,7 @@ Result<std::string> parse_token(std::string_view text) {
   auto document = Document::parse(text, kMaxEtcdAnswer);
   if (!document) return tl::unexpected(document.error());
   std::string token = document->root().text("token");
-  if (token.empty()) return fail(Errc::invalid, "etcd's answer holds no token");
+  if (token.empty()) return fail(Errc::invalid, "the etcd response contains no token");
   return token;
 }
 
@@ -319,7 +319,7 @@ Result<WatchMessage> parse_watch_message(std::string_view text) {
     change.kv = key_value_of(event.child("kv"));
     out.events.push_back(std::move(change));
   });
-  if (root.broken()) return fail(Errc::invalid, "a field of etcd's answer has the wrong type");
+  if (root.broken()) return fail(Errc::invalid, "a field in the etcd response has the wrong type");
   return out;
 }
 
@@ -332,7 +332,7 @@ Result<ErrorAnswer> parse_error(std::string_view text) {
   Reader root = document->root();
   if (Reader nested = root.child("error"); nested.present() && nested.is_object()) return error_of(nested);
   ErrorAnswer answer = error_of(root);
-  if (answer.message.empty()) return fail(Errc::invalid, "not an error of etcd's");
+  if (answer.message.empty()) return fail(Errc::invalid, "not an etcd error response");
   return answer;
 }
 

@@ -124,7 +124,7 @@ Document::~Document() = default;
 Reader Document::root() const { return {&impl_->value, &impl_->broken}; }
 
 Result<Document> Document::parse(std::string_view text, size_t limit) {
-  if (text.size() > limit) return fail(Errc::invalid, "etcd's answer is too long");
+  if (text.size() > limit) return fail(Errc::invalid, "the etcd response is too long");
   auto impl = std::make_unique<Impl>();
   boost::system::error_code ec;
   json::parse_options options;

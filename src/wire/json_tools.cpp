@@ -58,7 +58,7 @@ struct ExactHandler {
 
 Result<js::value> parse_json(std::string_view text, size_t limit) {
   if (text.size() > limit)
-    return fail(Errc::invalid, fmt::format("{} bytes are more than the limit of {}", text.size(), limit));
+    return fail(Errc::invalid, fmt::format("size of {} bytes exceeds the limit of {}", text.size(), limit));
   try {
     boost::system::error_code error;
     js::basic_parser<ExactHandler> parser(js::parse_options{});
@@ -116,11 +116,11 @@ std::string_view kind_name(const js::value& value) {
     case js::kind::int64:
     case js::kind::uint64:
     case js::kind::double_: return "a number";
-    case js::kind::string: return "a text";
+    case js::kind::string: return "a string";
     case js::kind::array: return "a list";
     case js::kind::object: return "an object";
   }
-  return "something else";
+  return "an unknown type";
 }
 
 const js::value* find(const js::object& object, std::string_view name) {
@@ -187,7 +187,7 @@ std::string Fields::text(std::string_view name, std::string fallback) {
   const js::value* value = find(object_, name);
   if (!value) return fallback;
   if (const js::string* text = value->if_string()) return std::string(view(*text));
-  wrong(name, fmt::format("expected a text, got {}", kind_name(*value)));
+  wrong(name, fmt::format("expected a string, got {}", kind_name(*value)));
   return fallback;
 }
 
@@ -195,7 +195,7 @@ int64_t Fields::integer(std::string_view name, int64_t low, int64_t high) {
   const js::value* value = find(object_, name);
   if (!value) return 0;
   if (!value->is_int64() || value->get_int64() < low || value->get_int64() > high) {
-    wrong(name, fmt::format("expected a whole number from {} to {}, got {}", low, high, to_json(*value).substr(0, 40)));
+    wrong(name, fmt::format("expected an integer from {} to {}, got {}", low, high, to_json(*value).substr(0, 40)));
     return 0;
   }
   return value->get_int64();

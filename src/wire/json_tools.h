@@ -66,7 +66,7 @@ class Fields {
     for (size_t i = 0; i < N; ++i) {
       if (words[i] == found) return i;
     }
-    wrong(name, fmt::format("\"{}\" is none of its words", found));
+    wrong(name, fmt::format("unrecognized value \"{}\"", found));
     return 0;
   }
 

@@ -17,7 +17,7 @@ Result<std::string> md5_text(std::string_view first, std::string_view second) {
   unsigned length = 0;
   bool computed = EVP_Digest(joined.data(), joined.size(), digest.data(), &length, EVP_md5(), nullptr) == 1;
   OPENSSL_cleanse(joined.data(), joined.size());
-  if (!computed || length != 16) return fail(Errc::unavailable, "OpenSSL has no MD5 here");
+  if (!computed || length != 16) return fail(Errc::unavailable, "MD5 is not available in OpenSSL");
   std::string text(kPrefix);
   for (unsigned i = 0; i < length; ++i) {
     text += "0123456789abcdef"[digest[i] >> 4];
@@ -38,7 +38,7 @@ bool is_md5_secret(std::string_view text) {
 }
 
 Result<std::string> md5_answer(std::string_view secret, std::string_view salt) {
-  if (!is_md5_secret(secret)) return fail(Errc::invalid, "this is no MD5 secret");
+  if (!is_md5_secret(secret)) return fail(Errc::invalid, "invalid MD5 secret");
   return md5_text(secret.substr(kPrefix.size()), salt);
 }
 

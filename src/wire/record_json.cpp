@@ -16,7 +16,7 @@ constexpr int64_t kVersion = 1;
 void check_version(Fields& f) {
   const int64_t version = f.integer("version", 1);
   if (f.ok() && version > kVersion) {
-    f.wrong("version", fmt::format("{} is newer than {}, which this pgdba knows: run a newer pgdba on this member",
+    f.wrong("version", fmt::format("{} is newer than the supported version {}: run a newer pgdba on this member",
                                    version, kVersion));
   }
 }
@@ -25,7 +25,7 @@ void check_version(Fields& f) {
 uint64_t system_id(Fields& f) {
   const std::string text = f.text("system_id", "0");
   if (text.empty() || text.size() > 20 || text.find_first_not_of("0123456789") != std::string::npos)
-    f.wrong("system_id", "is no number");
+    f.wrong("system_id", "is not a number");
   return std::strtoull(text.c_str(), nullptr, 10);
 }
 
@@ -34,12 +34,12 @@ std::set<std::string> names(Fields& f, const js::object& object, std::string_vie
   const js::value* list = find(object, name);
   if (!list) return out;
   if (!list->is_array()) {
-    f.wrong(name, "is no list");
+    f.wrong(name, "is not a list");
     return out;
   }
   for (const js::value& item : list->get_array()) {
     if (!item.is_string()) {
-      f.wrong(name, "holds something else than names");
+      f.wrong(name, "must contain only names");
       return out;
     }
     out.emplace(view(item.get_string()));

@@ -168,7 +168,7 @@ Result<ClusterReport> parse_cluster_answer(std::string_view text) {
   auto object = parse_json_object(text, kMaxAnswer);
   if (!object) return tl::unexpected(object.error());
   const js::array* members = array_of(*object, "members");
-  if (!members) return fail(Errc::invalid, "no list of members: this is not an answer of a Patroni REST API");
+  if (!members) return fail(Errc::invalid, "no list of members: not a Patroni REST API response");
   ClusterReport report;
   for (const js::value& item : *members) {
     if (const js::object* member = item.if_object()) report.members.push_back(read_member(*member));

@@ -225,7 +225,7 @@ Parsed<FailsafeRequest> parse_failsafe_request(std::optional<std::string_view> b
       if (auto lsn = lsn_of(slot.value())) r.slots[std::string(slot.key().data(), slot.key().size())] = *lsn;
     }
   }
-  if (r.name.empty()) return refuse(400, "name: expected the name of the member that asks", true);
+  if (r.name.empty()) return refuse(400, "name: expected the name of the requesting member", true);
   return r;
 }
 

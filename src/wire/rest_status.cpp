@@ -212,7 +212,7 @@ Result<NodeStatus> parse_status_answer(std::string_view text) {
   if (!parsed) return tl::unexpected(parsed.error());
   const js::object& object = *parsed;
   auto role = text_of(object, "role");
-  if (!role) return fail(Errc::invalid, "no role: this is not an answer of a Patroni REST API");
+  if (!role) return fail(Errc::invalid, "no role: not a Patroni REST API response");
   NodeStatus s;
   s.state = model::parse_pg_state(text_of(object, "state").value_or(""));
   s.role = model::parse_role(*role).value_or(model::Role::uninitialized);

@@ -15,7 +15,7 @@ namespace pgdba::wire {
 namespace {
 
 tl::unexpected<Error> bad_verifier() {
-  return fail(Errc::invalid, "this is no SCRAM-SHA-256 verifier");
+  return fail(Errc::invalid, "invalid SCRAM-SHA-256 verifier");
 }
 
 tl::unexpected<Error> openssl_failed() {
@@ -85,7 +85,7 @@ std::string normalize_password(std::string_view password) {
 
 Result<ScramKeys> scram_keys(std::string_view password, const ScramChallenge& challenge) {
   if (!scram::valid_challenge(challenge))
-    return fail(Errc::invalid, "SCRAM's salt or iterations are beyond the limits");
+    return fail(Errc::invalid, "SCRAM salt length or iteration count is out of range");
   if (password.size() > kMaxScramPassword) return fail(Errc::invalid, "the password is too long");
   std::string normal = normalize_password(password);
   ScramKey salted;
@@ -105,7 +105,7 @@ Result<ScramKeys> scram_keys(std::string_view password, const ScramChallenge& ch
 
 Result<ScramVerifier> make_verifier(const ScramKeys& keys, ScramChallenge challenge) {
   if (!scram::valid_challenge(challenge))
-    return fail(Errc::invalid, "SCRAM's salt or iterations are beyond the limits");
+    return fail(Errc::invalid, "SCRAM salt length or iteration count is out of range");
   ScramVerifier verifier{std::move(challenge), {}, keys.server_key};
   if (!scram::sha256(scram::bytes(keys.client_key), verifier.stored_key)) return openssl_failed();
   return verifier;

@@ -9,11 +9,11 @@ namespace pgdba::wire {
 namespace {
 
 tl::unexpected<Error> bad_answer(std::string_view what) {
-  return fail(Errc::invalid, fmt::format("malformed SCRAM message of the server: {}", what));
+  return fail(Errc::invalid, fmt::format("malformed SCRAM message from the server: {}", what));
 }
 
 tl::unexpected<Error> not_due() {
-  return fail(Errc::bug, "this step of the SCRAM exchange is not due");
+  return fail(Errc::bug, "unexpected step in the SCRAM exchange");
 }
 
 // Text of the other side, fit to be shown.
@@ -60,13 +60,13 @@ Result<ScramChallenge> ScramClient::on_server_first(std::string_view message) {
   auto nonce = reader.value('r');
   if (!nonce || !scram::valid_nonce(*nonce)) return bad_answer("no nonce");
   if (nonce->size() <= input_.nonce.size() || !nonce->starts_with(input_.nonce)) {
-    return fail(Errc::denied, "the server's SCRAM nonce does not continue ours");
+    return fail(Errc::denied, "the server's SCRAM nonce does not extend the client nonce");
   }
   auto salt = scram::decode_salt(reader.value('s').value_or(""));
   if (!salt) return bad_answer("no salt");
   auto iterations = scram::parse_iterations(reader.value('i').value_or(""));
-  if (!iterations) return bad_answer("iterations are missing or beyond the limit");
-  if (!reader.done()) return bad_answer("more than expected");
+  if (!iterations) return bad_answer("iteration count is missing or out of range");
+  if (!reader.done()) return bad_answer("unexpected trailing data");
   nonce_ = *nonce;
   server_first_ = message;
   state_ = State::challenged;
@@ -97,7 +97,7 @@ Result<void> ScramClient::on_server_last(std::string_view message) {
   auto attribute = reader.next();
   if (!attribute) return bad_answer("neither signature nor error");
   if (attribute->name == 'e') {
-    return fail(Errc::denied, fmt::format("the server refuses the SCRAM login: {}", shown(attribute->value)));
+    return fail(Errc::denied, fmt::format("the server rejected the SCRAM login: {}", shown(attribute->value)));
   }
   auto signature = attribute->name == 'v' ? scram::decode_key(attribute->value) : std::nullopt;
   if (!signature || !reader.done()) return bad_answer("no signature");

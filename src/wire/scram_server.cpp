@@ -13,7 +13,7 @@ tl::unexpected<Error> malformed(std::string_view what) {
 }
 
 tl::unexpected<Error> not_now() {
-  return fail(Errc::bug, "this step of the SCRAM exchange is not due");
+  return fail(Errc::bug, "unexpected step in the SCRAM exchange");
 }
 
 struct Header {
@@ -27,7 +27,7 @@ Result<Header> read_header(std::string_view message) {
   size_t second = first == std::string_view::npos ? first : message.find(',', first + 1);
   if (second == std::string_view::npos) return malformed("no channel binding flag");
   std::string_view flag = message.substr(0, first);
-  if (second != first + 1) return malformed("another identity to act as is not supported");
+  if (second != first + 1) return malformed("authorization identity is not supported");
   Header header{flag.empty() ? '\0' : flag[0], message.substr(second + 1)};
   if (flag == "n" || flag == "y") return header;
   if (!flag.starts_with("p=")) return malformed("unknown channel binding flag");
@@ -64,7 +64,7 @@ Result<std::string> ScramServer::on_first(std::string_view mechanism, std::strin
   if (header->flag != 'p' && plus) return malformed("SCRAM-SHA-256-PLUS without channel binding");
   if (header->flag == 'y' && offers) {
     return fail(Errc::invalid,
-                "SCRAM channel binding negotiation error: the client believes that it is not offered, but it is");
+                "SCRAM channel binding negotiation error: the client assumes that the server does not support channel binding, but it does");
   }
   scram::AttributeReader reader(header->bare);
   if (!reader.value('n')) return malformed("no user name");  // also for extensions ("m=") that we do not know
@@ -72,7 +72,7 @@ Result<std::string> ScramServer::on_first(std::string_view mechanism, std::strin
   if (!nonce || nonce->size() > kMaxScramNonce || !scram::valid_nonce(*nonce)) return malformed("no usable nonce");
   while (reader.next()) {
   }  // optional extensions
-  if (!reader.done()) return malformed("something that is no attribute");
+  if (!reader.done()) return malformed("invalid attribute");
   flag_ = header->flag;
   first_bare_ = header->bare;
   nonce_ = std::string(*nonce) + input_.nonce;
@@ -94,7 +94,7 @@ Result<std::string> ScramServer::on_last(std::string_view message) {
   if (!binding) return malformed("no channel binding");
   if (*binding != base64_encode(expected)) return fail(Errc::invalid, "SCRAM channel binding check failed");
   auto nonce = reader.value('r');
-  if (!nonce || *nonce != nonce_) return malformed("the nonce is another one");
+  if (!nonce || *nonce != nonce_) return malformed("nonce does not match");
   auto attribute = reader.next();
   while (attribute && attribute->name != 'p') attribute = reader.next();  // optional extensions
   auto proof = attribute ? scram::decode_key(attribute->value) : std::nullopt;

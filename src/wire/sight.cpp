@@ -120,10 +120,10 @@ void find_problems(Sight& sight) {
   if (sight.leader && !sight.leader_answers) {
     const MemberSight* leader = sight.leader_sight();
     sight.problems.push_back(leader && !leader->endpoint.empty() && !leader->status
-                                 ? fmt::format("the leader {} does not answer", *sight.leader)
+                                 ? fmt::format("the leader {} is not responding", *sight.leader)
                              : leader && leader->endpoint.empty()
-                                 ? fmt::format("the leader {} cannot be asked from here", *sight.leader)
-                                 : fmt::format("the leader {} does not run as primary yet{}", *sight.leader,
+                                 ? fmt::format("the leader {} cannot be queried from this host", *sight.leader)
+                                 : fmt::format("the leader {} is not running as primary yet{}", *sight.leader,
                                                leader ? outage_details(*leader) : ""));
   }
   std::optional<uint32_t> timeline = sight.leader_sight() ? sight.leader_sight()->timeline : std::nullopt;
@@ -144,7 +144,7 @@ void find_problems(Sight& sight) {
     }
   }
   if (primaries.size() > 1)
-    sight.problems.push_back("more than one member says that it is primary: " + join(primaries, ", "));
+    sight.problems.push_back("more than one member reports being primary: " + join(primaries, ", "));
 }
 
 // Roles are replicated, so members often report the same problem. It is listed once, after their names.

@@ -50,10 +50,12 @@ void read_declared(const js::value& value, model::DynamicConfig& out, std::vecto
   }
   for (const js::key_value_pair& item : *slots) {
     const std::string name(item.key().data(), item.key().size());
-    auto kind = is_slot_name(name) ? kind_of(item.value())
-                                   : fail(Errc::invalid, "a slot's name has only a-z, 0-9 and _, at most 63 of them");
+    auto kind = is_slot_name(name)
+                    ? kind_of(item.value())
+                    : fail(Errc::invalid, "a slot name may contain only a-z, 0-9 and _, and at most 63 characters");
     if (!kind) {
-      warnings.push_back(fmt::format("slots.{}: {}; a slot of this name is left as it is", name, kind.error().text));
+      warnings.push_back(
+          fmt::format("slots.{}: {}; any slot with this name is left unchanged", name, kind.error().text));
       out.ignore_slots.push_back({.name = name, .type = {}, .database = {}, .plugin = {}});
       continue;
     }
@@ -77,7 +79,7 @@ void read_slots(const js::object& config, model::DynamicConfig& out, std::vector
   const js::array* list = ignored->if_array();
   if (!list)
     warnings.push_back(
-        fmt::format("ignore_slots: expected a list of objects, got {}; it is left out", kind_name(*ignored)));
+        fmt::format("ignore_slots: expected a list of objects, got {}; it is ignored", kind_name(*ignored)));
   if (!list) return;
   for (const js::value& item : *list) {
     const js::object* object = item.if_object();
@@ -87,7 +89,7 @@ void read_slots(const js::object& config, model::DynamicConfig& out, std::vector
                 text_of(*object, "plugin")};
     if (filter == SlotFilter{}) {
       warnings.emplace_back(
-          "ignore_slots: expected objects with name, type, database or plugin; one that has none of them is left out");
+          "ignore_slots: expected objects with name, type, database or plugin; an entry with none of them is ignored");
       continue;
     }
     out.ignore_slots.push_back(std::move(filter));
