@@ -27,7 +27,7 @@ Outcome<std::unique_ptr<ClusterAction>> ClusterAction::begin(Context& context, c
   out->before = out->look_again(2s);
   if (out->before.answers == 0) {
     std::vector<std::string> asked = out->target.endpoints();
-    return give_up(Exit::unreachable, "no member answers (asked: " + join(asked, ", ") + ")",
+    return give_up(Exit::unreachable, "could not reach any member (tried: " + join(asked, ", ") + ")",
                    out->target.managed ? "pgdba up --name " + out->target.name : out->status_command());
   }
   return out;
@@ -60,12 +60,12 @@ Outcome<net::Response> ClusterAction::send(const std::string& endpoint, const st
                                      status_command()));
   if (answer->status == 401 || answer->status == 403) {
     std::string next = target.managed
-                           ? "pgdba up --name " + target.name + "   writes its credentials again"
+                           ? "pgdba up --name " + target.name + "   rewrites the credentials"
                            : fmt::format(
                                  "PGDBA_REST_USER=… PGDBA_REST_PASSWORD=… before the command, or a line "
                                  "{}:USER:PASSWORD in {} (mode 0600)",
                                  target.name.empty() ? "*" : target.name, context.registry.credentials_file());
-    return give_up(Exit::refused, fmt::format("{} wants other credentials: {}", endpoint, message_of(*answer)), next);
+    return give_up(Exit::refused, fmt::format("{} rejected the credentials: {}", endpoint, message_of(*answer)), next);
   }
   return *answer;
 }

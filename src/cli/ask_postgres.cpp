@@ -36,7 +36,7 @@ Door door_of(const Target& target, const Sight& sight, size_t number, const std:
   if (target.local) {
     const auto* own = target.local->find_node(member.name);
     if (!own) {
-      out.closed = "it is not a member that `pgdba up` made";
+      out.closed = "the member was not created by `pgdba up`";
       return out;
     }
     out.target = superuser_at(*target.local, own->pg_port);
@@ -49,7 +49,7 @@ Door door_of(const Target& target, const Sight& sight, size_t number, const std:
     out.target = superuser_at(*node, member.host, member.port.value_or(node::kPostgresPort));
     out.psql =
         fmt::format("sudo -u postgres PGPASSFILE={} psql -h {} -p {}", node->passfile(), member.host, out.target.port);
-    if (::access(node->passfile().c_str(), R_OK) != 0) out.closed = "only root may ask PostgreSQL: sudo pgdba doctor";
+    if (::access(node->passfile().c_str(), R_OK) != 0) out.closed = "only root can query PostgreSQL: sudo pgdba doctor";
   } else {
     const bool mapped = !target.pg_host.empty();
     const uint16_t published = member.port.value_or(node::kPostgresPort);

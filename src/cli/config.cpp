@@ -51,7 +51,7 @@ Outcome<std::string> build_patch(const ConfigOptions& options) {
   auto merge = [&](const std::string& more) -> Outcome<void> {
     // A removal must stay in the patch, so they are merged as trees and not as patches.
     auto base = wire::parse_json_value(patch), add = wire::parse_json_value(more);
-    if (!base || !add || !add->as_object()) return give_up(Exit::usage, "the document is no map of settings");
+    if (!base || !add || !add->as_object()) return give_up(Exit::usage, "the document is not a map of settings");
     auto merged = [](auto&& self, wire::JsonValue into, const wire::JsonValue& from) -> wire::JsonValue {
       if (!into.as_object() || !from.as_object()) return from;
       for (const auto& [name, value] : *from.as_object()) into.set(name, self(self, into[name], value));
@@ -177,7 +177,7 @@ Sight look_when_reloaded(ClusterAction& action) {
   };
   auto sight = action.wait_until(reloaded, action.context.loop.after(3s));
   if (!sight && all_say) {
-    action.terminal().say("waiting until all members have it");
+    action.terminal().say("waiting for all members to receive the configuration");
     sight = action.wait_until(reloaded, action.context.loop.after(12s));
   }
   return sight ? std::move(*sight) : action.look_again();
@@ -238,7 +238,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
   auto patched = wire::patch_config(*current, *patch);
   if (!patched) return give_up(Exit::failed, patched.error().text);
   if (!patched->changed) {
-    terminal.say("it is like that already; nothing was changed");
+    terminal.say("the configuration already has these values; nothing was changed");
     if (terminal.options().dry_run) terminal.data("would change nothing\n");
     return Exit::done;
   }
@@ -264,11 +264,11 @@ Done config_set(Context& context, const ConfigOptions& options) {
                std::string(trim(describe_changes(*changes)).empty()
                                ? ""
                                : describe_changes(*changes).substr(0, describe_changes(*changes).size() - 1)));
-  if (auto sure = terminal.confirm("Write them?"); !sure) return tl::unexpected(sure.error());
+  if (auto sure = terminal.confirm("Apply these changes?"); !sure) return tl::unexpected(sure.error());
   auto answer = action.send(best_endpoint(action.before), "PATCH", "/config", *patch, 10s);
   if (!answer) return tl::unexpected(answer.error());
   if (answer->status == 409)
-    return give_up(Exit::failed, "somebody else changed the configuration meanwhile: " + message_of(*answer),
+    return give_up(Exit::failed, "the configuration was changed concurrently: " + message_of(*answer),
                    "the same command again");
   if (answer->status >= 300)
     return give_up(answer->status < 500 ? Exit::refused : Exit::failed, message_of(*answer),
@@ -280,8 +280,8 @@ Done config_set(Context& context, const ConfigOptions& options) {
     return rest && rest->empty();
   };
   if (!action.wait_until(in_force, context.loop.after(10s)))
-    return give_up(Exit::failed, "the configuration is not what was written", "pgdba cluster config show");
-  terminal.phase("written; members apply what PostgreSQL accepts of it");
+    return give_up(Exit::failed, "the stored configuration differs from the submitted one", "pgdba cluster config show");
+  terminal.phase("configuration written; members apply the settings that PostgreSQL accepts");
   if (changes_parameters(*changes)) warn_of_pending_restart(action);
   return Exit::done;
 }

@@ -40,7 +40,7 @@ std::vector<Found> ask_status(Rest& rest, const std::vector<std::string>& origin
     auto status = wire::parse_status_answer(answers[i]->body);
     if (!status || status->scope.empty()) {
       if (problems)
-        problems->push_back(fmt::format("{} answers, but not as Patroni does ({})", origins[i], answers[i]->status));
+        problems->push_back(fmt::format("{} returned a response that is not Patroni-compatible ({})", origins[i], answers[i]->status));
       continue;
     }
     out.push_back({origins[i], std::move(*status)});
@@ -105,7 +105,7 @@ Outcome<Registered> Discovery::run(const std::vector<std::string>& origins) {
   std::vector<std::string> problems;
   std::vector<Found> found = ask_status(rest_, origins, from_seconds(options_.timeout_s), &problems);
   if (found.empty())
-    return give_up(Exit::unreachable, "nobody answers: " + join(problems, "; "),
+    return give_up(Exit::unreachable, "could not reach any member: " + join(problems, "; "),
                    "pgdba cluster connect … --patroni-url http://HOST:8008   with the address of a member");
   for (const std::string& problem : problems) terminal_.warn(problem);
   entry_.name = options_.name;
@@ -156,11 +156,11 @@ Done connect(Context& context, const ConnectOptions& options) {
   if (old != known->end() && old->managed) {
     return give_up(
         Exit::refused,
-        fmt::format("{} is the name of a cluster that `pgdba up` made here; --replace would lose it", options.name),
+        fmt::format("{} is the name of a cluster created by `pgdba up` on this machine; --replace would overwrite its registration", options.name),
         "another --name");
   }
   if (old != known->end() && !options.replace) {
-    return give_up(Exit::refused, fmt::format("a cluster named {} is registered already", options.name),
+    return give_up(Exit::refused, fmt::format("a cluster named {} is already registered", options.name),
                    "the same command with --replace, or another --name");
   }
   auto origins = parse_endpoints(options.patroni_url);
@@ -184,7 +184,7 @@ Done connect(Context& context, const ConnectOptions& options) {
         .push_back(member.endpoint.empty()
                        ? member.name
                        : fmt::format("{} at {}",
-                                     member.name.empty() ? "a member that does not say its name" : member.name,
+                                     member.name.empty() ? "an unnamed member" : member.name,
                                      member.endpoint));
   if (terminal.options().dry_run) {
     terminal.data(fmt::format("would register {}: scope {}, {}\n", entry->name, entry->scope, join(reached, ", ")));
@@ -197,7 +197,7 @@ Done connect(Context& context, const ConnectOptions& options) {
   if (!unreached.empty())
     terminal.warn(fmt::format("not reachable from here: {}; commands go through the others", join(unreached, ", ")));
   if (reached.size() == 1 && entry->members.size() > 1)
-    terminal.warn("only one member is reachable: when it is down, so is every command");
+    terminal.warn("only one member is reachable: all commands will fail while it is down");
   terminal.say(fmt::format("next: pgdba cluster status --name {}", entry->name));
   return Exit::done;
 }

@@ -12,9 +12,9 @@ namespace pgdba::cli {
 Failure docker_failure(const Error& error, std::string next) {
   if (error.code == Errc::not_found)
     next = "install Docker Engine 20.10 or later with the Compose plugin, or run without it: pgdba up";
-  if (error.code == Errc::unavailable) next = "sudo systemctl start docker   (or set DOCKER_HOST to where an engine listens)";
+  if (error.code == Errc::unavailable) next = "sudo systemctl start docker   (or set DOCKER_HOST to the address of a Docker engine)";
   if (error.code == Errc::denied)
-    next = "sudo usermod -aG docker $USER   adds you to the docker group; log in again, then the same command";
+    next = "sudo usermod -aG docker $USER   adds you to the docker group; log in again, then rerun the command";
   return as_failure(error, std::move(next));
 }
 

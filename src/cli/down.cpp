@@ -53,12 +53,12 @@ Done forget_unmade(Context& context, const DownOptions& options, const Failure& 
       *known, [&](const Registered& r) { return r.managed && r.compose.empty() && r.name == name && nothing_made(r.root); });
   if (gone == known->end()) return tl::unexpected(not_found);
   if (terminal.options().dry_run) {
-    terminal.data(fmt::format("would forget {}\n", name));
+    terminal.data(fmt::format("would remove {} from the cluster list\n", name));
     return Exit::done;
   }
   if (auto done = local::remove_tree(gone->root); !done) return tl::unexpected(as_failure(done.error()));
   if (auto done = context.registry.remove(name); !done) return tl::unexpected(done.error());
-  terminal.say(fmt::format("{} had no files any more; it is forgotten", name));
+  terminal.say(fmt::format("{} has no files left; removed it from the cluster list", name));
   return Exit::done;
 }
 
@@ -109,12 +109,12 @@ Done delete_cluster(Context& context, const Target& target, const Machine& machi
   auto left = machine.purge();
   if (!left) return tl::unexpected(as_failure(left.error()));
   if (!left->empty())
-    return give_up(Exit::partly, "not everything is gone: " + join(*left, "; "),
+    return give_up(Exit::partly, "could not remove everything: " + join(*left, "; "),
                    "pgdba down" + target.flag() + " --purge");
   if (auto done = context.registry.remove(cluster.name); !done) return tl::unexpected(done.error());
   if (!outside->empty())
-    terminal.warn(fmt::format("tablespaces or WAL of {} stay outside of its folder, where other servers may use them: {}", cluster.name, join(*outside, ", ")));
-  terminal.say(fmt::format("{} is gone: no process, no port ({} looked at), no file is left", cluster.name,
+    terminal.warn(fmt::format("tablespaces or WAL of {} remain outside its directory, where other servers may use them: {}", cluster.name, join(*outside, ", ")));
+  terminal.say(fmt::format("{} was removed: no processes, open ports ({} checked) or files remain", cluster.name,
                            cluster.ports().size()));
   return Exit::done;
 }
@@ -123,7 +123,7 @@ void warn_of_backup_key(const Terminal& terminal, const Target& target) {
   const local::ClusterFile& cluster = *target.local;
   const auto repository = backup::read_repository(cluster.data_dir(cluster.nodes.front().name) + ".pgdba/backup");
   if (!repository || repository->keys.cipher.empty()) return;
-  terminal.warn(fmt::format("the backups in {} stay, but their key goes with {}: only your own copy of PGDBA_BACKUP_KEY opens them then",
+  terminal.warn(fmt::format("the backups in {} are kept, but their encryption key is deleted with {}: restoring them will require your own copy of PGDBA_BACKUP_KEY",
                             repository->plan.repo, repository->settings_file()));
 }
 
@@ -144,7 +144,7 @@ Done down(Context& context, const DownOptions& options) {
   if (options.purge) {
     warn_of_backup_key(terminal, *target);
     auto sure = terminal.confirm(
-        fmt::format("This stops cluster {} and deletes all its data in {}. Go on?", cluster.name, cluster.root));
+        fmt::format("This stops cluster {} and deletes all its data in {}. Continue?", cluster.name, cluster.root));
     if (!sure) return tl::unexpected(sure.error());
   }
   local::ActAs act(*identity);
@@ -166,8 +166,8 @@ Done down(Context& context, const DownOptions& options) {
   }
   // `up` takes its default name, whatever other cluster is known.
   const std::string up = cluster.name == UpOptions{}.name ? "pgdba up" : "pgdba up --name " + cluster.name;
-  terminal.say(ran ? fmt::format("{} is down; its data is in {}, and `{}` brings it back", cluster.name, cluster.root, up)
-                   : fmt::format("{} was down already", cluster.name));
+  terminal.say(ran ? fmt::format("{} is down; its data is in {}, and `{}` starts it again", cluster.name, cluster.root, up)
+                   : fmt::format("{} is already down", cluster.name));
   return Exit::done;
 }
 

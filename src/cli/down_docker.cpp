@@ -78,7 +78,7 @@ Done down_docker(Context& context, const DownOptions& options, const Target& tar
   }
   if (options.purge) {
     auto sure = terminal.confirm(
-        fmt::format("This stops cluster {} and deletes all its data in Docker's volumes, backups there too. Go on?", cluster.name));
+        fmt::format("This stops cluster {} and deletes all its data in Docker's volumes, including backups stored there. Continue?", cluster.name));
     if (!sure) return tl::unexpected(sure.error());
   }
   auto lock = local::FileLock::take(cluster.root + "/lock", 120s, [&](pid_t pid) {
@@ -110,19 +110,19 @@ Done down_docker(Context& context, const DownOptions& options, const Target& tar
     if ((options.purge || !ran) && !local::port_is_free(port)) left->push_back(local::describe_holder(local::find_holder(port)));
   }
   if (!left->empty()) {
-    return give_up(Exit::partly, "not everything is gone: " + join(*left, "; "),
+    return give_up(Exit::partly, "could not remove everything: " + join(*left, "; "),
                    fmt::format("pgdba down{}{}", target.flag(), options.purge ? " --purge" : ""));
   }
   if (!options.purge) {
     terminal.say(ran ? fmt::format("{} is down; its data is in Docker's volumes {}_*", cluster.name, cluster.compose->project)
-                     : fmt::format("{} was down already", cluster.name));
+                     : fmt::format("{} is already down", cluster.name));
     return Exit::done;
   }
   if (auto done = local::remove_tree(cluster.root); !done) return tl::unexpected(as_failure(done.error()));
   if (auto done = context.registry.remove(cluster.name); !done) return tl::unexpected(done.error());
   std::string env = local::env_file_path(folder);
-  terminal.say(fmt::format("{} is gone: no container, no network, no volume, no port ({} looked at) is left{}", cluster.name,
-                           cluster.ports().size(), local::exists(env) ? "; " + env + " stays" : ""));
+  terminal.say(fmt::format("{} was removed: no containers, networks, volumes or open ports ({} checked) remain{}", cluster.name,
+                           cluster.ports().size(), local::exists(env) ? "; " + env + " was kept" : ""));
   return Exit::done;
 }
 

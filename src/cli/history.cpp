@@ -26,7 +26,7 @@ Done history(Context& context, const TargetOptions& target) {
   switch (terminal.options().format) {
     case Format::table:
       if ((*action)->before.history.empty())
-        terminal.say("the primary has not changed since the cluster was made");
+        terminal.say("the primary has not changed since the cluster was created");
       else
         terminal.data(table.render(terminal));
       break;

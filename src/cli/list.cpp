@@ -41,7 +41,7 @@ Done list(Context& context) {
     case Format::table:
       if (known->empty()) {
         terminal.say(
-            "no cluster is known here; next: pgdba up   or   pgdba cluster connect --name N --patroni-url URL");
+            "no cluster is registered; next: pgdba up   or   pgdba cluster connect --name N --patroni-url URL");
       } else {
         terminal.data(table.render(terminal));
       }
@@ -71,17 +71,17 @@ Done forget(Context& context, const std::string& name) {
   // Forgetting a cluster of this machine would leave processes and data that no command finds any more.
   if (entry->managed && local::exists(entry->root + "/cluster.json")) {
     return give_up(Exit::refused,
-                   fmt::format("{} was made here by `pgdba up` and its data is in {}", name,
+                   fmt::format("{} was created on this machine by `pgdba up` and its data is in {}", name,
                                entry->compose.empty() ? entry->root : "the volumes of " + entry->compose),
                    fmt::format("pgdba down --name {} --purge", name));
   }
   if (context.terminal.options().dry_run) {
-    context.terminal.data(fmt::format("would forget {}\n", name));
+    context.terminal.data(fmt::format("would remove {} from the cluster list\n", name));
     return Exit::done;
   }
   auto removed = context.registry.remove(name);
   if (!removed) return tl::unexpected(removed.error());
-  context.terminal.say(fmt::format("{} is forgotten; nothing was changed in the cluster itself", name));
+  context.terminal.say(fmt::format("{} was removed from the cluster list; nothing was changed in the cluster itself", name));
   return Exit::done;
 }
 

@@ -25,7 +25,7 @@ Outcome<std::vector<std::string>> chosen(const local::ClusterFile& cluster, cons
     } else {
       auto guess = nearest(name, all);
       return give_up(Exit::usage,
-                     fmt::format("no log of {}{}", name, guess ? fmt::format("; did you mean {}?", *guess) : ""),
+                     fmt::format("no log for {}{}", name, guess ? fmt::format("; did you mean {}?", *guess) : ""),
                      "one of: etcd, " + join(all, ", "));
     }
   }

@@ -69,7 +69,7 @@ std::optional<std::string> name_hint(const node::Server& self) {
   const auto found = addresses_of_name(self.name);
   if (std::ranges::any_of(found, [](const std::string& address) { return can_listen(address, 0); }))
     return std::nullopt;
-  return fmt::format("the name {0} {1}: clients have to use {2}, until DNS or /etc/hosts says \"{2} {0}\"", self.name,
+  return fmt::format("the name {0} {1}: clients must use {2} until DNS or /etc/hosts contains \"{2} {0}\"", self.name,
                      found.empty() ? "does not resolve" : "resolves to another machine, " + join(found, ", "),
                      self.address);
 }
@@ -89,7 +89,7 @@ std::optional<std::string> firewall_hint() {
         join(ports, ","));
   for (const std::string& line : split(said_by({"nft", "list", "ruleset"}), '\n')) {
     if (line.find("hook input") != std::string::npos && line.find("policy drop") != std::string::npos)
-      return fmt::format("nftables drops what no rule lets in: TCP ports {} have to be open for the other servers",
+      return fmt::format("nftables drops incoming traffic by default: TCP ports {} must be open to the other servers",
                          join(ports, ", "));
   }
   return std::nullopt;
@@ -100,11 +100,11 @@ std::optional<std::string> firewall_hint() {
 Outcome<void> check_server(const node::NodeFile& node) {
   std::vector<std::string> problems;
   if (local::exists(node.in_folder("node.json"))) {
-    return give_up(Exit::refused, fmt::format("this server belongs to cluster {} already", node.cluster),
+    return give_up(Exit::refused, fmt::format("this server already belongs to cluster {}", node.cluster),
                    "pgdba status   or   pgdba node --help");
   }
   for (const std::string& folder : {node.folder(), node.state()}) {
-    if (!local::list_folder(folder).empty()) problems.push_back(folder + " has files of something else");
+    if (!local::list_folder(folder).empty()) problems.push_back(folder + " contains unrelated files");
   }
   if (auto problem = node.data_dir.empty() ? std::nullopt : node::problem_with_data(node.data_dir))
     problems.push_back(*problem);
@@ -127,23 +127,23 @@ Outcome<void> check_server(const node::NodeFile& node) {
     problems.push_back(fmt::format("/var/lib has only {} left", human_bytes(disk.f_bavail * disk.f_frsize)));
   if (problems.empty()) return {};
   return give_up(Exit::refused, join(problems, "; ") + ". Nothing was changed",
-                 "the same command, once that is mended");
+                 "fix these problems, then rerun the command");
 }
 
 void warn_about_server(const Context& context, const node::NodeFile& node) {
   const std::string version = version_of_etcd(node);
   if (dcs::ends_renewed_leases(version)) {
     context.terminal.warn(
-        fmt::format("etcd {} can take the lock from a primary that is well, when its own leader was stalled; 3.4.31, "
+        fmt::format("etcd {} can revoke a healthy primary's leader lock after the etcd leader stalls; 3.4.31, "
                     "3.5.13 and later "
-                    "do not",
+                    "are not affected",
                     version));
   }
   if (auto hint = name_hint(node.self)) context.terminal.warn(*hint);
   timex kernel{};
   if (::adjtimex(&kernel) == TIME_ERROR)
     context.terminal.warn(
-        "the clock of this server is not synchronised, and certificates and tokens end by it: sudo apt-get install "
+        "the clock of this server is not synchronized; certificate and token expiry depend on it: sudo apt-get install "
         "chrony");
   if (auto hint = firewall_hint()) context.terminal.warn(*hint);
 }

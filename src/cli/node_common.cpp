@@ -55,7 +55,7 @@ std::vector<std::string> own_addresses() {
 
 Outcome<void> need_root(std::string_view command) {
   if (::getuid() == 0) return {};
-  return give_up(Exit::usage, "a server's files and services belong to root",
+  return give_up(Exit::usage, "only root can manage the files and services of this server",
                  fmt::format("sudo pgdba node {}", command));
 }
 
@@ -63,7 +63,7 @@ Outcome<node::NodeFile> find_node(const NodeOptions& options) {
   const auto known = node::clusters_here();
   if (options.cluster.empty() && known.size() != 1) {
     if (known.empty())
-      return give_up(Exit::usage, "this server belongs to no cluster", "sudo pgdba node create --cluster NAME");
+      return give_up(Exit::usage, "this server does not belong to a cluster", "sudo pgdba node create --cluster NAME");
     return give_up(Exit::usage, "this server belongs to several clusters: " + join(known, ", "),
                    "the same command with --cluster " + known.front());
   }
@@ -97,9 +97,9 @@ Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string&
   node.self.address = !options.address.empty() ? options.address : own.size() == 1 ? own.front() : "";
   if (node.self.address.empty()) {
     return give_up(Exit::usage,
-                   own.empty() ? "this machine has no address that others reach"
+                   own.empty() ? "this machine has no address that other servers can reach"
                                : "this machine has several addresses: " + join(own, ", "),
-                   "the same command with --address and the one that the other servers reach");
+                   "the same command with --address set to an address that the other servers can reach");
   }
   if (auto problem = node::problem_with_address(node.self.address))
     return give_up(Exit::usage, fmt::format("--address {} {}", node.self.address, *problem));
@@ -111,15 +111,16 @@ Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string&
   if (!options.data_dir.empty()) {
     node.data_dir = local::absolute(options.data_dir);
     if (!major)
-      return give_up(Exit::usage, options.data_dir + " is no data directory of PostgreSQL",
-                     "show data_directory   in the server names it");
+      return give_up(Exit::usage, options.data_dir + " is not a PostgreSQL data directory",
+                     "show data_directory   in psql prints the path");
     if (bin_dir.empty()) bin_dir = fmt::format("/usr/lib/postgresql/{}/bin", *major);
   }
   auto postgres = local::find_postgres(bin_dir);
   if (!postgres) return tl::unexpected(as_failure(postgres.error()));
   if (major && postgres->major != *major)
     return give_up(Exit::usage,
-                   fmt::format("{} has PostgreSQL {}, the data is of {}", postgres->bin_dir, postgres->major, *major),
+                   fmt::format("{} has PostgreSQL {}, but the data directory is from version {}", postgres->bin_dir,
+                               postgres->major, *major),
                    "the same command with --pg-bin-dir");
   auto etcd = local::find_etcd();
   if (!etcd) return tl::unexpected(as_failure(etcd.error()));
@@ -143,9 +144,9 @@ bool half_made(const node::NodeFile& node) {
 
 Result<void> mark_half_made(const node::NodeFile& node, bool half) {
   const std::string path = node.in_folder("unfinished");
-  return half
-             ? local::write_atomic(path, "`pgdba node create` or `join` has not ended yet; the same command goes on.\n")
-             : local::remove_tree(path);
+  return half ? local::write_atomic(path,
+                                    "`pgdba node create` or `join` has not finished; rerun the command to resume.\n")
+              : local::remove_tree(path);
 }
 
 Outcome<void> wait_until(Context& context, const node::NodeFile& node, BootTime deadline, const std::string& what,
@@ -154,10 +155,11 @@ Outcome<void> wait_until(Context& context, const node::NodeFile& node, BootTime 
     auto done = holds();
     if (done) return {};
     if (context.loop.now() >= deadline) {
-      return give_up(Exit::timed_out,
-                     fmt::format("waited too long for {}: {}. What was started goes on, and the same command continues",
-                                 what, done.error().text),
-                     node::how_to_see_logs(node));
+      return give_up(
+          Exit::timed_out,
+          fmt::format("timed out waiting for {}: {}. Started services keep running; rerun the command to resume", what,
+                      done.error().text),
+          node::how_to_see_logs(node));
     }
     std::this_thread::sleep_for(50ms);
   }

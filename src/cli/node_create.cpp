@@ -23,15 +23,15 @@ void print_plan(const Context& context, const NodeFile& node, const local::Ident
   for (Secret* secret : {&hidden.superuser, &hidden.replication, &hidden.rewind, &hidden.rest, &hidden.pooler})
     *secret = Secret("***");
   std::string out =
-      fmt::format("would make cluster {} with this server, {} at {}, as user {}; PostgreSQL {} from {}\n", node.cluster,
-                  node.self.name, node.self.address, identity.user, node.pg_major, node.bin_dir);
+      fmt::format("would create cluster {} with this server, {} at {}, as user {}; PostgreSQL {} from {}\n",
+                  node.cluster, node.self.name, node.self.address, identity.user, node.pg_major, node.bin_dir);
   if (!node.data_dir.empty()) {
-    out += fmt::format("would start PostgreSQL with the data in {}, after new passwords for {}, {} and {}\n",
+    out += fmt::format("would start PostgreSQL with the data in {}, after setting new passwords for {}, {} and {}\n",
                        node.data_dir, local::kSuperuser, local::kReplicator, local::kRewinder);
   }
   out += fmt::format(
-      "would make in {}: an authority (ca.crt, ca.key), this server's server.crt and server.key, passwords in "
-      "secrets/, and of those "
+      "would create in {}: a CA (ca.crt, ca.key), this server's server.crt and server.key, passwords in "
+      "secrets/, and the derived files "
       "userlist.txt and pgpass\n",
       node.folder());
   const auto file = [&](const std::string& path, const std::string& text) {
@@ -45,7 +45,7 @@ void print_plan(const Context& context, const NodeFile& node, const local::Ident
       file("/etc/systemd/system/" + node::unit_name(node, service),
            node::unit_text(node, service, "pgdba", identity.user));
     else
-      out += fmt::format("\nwould run {} by pgdba's own supervisor: {}\n", service.name, join(service.argv, " "));
+      out += fmt::format("\nwould run {} under pgdba's own supervisor: {}\n", service.name, join(service.argv, " "));
   }
   context.terminal.data(out);
 }
@@ -86,8 +86,8 @@ Outcome<void> adopt(Context& context, const NodeFile& node, const local::Identit
   if (!old) return tl::unexpected(as_failure(old.error()));
   if (!old->empty())
     context.terminal.warn(
-        fmt::format("nobody logs in here by an MD5 hash: set the passwords of {} again", join(*old, ", ")));
-  context.terminal.phase(fmt::format("the data in {} is this cluster's", node.data_dir));
+        fmt::format("MD5 password hashes cannot be used to log in: set the passwords of {} again", join(*old, ", ")));
+  context.terminal.phase(fmt::format("adopted the data directory {}", node.data_dir));
   return {};
 }
 
@@ -98,7 +98,7 @@ Outcome<void> finish(Context& context, NodeFile& node, BootTime deadline) {
   node.self.certificate_ends = format_utc(*ends);
   node.servers = {node.self};
   if (auto listed = enlist_self(context, node, deadline); !listed) return listed;
-  context.terminal.phase("etcd answers");
+  context.terminal.phase("etcd is reachable");
   if (auto wrote = wait_write(context, node, deadline); !wrote) return wrote;
   context.terminal.phase("a write through the pooler was acknowledged");
   auto secrets = node::ensure_secrets(node);
@@ -137,8 +137,9 @@ Done node_create(Context& context, const NodeOptions& options) {
     return Exit::done;
   }
   if (!node->data_dir.empty() && !again) {
-    auto sure = context.terminal.confirm(fmt::format(
-        "The role {} of {} gets a new password, and clients need TLS. Go on?", local::kSuperuser, node->data_dir));
+    auto sure = context.terminal.confirm(
+        fmt::format("Role {} in {} will get a new password, and clients will need TLS. Continue?", local::kSuperuser,
+                    node->data_dir));
     if (!sure) return tl::unexpected(sure.error());
   }
   const auto patience = std::chrono::duration_cast<Duration>(std::chrono::duration<double>(options.timeout_s));
@@ -173,7 +174,7 @@ Done node_token(Context& context, const NodeOptions& options) {
     for (const node::Server& server : node->servers) {
       if (server.authority) able.push_back(server.name);
     }
-    return give_up(Exit::refused, "this server does not have the authority's key",
+    return give_up(Exit::refused, "this server does not have the CA key",
                    fmt::format("sudo pgdba node token   on {}", join(able, " or ")));
   }
   auto identity = local::choose_identity(node->state());

@@ -26,10 +26,10 @@ Outcome<node::Token> read_token(const Context& context, const std::string& text)
   auto token = node::parse_token(line);
   if (!token)
     return give_up(Exit::usage, token.error().text,
-                   "sudo pgdba node token   on a server of the cluster makes another one");
+                   "sudo pgdba node token   on a server of the cluster creates a new token");
   // Else the server that made it decides, by its own clock, and has the attempt in its log.
   if (context.terminal.options().dry_run && context.loop.wall_now() >= token->ends)
-    return give_up(Exit::refused, fmt::format("the token has ended at {}", format_utc(token->ends)),
+    return give_up(Exit::refused, fmt::format("the token expired at {}", format_utc(token->ends)),
                    fmt::format("sudo pgdba node token   on {}", token->address));
   if (auto problem = local::problem_with_name(token->cluster))
     return give_up(Exit::usage, "the token's cluster " + *problem);
@@ -64,13 +64,13 @@ Outcome<Admitted> ask(Context& context, const node::Token& token, const NodeFile
   const BootTime deadline = context.loop.after(25s);
   const auto refused = [&](const Error& error) {
     return tl::unexpected(
-        as_failure(error, fmt::format("sudo pgdba node token   on {} makes another token", token.address)));
+        as_failure(error, fmt::format("sudo pgdba node token   on {} creates a new token", token.address)));
   };
   auto authority = net::run_blocking(context.loop, node::fetch_authority(context.loop, token, deadline), deadline);
   if (!authority) return refused(authority.error());
   const Temporary file(*authority);
   auto pair = node::make_key_pair();
-  if (!file.good() || !pair) return give_up(Exit::failed, "cannot write to /tmp, or make a key");
+  if (!file.good() || !pair) return give_up(Exit::failed, "could not write to /tmp or generate a key");
   node::JoinRequest request{token.secret,     node.self.name, node.self.address,
                             pair->public_key, node.pg_major,  node::installed_locales()};
   auto admission = net::run_blocking(
@@ -156,7 +156,7 @@ Outcome<void> wait_counted_on(Context& context, const NodeFile& node, BootTime d
     const MemberSight* self = sight.find(node.self.name);
     if (self != nullptr && (self->in_sync() || sight.leader == self->name)) return {};
     return fail(Errc::unavailable,
-                self == nullptr ? "its agent is not there yet" : fmt::format("it is {}", self->state));
+                self == nullptr ? "its agent has not registered yet" : fmt::format("it is {}", self->state));
   });
 }
 
@@ -189,7 +189,7 @@ Done node_join(Context& context, const NodeOptions& options) {
                                       token->address, human_seconds(std::chrono::duration<double>(apart).count())));
   node->self = admitted->admission.self;
   node->servers = admitted->admission.servers;
-  context.terminal.phase(fmt::format("{} lets {} in", token->address, node->self.name));
+  context.terminal.phase(fmt::format("{} accepted the join request of {}", token->address, node->self.name));
 
   if (auto made = node::make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
   {
@@ -200,17 +200,17 @@ Done node_join(Context& context, const NodeOptions& options) {
     return tl::unexpected(as_failure(done.error()));
   if (node->self.etcd) {
     EtcdEntry entry(context, *node, *identity);
-    auto in = wait_until(context, *node, deadline, "etcd to take this server in", [&]() -> Result<void> {
+    auto in = wait_until(context, *node, deadline, "etcd to add this server", [&]() -> Result<void> {
       auto there = entry.advance();
       if (!there) return tl::unexpected(there.error());
-      return *there ? Result<void>{} : fail(Errc::unavailable, "it has taken a step, not the last one");
+      return *there ? Result<void>{} : fail(Errc::unavailable, "the membership change is still in progress");
     });
     if (!in) return tl::unexpected(in.error());
-    context.terminal.phase("etcd has this server");
+    context.terminal.phase("this server is an etcd member");
   }
   const local::ActAs act(*identity);
   if (auto follows = wait_counted_on(context, *node, deadline); !follows) return tl::unexpected(follows.error());
-  context.terminal.phase("PostgreSQL follows the primary, which counts on it");
+  context.terminal.phase("PostgreSQL follows the primary as a synchronous standby");
   if (auto wrote = wait_write(context, *node, deadline); !wrote) return tl::unexpected(wrote.error());
   context.terminal.phase("a write through this server's pooler was acknowledged");
   if (auto done = mark_half_made(*node, false); !done) return tl::unexpected(as_failure(done.error()));

@@ -26,8 +26,9 @@ template <class T>
 Outcome<T> ask(Context& context, Task<Result<T>> task, std::string_view what) {
   auto answer = net::run_blocking(context.loop, std::move(task), context.loop.after(10s));
   if (answer) return std::move(*answer);
-  return tl::unexpected(as_failure(std::move(answer.error()).context(what),
-                                   "pgdba node list   or, if most servers are gone for good: sudo pgdba node recover"));
+  return tl::unexpected(
+      as_failure(std::move(answer.error()).context(what),
+                 "pgdba node list   or, if most servers are permanently lost: sudo pgdba node recover"));
 }
 
 bool at(const node::EtcdMember& member, const Server& server) {
@@ -77,9 +78,9 @@ Outcome<Places> check_quorum(Context& context, node::EtcdMembers& etcd, const No
   if (alive < needed) {
     return give_up(
         Exit::refused,
-        fmt::format("without {} etcd would have {} voting member{}, of which {} answer{}; it needs {}", leaving.name,
-                    out.voters, out.voters == 1 ? "" : "s", alive, alive == 1 ? "s" : "", needed),
-        "bring the others back, or let another server join, first: pgdba node list");
+        fmt::format("without {} etcd would have {} voting member{}, of which {} respond{}; a quorum requires {}",
+                    leaving.name, out.voters, out.voters == 1 ? "" : "s", alive, alive == 1 ? "s" : "", needed),
+        "first start the other servers or add a new one: pgdba node list");
   }
   if (out.voters == 2) {
     context.terminal.warn(
@@ -95,27 +96,27 @@ Outcome<void> forget(Context& context, node::EtcdMembers& etcd, dcs::Store& stor
                      const Server& leaving, const Places& places) {
   const auto soon = [&] { return context.loop.after(6s); };
   if (places.successor) {
-    auto votes = wait_until(context, node, context.loop.after(30s), "etcd to give its vote to another server", [&] {
-      return net::run_blocking(context.loop, etcd.promote(*places.successor, soon()), soon());
-    });
+    auto votes =
+        wait_until(context, node, context.loop.after(30s), "etcd to promote another server to voting member",
+                   [&] { return net::run_blocking(context.loop, etcd.promote(*places.successor, soon()), soon()); });
     if (!votes) return votes;
   }
   if (places.leaving) {
     // For some seconds after members have lost or found each other etcd changes nothing.
-    auto gone = wait_until(context, node, context.loop.after(30s), "etcd to let it go", [&] {
+    auto gone = wait_until(context, node, context.loop.after(30s), "etcd to remove the member", [&] {
       return net::run_blocking(context.loop, etcd.remove(*places.leaving, soon()), soon());
     });
     if (!gone) return gone;
   }
   // The member that was just removed may be the one that is asked, or have led the others.
-  return wait_until(context, node, context.loop.after(30s), "etcd to take it off the list", [&] {
+  return wait_until(context, node, context.loop.after(30s), "etcd to update the server list", [&] {
     return net::run_blocking(context.loop, node::remove_server(store, node.cluster, leaving.name, soon()), soon());
   });
 }
 
 bool only_looks(const Context& context, const Server& leaving, const NodeFile& node) {
   if (!context.terminal.options().dry_run) return false;
-  context.terminal.data(fmt::format("would take {} at {} out of {}\n", leaving.name, leaving.address, node.cluster));
+  context.terminal.data(fmt::format("would remove {} at {} from {}\n", leaving.name, leaving.address, node.cluster));
   return true;
 }
 
@@ -128,15 +129,15 @@ Outcome<void> leave_here(Context& context, const NodeFile& node, const local::Id
   if (!places) return tl::unexpected(places.error());
   if (only_looks(context, self, node)) return {};
   const std::string data =
-      node.data_dir.empty() ? fmt::format("in {} is deleted", node.state()) : "stays in " + node.data_dir;
+      node.data_dir.empty() ? fmt::format("in {} will be deleted", node.state()) : "will be kept in " + node.data_dir;
   if (auto sure = context.terminal.confirm(
-          fmt::format("{} leaves {}, and its copy of the data {}. Go on?", self.name, node.cluster, data));
+          fmt::format("{} will leave {}, and its copy of the data {}. Continue?", self.name, node.cluster, data));
       !sure)
     return sure;
   // The agent hands over before it ends, for which it needs etcd.
   if (auto done = node::stop_services(node, {"agent", "pooler", "keeper"}, identity, patience); !done)
     return tl::unexpected(as_failure(done.error()));
-  context.terminal.phase("PostgreSQL is stopped; another server leads");
+  context.terminal.phase("PostgreSQL is stopped; another server is the leader");
   if (auto done = forget(context, etcd, **store, node, self, *places); !done) return done;
   if (auto done = node::stop_services(node, {"etcd"}, identity, 20s); !done)
     return tl::unexpected(as_failure(done.error()));
@@ -149,7 +150,7 @@ Outcome<void> forget_dead(Context& context, const NodeFile& node, const Server& 
   const Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
   if (rest.call({.url = node::https(dead.address, node::kRestPort) + "/liveness"}, 2s)) {
-    return give_up(Exit::refused, fmt::format("{} is alive, and would go on by itself", dead.name),
+    return give_up(Exit::refused, fmt::format("{} is still running and would continue outside the cluster", dead.name),
                    fmt::format("sudo pgdba node leave   on {}", dead.name));
   }
   node::EtcdMembers etcd(context.loop, node);
@@ -159,11 +160,11 @@ Outcome<void> forget_dead(Context& context, const NodeFile& node, const Server& 
   if (!places) return tl::unexpected(places.error());
   if (only_looks(context, dead, node)) return {};
   if (auto sure = context.terminal.confirm(
-          fmt::format("{} is forgotten; if it comes back, it belongs to nobody. Go on?", dead.name));
+          fmt::format("Remove {} permanently? If it returns, it will have to join again.", dead.name));
       !sure)
     return sure;
   if (auto done = forget(context, etcd, **store, node, dead, *places); !done) return done;
-  context.terminal.phase(fmt::format("{} does not belong to {} any more", dead.name, node.cluster));
+  context.terminal.phase(fmt::format("{} was removed from {}", dead.name, node.cluster));
   return {};
 }
 
@@ -185,7 +186,8 @@ Done node_leave(Context& context, const NodeOptions& options) {
   if (leaving == node->servers.end())
     return give_up(Exit::usage, fmt::format("{} has no server named {}", node->cluster, name), "pgdba node list");
   if (node->servers.size() == 1)
-    return give_up(Exit::refused, fmt::format("{} is the last server of {}, with its only data", name, node->cluster),
+    return give_up(Exit::refused,
+                   fmt::format("{} is the last server of {} and holds the only copy of the data", name, node->cluster),
                    "pgdba node --help");
   const Server server = *leaving;
   const auto patience = std::chrono::duration_cast<Duration>(std::chrono::duration<double>(options.timeout_s));

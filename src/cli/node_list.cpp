@@ -108,7 +108,7 @@ Done node_status(Context& context, const NodeOptions& options) {
   }
   context.terminal.data(context.terminal.table() ? table.render(context.terminal) : table.tsv());
   if (half_made(*node))
-    context.terminal.warn("`pgdba node create` or `join` has not ended here: type the same command again");
+    context.terminal.warn("`pgdba node create` or `join` has not finished on this server: rerun that command");
   context.terminal.say("all servers: pgdba node list   PostgreSQL: pgdba status");
   return Exit::done;
 }

@@ -47,17 +47,18 @@ bool has_majority(Context& context, const NodeFile& node) {
 // The names of those that are given up.
 Outcome<std::vector<std::string>> check_alone(Context& context, const NodeFile& node) {
   if (!local::exists(recovery_mark(node)) && has_majority(context, node))
-    return give_up(Exit::refused, "etcd has its majority; nothing was changed",
-                   "sudo pgdba node replace SERVER   for one that is dead");
+    return give_up(Exit::refused, "etcd has a quorum; nothing was changed",
+                   "sudo pgdba node replace SERVER   to replace a failed server");
   if (!node::data_major(node.data()))
-    return give_up(Exit::refused, "this server has no data in " + node.data(), "the same command on one that has");
+    return give_up(Exit::refused, "this server has no data in " + node.data(),
+                   "the same command on a server that has data");
   std::vector<std::string> gone;
   for (const node::Server& server : node.servers) {
     if (server.name == node.self.name) continue;
     if (still_runs(context, server)) {
       return give_up(
-          Exit::refused, fmt::format("{} is alive, and may have newer data; nothing was changed", server.name),
-          "pgdba status   then shut down all servers but the one with the newest data, and the same command there");
+          Exit::refused, fmt::format("{} is still running and may have newer data; nothing was changed", server.name),
+          "pgdba status   then shut down all servers but the one with the newest data, and rerun this command there");
     }
     gone.push_back(server.name);
   }
@@ -65,7 +66,7 @@ Outcome<std::vector<std::string>> check_alone(Context& context, const NodeFile& 
 }
 
 Result<void> write_files_of_one(const NodeFile& node, WallTime now) {
-  if (auto done = local::write_atomic(recovery_mark(node), "`pgdba node recover` has not ended yet; type it again.\n");
+  if (auto done = local::write_atomic(recovery_mark(node), "`pgdba node recover` has not finished; run it again.\n");
       !done)
     return done;
   const std::string data = node.in_state("etcd"), moment = format_utc(now), aside = data + ".before-" + moment;
@@ -90,10 +91,10 @@ Result<void> restart_alone(const NodeFile& node, const local::Identity& identity
 
 Outcome<void> lead_alone(Context& context, const NodeFile& node, BootTime deadline) {
   if (auto listed = enlist_self(context, node, deadline); !listed) return listed;
-  context.terminal.phase("a new etcd answers");
+  context.terminal.phase("the new etcd cluster is reachable");
   const Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
-  auto leads = wait_until(context, node, deadline, "this server to lead", [&]() -> Result<void> {
+  auto leads = wait_until(context, node, deadline, "this server to become the leader", [&]() -> Result<void> {
     if (observe(rest, target, 1s).leader) return {};
     auto answer = rest.call(
         {.url = node::https(node.self.address, node::kRestPort) + "/recovery", .method = "POST", .body = "{}"}, 30s);
@@ -115,16 +116,18 @@ Done node_recover(Context& context, const NodeOptions& options) {
   if (!gone) return tl::unexpected(gone.error());
   if (!node->self.authority)
     context.terminal.warn(
-        "this server lacks the authority's key: nobody can join it, and its certificate is not renewed");
-  std::string plan = fmt::format("go on with {} alone.", node->self.name);
+        "this server does not have the CA key: no server can join it, and its certificate will not be renewed");
+  std::string plan = fmt::format("run with {} as the only server.", node->self.name);
   if (!gone->empty())
-    plan += fmt::format(" Writes that only {} had are lost. If they run on or start again, there may be two primaries.",
-                        join(*gone, " and "));
+    plan += fmt::format(
+        " Writes stored only on {} will be lost. If a removed server is still running or restarts, there may be two "
+        "primaries.",
+        join(*gone, " and "));
   if (context.terminal.options().dry_run) {
     context.terminal.data(fmt::format("would {}\n", plan));
     return Exit::done;
   }
-  if (auto sure = context.terminal.confirm(fmt::format("{} will {} Go on?", node->cluster, plan)); !sure)
+  if (auto sure = context.terminal.confirm(fmt::format("{} will {} Continue?", node->cluster, plan)); !sure)
     return tl::unexpected(sure.error());
   node->self.etcd = true;
   node->servers = {node->self};
@@ -134,7 +137,7 @@ Done node_recover(Context& context, const NodeOptions& options) {
   if (auto leads = lead_alone(context, *node, context.loop.after(from_seconds(options.timeout_s))); !leads)
     return tl::unexpected(leads.error());
   if (auto done = local::remove_tree(recovery_mark(*node)); !done) return tl::unexpected(as_failure(done.error()));
-  context.terminal.phase("a write through the pooler was acknowledged, by this server alone");
+  context.terminal.phase("a write through the pooler was acknowledged by this server only");
   if (!node->self.authority) return Exit::done;
   auto line = join_line(context, *node, 2);
   if (!line) return tl::unexpected(line.error());

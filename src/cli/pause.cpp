@@ -19,7 +19,7 @@ Done pause(Context& context, const PauseOptions& options) {
            });
   };
   if (seen_by_all(action.before) && action.before.pause == options.pause) {
-    terminal.say(options.pause ? "paused already; nothing was changed" : "not paused; nothing was changed");
+    terminal.say(options.pause ? "already paused; nothing was changed" : "not paused; nothing was changed");
     return Exit::done;
   }
   if (terminal.options().dry_run) {
@@ -37,7 +37,7 @@ Done pause(Context& context, const PauseOptions& options) {
     for (const MemberSight& member : action.look_again().members) {
       if (member.status && member.status->pause != options.pause) late.push_back(member.name);
     }
-    return give_up(Exit::timed_out, fmt::format("ordered, but not seen yet by {}", join(late, ", ")),
+    return give_up(Exit::timed_out, fmt::format("the change is stored, but not yet acknowledged by {}", join(late, ", ")),
                    action.status_command());
   }
   std::vector<std::string> silent;
@@ -46,7 +46,7 @@ Done pause(Context& context, const PauseOptions& options) {
   }
   terminal.phase(options.pause ? "paused: no automatic failover until `pgdba cluster resume`"
                                : "resumed: failover is automatic again");
-  if (!silent.empty()) terminal.warn(fmt::format("{} could not be asked and will see it later", join(silent, ", ")));
+  if (!silent.empty()) terminal.warn(fmt::format("{} could not be reached and will apply the change later", join(silent, ", ")));
   return Exit::done;
 }
 

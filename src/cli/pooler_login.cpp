@@ -18,7 +18,7 @@ Task<Result<void>> compare_and_set(net::Loop& loop, net::PgTarget target, Secret
                                             net::quote_literal(local::kPoolerUser)),
                                 {}, deadline);
   if (!rows) co_return tl::unexpected(rows.error());
-  if (rows->empty()) co_return fail(Errc::unavailable, fmt::format("role {} is not there yet", local::kPoolerUser));
+  if (rows->empty()) co_return fail(Errc::unavailable, fmt::format("role {} does not exist yet", local::kPoolerUser));
   if (auto stored = rows->text(0, "rolpassword")) {  // a password that an operator has changed is never reset
     if (wire::password_matches(*stored, local::kPoolerUser, password)) co_return Result<void>{};
     co_return fail(Errc::denied, fmt::format("the password of role {0} was changed in PostgreSQL: pgdba cluster set-password {0}", local::kPoolerUser));

@@ -78,7 +78,7 @@ Done psql(Context& context, const PsqlOptions& options) {
     }
   } else {
     return give_up(Exit::failed,
-                   fmt::format("how PostgreSQL of {} is reached from here is not known",
+                   fmt::format("no PostgreSQL address is registered for {}",
                                target->name.empty() ? "this cluster" : target->name),
                    "pgdba cluster connect --replace … --pg-host HOST --pg-port PORT");
   }

@@ -24,7 +24,7 @@ Done let_lead(ClusterAction& action, const Holder& leader, double timeout_s) {
   Terminal& terminal = action.context.terminal;
   const MemberSight* member = action.before.find(leader.name);
   if (member == nullptr || member->endpoint.empty()) {
-    return give_up(Exit::unreachable, fmt::format("{} cannot be asked from here", leader.name),
+    return give_up(Exit::unreachable, fmt::format("{} is not reachable from this machine", leader.name),
                    action.status_command());
   }
   terminal.restart_clock();
@@ -36,10 +36,11 @@ Done let_lead(ClusterAction& action, const Holder& leader, double timeout_s) {
   }
   auto after = action.wait_until([](const Sight& sight) { return sight.leader && sight.leader_answers; }, deadline);
   if (!after) {
-    return give_up(Exit::timed_out, fmt::format("{} was told to lead, and is no primary yet", leader.name),
+    return give_up(Exit::timed_out,
+                   fmt::format("promotion of {} was requested, but it is not the primary yet", leader.name),
                    action.status_command());
   }
-  terminal.phase(fmt::format("{} leads", *after->leader));
+  terminal.phase(fmt::format("{} is the leader", *after->leader));
   if (terminal.structured()) {
     wire::JsonValue out;
     out.set("schema_version", 1).set("leader", after->leader).set("seconds", terminal.elapsed_seconds());
@@ -52,10 +53,10 @@ Done let_lead(ClusterAction& action, const Holder& leader, double timeout_s) {
 Done nothing_to_recover(const ClusterAction& action, const std::string& leader, const std::string& wanted) {
   if (!wanted.empty() && wanted != leader) {
     if (auto known = action.member(wanted); !known) return tl::unexpected(known.error());
-    return give_up(Exit::refused, fmt::format("{} leads: there is nothing to recover", leader),
+    return give_up(Exit::refused, fmt::format("{} is the leader: there is nothing to recover", leader),
                    fmt::format("pgdba cluster switchover{} --candidate {}", action.target.flag(), wanted));
   }
-  action.terminal().say(fmt::format("{} leads: there is nothing to recover; nothing was changed", leader));
+  action.terminal().say(fmt::format("{} is the leader: there is nothing to recover; nothing was changed", leader));
   return Exit::done;
 }
 
@@ -82,7 +83,7 @@ Done recover(Context& context, const RecoverOptions& options) {
   auto told = wire::parse_json_value(answer->body);
   if (answer->status >= 300 || !told || (*told)["members"].is_null()) {
     return give_up(Exit::failed,
-                   "this member cannot tell who has which data: it runs Patroni, or has not reached etcd yet",
+                   "this member cannot report the members' WAL positions: it runs Patroni, or has not reached etcd yet",
                    action.status_command());
   }
   const std::string leads = told->text("leader");
@@ -98,7 +99,7 @@ Done recover(Context& context, const RecoverOptions& options) {
     show_plan(terminal, fmt::format("would make {} the leader, {}.{}", leader.name, upto, cost), leader, *told);
     return Exit::done;
   }
-  if (auto sure = terminal.confirm(fmt::format("Let {} lead, {}?{}", leader.name, upto, cost)); !sure) {
+  if (auto sure = terminal.confirm(fmt::format("Make {} the leader, {}?{}", leader.name, upto, cost)); !sure) {
     return tl::unexpected(sure.error());
   }
   return let_lead(action, leader, options.timeout_s);

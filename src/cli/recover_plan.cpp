@@ -53,7 +53,7 @@ tl::unexpected<Failure> refuse_to_guess(const std::vector<Holder>& holders, cons
   for (const auto& [id, best] : newest_of_each(holders)) {
     commands.push_back(fmt::format("pgdba cluster recover{} --leader {}", flag, best->name));
   }
-  return give_up(Exit::refused, "the members have data of different databases: " + join(databases, "; "),
+  return give_up(Exit::refused, "the members have data from different database systems: " + join(databases, "; "),
                  commands.empty() ? "start the members that have data" : join(commands, "   or   "));
 }
 
@@ -118,7 +118,7 @@ Outcome<const Holder*> choose_leader(const std::vector<Holder>& holders, const s
     if (h.name == wanted) return &h;
   }
   if (!wanted.empty()) {
-    return give_up(names.empty() ? Exit::refused : Exit::usage, fmt::format("{} is not there with data", wanted),
+    return give_up(names.empty() ? Exit::refused : Exit::usage, fmt::format("{} is not running or has no data", wanted),
                    names.empty() ? "start the members that have data" : "one of: " + join(names, ", "));
   }
   if (!one_database(holders)) return refuse_to_guess(holders, flag);
@@ -127,7 +127,7 @@ Outcome<const Holder*> choose_leader(const std::vector<Holder>& holders, const s
     if (h.ready() && (best == nullptr || newer(holders, h, *best))) best = &h;
   }
   if (best != nullptr) return best;
-  return give_up(Exit::refused, "no member is there with data", "start the members that have data");
+  return give_up(Exit::refused, "no running member has data", "start the members that have data");
 }
 
 std::string possible_cost(const std::vector<Holder>& holders, const Holder& leader) {
@@ -145,9 +145,10 @@ std::string possible_cost(const std::vector<Holder>& holders, const Holder& lead
     return join(names, " and ") + (names.size() == 1 ? " has" : " have");
   };
   std::string text;
-  if (!ahead.empty()) text += fmt::format(" {} newer data, which is lost.", has(ahead));
-  if (!silent.empty()) text += fmt::format(" Writes that only {} has are lost.", join(silent, " or "));
-  if (!foreign.empty()) text += fmt::format(" {} the data of another database and cannot follow.", has(foreign));
+  if (!ahead.empty()) text += fmt::format(" {} newer data, which will be lost.", has(ahead));
+  if (!silent.empty()) text += fmt::format(" Writes stored only on {} will be lost.", join(silent, " or "));
+  if (!foreign.empty())
+    text += fmt::format(" {} data from a different database system and cannot follow the leader.", has(foreign));
   return text;
 }
 
@@ -155,12 +156,13 @@ std::string why_none_leads(const wire::JsonValue& recovery, const std::string& f
   if (recovery["members"].is_null() || !recovery["leader"].is_null()) return {};
   const std::string look = fmt::format("pgdba cluster recover{} --dry-run", flag);
   if (recovery.boolean("standby_cluster", false)) {
-    return "nobody leads, for this is a standby cluster (standby_cluster in its configuration): pgdba leaves those to "
-           "their primary elsewhere";
+    return "no leader is elected because this is a standby cluster (standby_cluster in its configuration): "
+           "its primary is outside the cluster";
   }
   if (recovery.boolean("cluster_known", true)) {
     // An election looks the same from here, and takes seconds.
-    return fmt::format("if nobody leads soon, no member can lead by itself: {} shows who has which data", look);
+    return fmt::format(
+        "if no leader is elected soon, automatic election is impossible: {} shows each member's WAL position", look);
   }
   const std::vector<Holder> holders = read_holders(recovery);
   if (std::ranges::none_of(holders, &Holder::told)) return {};  // a new cluster is being made
@@ -170,10 +172,11 @@ std::string why_none_leads(const wire::JsonValue& recovery, const std::string& f
   }
   if (missing.empty() && leads_by_itself(holders)) return {};
   if (missing.empty() || missing.size() == holders.size()) {
-    return fmt::format("etcd has lost its data, and no member can lead by itself: {} shows who has which data", look);
+    return fmt::format(
+        "etcd has lost its data, and automatic election is impossible: {} shows each member's WAL position", look);
   }
   return fmt::format(
-      "etcd has lost its data, and who has the newest is not certain without {}: start what is missing, "
+      "etcd has lost its data, and the latest WAL position is unknown without {}: start the missing members, "
       "or run pgdba cluster recover{}",
       join(missing, ", "), flag);
 }

@@ -102,7 +102,7 @@ Outcome<std::vector<Registered>> Registry::read() const {
 Outcome<void> Registry::change(const std::function<Outcome<void>(std::vector<Registered>&)>& change) const {
   local::ActAsCaller caller;
   if (auto done = local::make_private_folder(folder_); !done)
-    return tl::unexpected(as_failure(done.error(), "set HOME to a folder that this user may write to"));
+    return tl::unexpected(as_failure(done.error(), "set HOME to a directory that this user can write to"));
   auto lock = local::FileLock::take(folder_ + "/clusters.lock", 10s);
   if (!lock) return tl::unexpected(as_failure(lock.error()));
   auto entries = read();

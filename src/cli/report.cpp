@@ -91,7 +91,7 @@ Done report(Context& context, const ReportOptions& options) {
     return tl::unexpected(as_failure(written.error(), "pgdba report --output FILE"));
   context.terminal.data(file + "\n");
   context.terminal.say(
-      fmt::format("{} files, {}, without passwords. Names of hosts, databases and roles are in it: tar -tzf {}",
+      fmt::format("{} files, {}, without passwords. The report contains host, database and role names: tar -tzf {}",
                   parts.size(), human_bytes(packed->size()), file));
   return Exit::done;
 }

@@ -44,7 +44,7 @@ std::vector<Result<net::Response>> Rest::calls(const std::vector<Call>& calls, D
   for (const Call& call : calls) tasks.push_back(send(call, deadline));
   auto answers = net::run_blocking(loop_, gather(loop_, std::move(tasks)), deadline + 200ms);
   if (answers) return std::move(*answers);
-  return {calls.size(), Result<net::Response>(fail(Errc::timeout, "no answer in time"))};
+  return {calls.size(), Result<net::Response>(fail(Errc::timeout, "request timed out"))};
 }
 
 std::string message_of(const net::Response& response) {

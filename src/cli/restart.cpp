@@ -19,7 +19,7 @@ namespace {
 Outcome<std::vector<std::string>> chosen(const ClusterAction& action, const MembersOptions& options,
                                          bool all_by_default) {
   if (options.members.empty() && options.role.empty() && !options.pending && !all_by_default) {
-    return give_up(Exit::usage, "say which member", "one of: " + join(action.before.names(), ", "));
+    return give_up(Exit::usage, "no member specified", "one of: " + join(action.before.names(), ", "));
   }
   std::vector<std::string> names;
   for (const std::string& name : options.members) {
@@ -30,7 +30,7 @@ Outcome<std::vector<std::string>> chosen(const ClusterAction& action, const Memb
   if (names.empty()) names = action.before.names();
   bool wants_primary = options.role == "primary" || options.role == "leader";
   if (!options.role.empty() && !wants_primary && options.role != "replica")
-    return give_up(Exit::usage, "--role is primary or replica, not " + options.role);
+    return give_up(Exit::usage, "--role must be primary or replica, not " + options.role);
   std::erase_if(names, [&](const std::string& name) {
     const MemberSight* member = action.before.find(name);
     bool leads = action.before.leader == name;
@@ -46,7 +46,7 @@ Outcome<std::string> endpoint_of(const ClusterAction& action, const std::string&
   const MemberSight* member = action.before.find(name);
   if (!member || member->endpoint.empty() || !member->status) {
     return give_up(Exit::unreachable,
-                   fmt::format("{} does not answer here ({})", name, member ? member->state : "unknown"),
+                   fmt::format("{} is not reachable from this machine ({})", name, member ? member->state : "unknown"),
                    action.status_command());
   }
   return member->endpoint;
@@ -89,9 +89,9 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
       },
       deadline);
   if (!after)
-    return give_up(Exit::timed_out, fmt::format("{} was restarted ({}), but is not back in", name, message_of(*answer)),
+    return give_up(Exit::timed_out, fmt::format("{} was restarted ({}), but has not rejoined the cluster", name, message_of(*answer)),
                    action.status_command());
-  action.context.terminal.phase(fmt::format("{} restarted{}{}", name, after->leader == name ? " and leads" : "",
+  action.context.terminal.phase(fmt::format("{} restarted{}{}", name, after->leader == name ? " and is the leader" : "",
                                             gap_text(probe ? &*probe : nullptr)));
   return {};
 }
@@ -132,9 +132,9 @@ Outcome<void> reinit_one(ClusterAction& action, const MembersOptions& options, c
       },
       deadline);
   if (!after)
-    return give_up(Exit::timed_out, fmt::format("{} does not stream yet: it is being cloned, or its log says what keeps it from that", name),
+    return give_up(Exit::timed_out, fmt::format("{} is not streaming yet: either cloning is still in progress, or its log shows the cause", name),
                    fmt::format("pgdba logs{} {}", action.target.flag(), name));
-  action.context.terminal.phase(fmt::format("{} was cloned anew and streams", name));
+  action.context.terminal.phase(fmt::format("{} was reinitialized and is streaming", name));
   return {};
 }
 
@@ -180,7 +180,7 @@ void wait_replayed(ClusterAction& action, const std::vector<std::string>& names)
 Outcome<void> find_leader(ClusterAction& action, const MembersOptions& options) {
   const BootTime deadline = action.context.loop.after(from_seconds(options.timeout_s));
   auto sight = action.wait_until([](const Sight& now) { return now.leader.has_value(); }, deadline);
-  if (!sight) return give_up(Exit::timed_out, "nobody leads now", action.status_command());
+  if (!sight) return give_up(Exit::timed_out, "the cluster has no leader", action.status_command());
   action.before = std::move(*sight);
   return {};
 }
@@ -251,7 +251,7 @@ void wait_for_words(ClusterAction& action) {
     });
   };
   if (all_wait(action.before)) return;
-  action.terminal().say("looking for up to 3 s which members wait for a restart");
+  action.terminal().say("checking for pending restarts (up to 3 s)");
   auto sight = action.wait_until(all_wait, action.context.loop.after(3s));
   action.before = sight ? *sight : action.look_again();
 }
@@ -275,7 +275,7 @@ void warn_of_waiting(ClusterAction& action) {
     return names.empty();
   };
   if (action.wait_until(none_waits, action.context.loop.after(3s))) return;
-  action.terminal().warn(fmt::format("{} still wait for a restart: pgdba cluster restart{} --pending", join(names, ", "), action.target.flag()));
+  action.terminal().warn(fmt::format("a restart is still pending on {}: pgdba cluster restart{} --pending", join(names, ", "), action.target.flag()));
 }
 
 }  // namespace
@@ -298,8 +298,8 @@ Done restart(Context& context, const MembersOptions& options) {
     context.terminal.data(fmt::format("would restart {}\n", plan.describe()));
     return Exit::done;
   }
-  const char* cost = plan.leader.empty() ? "" : plan.hand_over ? " Another member leads then." : " The leader is among them: writes wait for its restart.";
-  auto sure = context.terminal.confirm(fmt::format("Restart PostgreSQL of {}?{}", plan.describe(), cost));
+  const char* cost = plan.leader.empty() ? "" : plan.hand_over ? " Another member will become the leader." : " This includes the leader: writes will wait while it restarts.";
+  auto sure = context.terminal.confirm(fmt::format("Restart PostgreSQL on {}?{}", plan.describe(), cost));
   if (!sure) return tl::unexpected(sure.error());
   auto done = restart_as_planned(action, options, plan);
   if (done && options.pending && options.members.empty() && options.role.empty()) warn_of_waiting(action);
@@ -327,15 +327,15 @@ Done reinit(Context& context, const MembersOptions& options) {
   if (!names) return tl::unexpected(names.error());
   for (const std::string& name : *names) {
     if (action.before.leader == name)
-      return give_up(Exit::refused, fmt::format("{} is the leader; its data is the cluster's", name),
+      return give_up(Exit::refused, fmt::format("{} is the leader and cannot be reinitialized", name),
                      fmt::format("pgdba cluster switchover{}, then reinit", action.target.flag()));
   }
   if (!action.before.leader_answers)
     return give_up(Exit::refused, "there is no running leader to clone from", action.status_command());
   const std::optional<local::ClusterFile>& here = action.target.local;
   if (here && !here->compose && action.before.leader && local::clone_deletes_leaders(*here, *action.before.leader)) {
-    return give_up(Exit::refused, "the nodes have a tablespace in one folder, and the running agents would delete the leader's rows in it",
-                   fmt::format("pgdba down --name {0} && pgdba up --name {0}   gives each node a folder of its own", here->name));
+    return give_up(Exit::refused, "the nodes share a tablespace directory, and the running agents would delete the leader's rows in it",
+                   fmt::format("pgdba down --name {0} && pgdba up --name {0}   gives each node its own directory", here->name));
   }
   if (context.terminal.options().dry_run) {
     context.terminal.data(
@@ -343,7 +343,7 @@ Done reinit(Context& context, const MembersOptions& options) {
     return Exit::done;
   }
   auto sure =
-      context.terminal.confirm(fmt::format("Delete the data directory of {} and clone it anew?", join(*names, ", ")));
+      context.terminal.confirm(fmt::format("Delete the data directory of {} and clone it again?", join(*names, ", ")));
   if (!sure) return tl::unexpected(sure.error());
   context.terminal.restart_clock();
   return for_each(action, options, *names, reinit_one);

@@ -26,7 +26,7 @@ bool sync_mode(const Sight& sight) {
 std::string objection(const Sight& sight, const MemberSight& candidate) {
   if (!candidate.status) return fmt::format("{} is {}", candidate.name, candidate.state);
   if (candidate.status->tags.nofailover) return fmt::format("{} has the tag nofailover", candidate.name);
-  if (!candidate.status->replica) return fmt::format("PostgreSQL of {} is {}", candidate.name, candidate.state);
+  if (!candidate.status->replica) return fmt::format("PostgreSQL on {} is {}", candidate.name, candidate.state);
   // Who streams comes to the leader's timeline, and gets the rest when writes stop; the leader judges whether it would in time.
   const MemberSight* leader = sight.leader_sight();
   if (!leader || candidate.state == "streaming") return {};
@@ -43,7 +43,7 @@ std::string objection(const Sight& sight, const MemberSight& candidate) {
 
 // What a forced leader would lack, in words.
 std::string possible_loss(const Sight& sight, const MemberSight& candidate) {
-  if (!candidate.received) return fmt::format("{} has told no position", candidate.name);
+  if (!candidate.received) return fmt::format("{} has not reported a WAL position", candidate.name);
   for (const MemberSight& other : sight.members) {
     std::optional<Lsn> theirs =
         other.status && other.status->primary ? std::optional(other.status->primary->location) : other.received;
@@ -59,7 +59,7 @@ std::string possible_loss(const Sight& sight, const MemberSight& candidate) {
 Outcome<void> check_leader(const ClusterAction& action, const MoveOptions& options) {
   if (options.failover || action.before.leader) return {};
   return give_up(Exit::refused,
-                 "there is no leader to switch over from; status says who is missing, and a member can be told to lead",
+                 "there is no leader to switch over from; check the status for missing members, or force a leader",
                  fmt::format("pgdba cluster recover{} --dry-run", action.target.flag()));
 }
 
@@ -70,7 +70,7 @@ Outcome<void> check_safe(const ClusterAction& action, const MoveOptions& options
     auto candidate = action.member(options.candidate);
     if (!candidate) return tl::unexpected(candidate.error());
     if (before.leader == options.candidate)
-      return give_up(Exit::refused, fmt::format("{} is the leader already", options.candidate),
+      return give_up(Exit::refused, fmt::format("{} is already the leader", options.candidate),
                      action.status_command());
     std::string why = objection(before, **candidate);
     if (options.failover && !why.empty() && options.allow_data_loss && (*candidate)->status) why.clear();
@@ -103,7 +103,7 @@ Outcome<void> check_safe(const ClusterAction& action, const MoveOptions& options
   }
   return give_up(
       Exit::refused,
-      fmt::format("no member can take over: {}", reasons.empty() ? "there is no other" : join(reasons, "; ")),
+      fmt::format("no member can take over: {}", reasons.empty() ? "there are no other members" : join(reasons, "; ")),
       action.status_command());
 }
 
@@ -225,11 +225,11 @@ Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& op
     return tl::unexpected(move_failure(action, options, answer, after ? Exit::failed : Exit::timed_out));
   if (!options.candidate.empty() && after->leader != options.candidate) {
     return give_up(Exit::partly,
-                   fmt::format("{} leads now, not {}{}", *after->leader, options.candidate,
+                   fmt::format("{} is now the leader, not {}{}", *after->leader, options.candidate,
                                answer && answer->status >= 400 ? ": " + message_of(*answer) : ""),
                    action.status_command());
   }
-  terminal.phase(fmt::format("{} leads{}", *after->leader, gap_text(probe ? &*probe : nullptr)));
+  terminal.phase(fmt::format("{} is the leader{}", *after->leader, gap_text(probe ? &*probe : nullptr)));
   probe.reset();
   const MemberSight* old = before.leader ? after->find(*before.leader) : nullptr;
   if (old != nullptr && old->status) {  // it answers: a member that is gone need not follow
@@ -239,8 +239,8 @@ Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& op
           return member != nullptr && member->state == "streaming" && sight.leader == after->leader;
         },
         std::max(deadline, context.loop.after(10s)));
-    if (!follows) return give_up(Exit::partly, fmt::format("{} leads, but {} does not follow yet", *after->leader, from), action.status_command());
-    terminal.phase(fmt::format("{} follows", from));
+    if (!follows) return give_up(Exit::partly, fmt::format("{} is the leader, but {} is not following it yet", *after->leader, from), action.status_command());
+    terminal.phase(fmt::format("{} follows the new leader", from));
   }
   return *after->leader;
 }

@@ -33,7 +33,7 @@ Outcome<Target> registered_target(const Registered& entry) {
     bool gone = cluster.error().code == Errc::not_found;
     return give_up(
         Exit::failed,
-        gone ? fmt::format("cluster {} is registered, but {} holds none", entry.name, entry.root)
+        gone ? fmt::format("cluster {} is registered, but {} contains no cluster", entry.name, entry.root)
              : cluster.error().text,
         gone ? fmt::format("pgdba up --name {}   or   pgdba cluster forget --name {}", entry.name, entry.name) : "");
   }
@@ -129,13 +129,13 @@ Outcome<std::vector<std::string>> parse_endpoints(const std::string& list) {
     std::string origin = url->origin();
     if (std::ranges::find(out, origin) == out.end()) out.push_back(std::move(origin));
   }
-  if (out.empty()) return give_up(Exit::usage, "--patroni-url names no address", "--patroni-url http://HOST:8008");
+  if (out.empty()) return give_up(Exit::usage, "--patroni-url contains no address", "--patroni-url http://HOST:8008");
   return out;
 }
 
 Outcome<Target> find_target(const Context& context, const TargetOptions& options) {
   if (!options.patroni_url.empty()) {
-    if (!options.name.empty()) return give_up(Exit::usage, "--name and --patroni-url exclude each other");
+    if (!options.name.empty()) return give_up(Exit::usage, "--name and --patroni-url cannot be used together");
     auto endpoints = parse_endpoints(options.patroni_url);
     if (!endpoints) return tl::unexpected(endpoints.error());
     Target out;
@@ -155,8 +155,8 @@ Outcome<Target> find_target(const Context& context, const TargetOptions& options
   if (name.empty() && known->size() == 1) name = known->front().name;
   if (name.empty() && known->empty()) {
     if (!local::exists(local::cluster_file_path(local::default_root(kDefaultName)))) {
-      return give_up(Exit::usage, "no cluster is known here",
-                     "pgdba up   (makes one on this machine)   or   pgdba cluster connect --name N --patroni-url URL");
+      return give_up(Exit::usage, "no cluster is registered",
+                     "pgdba up   (creates one on this machine)   or   pgdba cluster connect --name N --patroni-url URL");
     }
     name = kDefaultName;
   }
@@ -164,7 +164,7 @@ Outcome<Target> find_target(const Context& context, const TargetOptions& options
     std::vector<std::string> names;
     for (const Registered& entry : *known) names.push_back(entry.name);
     return give_up(Exit::usage,
-                   fmt::format("several clusters are known ({}); say which one is meant", join(names, ", ")),
+                   fmt::format("several clusters are registered ({}); specify one", join(names, ", ")),
                    "the same command with --name " + names.front());
   }
   auto found = by_name(context, *known, name);
@@ -178,7 +178,7 @@ Outcome<Target> find_managed(const Context& context, const TargetOptions& option
   auto found = find_target(context, options);
   if (found && !found->managed) {
     return give_up(Exit::refused,
-                   fmt::format("`{}` works on clusters that `pgdba up` made on this machine; {} is run by others", verb,
+                   fmt::format("`{}` works only on clusters created by `pgdba up` on this machine; {} is managed externally", verb,
                                found->name),
                    fmt::format("pgdba cluster status --name {}", found->name));
   }

@@ -152,7 +152,7 @@ double Terminal::elapsed_seconds() const {
 Outcome<void> Terminal::confirm(const std::string& question) const {
   if (options_.yes) return {};
   if (!::isatty(STDIN_FILENO)) {
-    return give_up(Exit::refused, question + " Nobody can be asked here (no terminal), so nothing was changed.",
+    return give_up(Exit::refused, question + " Cannot prompt for confirmation (no terminal), so nothing was changed.",
                    "the same command with --yes");
   }
   std::string word = lower(ask(question + " [y/N] ").value_or(""));

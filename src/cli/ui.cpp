@@ -42,7 +42,7 @@ Done ui(Context& context, const UiOptions& options) {
   }
   terminal.data(url + "\n");
   if (terminal.tty_out() && !options.print && !open_browser(url))
-    terminal.say("open it in a browser; there is none to start here");
+    terminal.say("could not start a browser; open the URL manually");
   return Exit::done;
 }
 

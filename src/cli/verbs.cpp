@@ -81,7 +81,7 @@ const char* infinitive(Verb verb) {
 
 Outcome<std::string> Processes::start(const std::string& name) {
   auto report = machine_.report(name);
-  if (report.id && report.want == local::Want::up) return fmt::format("{} runs already", name);
+  if (report.id && report.want == local::Want::up) return fmt::format("{} is already running", name);
   machine_.supervised().forget_exits(name);
   if (auto done = machine_.want(name, local::Want::up); !done) return tl::unexpected(as_failure(done.error()));
   if (auto supervisor = machine_.ensure_supervisor(identity_); !supervisor)
@@ -95,7 +95,7 @@ Outcome<std::string> Processes::act(Verb verb, const std::string& name) {
   if (verb == Verb::start) return start(name);
   const bool wakes_or_freezes = verb == Verb::freeze || verb == Verb::thaw;
   if (wakes_or_freezes && is_down(name) && machine_.processes(name).empty()) {
-    return give_up(Exit::failed, fmt::format("{} does not run, so it cannot be {}", name, past(verb)),
+    return give_up(Exit::failed, fmt::format("{} is not running, so it cannot be {}", name, past(verb)),
                    fmt::format("pgdba start{} {}", flag_, name));
   }
   Result<Reached> reached = fail(Errc::bug, "");
@@ -107,7 +107,7 @@ Outcome<std::string> Processes::act(Verb verb, const std::string& name) {
     case Verb::start: break;
   }
   if (!reached) return tl::unexpected(as_failure(reached.error()));
-  if (reached->pids.empty()) return fmt::format("{} did not run; it stays down until `pgdba start {}`", name, name);
+  if (reached->pids.empty()) return fmt::format("{} was not running; it stays down until `pgdba start {}`", name, name);
   std::string line = fmt::format("{} {}: {}", past(verb), name, describe(*reached));
   if (reached->killed) line += fmt::format(" (killed, because it did not stop within {:.0f} s)", timeout_s_);
   return line;
@@ -152,7 +152,7 @@ Outcome<std::string> Action::resolve_one(const std::string& what) {
   if (what == "primary" || what == "leader") {
     if (before_.leader && cluster().find_node(*before_.leader)) {
       if (wakes)
-        return give_up(Exit::usage, fmt::format("the primary is {}, and it runs", *before_.leader),
+        return give_up(Exit::usage, fmt::format("the primary is {}, and it is running", *before_.leader),
                        fmt::format("pgdba {}   for everything that is down", infinitive(options_.verb)));
       return *before_.leader;
     }
@@ -165,7 +165,7 @@ Outcome<std::string> Action::resolve_one(const std::string& what) {
           (wakes ? is_down(member.name) || is_frozen(member.name) : !is_down(member.name) && !is_frozen(member.name)))
         return member.name;
     }
-    return give_up(Exit::failed, wakes ? "no replica is down" : "no replica runs now", "pgdba status" + target_.flag());
+    return give_up(Exit::failed, wakes ? "no replica is down" : "no replica is running", "pgdba status" + target_.flag());
   }
   if (what == "etcd-leader") {
     if (std::string leader = parts_.etcd_leader(); !leader.empty()) return leader;
@@ -174,7 +174,7 @@ Outcome<std::string> Action::resolve_one(const std::string& what) {
   names.insert(names.end(), {"primary", "replica", "etcd-leader", "all"});
   auto guess = nearest(what, names);
   return give_up(Exit::usage,
-                 fmt::format("{} is no target{}", what, guess ? fmt::format("; did you mean {}?", *guess) : ""),
+                 fmt::format("{} is not a valid target{}", what, guess ? fmt::format("; did you mean {}?", *guess) : ""),
                  "one of: " + join(names, ", "));
 }
 
@@ -183,7 +183,7 @@ Outcome<std::vector<std::string>> Action::resolve() {
   std::vector<std::string> wanted = options_.what;
   bool wakes = options_.verb == Verb::start || options_.verb == Verb::thaw;
   if (wanted.empty() && !wakes) {
-    return give_up(Exit::usage, fmt::format("say what to {}", infinitive(options_.verb)),
+    return give_up(Exit::usage, fmt::format("specify a target to {}", infinitive(options_.verb)),
                    fmt::format("pgdba {} TARGET   with one of: {}, primary, replica, etcd-leader, all",
                                infinitive(options_.verb), join(parts_.names(), ", ")));
   }
@@ -217,10 +217,10 @@ void Action::watch_failover(const WriteProbe* probe) {
     if (leader.empty()) std::this_thread::sleep_for(20ms);
   }
   if (leader.empty()) {
-    context_.terminal.warn("no other node has taken over; pgdba status" + target_.flag() + " says why");
+    context_.terminal.warn("no other node has taken over; pgdba status" + target_.flag() + " shows the reason");
     return;
   }
-  std::string line = fmt::format("{} leads now", leader);
+  std::string line = fmt::format("{} is now the leader", leader);
   if (probe && probe->wait_acknowledged(3, 5s)) {
     if (auto gap = probe->longest_gap())
       line += fmt::format("; writes were away for {}", human_seconds(std::chrono::duration<double>(*gap).count()));
@@ -243,14 +243,14 @@ Outcome<void> Action::watch_return(const std::vector<std::string>& names) {
       bool leads = full.sight.leader == name && full.sight.leader_answers;
       bool follows = member && full.sight.leader && member->state == "streaming" && !full.sight.soon_in_sync(*member);
       if (leads || follows)
-        tell(fmt::format("{} is back in: {}", name, leads ? "it leads" : "it streams from " + *full.sight.leader));
+        tell(fmt::format("{} has rejoined: {}", name, leads ? "it is the leader" : "it streams from " + *full.sight.leader));
       return leads || follows;
     });
     if (!waiting.empty()) std::this_thread::sleep_for(25ms);
   }
   if (waiting.empty()) return {};
   return give_up(Exit::timed_out,
-                 fmt::format("{} started, but not back in after {:.0f} s: {}", join(waiting, ", "), options_.timeout_s,
+                 fmt::format("{} started, but did not rejoin within {:.0f} s: {}", join(waiting, ", "), options_.timeout_s,
                              join(full.sight.problems, "; ")),
                  fmt::format("pgdba status{0}   pgdba logs{0} {1}", target_.flag(), waiting.front()));
 }
@@ -261,7 +261,7 @@ Done Action::run() {
   auto names = resolve();
   if (!names) return tl::unexpected(names.error());
   if (names->empty()) {
-    terminal.say(options_.verb == Verb::thaw ? "nothing is frozen" : "everything runs already");
+    terminal.say(options_.verb == Verb::thaw ? "nothing is frozen" : "everything is already running");
     return Exit::done;
   }
   if (terminal.options().dry_run) {

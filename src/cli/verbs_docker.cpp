@@ -57,15 +57,15 @@ Outcome<std::string> Containers::act(Verb verb, const std::string& name) {
   if (std::ranges::none_of(containers_, [&](const Container& container) { return container.service == name; }))
     return give_up(Exit::failed, fmt::format("there is no container {}", name), "pgdba up" + flag_);
   const bool down = is_down(name), frozen = is_frozen(name);
-  if (verb == Verb::start && !down && !frozen) return fmt::format("{} runs already", name);
+  if (verb == Verb::start && !down && !frozen) return fmt::format("{} is already running", name);
   if ((verb == Verb::stop || verb == Verb::kill) && down)
-    return fmt::format("{} did not run; it stays down until `pgdba start {}`", name, name);
+    return fmt::format("{} was not running; it stays down until `pgdba start {}`", name, name);
   if ((verb == Verb::freeze || verb == Verb::thaw) && down) {
-    return give_up(Exit::failed, fmt::format("{} does not run, so it cannot be {}", name, past(verb)),
+    return give_up(Exit::failed, fmt::format("{} is not running, so it cannot be {}", name, past(verb)),
                    fmt::format("pgdba start{} {}", flag_, name));
   }
   if ((verb == Verb::freeze && frozen) || (verb == Verb::thaw && !frozen))
-    return fmt::format("{} {}", name, frozen ? "is frozen already" : "is not frozen");
+    return fmt::format("{} {}", name, frozen ? "is already frozen" : "is not frozen");
   std::vector<std::string> command;
   switch (verb) {
     case Verb::stop: command = {"stop", "--timeout", fmt::format("{:.0f}", timeout_s_), name}; break;
@@ -80,7 +80,7 @@ Outcome<std::string> Containers::act(Verb verb, const std::string& name) {
   if (auto seen = look(); !seen) return tl::unexpected(seen.error());
   bool as_wanted = verb == Verb::stop || verb == Verb::kill ? is_down(name) : is_frozen(name) == (verb == Verb::freeze) && !is_down(name);
   if (!as_wanted)
-    return give_up(Exit::failed, fmt::format("Docker did it, but {} is not {}", name, past(verb)), "pgdba status" + flag_);
+    return give_up(Exit::failed, fmt::format("the Docker command succeeded, but {} is not {}", name, past(verb)), "pgdba status" + flag_);
   return fmt::format("{} {}: its container", past(verb), name);
 }
 
