@@ -79,7 +79,7 @@ std::optional<std::string> accepted(const Controlled& row, const std::string& va
 std::string bounds(const Controlled& row) {
   if (row.type == Controlled::Type::boolean) return "on or off";
   if (row.type == Controlled::Type::wal_level) return "replica or logical";
-  return fmt::format("a whole number from {} to {}", row.low, kMaxBackends);
+  return fmt::format("an integer from {} to {}", row.low, kMaxBackends);
 }
 
 class EffectiveBuilder {
@@ -112,7 +112,7 @@ class EffectiveBuilder {
       if (number && *number >= 1 && *number <= INT32_MAX / 16)
         bytes = *number * kSegment;
       else
-        warn(segments->first, "a whole number from 1 on", segments->second, "8");
+        warn(segments->first, "an integer of at least 1", segments->second, "8");
     }
     if (auto size = dynamic.find("wal_keep_size"); size != dynamic.end()) {
       auto number = parse_bytes(size->second, kMegabyte);
@@ -152,7 +152,7 @@ class EffectiveBuilder {
       const Controlled& row = *find_controlled(name);
       std::string& value = out_.parameters[std::string(name)];
       if (sum <= kMaxBackends || value == row.fallback) continue;
-      warn(name, fmt::format("at most {} in sum with the other processes", kMaxBackends), value, row.fallback);
+      warn(name, fmt::format("at most {} in total with the other processes", kMaxBackends), value, row.fallback);
       value = row.fallback;
     }
     const int64_t clients = number("max_connections", 100);
@@ -160,7 +160,7 @@ class EffectiveBuilder {
     for (const char* name : {"superuser_reserved_connections", "reserved_connections"}) {
       auto found = out_.parameters.find(name);
       if (found == out_.parameters.end()) continue;
-      warn(name, fmt::format("fewer than max_connections ({}) in all", clients), found->second, "PostgreSQL's default");
+      warn(name, fmt::format("fewer than max_connections ({}) in total", clients), found->second, "PostgreSQL's default");
       out_.parameters.erase(found);
     }
   }

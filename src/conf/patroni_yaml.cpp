@@ -34,14 +34,14 @@ void read_names(Section& top, AgentSettings& out) {
     out.name = *name;
     bool printable = std::ranges::all_of(*name, [](char c) { return c >= ' ' && c <= '~'; });
     if (name->empty() || name->size() > 63 || name->find_first_of("/,") != std::string::npos) {
-      top.error("name", "must have 1 to 63 characters and no slash or comma: PostgreSQL knows this member by it");
+      top.error("name", "must have 1 to 63 characters and no slash or comma: it identifies this member in PostgreSQL");
     } else if (!printable) {
       top.error("name", "must be printable ASCII: PostgreSQL replaces anything else in application_name");
     } else if (*name == model::kSyncPlaceholder) {
       top.error("name", "is reserved for the placeholder in synchronous_standby_names");
     }
   } else if (!top.has("name")) {
-    top.missing("name", "the name of this member, different on each");
+    top.missing("name", "the name of this member, unique in the cluster");
   }
   out.name_space = top.text_or("namespace", "/service");
 }
@@ -56,7 +56,7 @@ void read_restapi_tls(Section& s, RestapiSettings& out) {
   using Verify = RestapiSettings::VerifyClient;
   out.verify_client = verify == "none" ? Verify::none : verify == "optional" ? Verify::optional : Verify::required;
   if (out.verify_client != Verify::none && out.cafile.empty() && !s.has("cafile")) {
-    s.error("verify_client", fmt::format("{} needs restapi.cafile, by which client certificates are checked", verify));
+    s.error("verify_client", fmt::format("{} requires restapi.cafile to verify client certificates", verify));
   }
   auto headers = s.text_map("http_extra_headers");
   for (auto& [name, value] : s.text_map("https_extra_headers")) {
@@ -82,7 +82,7 @@ void read_restapi(Section& top, AgentSettings& settings) {
   } else if (listen) {
     s.error("listen", "expected \"host:port\", for example \"127.0.0.1:8008\" or \"*:8008\"");
   } else if (!s.has("listen")) {
-    s.missing("listen", "where the REST API answers, for example \"127.0.0.1:8008\"");
+    s.missing("listen", "the listen address of the REST API, for example \"127.0.0.1:8008\"");
   }
   if (auto connect = s.address_text("connect_address")) {
     if (auto address = parse_address(*connect, out.listen.port)) {
@@ -94,7 +94,7 @@ void read_restapi(Section& top, AgentSettings& settings) {
     out.connect_address = out.listen;
     if (parsed && out.listen.host.empty()) {
       out.connect_address.host = "localhost";
-      s.warn("connect_address", "missing; \"localhost\" is published, so that no other host can reach this member");
+      s.warn("connect_address", "missing; \"localhost\" is published, so no other host can reach this member");
     }
   }
   Section authentication = s.section("authentication");
@@ -102,7 +102,7 @@ void read_restapi(Section& top, AgentSettings& settings) {
   out.password = authentication.secret("password");
   authentication.finish();
   if (out.username.empty() != out.password.empty()) {
-    s.error("authentication", "username and password go together");
+    s.error("authentication", "username and password must be specified together");
   }
   read_restapi_tls(s, out);
   out.allowlist =
@@ -124,7 +124,7 @@ std::vector<std::string> etcd_host_texts(Section& s) {
     } else if (auto text = s.text(key)) {
       out = split(*text, ',');
     }
-    if (out.empty()) s.error(key, "names no host");
+    if (out.empty()) s.error(key, "no host specified");
   }
   std::erase_if(out, [](const std::string& text) { return trim(text).empty(); });
   return out;
@@ -135,13 +135,13 @@ void read_etcd(Section& top, AgentSettings& settings) {
   Section s = top.section(v2 ? "etcd" : "etcd3");
   if (v2)
     top.warn("etcd",
-             "this agent speaks etcd's v3 API only; it uses these hosts, but sees nothing that Patroni stored by the "
+             "this agent supports only etcd's v3 API; it uses these hosts, but cannot read data that Patroni stored with the "
              "v2 API");
   if (!v2) top.known_but_idle("etcd");
   EtcdSettings& out = settings.etcd;
   if (!s.present()) {
     if (!top.has("etcd3") && !v2)
-      top.missing("etcd3", "where etcd answers, for example etcd3: {hosts: \"127.0.0.1:2379\"}");
+      top.missing("etcd3", "the addresses of etcd, for example etcd3: {hosts: \"127.0.0.1:2379\"}");
     return;
   }
   std::string protocol = s.word("protocol", {"http", "https"}, "");
@@ -170,11 +170,11 @@ void read_etcd(Section& top, AgentSettings& settings) {
   }
   bool named = s.has("host") || s.has("hosts") || s.has("url") || s.has("proxy");
   if (!named && s.has("srv")) {
-    s.error("srv", "discovery by DNS is not supported yet; name the hosts");
+    s.error("srv", "discovery by DNS is not supported yet; specify hosts instead");
   } else if (!named) {
-    s.missing("hosts", "where etcd answers, for example \"127.0.0.1:2379\"");
+    s.missing("hosts", "the addresses of etcd, for example \"127.0.0.1:2379\"");
   }
-  if (s.get("srv") && named) s.warn("srv", "ignored: the hosts are named");
+  if (s.get("srv") && named) s.warn("srv", "ignored: hosts are specified");
   s.finish();
 }
 
@@ -208,14 +208,14 @@ void read_bootstrap(Section& top, AgentSettings& settings) {
   out.pg_hba = s.texts("pg_hba", "a list of lines of pg_hba.conf").value_or(std::vector<std::string>());
   out.method = s.text_or("method", "initdb");
   if (out.method != "initdb")
-    s.error("method", "own bootstrap methods are not supported yet; leave it out to use initdb");
+    s.error("method", "custom bootstrap methods are not supported yet; omit this setting to use initdb");
   out.delay = std::chrono::seconds(s.integer("delay", 10, 0, 3600));
   // Patroni's newer and older name for the same; the newer one wins.
   const std::string former = s.text_or("post_init", "");
   out.post_bootstrap = s.text_or("post_bootstrap", former);
   if (s.has("users")) {
     s.get("users");
-    s.warn("users", "ignored, as in Patroni since 4.0; create users by SQL");
+    s.warn("users", "ignored, as in Patroni since 4.0; create users with SQL");
   }
   s.finish();
 }
@@ -231,11 +231,11 @@ std::vector<std::pair<std::string, std::string>> json_fields(Section& s, const Y
         if (name.kind == Kind::text) {
           fields.emplace_back(field, name.text);
         } else {
-          s.warn("format", fmt::format("{} was left out: its new name is no text", field));
+          s.warn("format", fmt::format("{} was left out: its new name is not a string", field));
         }
       }
     } else {
-      s.warn("format", fmt::format("{} was left out: a field is a name, or a map of one to another", describe(item)));
+      s.warn("format", fmt::format("{} was left out: a field must be a name, or a map from a name to a new name", describe(item)));
     }
   }
   return fields;
@@ -245,7 +245,7 @@ std::optional<LineFormat> line_format(Section& s, bool json) {
   const YamlNode* given = s.get("format");
   const bool dated = s.has("dateformat");
   if (given && given->kind != Kind::text && !(json && given->kind == Kind::list)) {
-    s.warn("format", json ? "ignored: neither a text nor a list" : "ignored: no text (a list is for type: json)");
+    s.warn("format", json ? "ignored: expected a string or a list" : "ignored: expected a string (a list requires type: json)");
     given = nullptr;
   }
   std::optional<LineFormat> out;
@@ -258,12 +258,12 @@ std::optional<LineFormat> line_format(Section& s, bool json) {
   if (!out) return out;
   out->json = json;
   const YamlNode* fixed = s.get("static_fields");
-  if (fixed && fixed->kind != Kind::map) s.warn("static_fields", "ignored: no map");
+  if (fixed && fixed->kind != Kind::map) s.warn("static_fields", "ignored: expected a map");
   if (fixed && !json) s.warn("static_fields", "ignored: only for type: json");
   if (fixed && fixed->kind == Kind::map && json) {
     for (const auto& [name, value] : fixed->map) out->static_fields.emplace_back(name, to_json(value));
   }
-  if (!out->unknown.empty()) s.warn("format", fmt::format("these fields stay empty, since nothing here has them: {}", join(out->unknown, ", ")));
+  if (!out->unknown.empty()) s.warn("format", fmt::format("these fields are not supported and will be empty: {}", join(out->unknown, ", ")));
   return out;
 }
 
@@ -394,7 +394,7 @@ SettingsReading read_agent_settings(const std::vector<YamlSource>& sources, cons
   }
   if (!problems.idle.empty()) {
     std::ranges::sort(problems.idle);
-    problems.warnings.push_back(fmt::format("known to Patroni, not acted on yet: {}", join(problems.idle, ", ")));
+    problems.warnings.push_back(fmt::format("ignoring Patroni settings that are not supported yet: {}", join(problems.idle, ", ")));
   }
   out.errors = std::move(problems.errors);
   out.warnings = std::move(problems.warnings);

@@ -22,8 +22,8 @@ void check_authentication(const PoolerConfig& config, std::vector<Contradiction>
     for (const DatabaseEntry& entry : config.databases) {
       if (entry.user) continue;
       out.push_back({"auth_type",
-                     fmt::format("auth_type=any needs a user= in each entry of [databases], and \"{}\" has none: with it "
-                                 "nobody's name is known",
+                     fmt::format("auth_type=any needs a user= in each entry of [databases], and \"{}\" has none: this method "
+                                 "ignores the client's user name",
                                  shown(entry.name)),
                      true, entry.name});
       break;
@@ -40,7 +40,7 @@ void check_authentication(const PoolerConfig& config, std::vector<Contradiction>
   if (!settings.auth_dbname.empty() && find_database(config, settings.auth_dbname) == nullptr &&
       find_template(config) == nullptr) {
     out.push_back({"auth_dbname",
-                   fmt::format("authentication database \"{}\" is not configured: who is not in auth_file cannot log in",
+                   fmt::format("authentication database \"{}\" is not configured: users not in auth_file cannot log in",
                                shown(settings.auth_dbname)),
                    false});
   }
@@ -52,7 +52,7 @@ void check_databases(const PoolerConfig& config, std::vector<Contradiction>& out
   for (const DatabaseEntry& entry : config.databases) {
     if (entry.auth_dbname == "pgbouncer") {  // PgBouncer takes it, too, and refuses whoever needs it
       out.push_back({"",
-                     fmt::format("the auth_dbname of database \"{}\" is the console, which has no passwords: who is not in "
+                     fmt::format("the auth_dbname of database \"{}\" is the console, which has no passwords: users not in "
                                  "auth_file cannot log in",
                                  shown(entry.name)),
                      false, entry.name});
@@ -64,14 +64,13 @@ void check_databases(const PoolerConfig& config, std::vector<Contradiction>& out
     }
     if (entry.role && !cluster && !std::exchange(said, true)) {
       out.push_back({"",
-                     fmt::format("database \"{}\" has a role=, but neither cluster_dcs nor cluster_api says where the "
-                                 "cluster is",
+                     fmt::format("database \"{}\" has a role=, but neither cluster_dcs nor cluster_api is set",
                                  shown(entry.name)),
                      true, entry.name});
     }
     if (entry.role && !entry.hosts.empty()) {
       out.push_back({"",
-                     fmt::format("database \"{}\" has a role= and a host=: the role finds the host, host= is not used",
+                     fmt::format("database \"{}\" has a role= and a host=: the role determines the host, so host= is ignored",
                                  shown(entry.name)),
                      false, entry.name});
     }
@@ -86,7 +85,7 @@ void check_cluster(const PoolerSettings& settings, std::vector<Contradiction>& o
     out.push_back({"cluster_scope", "cluster_scope has no effect without cluster_dcs", false});
   }
   if (!settings.cluster_dcs.addresses.empty() && !settings.cluster_api.addresses.empty()) {
-    out.push_back({"cluster_api", "cluster_dcs and cluster_api are two ways to find the same cluster: give one"});
+    out.push_back({"cluster_api", "cluster_dcs and cluster_api are mutually exclusive: set only one"});
   }
   // Agents at https:// are checked with the same authorities.
   if (!settings.cluster_dcs_ca_file.empty() && !settings.cluster_dcs.tls && !settings.cluster_api.tls) {
@@ -102,7 +101,7 @@ void check_sizes(const PoolerSettings& settings, std::vector<Contradiction>& out
   for (const auto& [name, size] : {std::pair{"default_pool_size", settings.default_pool_size},
                                    {"max_db_connections", settings.max_db_connections},
                                    {"max_user_connections", settings.max_user_connections}}) {
-    if (size < 0) out.push_back({name, fmt::format("{} is negative and counts as 0, which is no limit", name), false});
+    if (size < 0) out.push_back({name, fmt::format("{} is negative and is treated as 0 (unlimited)", name), false});
   }
 }
 
@@ -129,14 +128,14 @@ std::vector<std::string> settle_reload(const PoolerConfig& running, PoolerConfig
     const DatabaseEntry* before = entry.is_template() ? find_template(running) : find_database(running, entry.name);
     const std::string& place = fresh.places[entry.name];
     if (entry.role && !cluster) {
-      kept.push_back(fmt::format("database \"{}\" has a role=, and this process follows no cluster: {} until it is started anew ({})",
-                                 shown(entry.name), before != nullptr ? "the entry stays as it was" : "there is no such database", place));
+      kept.push_back(fmt::format("database \"{}\" has a role=, but this process does not follow a cluster: {} until the pooler is restarted ({})",
+                                 shown(entry.name), before != nullptr ? "the entry remains unchanged" : "the database is unavailable", place));
       if (before != nullptr) entry = *before;
       return before == nullptr;
     }
     if (before != nullptr && before->user && !entry.user) {
-      kept.push_back(fmt::format("the user= of database \"{}\" cannot be taken away while running, because its clients are there under "
-                                 "that name: it stays until the next start ({})",
+      kept.push_back(fmt::format("the user= of database \"{}\" cannot be removed while running, because its clients are connected under "
+                                 "that name: it remains in effect until restart ({})",
                                  shown(entry.name), place));
       entry.user = before->user;
       if (!entry.password) entry.password = before->password;

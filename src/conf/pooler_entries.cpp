@@ -15,7 +15,7 @@ namespace pgdba::conf {
 
 namespace {
 
-constexpr const char* kPairs = ": expected key=value with a blank between two of them, and no empty value";
+constexpr const char* kPairs = ": expected key=value pairs separated by spaces, with no empty values";
 
 // For "did you mean"; what each does is below.
 constexpr auto kDatabaseKeys = std::to_array<std::string_view>(
@@ -91,7 +91,7 @@ void read_hosts(Values& values, const std::string& value, DatabaseEntry& entry) 
   entry.hosts.clear();
   for (const std::string& part : split(value, ',')) {
     std::string host(trim(part));
-    if (host.empty()) return values.bad("host", value, "hosts with commas between them");
+    if (host.empty()) return values.bad("host", value, "a comma-separated list of hosts");
     entry.hosts.push_back(host);
   }
 }
@@ -120,7 +120,7 @@ void read_role(Values& values, const std::string& value, DatabaseEntry& entry) {
 
 void read_max_lag(Values& values, const std::string& value, DatabaseEntry& entry) {
   auto bytes = parse_bytes(value);
-  if (!bytes || *bytes < 0) return values.bad("max_lag", value, "bytes, as 16MB");
+  if (!bytes || *bytes < 0) return values.bad("max_lag", value, "a size, such as 16MB");
   entry.max_lag = *bytes;
 }
 

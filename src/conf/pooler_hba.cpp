@@ -58,7 +58,7 @@ class Parser {
       at_ = 0;
       auto tokens = parse_acl_tokens(text.substr(0, end));
       if (!tokens) {
-        problem("a quote without its end");
+        problem("unterminated quoted string");
       } else if (!tokens->empty()) {
         tokens_ = std::move(*tokens);
         HbaRule rule;
@@ -90,7 +90,7 @@ class Parser {
   // One list "a, b,@file": a name, and another one after each comma.
   bool names(const Tokens& tokens, size_t& at, const std::string& path, bool databases, HbaNames& out, int level) {
     for (;; ++at) {
-      if (at >= tokens.size()) return problem("the line ends too early");
+      if (at >= tokens.size()) return problem("unexpected end of line");
       if (!name(tokens[at], path, databases, out, level)) return false;
       ++at;
       if (at >= tokens.size() || tokens[at].kind != AclToken::Kind::comma) return true;
@@ -120,7 +120,7 @@ class Parser {
     if (!text) return problem(fmt::format("could not read \"{}\": {}", shown(path), text.error().text));
     for (const std::string& row : split(decode_lines(*text, '"'), '\n')) {
       auto tokens = parse_acl_tokens(row);
-      if (!tokens) return problem(fmt::format("a quote without its end in \"{}\"", shown(path)));
+      if (!tokens) return problem(fmt::format("unterminated quoted string in \"{}\"", shown(path)));
       for (const AclToken& token : *tokens) {  // with or without commas
         if (token.kind != AclToken::Kind::comma && !name(token, path, databases, out, level + 1)) return false;
       }
@@ -150,7 +150,7 @@ class Parser {
       rule.range = {*base, *mask};
     }
     if (rule.range.has_bits_outside_mask())
-      (void)problem(fmt::format("address \"{}\" does not fit its mask, so the line matches nobody", shown(text)));
+      (void)problem(fmt::format("address \"{}\" has bits set outside its mask, so the line never matches", shown(text)));
     return true;
   }
 
@@ -162,7 +162,7 @@ class Parser {
       auto options = parse_ldap_options(std::span(tokens_).subspan(at_));
       rule.method = options ? HbaMethod::ldap : HbaMethod::reject;
       if (options) rule.ldap = std::make_shared<const LdapOptions>(std::move(*options));
-      else (void)problem(options.error().text + ", so the line rejects");
+      else (void)problem(options.error().text + ", so the line rejects all matching connections");
       return true;
     }
     auto method = method_of(*token);

@@ -17,9 +17,9 @@ constexpr size_t kMaxIdentProblems = 100;
 // What is wrong with the line, or "".
 std::string_view parse_line(std::string_view text, Ident& out) {
   auto tokens = parse_acl_tokens(text);
-  if (!tokens) return "a quote without its end";
+  if (!tokens) return "unterminated quoted string";
   if (tokens->empty()) return "";
-  if (tokens->size() != 3) return "expected a map, an outside name and a database user";
+  if (tokens->size() != 3) return "expected a map name, a system user name and a database user";
   for (const AclToken& token : *tokens) {
     if (token.kind == AclToken::Kind::comma) return "lists are not supported";
     if (token.kind == AclToken::Kind::word && token.text.front() == '/') return "regular expressions are not supported";
@@ -62,7 +62,7 @@ std::vector<std::string> missing_maps(const Hba& hba, const Ident& ident) {
   for (const HbaRule& rule : hba.rules) {
     if (rule.map.empty() || std::ranges::find(ident.lines, rule.map, &IdentLine::map) != ident.lines.end()) continue;
     out.push_back(
-        fmt::format("hba line {}: there is no ident map \"{}\", so nobody gets in by it", rule.line, shown(rule.map)));
+        fmt::format("hba line {}: ident map \"{}\" does not exist, so the line allows no logins", rule.line, shown(rule.map)));
   }
   return out;
 }

@@ -16,7 +16,7 @@ namespace {
 
 // A line that is no section.
 constexpr const char* kWanted =
-    "expected key = value; a key with other characters than letters, digits, _ . - * stands in single quotes";
+    "expected key = value; a key with characters other than letters, digits, _ . - * must be in single quotes";
 constexpr size_t kMaxFiles = 1000;  // a file that includes itself twice would be read 2^10 times
 constexpr size_t kMaxErrors = 100;
 
@@ -62,7 +62,7 @@ class Reader {
     for (const auto& [name, place] : out_.config.set_at) warn_if_idle(*find_setting(name), place);
     for (const DatabaseEntry& entry : out_.config.databases) {
       if (entry.max_lag && entry.role == Role::primary)
-        warn(fmt::format("max_lag of database \"{}\" has no effect: a primary is not behind", shown(entry.name)));
+        warn(fmt::format("max_lag of database \"{}\" has no effect: a primary has no replication lag", shown(entry.name)));
     }
     for (const Contradiction& each : check_pooler(out_.config)) {
       const auto& places = each.setting.empty() ? out_.config.places : out_.config.set_at;
@@ -78,7 +78,7 @@ class Reader {
     if (stopped_) return;
     out_.errors.push_back(fmt::format("{} ({}){}{}", sentence, place_, detail.empty() ? "" : ": ", detail));
     if (out_.errors.size() < kMaxErrors) return;
-    out_.errors.emplace_back("more mistakes follow");
+    out_.errors.emplace_back("further errors are not shown");
     stopped_ = true;
   }
   void warn(const std::string& sentence) { out_.config.warnings.push_back(sentence); }
@@ -87,12 +87,12 @@ class Reader {
     line = skip(line, is_space);
     while (line.starts_with('[')) {  // PgBouncer goes on behind the bracket as if a line began there
       auto end = line.find(']');
-      if (end == std::string_view::npos) return error("syntax error in configuration", "a section's name ends with ]");
+      if (end == std::string_view::npos) return error("syntax error in configuration", "a section name must end with ]");
       begin_section(std::string(line.substr(1, end - 1)));
       line = skip(line.substr(end + 1), is_space);
     }
     if (line.empty() || line.front() == '#' || line.front() == ';') return;
-    if (line.find('\0') != std::string_view::npos) return error("syntax error in configuration", "a zero byte");
+    if (line.find('\0') != std::string_view::npos) return error("syntax error in configuration", "the line contains a zero byte");
     if (line.starts_with("%include") && line.size() > 8 && is_blank(line[8]))
       return read_include(line.substr(9), level);
     auto name = read_name(line);
@@ -149,7 +149,7 @@ class Reader {
 
   void set(const std::string& name, std::string_view value) {
     if (section_ == "?") return;
-    if (section_.empty()) return error(fmt::format("parameter {} stands before the first section", shown(name)));
+    if (section_.empty()) return error(fmt::format("parameter {} appears before the first section", shown(name)));
     if (section_ == "pgbouncer") return set_setting(name, value);
     if (section_ == "databases")
       return add(parse_database_entry(name, value), out_.config.databases, &DatabaseEntry::name);
@@ -189,7 +189,7 @@ class Reader {
     if (fresh) {
       entries.push_back(std::move(reading.entry));
     } else {
-      warn(fmt::format("\"{}\" is given twice in [{}], the last one counts ({})", shown(at->first), section_, place_));
+      warn(fmt::format("\"{}\" is given twice in [{}]; the last value is used ({})", shown(at->first), section_, place_));
       entries[at->second] = std::move(reading.entry);
     }
   }

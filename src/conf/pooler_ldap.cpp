@@ -79,30 +79,30 @@ class LdapReader {
     else if (key == "ldapurl")
       return url(value);
     else
-      return fmt::format("unknown option \"{}\" of ldap", key.substr(0, 40));
+      return fmt::format("unknown LDAP option \"{}\"", key.substr(0, 40));
     return {};
   }
 
   Result<LdapOptions> end() {
     if (out_.servers.empty()) return bad("ldap needs ldapserver or ldapurl");
     if (named_ && (searching_ || out_.search))
-      return bad("ldapprefix and ldapsuffix exclude options for a search, such as ldapbasedn");
+      return bad("ldapprefix and ldapsuffix cannot be combined with search options, such as ldapbasedn");
     if (!named_ && !out_.search) return bad("ldap needs ldapbasedn, ldapprefix or ldapsuffix");
     if (by_attribute_ && !out_.filter.empty())
-      return bad("ldapsearchattribute and ldapsearchfilter exclude each other");
+      return bad("ldapsearchattribute and ldapsearchfilter are mutually exclusive");
     return std::move(out_);
   }
 
  private:
   std::string port(std::string_view value) {
     const auto number = parse_int(value);
-    if (!number || *number < 1 || *number > 65535) return "ldapport is no port";
+    if (!number || *number < 1 || *number > 65535) return "ldapport is not a valid port number";
     out_.port = static_cast<uint16_t>(*number);
     return {};
   }
 
   std::string scheme(std::string_view value) {
-    if (value != "ldap" && value != "ldaps") return "ldapscheme is ldap or ldaps";
+    if (value != "ldap" && value != "ldaps") return "ldapscheme must be ldap or ldaps";
     out_.ldaps = value == "ldaps";
     return {};
   }
@@ -111,12 +111,12 @@ class LdapReader {
   std::string url(std::string_view value) {
     const size_t colon = value.find("://");
     if (colon == std::string_view::npos || !scheme(value.substr(0, colon)).empty())
-      return "ldapurl begins with ldap:// or ldaps://";
+      return "ldapurl must begin with ldap:// or ldaps://";
     value.remove_prefix(colon + 3);
     std::string_view host = cut(value, '/');
     const size_t digits = host.rfind(':');
     if (digits != std::string_view::npos && host.find(']', digits) == std::string_view::npos) {
-      if (!port(host.substr(digits + 1)).empty()) return "the port of ldapurl is no port";
+      if (!port(host.substr(digits + 1)).empty()) return "the port of ldapurl is not a valid port number";
       host = host.substr(0, digits);
     }
     const auto base = decoded(cut(value, '?')), attribute = decoded(cut(value, '?'));
@@ -135,7 +135,7 @@ class LdapReader {
     else if (scope == "one")
       out_.scope = LdapOptions::Scope::one;
     else if (!scope.empty() && scope != "sub")
-      return "the scope of ldapurl is base, one or sub";
+      return "the scope of ldapurl must be base, one or sub";
     return {};
   }
 
@@ -153,7 +153,7 @@ Result<LdapOptions> parse_ldap_options(std::span<const AclToken> tokens) {
     while (at + 1 < tokens.size() && tokens[at + 1].glued && tokens[at + 1].kind != AclToken::Kind::comma)
       text += tokens[++at].text;
     const size_t equals = text.find('=');
-    if (equals == std::string::npos) return bad("an option of ldap is a name, '=' and a value");
+    if (equals == std::string::npos) return bad("LDAP options must have the form name=value");
     if (std::string problem = reader.take(text.substr(0, equals), text.substr(equals + 1)); !problem.empty())
       return bad(std::move(problem));
   }
@@ -162,7 +162,7 @@ Result<LdapOptions> parse_ldap_options(std::span<const AclToken> tokens) {
 
 Result<LdapOptions> parse_ldap_options(std::string_view text) {
   const auto tokens = parse_acl_tokens(text);
-  if (!tokens) return bad("a quote without its end");
+  if (!tokens) return bad("unterminated quoted string");
   return parse_ldap_options(*tokens);
 }
 
@@ -181,7 +181,7 @@ std::string ldap_uris(const LdapOptions& options) {
 
 Result<std::string> ldap_filter(const LdapOptions& options, std::string_view user) {
   if (user.find_first_of("*()\\/") != std::string_view::npos)
-    return bad("the user's name has a character that a search in LDAP cannot have");
+    return bad("the user name contains a character that is not allowed in an LDAP search");
   if (options.filter.empty()) return fmt::format("({}={})", options.attribute, user);
   std::string out;
   std::string_view rest = options.filter;

@@ -225,7 +225,7 @@ ReadProblem read_value(std::string_view text, TlsProtocols& out) {
     if (every || modern || word == "tlsv1.2") fresh.v1_2 = on;
     if (every || modern || word == "tlsv1.3") fresh.v1_3 = on;
   }
-  if (!fresh.v1_0 && !fresh.v1_1 && !fresh.v1_2 && !fresh.v1_3) return "no version is left";
+  if (!fresh.v1_0 && !fresh.v1_1 && !fresh.v1_2 && !fresh.v1_3) return "no TLS version is enabled";
   fresh.text = text;
   out = std::move(fresh);
   return std::nullopt;

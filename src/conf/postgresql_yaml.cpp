@@ -40,7 +40,7 @@ void read_authentication(Section& postgresql, PostgresqlSettings& out) {
   s.finish();
   if (out.superuser.username.empty()) out.superuser.username = "postgres";
   if (out.replication.username.empty()) {
-    s.missing("replication.username", "the database user by which replicas stream");
+    s.missing("replication.username", "the database user for streaming replication");
   }
   if (!own_rewind) {
     out.rewind = out.superuser;
@@ -58,7 +58,7 @@ void read_addresses(Section& s, PostgresqlSettings& out) {
       s.error("listen", "expected \"host:port\", for example \"127.0.0.1:5432\" or \"*:5432\"");
     }
   } else if (!s.has("listen")) {
-    s.missing("listen", "where PostgreSQL answers, for example \"127.0.0.1:5432\"");
+    s.missing("listen", "the listen address of PostgreSQL, for example \"127.0.0.1:5432\"");
   }
   if (auto connect = s.address_text("connect_address")) {
     if (auto address = parse_address(*connect, out.port == 0 ? 5432 : out.port)) {
@@ -70,7 +70,7 @@ void read_addresses(Section& s, PostgresqlSettings& out) {
     auto usable = std::ranges::find_if_not(out.listen_addresses, is_wildcard);
     out.connect_address = {usable == out.listen_addresses.end() ? "localhost" : *usable, out.port};
     if (usable == out.listen_addresses.end()) {
-      s.warn("connect_address", "missing; \"localhost\" is published, so that no other host can reach this PostgreSQL");
+      s.warn("connect_address", "missing; \"localhost\" is published, so no other host can reach this PostgreSQL");
     }
   }
 }
@@ -93,7 +93,7 @@ void read_parameters(Section& s, PostgresqlSettings& out) {
     if (value.is_null()) continue;
     if (!value.is_scalar()) {
       s.error("parameters",
-              fmt::format("the value of {} must be a text, a number or a boolean, not {}", name, describe(value)));
+              fmt::format("the value of {} must be a string, a number or a boolean, not {}", name, describe(value)));
       continue;
     }
     if (is_controlled(lower(name))) {
@@ -150,7 +150,7 @@ void read_postgresql(Section& top, AgentSettings& settings) {
   auto data_dir = s.text("data_dir");
   out.data_dir = data_dir.value_or("");
   if (data_dir ? data_dir->empty() : !s.has("data_dir")) {
-    s.missing("data_dir", "the directory of the database, for example /var/lib/postgresql/15/main");
+    s.missing("data_dir", "the data directory, for example /var/lib/postgresql/15/main");
   }
   // Read only: what holds at rest must lie where a plain `pg_ctl start -D` finds it, so pgdba's own files are in data_dir.
   out.config_dir = s.text_or("config_dir", "");
@@ -158,7 +158,7 @@ void read_postgresql(Section& top, AgentSettings& settings) {
   out.database = s.text_or("database", "postgres");
   out.pgpass = s.text_or("pgpass", "");
   if (!out.pgpass.empty() && !out.pgpass.starts_with('/')) {
-    s.warn("pgpass", "not used: it must be an absolute path, since agent and PostgreSQL run in different folders");
+    s.warn("pgpass", "not used: it must be an absolute path, since agent and PostgreSQL run in different directories");
     out.pgpass.clear();
   }
   read_authentication(s, out);

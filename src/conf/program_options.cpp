@@ -32,14 +32,14 @@ class OptionReader {
     while (name.starts_with('-')) name.remove_prefix(1);
     if (!is_allowed(name)) return;
     if (value && (value->kind == Kind::list || value->kind == Kind::map)) {
-      section_.error(key_, fmt::format("the value of {} must be a text or a number, not {}", name, describe(*value)));
+      section_.error(key_, fmt::format("the value of {} must be a string or a number, not {}", name, describe(*value)));
       return;
     }
     if (value && value->kind == Kind::boolean && !value->boolean) return;
     bool flag = !value || value->is_null() || value->kind == Kind::boolean;
     if (name == "compress" && options_.program == "pg_basebackup" && (flag || !value->text.starts_with("server"))) {
       section_.error(
-          key_, "compress must name a server method (\"server-lz4\", PostgreSQL 15 on): the clone needs plain files");
+          key_, "compress must name a server method (\"server-lz4\", PostgreSQL 15 or later): the clone needs plain files");
       return;
     }
     if (!flag && value->text.find('\n') != std::string::npos) {
@@ -63,7 +63,7 @@ class OptionReader {
     auto hit = std::ranges::find_if(options_.forbidden, [&](std::string_view word) { return word.starts_with(name); });
     if (hit == options_.forbidden.end()) return true;
     if (*hit == name) {
-      section_.error(key_, fmt::format("{} is not allowed for {}: the agent decides it", name, options_.program));
+      section_.error(key_, fmt::format("{} is not allowed for {}: the agent sets it", name, options_.program));
     } else {
       section_.error(
           key_, fmt::format("{} could be short for {}, which is not allowed for {}", name, *hit, options_.program));

@@ -68,7 +68,7 @@ std::optional<std::string> Section::text(std::string_view name) {
   const YamlNode* found = get(name);
   if (!found) return std::nullopt;
   if (is_text_like(*found)) return found->text;
-  wrong(name, found->kind == Kind::boolean ? "a text (put it in quotes)" : "a text");
+  wrong(name, found->kind == Kind::boolean ? "a string (put it in quotes)" : "a string");
   return std::nullopt;
 }
 
@@ -105,7 +105,7 @@ Secret Section::secret(std::string_view name) {
   if (!found) return {};
   if (is_text_like(*found)) return Secret(found->text);
   problems_.errors.push_back(
-      fmt::format("{}: expected a text, got {}", at(name),
+      fmt::format("{}: expected a string, got {}", at(name),
                   found->kind == Kind::boolean ? "a boolean (put it in quotes)" : describe(*found)));
   return {};
 }
@@ -126,7 +126,7 @@ int64_t Section::integer(std::string_view name, int64_t fallback, int64_t low, i
   if (found->kind == Kind::integer) value = found->integer;
   if (found->kind == Kind::text) value = parse_int(trim(found->text));
   if (value && *value >= low && *value <= high) return *value;
-  wrong(name, fmt::format("a whole number from {} to {}", low, high));
+  wrong(name, fmt::format("an integer from {} to {}", low, high));
   return fallback;
 }
 
@@ -135,7 +135,7 @@ Duration Section::seconds(std::string_view name, Duration fallback) {
   if (!found) return fallback;
   auto value = is_text_like(*found) ? parse_duration(found->text) : std::nullopt;
   if (value && *value >= 0s && *value <= std::chrono::hours(24 * 365)) return *value;
-  wrong(name, "a number of seconds, or a text like \"30s\" or \"5min\"");
+  wrong(name, "a number of seconds, or a string like \"30s\" or \"5min\"");
   return fallback;
 }
 
@@ -182,7 +182,7 @@ void Section::finish() {
     const std::string_view name = key.path.substr(path.size());
     if (name.find('.') != std::string_view::npos || std::ranges::find(asked_, name) != asked_.end()) continue;
     if (!key.in_file() && get(name) != nullptr) {
-      warn(name, fmt::format("no effect here: it belongs to the cluster; put it into bootstrap.dcs for a new one, or run "
+      warn(name, fmt::format("no effect here: this is a cluster-wide setting; set it in bootstrap.dcs for a new cluster, or run "
                              "`pgdba cluster config set {}=…`",
                              key.path));
     } else if (key.in_file() && key.effect == PatroniKey::Effect::none) {

@@ -34,7 +34,7 @@ std::optional<std::string> take_quoted(std::string_view& text) {
 std::string_view parse_line(std::string_view line, Userlist& out) {
   line = trim(line);
   if (line.empty() || line.front() == ';') return "";
-  if (line.find('\0') != std::string_view::npos) return "a zero byte";
+  if (line.find('\0') != std::string_view::npos) return "the line contains a zero byte";
   if (line.front() != '"') return "a line must begin with a name in double quotes";
   auto name = take_quoted(line);
   if (!name) return "the name has no closing quote";

@@ -48,7 +48,7 @@ class Builder : public YAML::EventHandler {
 
   void OnAlias(const YAML::Mark& mark, YAML::anchor_t anchor) override {
     auto found = anchors_.find(anchor);
-    if (found == anchors_.end()) throw Problem{mark.line + 1, "an alias inside of what it stands for"};
+    if (found == anchors_.end()) throw Problem{mark.line + 1, "recursive aliases are not allowed"};
     count_ += found->second.nodes - 1;
     add(found->second.node, YAML::NullAnchor, false);
   }
@@ -99,19 +99,19 @@ class Builder : public YAML::EventHandler {
       if (tag != fmt::format("tag:yaml.org,2002:{}", name)) continue;
       YamlNode resolved = resolve_scalar(value);
       if (resolved.kind == kind) return resolved;
-      throw Problem{line, fmt::format("tagged !!{}, but it is none", name)};
+      throw Problem{line, fmt::format("the value does not match its tag !!{}", name)};
     }
-    throw Problem{line, fmt::format("the tag {} is not known here", tag)};
+    throw Problem{line, fmt::format("the tag {} is not supported", tag)};
   }
 
   void open(Kind kind, const YAML::Mark& mark, const std::string& tag, std::string_view plain, YAML::anchor_t anchor) {
     int line = mark.line + 1;
     if (!tag.empty() && tag != "?" && tag != "!" && tag != fmt::format("tag:yaml.org,2002:{}", plain)) {
-      throw Problem{line, fmt::format("the tag {} is not known here", tag)};
+      throw Problem{line, fmt::format("the tag {} is not supported", tag)};
     }
     if (static_cast<int>(open_.size()) >= kMaxYamlDepth)
       throw Problem{line, fmt::format("more than {} levels of nesting", kMaxYamlDepth)};
-    if (wants_key()) throw Problem{line, "a key must be a plain word, not a list or a map"};
+    if (wants_key()) throw Problem{line, "a key must be a scalar, not a list or a map"};
     Frame frame;
     frame.node = stamped({}, mark);
     frame.node.kind = kind;
@@ -147,7 +147,7 @@ class Builder : public YAML::EventHandler {
     } else if (open_.back().node.kind == Kind::list) {
       open_.back().node.list.push_back(std::move(node));
     } else if (wants_key()) {
-      if (!node.is_scalar()) throw Problem{node.line, "a key must be a plain word, not a list or a map"};
+      if (!node.is_scalar()) throw Problem{node.line, "a key must be a scalar, not a list or a map"};
       Frame& frame = open_.back();
       frame.has_key = true;
       frame.key = node.is_null() ? "null" : node.text;
@@ -170,7 +170,7 @@ class Builder : public YAML::EventHandler {
       return;
     }
     warnings_.push_back(
-        fmt::format("{}:{}: \"{}\" is given twice; the later one counts", *source_, frame.key_line, frame.key));
+        fmt::format("{}:{}: \"{}\" is given twice; the last value is used", *source_, frame.key_line, frame.key));
     frame.node.map[place->second].second = std::move(value);
   }
 
@@ -181,7 +181,7 @@ class Builder : public YAML::EventHandler {
       good = good && item.kind == Kind::map;
       frame.merged.push_back(std::move(item));
     }
-    if (!good) throw Problem{frame.key_line, "\"<<\" wants a map or a list of maps"};
+    if (!good) throw Problem{frame.key_line, "\"<<\" requires a map or a list of maps"};
   }
 
   std::shared_ptr<const std::string> source_;
@@ -198,7 +198,7 @@ std::optional<Problem> bad_byte(std::string_view text) {
   for (size_t i = 0; i < text.size();) {
     auto c = static_cast<uint8_t>(text[i]);
     if (c == '\n') ++line;
-    if ((c < 0x20 && c != '\n' && c != '\r' && c != '\t') || c == 0x7F) return Problem{line, "a control character"};
+    if ((c < 0x20 && c != '\n' && c != '\r' && c != '\t') || c == 0x7F) return Problem{line, "the line contains a control character"};
     size_t length = c < 0x80                 ? 1
                     : c >= 0xC2 && c <= 0xDF ? 2
                     : c >= 0xE0 && c <= 0xEF ? 3
@@ -206,7 +206,7 @@ std::optional<Problem> bad_byte(std::string_view text) {
                                              : 0;
     bool good = length != 0 && i + length <= text.size();
     for (size_t k = 1; good && k < length; ++k) good = (static_cast<uint8_t>(text[i + k]) & 0xC0) == 0x80;
-    if (!good) return Problem{line, "this is not UTF-8"};
+    if (!good) return Problem{line, "the line is not valid UTF-8"};
     i += length;
   }
   return std::nullopt;
@@ -220,10 +220,29 @@ tl::unexpected<Error> failed(const std::string& name, int line, std::string_view
 std::string odd_blank_in(std::string_view text) {
   int line = 1;
   for (const std::string& row : split(text, '\n')) {
-    if (decode_lines(trim(row), '"') != trim(row)) return fmt::format("; line {} holds a no-break space or its like: type an ordinary one", line);
+    if (decode_lines(trim(row), '"') != trim(row)) return fmt::format("; line {} contains a no-break space or similar character: replace it with an ordinary space", line);
     ++line;
   }
   return "";
+}
+
+bool is_tab_indented(std::string_view row) {
+  const size_t start = row.find_first_not_of(" \t\r");
+  return start != std::string_view::npos && row[start] != '#' && row.find('\t') < start;
+}
+
+// yaml-cpp reports tab indentation as "illegal map value". A tab on another line may be valid (in a block scalar, for
+// example), so it only adds a hint.
+std::string explain_syntax_error(std::string_view text, int error_line, const std::string& message) {
+  std::string hint = odd_blank_in(text);
+  int line = 0;
+  for (const std::string& row : split(text, '\n')) {
+    ++line;
+    if (!is_tab_indented(row)) continue;
+    if (line == error_line) return "the line is indented with a tab, which YAML does not allow; use spaces";
+    if (hint.empty()) hint = fmt::format("; line {} is indented with a tab: YAML requires spaces", line);
+  }
+  return message + hint;
 }
 
 }  // namespace
@@ -256,7 +275,7 @@ std::string describe(const YamlNode& node) {
     case Kind::boolean: return fmt::format("the boolean {}", node.text);
     case Kind::integer:
     case Kind::number: return fmt::format("the number {}", node.text);
-    case Kind::text: return "a text";
+    case Kind::text: return "a string";
     case Kind::list: return "a list";
     case Kind::map: return "a map";
   }
@@ -281,7 +300,8 @@ Result<YamlNode> parse_yaml(const YamlSource& source, std::vector<std::string>& 
   } catch (const Problem& problem) {
     return failed(source.name, problem.line, problem.text);
   } catch (const YAML::Exception& error) {
-    return failed(source.name, error.mark.is_null() ? 0 : error.mark.line + 1, error.msg + odd_blank_in(decoded));
+    const int line = error.mark.is_null() ? 0 : error.mark.line + 1;
+    return failed(source.name, line, explain_syntax_error(decoded, line, error.msg));
   } catch (const std::exception& error) {
     return failed(source.name, 0, error.what());
   }

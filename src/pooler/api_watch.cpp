@@ -51,8 +51,8 @@ ClusterNews ApiFollower::follow(const std::string& body) {
         news.leader = member.name;
         news.leader_url = member.api_url;
       } else {
-        news.trouble = fmt::format("{} is said to lead on timeline {}, which {} has led on", one.name, one.timeline, leader_);
-        if (one.timeline < timeline_) news.trouble = fmt::format("{} is said to lead on timeline {}, older than {}", one.name, one.timeline, timeline_);
+        news.trouble = fmt::format("{} is reported as leader on timeline {}, on which {} was already leader", one.name, one.timeline, leader_);
+        if (one.timeline < timeline_) news.trouble = fmt::format("{} is reported as leader on timeline {}, older than {}", one.name, one.timeline, timeline_);
       }
     }
     news.members.push_back(std::move(one));
@@ -160,7 +160,7 @@ struct ApiWatch::Impl {
         last = *found;
         news(last);
       }
-      if (trouble != said && !trouble.empty()) log::warning("pooler", "cluster_api does not answer: {}", trouble);
+      if (trouble != said && !trouble.empty()) log::warning("pooler", "cluster_api is not responding: {}", trouble);
       said = trouble;
       // Without a leader there is no time to lose.
       const bool calm = found && !found->leader.empty();

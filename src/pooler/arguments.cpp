@@ -46,8 +46,8 @@ Result<Arguments> parse_arguments(const std::vector<std::string>& words) {
         return true;
       case 'R':
         return fail(Errc::invalid,
-                    "-R (online restart) is not supported. Start the new process beside the old one with so_reuseport = 1 in both files"
-                    " (each with its own unix_socket_dir and pidfile), then send the old one SIGTERM: it ends when its last client has left");
+                    "-R (online restart) is not supported. Start the new process alongside the old one with so_reuseport = 1 in both files"
+                    " (each with its own unix_socket_dir and pidfile), then send the old one SIGTERM: it exits when its last client disconnects");
       default: return false;
     }
   };
@@ -93,9 +93,9 @@ Result<Arguments> parse_arguments(const std::vector<std::string>& words) {
 
 std::string help_text(std::string_view program) {
   return fmt::format("usage: {} [OPTION]... FILE\n", program) + R"(
-Takes PgBouncer's place: reads the same pgbouncer.ini, listens where it says (port 6432 if it says nothing), and lends
-its clients the server connections of its pools. With cluster_dcs and cluster_scope it follows the cluster's leader and
-holds transactions while that moves. Try it with a file of four lines:
+A replacement for PgBouncer: reads the same pgbouncer.ini, listens as configured (default port 6432), and assigns
+pooled server connections to clients. With cluster_dcs and cluster_scope it follows the cluster's leader and
+holds transactions during a leader change. A minimal configuration file:
 
   [databases]
   * = host=127.0.0.1 port=5432
@@ -106,28 +106,28 @@ Options
   -d, --daemon        run in the background; needs pidfile and logfile in FILE
   -q, --quiet         log to logfile and syslog only, not to stderr
   -v, --verbose       log more; may be given several times
-  -u, --user=USER     as root: switch to USER once the sockets are bound (goes before FILE's `user`)
+  -u, --user=USER     as root: switch to USER once the sockets are bound (overrides `user` in FILE)
   -V, --version       print the version and exit
-  -h, --help          print this and exit
-  -R, --reboot        refused: run two processes with so_reuseport = 1 instead
+  -h, --help          print this help and exit
+  -R, --reboot        not supported: run two processes with so_reuseport = 1 instead
 
 Signals
-  HUP                 read FILE and all that it names again; a mistake in it is logged and changes nothing
-  INT                 no new clients; end when running transactions have given back their servers (again: at once)
-  TERM                no new clients; end when the last client has left (again: at once)
-  QUIT                end at once
+  HUP                 reload FILE and the files it references; on error, log it and keep the old configuration
+  INT                 refuse new clients; exit when open transactions release their servers (repeat to exit now)
+  TERM                refuse new clients; exit when the last client disconnects (repeat to exit now)
+  QUIT                exit immediately
   USR1, USR2          PAUSE, RESUME
 
-Exit code: 0 after a shutdown, 1 when FILE or the command line is wrong, or something at start fails.
+Exit code: 0 after a shutdown, 1 when FILE or the command line is invalid, or startup fails.
 
   pgdba pooler -d /etc/pgbouncer/pgbouncer.ini          start in the background
-  ln -s /usr/bin/pgdba /usr/sbin/pgbouncer              whatever starts PgBouncer starts this
-  psql -h 127.0.0.1 -p 6432 -U postgres pgbouncer       the console: SHOW HELP
+  ln -s /usr/bin/pgdba /usr/sbin/pgbouncer              run in place of PgBouncer
+  psql -h 127.0.0.1 -p 6432 -U postgres pgbouncer       open the admin console (try SHOW HELP)
 )";
 }
 
 std::string version_text() {
-  return fmt::format("{}\npgdba {}, which takes its place\ntls: {}\n", kSpeaks, kVersion, ::OpenSSL_version(OPENSSL_VERSION));
+  return fmt::format("{}\npgdba {}, a compatible replacement\ntls: {}\n", kSpeaks, kVersion, ::OpenSSL_version(OPENSSL_VERSION));
 }
 
 }  // namespace pgdba::pooler

@@ -37,7 +37,7 @@ AuthAnswer read_auth_answer(std::string_view bytes) {
     }
   }
   if (bytes.size() > kMaxAuthAnswer) {
-    mistake("the answer of auth_query is too long");
+    mistake("the result of auth_query is too long");
     out.ready = true;
   }
   return out;

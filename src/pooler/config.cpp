@@ -136,7 +136,7 @@ Result<DcsLogin> load_dcs_login(const std::string& path) {
   while (!text->empty() && (text->back() == '\n' || text->back() == '\r')) text->pop_back();
   const size_t colon = text->find(':');
   if (colon == std::string::npos || colon == 0 || text->find('\n') != std::string::npos) {
-    return fail(Errc::invalid, "\"" + path + "\" has to hold one line, user:password");
+    return fail(Errc::invalid, "\"" + path + "\" must contain one line, user:password");
   }
   return DcsLogin{text->substr(0, colon), Secret(text->substr(colon + 1))};
 }
@@ -158,7 +158,7 @@ Result<std::string> load_seed(const std::string& path) {
   }
   if (errno != EEXIST) return fail(Errc::invalid, "could not create \"" + path + "\": " + std::strerror(errno));
   auto text = read_file(path);
-  if (text && text->size() < kLeast) return fail(Errc::invalid, "\"" + path + "\" has to hold 32 random characters or more");
+  if (text && text->size() < kLeast) return fail(Errc::invalid, "\"" + path + "\" must contain at least 32 random characters");
   return text;
 }
 

@@ -103,18 +103,18 @@ void Background::ready() {
 
 Result<void> become(const std::string& user, const std::string& owned) {
   const passwd* found = ::getpwnam(user.c_str());
-  if (found == nullptr) return fail(Errc::invalid, fmt::format("there is no user \"{}\" on this machine", user));
+  if (found == nullptr) return fail(Errc::invalid, fmt::format("system user \"{}\" does not exist", user));
   if (::geteuid() != 0) {
     if (found->pw_uid == ::geteuid()) return {};
     return fail(Errc::invalid, fmt::format("only root can switch to user \"{}\"", user));
   }
   if (!owned.empty() && ::chown(owned.c_str(), found->pw_uid, static_cast<gid_t>(-1)) != 0) {
-    return fail(Errc::invalid, fmt::format("{} cannot be given to user \"{}\": {}", owned, user, std::strerror(errno)));
+    return fail(Errc::invalid, fmt::format("could not change the owner of {} to user \"{}\": {}", owned, user, std::strerror(errno)));
   }
   if (::initgroups(user.c_str(), found->pw_gid) != 0 || ::setgid(found->pw_gid) != 0 || ::setuid(found->pw_uid) != 0) {
     return fail(Errc::invalid, fmt::format("cannot switch to user \"{}\": {}", user, std::strerror(errno)));
   }
-  if (found->pw_uid != 0 && ::setuid(0) == 0) return fail(Errc::invalid, fmt::format("root was kept after the switch to user \"{}\"", user));
+  if (found->pw_uid != 0 && ::setuid(0) == 0) return fail(Errc::invalid, fmt::format("root privileges were not dropped after switching to user \"{}\"", user));
   return {};
 }
 

@@ -323,7 +323,7 @@ void ClientDirectory::own_output(pool::Client& own, std::string_view bytes) {
   if (read.ready) answered(own, false, std::move(read.secret), read.problem, read.of_config);
 }
 
-void ClientDirectory::own_closed(pool::Client& own) { answered(own, true, std::nullopt, "no server could be asked"); }
+void ClientDirectory::own_closed(pool::Client& own) { answered(own, true, std::nullopt, "no server was available"); }
 
 void ClientDirectory::answered(pool::Client& own, bool ended, std::optional<Secret> secret, std::string_view problem, bool of_config) {
   auto found = questions_.find(&own);
@@ -341,7 +341,7 @@ void ClientDirectory::answered(pool::Client& own, bool ended, std::optional<Secr
     const bool nowhere = question.there && failure && failure->sqlstate == "3D000";
     if (!secret && !nowhere) {  // says nothing about the user, so it may be said
       worker_->finish_own(ended ? nullptr : &own, question.waiting, std::nullopt,
-                          of_config ? "bouncer config error" : "no server could be asked for the password (auth_query)");
+                          of_config ? "bouncer config error" : "no server was available for the password lookup (auth_query)");
       return;
     }
   } else if (secret) {
@@ -426,7 +426,7 @@ void ClientDirectory::tick(pool::Moment now) {
     const pool::Moment longest = follows_server(question.user) ? kListedSecretAfter : kKnownSecretAfter;
     if (now - question.asked_at > longest && was_answered_before(question)) late.push_back(own);
   }
-  for (pool::Client* own : late) answered(*own, false, std::nullopt, "no answer yet; an earlier one is used");
+  for (pool::Client* own : late) answered(*own, false, std::nullopt, "no result yet; using the cached result");
 }
 
 pool::Credentials ClientDirectory::credentials(const pool::Pool& pool) {
@@ -487,7 +487,7 @@ void ClientDirectory::answer_from_memory() {
   for (const auto& [own, question] : questions_) {
     if (own->pool->database->route == pool::Route::primary && was_answered_before(question)) known.push_back(own);
   }
-  for (pool::Client* own : known) answered(*own, false, std::nullopt, "nobody leads just now");
+  for (pool::Client* own : known) answered(*own, false, std::nullopt, "the cluster currently has no leader");
 }
 
 }  // namespace pgdba::pooler

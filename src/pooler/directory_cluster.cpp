@@ -83,7 +83,7 @@ pool::ReadMembers ClientDirectory::read_members(const pool::Pool& pool) {
 Result<Target> ClientDirectory::cluster_target(const pool::Pool& pool, const Entry& entry) {
   const pool::Route route = pool.database->route;
   const std::vector<const ClusterMember*> members = members_for(route, entry, 1);
-  if (members.empty()) return fail(Errc::unavailable, "no member of the cluster is known to lead there");
+  if (members.empty()) return fail(Errc::unavailable, "no known cluster member matches the role of this database");
   const ClusterMember* chosen = route == pool::Route::primary ? members.back() : members[next_replica_++ % members.size()];
   return Target{.host = chosen->host, .port = chosen->port, .member = chosen->name,
                 .term = route == pool::Route::primary ? news_.leadership() : 0};

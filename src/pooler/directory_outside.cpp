@@ -27,7 +27,8 @@ ClientDirectory::Judge ClientDirectory::judge_of(const pool::Client& client) con
 }
 
 void ClientDirectory::judge(pool::Client& client, const Secret& password) {
-  auto verdict = std::make_shared<Result<void>>(fail(Errc::cancelled, "nobody is to be asked"));
+  auto verdict =
+      std::make_shared<Result<void>>(fail(Errc::cancelled, "neither LDAP nor PAM authentication is configured"));
   std::function<void()> ask = [] {};
   if (const Judge judge = judge_of(client); judge.ldap != nullptr) {
     ask = [verdict, options = judge.ldap, user = client.user_name, password] {

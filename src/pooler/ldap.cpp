@@ -71,12 +71,13 @@ class LdapSession {
   // Connects with the first request only.
   Result<void> open(const conf::LdapOptions& options) {
     if (int code = ldap_.initialize(&handle_, conf::ldap_uris(options).c_str()); code != 0)
-      return failed("cannot begin", code);
+      return failed("initialization failed", code);
     constexpr int version = 3;
     const std::pair<int, const void*> settings[] = {
         {kVersion, &version}, {kAnswerTimeout, &kLdapPatience}, {kConnectTimeout, &kLdapPatience}};
     for (const auto& [option, value] : settings) {
-      if (int code = ldap_.set_option(handle_, option, value); code != 0) return failed("cannot take an option", code);
+      if (int code = ldap_.set_option(handle_, option, value); code != 0)
+        return failed("could not set an option", code);
     }
     if (!options.start_tls) return {};
     const int code = ldap_.start_tls(handle_, nullptr, nullptr);
@@ -87,7 +88,7 @@ class LdapSession {
     std::string bytes = password.reveal();
     const BerValue value{bytes.size(), bytes.data()};
     const int code = ldap_.bind(handle_, name.c_str(), nullptr, &value, nullptr, nullptr, nullptr);
-    return code == 0 ? Result<void>{} : failed(fmt::format("does not let \"{}\" bind", name), code);
+    return code == 0 ? Result<void>{} : failed(fmt::format("bind failed for \"{}\"", name), code);
   }
 
   // The name of the one entry that is found.
@@ -105,9 +106,9 @@ class LdapSession {
       ldap_.free(text);
     }
     if (found != nullptr) ldap_.free_found(found);
-    if (entries > 1) return fail(Errc::denied, fmt::format("LDAP knows several with {}", filter));
+    if (entries > 1) return fail(Errc::denied, fmt::format("LDAP search returned multiple entries for {}", filter));
     if (code != 0) return failed(fmt::format("cannot search for {}", filter), code);
-    if (name.empty()) return fail(Errc::denied, fmt::format("LDAP knows nobody with {}", filter));
+    if (name.empty()) return fail(Errc::denied, fmt::format("LDAP search returned no entries for {}", filter));
     return name;
   }
 

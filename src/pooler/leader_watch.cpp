@@ -180,7 +180,7 @@ struct LeaderWatch::Impl {
         log::info("pooler", "the switchover is over: leader={}", leader ? *leader : "none");
         break;
       case pool::SwitchoverHold::Change::gives_up:
-        log::warning("pooler", "the switchover took longer than it said: lending again");
+        log::warning("pooler", "the switchover exceeded its announced hold time; assigning server connections again");
         break;
     }
     drain_news.notify();
@@ -255,7 +255,7 @@ struct LeaderWatch::Impl {
         continue;
       }
       if (agent_until < sent) {
-        log::info("pooler", "etcd is away; the leader proves itself for {} ms", std::chrono::duration_cast<std::chrono::milliseconds>(until - sent).count());
+        log::info("pooler", "etcd is unreachable; leader confirmed directly, valid for {} ms", std::chrono::duration_cast<std::chrono::milliseconds>(until - sent).count());
       }
       agent_until = until;
       agent_term = term;
@@ -400,7 +400,7 @@ struct LeaderWatch::Impl {
   Task<void> leave(std::shared_ptr<std::promise<void>> left) {
     if (lease != 0) {
       auto revoked = co_await store->lease_revoke(lease, loop.after(500ms));
-      if (!revoked) log::warning("pooler", "our registration ends with its lease: {}", revoked.error().text);
+      if (!revoked) log::warning("pooler", "could not remove the pooler's registration, which will expire with its lease: {}", revoked.error().text);
     }
     left->set_value();
   }

@@ -80,7 +80,7 @@ Result<void> Listeners::open(const conf::PoolerSettings& settings, std::vector<s
     const bool all = inherit(static_cast<size_t>(std::atol(count)));
     ::unsetenv("LISTEN_PID");
     ::unsetenv("LISTEN_FDS");
-    if (!all) warnings.emplace_back("some of the descriptors in LISTEN_FDS are no listening stream sockets, and are left alone");
+    if (!all) warnings.emplace_back("some of the descriptors in LISTEN_FDS are not listening stream sockets and are ignored");
     if (sockets_.empty()) return fail(Errc::unavailable, "none of the descriptors in LISTEN_FDS is a listening socket");
     return {};
   }
@@ -156,7 +156,7 @@ Result<void> Listeners::open_tcp(const conf::PoolerSettings& settings, std::vect
     }
     ::freeaddrinfo(list);
   }
-  if (!any) return fail(Errc::unavailable, "none of the addresses in listen_addr can be listened on");
+  if (!any) return fail(Errc::unavailable, "could not listen on any address in listen_addr");
   return {};
 }
 
@@ -179,7 +179,7 @@ Result<void> Listeners::open_unix(const conf::PoolerSettings& settings) {
   if (answered) return fail(Errc::conflict, "unix socket is in use, cannot continue");
   if (!abstract) {
     struct stat there{};
-    if (::lstat(path.c_str(), &there) == 0 && !S_ISSOCK(there.st_mode)) return fail(Errc::conflict, path + " is there and is no socket");
+    if (::lstat(path.c_str(), &there) == 0 && !S_ISSOCK(there.st_mode)) return fail(Errc::conflict, path + " exists and is not a socket");
     ::unlink(path.c_str());
   }
   auto fd = listen_on(address, size, "unix:" + path, settings, false);
@@ -191,7 +191,7 @@ Result<void> Listeners::open_unix(const conf::PoolerSettings& settings) {
     const long group = find_group(settings.unix_socket_group);
     if (group < 0) return fail(Errc::invalid, "unix_socket_group: there is no group \"" + settings.unix_socket_group + "\"");
     if (::chown(path.c_str(), static_cast<uid_t>(-1), static_cast<gid_t>(group)) != 0) {
-      return fail(Errc::invalid, fmt::format("unix_socket_group: {} cannot be given to \"{}\": {}", path, settings.unix_socket_group, std::strerror(errno)));
+      return fail(Errc::invalid, fmt::format("unix_socket_group: could not change the group of {} to \"{}\": {}", path, settings.unix_socket_group, std::strerror(errno)));
     }
   }
   if (::chmod(path.c_str(), static_cast<mode_t>(settings.unix_socket_mode)) != 0) {

@@ -124,7 +124,7 @@ Result<void> Process::start() {
   const conf::PoolerSettings& settings = loaded->config.settings;
   const std::string& user = arguments_.user.empty() ? settings.user : arguments_.user;
   if (::geteuid() == 0 && user.empty()) {
-    return fail(Errc::invalid, "PgBouncer should not run as root: name another user with -u USER, or `user = ` in " + arguments_.file);
+    return fail(Errc::invalid, "PgBouncer should not run as root: specify another user with -u USER, or `user = ` in " + arguments_.file);
   }
   if (arguments_.daemon) {
     if (settings.pidfile.empty()) return fail(Errc::invalid, "daemon needs pidfile configured");
@@ -274,7 +274,7 @@ void Process::say_limits() const {
   log::info("pooler", "kernel file descriptor limit: {} (hard: {}); max_client_conn: {}, max expected fd use: {}", file_limit_.soft,
             file_limit_.hard, settings.max_client_conn, most);
   if (static_cast<uint64_t>(most) > file_limit_.soft) {
-    log::warning("pooler", "more descriptors may be needed than there can be: raise the limit (systemd: LimitNOFILE) or lower max_client_conn");
+    log::warning("pooler", "the file descriptor limit may be too low: raise the limit (systemd: LimitNOFILE) or lower max_client_conn");
   }
 }
 

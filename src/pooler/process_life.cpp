@@ -110,7 +110,7 @@ void Process::end(const std::string& why) {
   const auto until = Clock::now() + kEnd;
   while (running_ != 0 && Clock::now() < until) std::this_thread::sleep_for(std::chrono::milliseconds(1));
   if (running_ == 0) return;
-  log::error("pooler", "a worker does not end");
+  log::error("pooler", "a worker did not exit");
   log::flush();
   if (!listeners_.unix_path().empty()) ::unlink(listeners_.unix_path().c_str());
   if (const std::string& path = loaded()->config.settings.pidfile; !path.empty()) ::unlink(path.c_str());
@@ -121,11 +121,11 @@ Result<void> Process::reload() {
   std::lock_guard reloading(reloading_);
   const std::shared_ptr<const Loaded> running = loaded();
   // Whoever rotates the log wants a new file even when there is a mistake in ours.
-  if (auto opened = open_log(); !opened) log::error("pooler", "{}; the log stays where it is", opened.error().text);
+  if (auto opened = open_log(); !opened) log::error("pooler", "{}; keeping the current log destination", opened.error().text);
   auto fresh = load_config(running->config.settings.conffile, running.get());
   if (!fresh) {
     for (const std::string& error : fresh.error().errors) log::error("pooler", "{}", error);
-    log::error("pooler", "config file loading failed; the configuration stays as it was");
+    log::error("pooler", "config file loading failed; keeping the old configuration");
     return fail(Errc::invalid, fresh.error().errors.front());
   }
   for (const std::string& warning : fresh->warnings) log::warning("pooler", "{}", warning);
@@ -133,7 +133,7 @@ Result<void> Process::reload() {
   for (const conf::SettingRow& row : conf::setting_rows()) {
     if (row.reloadable || row.write(wanted) == row.write(running->config.settings)) continue;
     auto at = fresh->config.set_at.find(std::string(row.name));  // none: it was taken out
-    log::warning("pooler", "{} cannot change while running; the new value counts from the next start ({})", row.name,
+    log::warning("pooler", "{} cannot change while running; the new value takes effect after a restart ({})", row.name,
                  at == fresh->config.set_at.end() ? wanted.conffile : at->second);
   }
   fresh->config.settings = conf::reloaded_settings(running->config.settings, wanted);
@@ -177,7 +177,7 @@ void Process::apply(Loaded fresh) {
   if (settings.logfile != running->config.settings.logfile || settings.verbose != running->config.settings.verbose ||
       settings.syslog != running->config.settings.syslog || settings.syslog_ident != running->config.settings.syslog_ident ||
       settings.syslog_facility != running->config.settings.syslog_facility) {
-    if (auto opened = open_log(); !opened) log::error("pooler", "{}; the log stays where it is", opened.error().text);
+    if (auto opened = open_log(); !opened) log::error("pooler", "{}; keeping the current log destination", opened.error().text);
   }
   if (!shutting_down_) listeners_.set_defer_accept(settings.tcp_defer_accept);
   if (settings.http_listen != running->config.settings.http_listen) {
@@ -209,12 +209,12 @@ void Process::check_auth_file() {
   if (mark == FileMark{} || mark == running->auth_mark || mark == auth_failed_) return;
   Loaded fresh = *running;
   if (std::vector<std::string> errors = load_userlist(fresh); !errors.empty()) {
-    for (const std::string& error : errors) log::error("pooler", "{}; the users stay as they were", error);
+    for (const std::string& error : errors) log::error("pooler", "{}; keeping the old user list", error);
     auth_failed_ = mark;
     return;
   }
   for (const std::string& problem : fresh.userlist.errors) log::warning("pooler", "{}", problem);
-  log::info("pooler", "auth_file has changed and was read again");
+  log::info("pooler", "auth_file has changed and was reloaded");
   apply(std::move(fresh));
 }
 

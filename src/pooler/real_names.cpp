@@ -47,7 +47,7 @@ void ClientDirectory::note_real(const std::string& name, bool real) {
   else
     real_names_.erase(name);
   const std::string why =
-      "database configuration changed: a database \"" + name + (real ? "\" exists now" : "\" exists no longer");
+      "database configuration changed: a database \"" + name + (real ? "\" exists now" : "\" no longer exists");
   const auto known = databases_.find(name);
   if (known == databases_.end()) return;
   log::info("pooler", "{}", why);

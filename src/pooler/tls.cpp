@@ -42,7 +42,7 @@ Side servers_side(const conf::PoolerSettings& s) {
 std::string openssl_reason() {
   const unsigned long code = ERR_peek_error();  // the first one: those behind it are the callers'
   const char* reason = ERR_SYSTEM_ERROR(code) ? std::strerror(ERR_GET_REASON(code)) : ERR_reason_error_string(code);
-  const std::string text = reason == nullptr ? "OpenSSL does not say why" : reason;
+  const std::string text = reason == nullptr ? "no OpenSSL error reported" : reason;
   ERR_clear_error();
   return text;
 }
@@ -81,7 +81,7 @@ Result<void> set_protocols(ssl_ctx_st* context, const Side& side) {
     if (lowest == 0) lowest = each.version;
     highest = each.version;
   }
-  if (lowest == 0) return fail(Errc::invalid, side.prefix + "_protocols leaves no version");
+  if (lowest == 0) return fail(Errc::invalid, side.prefix + "_protocols enables no TLS version");
   if (SSL_CTX_set_min_proto_version(context, lowest) != 1 || SSL_CTX_set_max_proto_version(context, highest) != 1) {
     return wrong(side.prefix + "_protocols", side.protocols.text);
   }

@@ -49,7 +49,7 @@ void ClientDirectory::drop_unused(pool::Moment now) {
   if (unused.size() > kMostUnused) {
     std::ranges::sort(unused);
     unused.resize(unused.size() - kMostUnused);
-    log::warning("pooler", "so many auto-databases are unused that {} are forgotten; the last one: db = {}", unused.size(), unused.back().second);
+    log::warning("pooler", "too many unused auto-databases, dropping {}; the last one: db = {}", unused.size(), unused.back().second);
     for (auto& [since, name] : unused) gone.push_back(std::move(name));
   }
   for (const std::string& name : gone) {

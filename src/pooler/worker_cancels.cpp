@@ -117,7 +117,7 @@ void Worker::cancel_at_peer(pool::Client& requester, int peer, const wire::Cance
     case PeerPools::Verdict::wait: return;
     case PeerPools::Verdict::refused: break;
   }
-  log::warning("pooler", "a cancel request is dropped, so many wait for their turn: peer_id={}", peer);
+  log::warning("pooler", "dropping a cancel request because too many are queued: peer_id={}", peer);
   post([this, id] { core_.peer_cancelled(id, false); });
 }
 

@@ -124,7 +124,7 @@ void Worker::negotiate(Socket& socket) {
       case TlsAnswer::yes: socket.asking = false; break;
       case TlsAnswer::no:
         if (socket.tls->context()->mode >= conf::SslMode::require) {
-          gone(socket, "server refused SSL: it does not do TLS, and server_tls_sslmode demands it");
+          gone(socket, "server refused SSL: it does not support TLS, which server_tls_sslmode requires");
           return;
         }
         socket.asking = socket.handshake = false;

@@ -394,7 +394,7 @@ void Console::cancel_waits(Worker& home, const std::string& database) {
   waiting_ -= static_cast<int>(clients.size());
   for (const uint64_t client : clients) {
     Outcome outcome;
-    refuse(outcome, "PAUSE was ended by RESUME", "57014");
+    refuse(outcome, "PAUSE was canceled by RESUME", "57014");
     finish(home, client, std::move(outcome));
   }
 }

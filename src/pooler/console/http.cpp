@@ -82,7 +82,7 @@ struct HttpEndpoint::Impl {
     const BootTime deadline = loop.after(kAnswerPatience);
     while (!mail.snapshot) {
       const bool notified = co_await mail.arrived.wait_until(deadline);
-      if (!notified && !mail.snapshot) co_return plain(503, "the workers do not answer\n");
+      if (!notified && !mail.snapshot) co_return plain(503, "the workers are not responding\n");
     }
     if (metrics) co_return plain(200, metrics_text(*mail.snapshot), "text/plain; version=0.0.4; charset=utf-8");
     Health health = health_of(*mail.snapshot);

@@ -62,21 +62,21 @@ struct Figure {
 void pools(Exposition& out, const Snapshot& snapshot) {
   using P = PoolFigures;
   static const Figure<std::function<double(const P&)>> figures[] = {
-      {"client_active_connections", "Clients with a server or nothing to do", [](const P& p) { return p.cl_active; }},
-      {"client_waiting_connections", "Clients that wait for a server", [](const P& p) { return p.cl_waiting; }},
-      {"client_active_cancel_connections", "Cancel requests on their way to a server", [](const P&) { return 0; }},
-      {"client_waiting_cancel_connections", "Cancel requests that wait", [](const P&) { return 0; }},
-      {"server_active_connections", "Servers lent to a client", [](const P& p) { return p.sv_active; }},
+      {"client_active_connections", "Clients that are idle or have a server connection assigned", [](const P& p) { return p.cl_active; }},
+      {"client_waiting_connections", "Clients waiting for a server", [](const P& p) { return p.cl_waiting; }},
+      {"client_active_cancel_connections", "Cancel requests being forwarded to a server", [](const P&) { return 0; }},
+      {"client_waiting_cancel_connections", "Cancel requests waiting to be forwarded", [](const P&) { return 0; }},
+      {"server_active_connections", "Servers assigned to a client", [](const P& p) { return p.sv_active; }},
       {"server_active_cancel_connections", "Connections that carry a cancel request",
        [](const P& p) { return p.sv_active_cancel; }},
-      {"server_being_canceled_connections", "Servers that wait for the end of a cancel request",
+      {"server_being_canceled_connections", "Servers waiting for a cancel request to complete",
        [](const P& p) { return p.sv_being_canceled; }},
-      {"server_idle_connections", "Servers that can be lent at once", [](const P& p) { return p.sv_idle; }},
-      {"server_used_connections", "Idle servers that are checked before they are lent",
+      {"server_idle_connections", "Servers available for immediate use", [](const P& p) { return p.sv_idle; }},
+      {"server_used_connections", "Idle servers that are checked before they are assigned",
        [](const P& p) { return p.sv_used; }},
-      {"server_testing_connections", "Servers that run a reset or check query", [](const P& p) { return p.sv_tested; }},
+      {"server_testing_connections", "Servers running a reset or check query", [](const P& p) { return p.sv_tested; }},
       {"server_login_connections", "Servers that are logging in", [](const P& p) { return p.sv_login; }},
-      {"client_maxwait_seconds", "How long the first client of the queue has waited",
+      {"client_maxwait_seconds", "Wait time of the oldest waiting client",
        [](const P& p) { return static_cast<double>(p.maxwait_us) / 1e6; }},
   };
   for (const auto& figure : figures) {
@@ -89,13 +89,13 @@ void pools(Exposition& out, const Snapshot& snapshot) {
 void databases(Exposition& out, const Snapshot& snapshot) {
   using D = DatabaseFigures;
   static const Figure<std::function<int(const D&)>> figures[] = {
-      {"pool_size", "Most servers of one pool", [](const D& d) { return d.pool_size; }},
-      {"reserve_pool", "More servers when clients wait for long", [](const D& d) { return d.reserve_pool_size; }},
-      {"max_connections", "Most servers of the database, 0 for any number",
+      {"pool_size", "Maximum server connections per pool", [](const D& d) { return d.pool_size; }},
+      {"reserve_pool", "Additional server connections allowed when clients wait too long", [](const D& d) { return d.reserve_pool_size; }},
+      {"max_connections", "Maximum server connections for the database, 0 if unlimited",
        [](const D& d) { return d.max_connections; }},
-      {"current_connections", "Servers of the database", nullptr},
+      {"current_connections", "Current server connections for the database", nullptr},
       {"paused", "1 if the database is paused", [](const D& d) { return int{d.paused}; }},
-      {"disabled", "1 if the database takes no new clients", [](const D& d) { return int{d.disabled}; }},
+      {"disabled", "1 if the database rejects new clients", [](const D& d) { return int{d.disabled}; }},
   };
   std::map<std::string_view, int> servers;
   for (const PoolFigures& pool : snapshot.pools) servers[pool.database] += pool.servers;
@@ -127,16 +127,16 @@ void stats(Exposition& out, const Snapshot& snapshot) {
   };
   static constexpr Counter counters[] = {
       {"queries_pooled_total", "Queries", &pool::Stats::queries, false},
-      {"queries_duration_seconds_total", "Time that queries took", &pool::Stats::query_us, true},
+      {"queries_duration_seconds_total", "Time spent in queries", &pool::Stats::query_us, true},
       {"received_bytes_total", "Bytes received from clients", &pool::Stats::received, false},
       {"sent_bytes_total", "Bytes sent to clients", &pool::Stats::sent, false},
       {"client_wait_seconds_total", "Time that clients have waited for a server", &pool::Stats::wait_us, true},
       {"sql_transactions_pooled_total", "Transactions", &pool::Stats::transactions, false},
-      {"server_in_transaction_seconds_total", "Time that transactions took", &pool::Stats::transaction_us, true},
+      {"server_in_transaction_seconds_total", "Time spent in transactions", &pool::Stats::transaction_us, true},
       {"client_parses_total", "Statements that clients have prepared", &pool::Stats::client_parses, false},
       {"server_parses_total", "Statements prepared on servers", &pool::Stats::server_parses, false},
       {"binds_total", "Executions of prepared statements", &pool::Stats::binds, false},
-      {"server_assignments_total", "Times that a server was lent", &pool::Stats::assignments, false},
+      {"server_assignments_total", "Times that a server was assigned", &pool::Stats::assignments, false},
       {"client_logins_total", "Clients that have logged in", &pool::Stats::logins, false},
   };
   std::map<std::string, pool::Stats> sums;
@@ -161,14 +161,14 @@ void lists(Exposition& out, const Snapshot& snapshot) {
   gauge("databases", "Databases", static_cast<int64_t>(snapshot.databases.size()));
   gauge("users", "Users", static_cast<int64_t>(snapshot.users.size()));
   gauge("pools", "Pools", static_cast<int64_t>(snapshot.pools.size()));
-  gauge("free_clients", "Unused places for clients; always 0 here", 0);
+  gauge("free_clients", "Unused client slots; always 0 here", 0);
   gauge("used_clients", "Clients", snapshot.used_clients);
   gauge("login_clients", "Clients that are logging in", snapshot.login_clients);
-  gauge("free_servers", "Unused places for servers; always 0 here", 0);
+  gauge("free_servers", "Unused server slots; always 0 here", 0);
   gauge("used_servers", "Servers", snapshot.used_servers);
-  gauge("cached_dns_names", "Names of hosts that are kept", static_cast<int64_t>(snapshot.names.size()));
-  gauge("cached_dns_zones", "DNS zones that are kept; always 0 here", 0);
-  gauge("in_flight_dns_queries", "Lookups under way", std::ranges::count_if(snapshot.names, &Resolver::Row::asking));
+  gauge("cached_dns_names", "Cached host names", static_cast<int64_t>(snapshot.names.size()));
+  gauge("cached_dns_zones", "Cached DNS zones; always 0 here", 0);
+  gauge("in_flight_dns_queries", "DNS lookups in progress", std::ranges::count_if(snapshot.names, &Resolver::Row::asking));
   gauge("config_max_client_connections", "max_client_conn", snapshot.settings.max_client_conn);
   gauge("config_max_user_connections", "max_user_connections", snapshot.settings.max_user_connections);
 }
@@ -209,9 +209,9 @@ void own(Exposition& out, const Snapshot& snapshot) {
 
 std::string metrics_text(const Snapshot& snapshot) {
   Exposition out;
-  out.family("pgbouncer_up", "The pooler answers");
+  out.family("pgbouncer_up", "1 if the pooler is responding");
   out.value({}, 1);
-  out.family("pgbouncer_version_info", "The PgBouncer whose console this is");
+  out.family("pgbouncer_version_info", "PgBouncer version that the admin console emulates");
   out.value({{"version", "PgBouncer " + std::string(kBouncerVersion)}}, 1);
   lists(out, snapshot);
   databases(out, snapshot);

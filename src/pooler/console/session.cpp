@@ -67,7 +67,7 @@ Session::Read Session::input(std::string_view bytes, std::string& out) {
       case wire::frontend::execute: on_execute(message.body, out, read); break;
       case wire::frontend::close: on_close(message.body, out); break;
       case wire::frontend::function_call:
-        append_problem(out, "the console has no functions", "0A000");
+        append_problem(out, "the console does not support function calls", "0A000");
         wire::append_ready_for_query(out, 'I');
         break;
       default: break;  // Flush; COPY's messages, which PostgreSQL passes over, too
@@ -78,7 +78,7 @@ Session::Read Session::input(std::string_view bytes, std::string& out) {
 
 void Session::on_query(std::string_view body, std::string& out, Read& read) {
   auto text = wire::parse_query(body);
-  auto command = text ? parse_command(*text) : Result<Command>(fail(Errc::invalid, "broken message"));
+  auto command = text ? parse_command(*text) : Result<Command>(fail(Errc::invalid, "invalid message format"));
   portals_.erase("");
   if (!command || command->verb == Verb::empty) {
     if (command)
@@ -107,7 +107,7 @@ void Session::refuse(std::string& out, std::string_view text, std::string_view s
 
 void Session::on_parse(std::string_view body, std::string& out) {
   auto message = wire::parse_parse(body);
-  if (!message) return refuse(out, "broken message");
+  if (!message) return refuse(out, "invalid message format");
   auto command = parse_command(message->query);
   if (!command) return refuse(out, command.error().text);
   if (!message->name.empty() && statements_.contains(message->name)) {
@@ -121,12 +121,12 @@ void Session::on_parse(std::string_view body, std::string& out) {
 void Session::on_bind(std::string_view body, std::string& out) {
   auto message = wire::parse_bind(body);
   auto values = message ? wire::parse_bind_values(message->rest) : std::nullopt;
-  if (!values) return refuse(out, "broken message");
+  if (!values) return refuse(out, "invalid message format");
   auto statement = statements_.find(message->statement);
   if (statement == statements_.end()) {
     return refuse(out, "prepared statement \"" + std::string(message->statement) + "\" does not exist", "26000");
   }
-  if (!values->values.empty()) return refuse(out, "the console's commands have no parameters");
+  if (!values->values.empty()) return refuse(out, "console commands do not accept parameters");
   const Columns columns = columns_of(statement->second);
   if (values->result_formats.size() > 1 && values->result_formats.size() != columns.size()) {
     return refuse(out, "bind message has " + std::to_string(values->result_formats.size()) +
@@ -146,7 +146,7 @@ void Session::on_bind(std::string_view body, std::string& out) {
 
 void Session::on_describe(std::string_view body, std::string& out) {
   auto message = wire::parse_describe_or_close(body);
-  if (!message) return refuse(out, "broken message");
+  if (!message) return refuse(out, "invalid message format");
   const Command* command = nullptr;
   std::span<const uint16_t> formats;
   if (message->kind == 'S') {
@@ -172,7 +172,7 @@ void Session::on_describe(std::string_view body, std::string& out) {
 
 void Session::on_execute(std::string_view body, std::string& out, Read& read) {
   auto message = wire::parse_execute(body);
-  if (!message) return refuse(out, "broken message");
+  if (!message) return refuse(out, "invalid message format");
   auto found = portals_.find(message->portal);
   if (found == portals_.end())
     return refuse(out, "portal \"" + std::string(message->portal) + "\" does not exist", "34000");
@@ -189,7 +189,7 @@ void Session::on_execute(std::string_view body, std::string& out, Read& read) {
 
 void Session::on_close(std::string_view body, std::string& out) {
   auto message = wire::parse_describe_or_close(body);
-  if (!message) return refuse(out, "broken message");
+  if (!message) return refuse(out, "invalid message format");
   if (message->kind == 'S') {
     if (auto found = statements_.find(message->name); found != statements_.end()) statements_.erase(found);
   } else if (auto found = portals_.find(message->name); found != portals_.end()) {

@@ -38,7 +38,7 @@ std::string reason_of(SSL* ssl, int why) {
   const unsigned long code = ERR_peek_last_error();
   const char* reason = code == 0 ? nullptr : ERR_reason_error_string(code);
   if (reason != nullptr && ERR_GET_REASON(code) != SSL_R_UNEXPECTED_EOF_WHILE_READING) return reason;
-  return why == SSL_ERROR_SYSCALL || why == SSL_ERROR_ZERO_RETURN || reason != nullptr ? "the other side has closed the connection" : "error";
+  return why == SSL_ERROR_SYSCALL || why == SSL_ERROR_ZERO_RETURN || reason != nullptr ? "connection closed by peer" : "error";
 }
 
 }  // namespace
@@ -177,14 +177,14 @@ bool TlsStream::acceptable() {
     const unsigned char* protocol = nullptr;
     unsigned int size = 0;
     SSL_get0_alpn_selected(ssl_, &protocol, &size);
-    if (size == 0) problem_ = "TLS without a request for it has to name the protocol (ALPN)";
+    if (size == 0) problem_ = "direct TLS connections require protocol negotiation (ALPN)";
   }
   if (!host_.empty() && context_->mode == conf::SslMode::verify_full) {
     X509* shown = SSL_get1_peer_certificate(ssl_);
     const bool named = shown != nullptr && ((is_ip(host_) && X509_check_ip_asc(shown, host_.c_str(), 0) == 1) ||
                                             X509_check_host(shown, host_.data(), host_.size(), X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS, nullptr) == 1);
     X509_free(shown);
-    if (!named) problem_ = "the server's certificate is not for host \"" + host_ + "\"";
+    if (!named) problem_ = "the server's certificate does not match host \"" + host_ + "\"";
   }
   return problem_.empty();
 }
