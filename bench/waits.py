@@ -28,15 +28,17 @@ Traffic = importlib.import_module("harness.traffic").Traffic
 
 SETTINGS = ("usual", "idle", "busy-disk", "5-nodes", "1ms", "20ms")
 GOALS = {"postmaster": 0.5, "node": 0.7, "switchover": 0.4}  # seconds, of 95 in 100 rounds
-# What happens one after the other, by the first line of any member's log that says so.
+# What happens one after the other, by the first line of any member's log that says so. The raw action lines are those of older releases.
 PHASES = (
-    ("noticed", r"ha: (postgres ended unexpectedly|.*replication ended|txn .*put suspect|.*switchover to \S+: draining|txn .*switchover to )"),
+    ("noticed", r"ha: (postgres ended unexpectedly|.*replication ended|txn .*put suspect|.*switchover to \S+: draining|txn .*switchover to "
+                r"|PostgreSQL exited unexpectedly|reporting a suspected leader failure|updating the handover state: switchover to )"),
     ("held", r"holding new transactions"),
-    ("decided", r"ha: txn .*put switchover: (postgres died|stopped at)|ha: write_freeze_record"),
-    ("frozen", r"ha: txn .*put promise"),
+    ("decided", r"ha: txn .*put switchover: (postgres died|stopped at)|ha: write_freeze_record"
+                r"|ha: updating the handover state: (PostgreSQL exited at|stopped at)|ha: joining the election"),
+    ("frozen", r"ha: txn .*put promise|ha: updating the election promise"),
     ("lock", r"ha: becoming the primary of term"),
     ("promoted", r"LOG:  archive recovery complete"),
-    ("gate open", r"ha: apply_config upstream=none .*gate=open"),
+    ("gate open", r"ha: apply_config upstream=none .*gate=open|ha: configuring PostgreSQL to accept client connections"),
 )
 SEEN = ("first commit", "all served")  # by the clients: one has had an answer of the new primary, and the one that waited longest
 Round = dict[str, typing.Any]  # wait, errors, acknowledged, lost, phases, what the command line said, and the log of a slow one
@@ -111,7 +113,7 @@ def one_round(system: typing.Any, event: str, writers: int) -> Round:
         elif event == "node":
             system.kill_node(leader)
         else:
-            said = re.search(r"writes were away for ([\d.]+) s", system.switchover(leader, system.others(leader)[0]) or "")
+            said = re.search(r"writes were (?:away|unavailable) for ([\d.]+) s", system.switchover(leader, system.others(leader)[0]) or "")
         time.sleep(0.1)  # backends outlive their postmaster for a moment
         journal.settle(120)
         time.sleep(0.3)  # those who still wait are heard, too
@@ -163,7 +165,7 @@ def report(results: Results) -> None:
     print("\nGoals of the usual setting, for 95 of 100: " + ", ".join(f"{event} ≤ {goal} s" for event, goal in GOALS.items()))
     for name, rounds in results.get("switchover", {}).items():
         if said := [one["said"] for one in rounds if one["said"]]:
-            print(f"The command line's \"writes were away\", {name}: median {statistics.median(said):.2f} s")
+            print(f"The command line's \"writes were unavailable\", {name}: median {statistics.median(said):.2f} s")
     print("\nWhen each phase had come, median and 95 of 100, in seconds after the event:")
     for event, by_name in results.items():
         for name, rounds in by_name.items():

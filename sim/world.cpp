@@ -242,7 +242,7 @@ bool World::waits_for_a_person() const {
   // etcd was restored to before the newest timeline, and every agent has been restarted since: who led on it, and with which
   // sync set, is written nowhere.
   if (std::ranges::all_of(nodes_, [&](const auto& each) {
-        return each->pg.dir.kind != model::DataDir::present || says(*each, "timeline is not the one that etcd knows");
+        return each->pg.dir.kind != model::DataDir::present || says(*each, "timeline does not match the record in etcd");
       })) {
     return etcd_replaced_at_ > 0;
   }
@@ -250,23 +250,23 @@ bool World::waits_for_a_person() const {
   // forbidden what would save them, and may allow it.
   if (!state.sync || state.sync->value.leader.empty()) {  // asynchronous mode
     return std::ranges::all_of(nodes_, [&](const auto& each) {
-      return each->pg.dir.kind != model::DataDir::present || (!each->tags.may_lead() && says(*each, "this member may not lead")) ||
-             (each->pg.dir.novote && says(*each, "our WAL may be incomplete"));
+      return each->pg.dir.kind != model::DataDir::present || (!each->tags.may_lead() && says(*each, "this member cannot be promoted")) ||
+             (each->pg.dir.novote && says(*each, "local WAL may be incomplete"));
     });
   }
   int last = find(state.sync->value.leader);
   if (last < 0) return false;
   // It led alone, and its disk has lost the end of its WAL. What others have may be more of that, or less.
-  if (state.sync->value.standbys.empty()) return says(*nodes_[static_cast<size_t>(last)], "our WAL may be incomplete after a PANIC");
+  if (state.sync->value.standbys.empty()) return says(*nodes_[static_cast<size_t>(last)], "local WAL may be incomplete after a PANIC");
   const DataDirectory& leaders = nodes_[static_cast<size_t>(last)]->pg.dir;
-  if (leaders.kind == model::DataDir::present && !leaders.novote && !says(*nodes_[static_cast<size_t>(last)], "the voters decide")) return false;
+  if (leaders.kind == model::DataDir::present && !leaders.novote && !says(*nodes_[static_cast<size_t>(last)], "an election is required")) return false;
   int frozen = 0;
   for (const std::string& name : state.sync->value.standbys) {
     int voter = find(name);
     if (voter < 0) return false;
     const Node& node = *nodes_[static_cast<size_t>(voter)];
     if (node.pg.dir.kind != model::DataDir::present) continue;
-    if (node.tags.may_lead() || !says(node, "none of the frozen voters may lead")) return false;
+    if (node.tags.may_lead() || !says(node, "no frozen voter can be promoted")) return false;
     ++frozen;
   }
   return frozen > state.sync->value.quorum;

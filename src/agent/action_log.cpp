@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cstdlib>
 
 #include "net/log.h"
 
@@ -27,6 +28,64 @@ bool only_moves_slots(const ha::Body& body) {
   if (const auto* a = std::get_if<ha::SyncSlots>(&body)) return a->drop.empty() && a->make.empty();
   const auto* a = std::get_if<ha::TendLogicalSlots>(&body);
   return a != nullptr && a->make.empty();
+}
+
+log::Level action_line_level() {
+  const char* value = std::getenv("PGDBA_LOG_ACTIONS");
+  return value != nullptr && std::string_view(value) == "1" ? log::Level::info : log::Level::debug;
+}
+
+std::string summarize_txn(const ha::Txn& txn) {
+  using model::KeyKind;
+  const auto writes = [&](KeyKind kind) {
+    return std::ranges::any_of(txn.puts, [&](const ha::Write& write) { return write.key.kind == kind; });
+  };
+  if (writes(KeyKind::leader)) return "acquiring the leader lock";
+  for (const model::Key& key : txn.deletes) {
+    if (key.kind == KeyKind::leader) return "releasing the leader lock";
+  }
+  if (writes(KeyKind::switchover)) return "updating the handover state";
+  if (writes(KeyKind::promise)) return "updating the election promise";
+  if (writes(KeyKind::suspect)) return "reporting a suspected leader failure";
+  if (writes(KeyKind::sync)) return "updating the sync set";
+  return "updating etcd";
+}
+
+std::string summarize_config(const model::PgConfig& config) {
+  std::string out = "configuring PostgreSQL to ";
+  if (config.upstream == model::PgConfig::Upstream::frozen) return out + "stop receiving WAL";
+  if (config.upstream == model::PgConfig::Upstream::member) out += "follow " + config.upstream_member + " and ";
+  return out + (config.gate_closed ? "block" : "accept") + " client connections";
+}
+
+// The action as an operator would describe it. Empty for internal steps. bench/waits.py matches some of these.
+std::string summarize(const ha::Body& body) {
+  if (const auto* a = std::get_if<ha::Txn>(&body)) return summarize_txn(*a);
+  if (const auto* a = std::get_if<ha::ApplyConfig>(&body)) return summarize_config(a->config);
+  if (const auto* a = std::get_if<ha::StartPg>(&body))
+    return fmt::format("starting PostgreSQL as a {}", a->as_primary ? "primary" : "standby");
+  if (const auto* a = std::get_if<ha::StopPg>(&body))
+    return fmt::format("stopping PostgreSQL in {} mode", a->mode == ha::StopPg::Mode::fast ? "fast" : "immediate");
+  if (const auto* a = std::get_if<ha::Clone>(&body)) return "copying the data directory from " + a->from;
+  if (const auto* a = std::get_if<ha::Rewind>(&body)) return "running pg_rewind against " + a->from;
+  if (const auto* a = std::get_if<ha::EndWalsender>(&body)) return fmt::format("terminating walsender {}", a->pid);
+  if (const auto* a = std::get_if<ha::SyncSlots>(&body); a != nullptr && !a->drop.empty())
+    return fmt::format("updating replication slots (dropping {})", fmt::join(a->drop, ", "));
+  static const std::map<std::string_view, std::string> kByName = {
+      {"promote", "promoting PostgreSQL"},
+      {"init_db", "initializing the data directory"},
+      {"write_freeze_record", "joining the election"},
+      {"clear_freeze_record", "leaving the election"},
+      {"mark_novote", "excluding this member from elections"},
+      {"clear_novote", "clearing this member's exclusion from elections"},
+      {"ensure_pooler_auth", "setting up pooler authentication"},
+      {"sync_slots", "creating replication slots"},
+      {"copy_slots", "copying replication slots"},
+      {"tend_logical_slots", "creating logical replication slots"},
+      {"exit", "stopping the agent"},
+  };
+  const auto found = kByName.find(ha::name_of(body));
+  return found == kByName.end() ? std::string() : found->second;
 }
 
 }  // namespace
@@ -73,7 +132,7 @@ void ActionLog::decided(const ha::Decision& decision, BootTime now) {
     Told& told = told_["state: " + state_];
     if (now > told.at + kSayAgain) told = {now, 0};
     if (++told.again <= kMostTimes) {
-      log::info(kHaLog, "{}{}", state_, told.again == kMostTimes ? " (and so again and again)" : "");
+      log::info(kHaLog, "{}{}", state_, told.again == kMostTimes ? " (repeating; further occurrences are suppressed)" : "");
     } else {
       log::debug(kHaLog, "{}", state_);
     }
@@ -92,10 +151,15 @@ void ActionLog::decided(const ha::Decision& decision, BootTime now) {
     int again = 0;
     if (!worth_saying(line, now, again)) {
       log::debug(kHaLog, "{} id={}", line, action.id);
-    } else if (again > 0) {
-      log::info(kHaLog, "{} id={} repeated={}", line, action.id, again);
+      continue;
+    }
+    if (const std::string summary = summarize(action.body); !summary.empty()) {
+      log::info(kHaLog, "{}: {}{}", summary, action.reason, again > 0 ? fmt::format(" (repeated {} times)", again) : "");
+    }
+    if (again > 0) {
+      log::at(action_line_level(), kHaLog, "{} id={} repeated={}", line, action.id, again);
     } else {
-      log::info(kHaLog, "{} id={}", line, action.id);
+      log::at(action_line_level(), kHaLog, "{} id={}", line, action.id);
     }
   }
 }
@@ -115,7 +179,7 @@ void ActionLog::ended(const ha::Completion& completion, BootTime now) {
     case Outcome::failed:
     case Outcome::unknown: break;
   }
-  const std::string line = fmt::format("{}: {}: {}", completion.outcome == Outcome::failed ? "failed" : "no answer", what, completion.text);
+  const std::string line = fmt::format("{}: {}: {}", completion.outcome == Outcome::failed ? "failed" : "no response", what, completion.text);
   int again = 0;
   std::string same = line;  // but for the time and the processes in what PostgreSQL said
   std::erase_if(same, [](char c) { return c >= '0' && c <= '9'; });

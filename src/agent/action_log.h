@@ -2,6 +2,9 @@
 //
 // Renewals, probes and other work of every cycle are logged at debug. An action that is given again and again (a clone
 // that fails every second) is logged the first time, then once a minute with a count.
+//
+// At info, an action is one sentence with its reason. The raw line ("txn if mod(leader)=111 put sync ... id=73") is
+// logged at debug. PGDBA_LOG_ACTIONS=1 in the environment raises it to info, except for the work of every cycle.
 #pragma once
 
 #include <map>

@@ -80,7 +80,7 @@ Result<void> Agent::prepare() {
   // A newer pgdba has run here: before anything is touched.
   auto record = read_cluster_record(local_.settings().layout);
   if (!record && record.error().code == Errc::conflict) return tl::unexpected(std::move(record.error()));
-  if (!record) log::error(kLog, "the record of the cluster cannot be read, and is written anew: {}", record.error().text);
+  if (!record) log::error(kLog, "could not read the cluster record, so it will be rewritten: {}", record.error().text);
   ui::load_film(local_.settings().layout, film_);
   access_.load_passwords();
   return local_.prepare();
@@ -257,7 +257,7 @@ bool Agent::has_untended_server() const {
 Task<void> Agent::stop_untended_server() {
   dynamic_.load();
   if (dynamic_.in_force().pause) co_return;
-  log::info(kLog, "stopping the PostgreSQL of an earlier agent, without a word from etcd");
+  log::info(kLog, "stopping PostgreSQL left by a previous agent, with no response from etcd");
   auto stopped = co_await local_.server().stop(pg::Server::StopMode::fast, 30s, loop_.after(60s));
   if (!stopped) log::error(kLog, "{}", stopped.error().text);
 }
@@ -276,7 +276,7 @@ void Agent::note_cluster() {
   backups_.take(*view, watch_.followed());
   if (!orders_.replaced && is_pending(watch_.followed().value, settings_.name) &&
       !(dynamic_.in_force().pause && pg::living_postmaster(local_.settings().layout))) {
-    log::info(kLog, "stopping for a restore in place");
+    log::info(kLog, "stopping for an in-place restore");
     orders_.replaced = true;
     orders_.requests.push_back({orders_.next_id++, ha::Request::Kind::shutdown, false});
   }
@@ -300,7 +300,7 @@ void Agent::render_files() {
   if (local_.reading().data != model::DataDir::present || !rendering_.ask()) return;
   std::vector<ha::Action> own;
   own.push_back({orders_.next_own_action++, ha::ApplyConfig{}, "the parameters changed"});
-  log::info("config", "rendering the files again: the parameters changed");
+  log::info("config", "regenerating the configuration files: the parameters changed");
   lanes_.submit(std::move(own));
 }
 
@@ -356,10 +356,10 @@ void Agent::follow_plan() {
   const RestartVerdict verdict = judge(*planned_, status(), loop_.wall_now(), dynamic_.in_force().timings.loop_wait);
   if (verdict.due == RestartDue::wait) return;
   if (verdict.due == RestartDue::now) {
-    log::info(kLog, "the time of the scheduled restart has come");
+    log::info(kLog, "the scheduled restart is due");
     orders_.requests.push_back({orders_.next_id++, ha::Request::Kind::restart, false});
   } else {
-    log::warning(kLog, "the scheduled restart is dropped: {}", verdict.why);
+    log::warning(kLog, "the scheduled restart was canceled: {}", verdict.why);
   }
   planned_.reset();
 }
@@ -406,7 +406,7 @@ Result<void> Agent::reload() {
   if (!read_settings_) return {};
   auto settings = read_settings_();
   if (!settings) {
-    log::error(kLog, "not reloaded, the settings before stay in force: {}", settings.error().text);
+    log::error(kLog, "could not reload the settings; the previous settings remain in effect: {}", settings.error().text);
     return tl::unexpected(settings.error());
   }
   // Who we are and where our data lies cannot change under a running agent.
@@ -416,7 +416,7 @@ Result<void> Agent::reload() {
   settings->postgresql.data_dir = settings_.postgresql.data_dir;
   auto keep = [](const char* what, auto& fresh, auto& old) {
     if (fresh == old) return;
-    log::warning(kLog, "{} changed: that takes a restart of this agent", what);
+    log::warning(kLog, "{} changed: this requires a restart of the agent", what);
     fresh = old;
   };
   keep("postgresql.listen", settings->postgresql.listen_addresses, settings_.postgresql.listen_addresses);

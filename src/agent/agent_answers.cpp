@@ -50,11 +50,11 @@ std::vector<std::string> Agent::warnings() const {
   std::vector<std::string> out = steps_.warnings;
   const pg::Archiver::Standing& archive = local_.unarchived();
   if (archive.waiting > 0 && !archive.problem.empty()) {
-    out.push_back(fmt::format("{} WAL files that it wrote as the primary are not archived yet: {}", archive.waiting,
+    out.push_back(fmt::format("{} WAL files written while it was the primary are not archived yet: {}", archive.waiting,
                               archive.problem));
   }
   if (const auto& answers = local_.reading().answers; answers && !answers->not_archived.empty()) {
-    out.push_back(fmt::format("archive_command fails for {}, so the archive has nothing newer: pgdba logs {} says why",
+    out.push_back(fmt::format("archive_command fails for {}, so no later WAL is archived: see pgdba logs {}",
                               answers->not_archived, settings_.name));
   }
   if (const auto& answers = local_.reading().answers; answers && answers->replay_paused && !answers->outgrown)
@@ -143,10 +143,10 @@ Task<Result<ha::Answer>> Agent::operate(ha::Request::Kind kind, bool force, Boot
   if (!answer) {
     if (kind == ha::Request::Kind::restart) {
       std::erase_if(orders_.requests, [id](const ha::Request& request) { return request.id == id; });
-      log::warning("agent", "whoever asked for a restart has given up waiting: unless it has begun, it is dropped");
+      log::warning("agent", "the restart request timed out; the restart is canceled unless it has already started");
       wake_.notify();
     }
-    co_return fail(Errc::timeout, "no answer yet");
+    co_return fail(Errc::timeout, "no response yet");
   }
   co_return std::move(*answer);
 }

@@ -170,7 +170,7 @@ Task<void> Backups::lead() {
       asked_, [](const auto& entry) { return entry.second.job->kind == "backup" && !entry.second.ended; });
   const Duration retry = std::min<Duration>(kBackupAgain, plan_->every);
   if (const auto made = co_await tend(leading_.backup, "backup", due && known && !busy, retry)) {
-    log::info("backup", "the scheduled backup is made, read from {}", made->text("read_from"));
+    log::info("backup", "the scheduled backup completed, read from {}", made->text("read_from"));
     leading_.survey = leading_.backup = {};
   }
 }
@@ -249,14 +249,14 @@ void Backups::review_asked() {
 
 Task<JsonValue> Backups::begin(JsonValue order) {
   if (is_pending(replacement_.value, node_.settings().name))
-    co_return refusal_of({Errc::denied, "a restore in place is under way"});
+    co_return refusal_of({Errc::denied, "an in-place restore is in progress"});
   if (order.text("job") == "replace") {
     const auto ordered = co_await order_replacement(node_, local_.settings().layout, std::move(order), replacement_);
     if (!ordered) co_return refusal_of(ordered.error());
     co_return JsonValue().set("result", true);
   }
   if (std::ranges::count_if(asked_, [](const auto& entry) { return !entry.second.job->done(); }) >= kMostJobs)
-    co_return refusal_of({Errc::denied, "too many backup jobs are under way"});
+    co_return refusal_of({Errc::denied, "too many backup jobs are in progress"});
   auto job = jobs_.start(order, plan_ ? json_of(*plan_) : JsonValue());
   if (!job) co_return refusal_of(job.error());
   const std::string id = unguessable_job_id();
@@ -291,13 +291,14 @@ Task<net::Response> Backups::answer(const net::Request& request, const net::Peer
 JsonValue Backups::standing() const {
   if (!plan_ || !plan_->enabled) return {};
   JsonValue out = node_.believes_leader() ? leading_.figures : JsonValue();
-  if (!settling_.problem.empty()) return out.set("problem", "it cannot archive: " + settling_.problem);
+  if (!settling_.problem.empty()) return out.set("problem", "could not set up WAL archiving: " + settling_.problem);
   if (!overrides_.undo.problem.empty())
     return out.set("problem", "could not undo ALTER SYSTEM for the archive settings: " + overrides_.undo.problem);
   if (!node_.believes_leader()) return out;
   if (queue_.looked_at > queue_.next_wal_since + kStuck)
-    return out.set("problem", fmt::format("the repository does not take {}, so it has nothing newer: pgdba logs {}",
-                                          queue_.next_wal, node_.settings().name));
+    return out.set("problem",
+                   fmt::format("could not archive {} to the repository, so no later WAL is archived: see pgdba logs {}",
+                               queue_.next_wal, node_.settings().name));
   if (!leading_.survey.problem.empty())
     return out.set("problem", "the repository cannot be read: " + leading_.survey.problem);
   if (!leading_.backup.problem.empty())
@@ -309,7 +310,7 @@ JsonValue Backups::standing() const {
             "{} is not in the archive, so nothing after it can be restored before the next backup: pgdba backup",
             missing));
   if (!out["drill"].boolean("ok", true))
-    return out.set("problem", "the last drill failed: pgdba backup --full, then pgdba backup drill");
+    return out.set("problem", "the last restore test failed: run pgdba backup --full, then pgdba backup drill");
   return out;
 }
 

@@ -96,7 +96,7 @@ void Dynamic::take(const model::ClusterView& view) {
     return;
   }
   if (patroni && !patroni_members_ && view.config->value.timings.ttl < 20s) {
-    log::warning(kConfigLog, "a member of the cluster runs Patroni, which takes no ttl below 20 s: so does this agent now");
+    log::warning(kConfigLog, "a cluster member runs Patroni, which requires a ttl of at least 20 s; this agent now applies the same minimum");
   }
   if (view.config_json != json_) {
     if (auto reading = wire::parse_dynamic_config(view.config_json, wanted_)) {
@@ -119,7 +119,7 @@ void Dynamic::tell_adjusted() {
   // Below 20 s the other two follow ttl by design.
   if (wanted_.timings.ttl < 20s || wanted == in_force || in_force == adjusted_) return;
   adjusted_ = in_force;
-  log::warning(kConfigLog, "{} do not fit each other (loop_wait + 2 * retry_timeout <= ttl): this member goes by {}", wanted, in_force);
+  log::warning(kConfigLog, "{} violate the rule loop_wait + 2 * retry_timeout <= ttl: this member uses {}", wanted, in_force);
 }
 
 void Dynamic::warn_of_ineffective_settings() {
@@ -172,7 +172,7 @@ Task<std::optional<bool>> Dynamic::compute_inputs() {
     warnings.insert(warnings.end(), checked->warnings.begin(), checked->warnings.end());
     refused_ = checked->warnings;
   } else {
-    log::warning(kConfigLog, "the parameters could not be checked, the ones before stay in force: {}", checked.error().text);
+    log::warning(kConfigLog, "could not validate the parameters; the previous values remain in effect: {}", checked.error().text);
     co_return std::nullopt;
   }
   for (const std::string& warning : warnings) {

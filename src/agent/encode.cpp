@@ -18,7 +18,7 @@ struct Format {
 
   template <class T>
   Result<std::string> checked(KeyKind wanted, const T& value, std::string (*format)(const T&)) const {
-    if (kind != wanted) return fail(Errc::bug, "a value of another kind of key");
+    if (kind != wanted) return fail(Errc::bug, "the value type does not match the key");
     return format(value);
   }
   Result<std::string> operator()(const std::string& text) const {
@@ -91,13 +91,13 @@ Result<dcs::Txn> encode(const ha::Txn& txn, std::string_view prefix, std::string
     } else if (write.key.kind == KeyKind::config) {
       text = std::string(bootstrap_config);
     } else {
-      text = fail(Errc::bug, "the bootstrap configuration for another key than config");
+      text = fail(Errc::bug, "the bootstrap configuration can only be written to the config key");
     }
     if (!text) return tl::unexpected(std::move(text.error()).context("while writing " + relative_key(write.key)));
     out.then_ops.push_back(dcs::Op::put(path(prefix, write.key), std::move(*text), write.lease));
   }
   for (const model::Key& key : txn.deletes) out.then_ops.push_back(dcs::Op::remove(path(prefix, key)));
-  if (out.then_ops.empty()) return fail(Errc::bug, "a transaction that writes nothing proves nothing");
+  if (out.then_ops.empty()) return fail(Errc::bug, "a transaction must contain at least one write");
   return out;
 }
 

@@ -44,7 +44,7 @@ Task<void> AgentHands::run(ha::Action action, Finished finished) {
     completion = std::move(**result);
   } else {
     completion.outcome = Outcome::failed;
-    completion.text = "broken off";
+    completion.text = "interrupted";
     completion.sent_at = begun;
     completion.answered_at = it_.loop.now();
     it_.local.observe_now();
@@ -172,7 +172,7 @@ Task<ha::Completion> AgentHands::probe(ha::Body body) {
   } else if (const auto* checkpoint = std::get_if<ha::Checkpoint>(&body)) {
     if (auto done = co_await it_.local.checkpoint(checkpoint->before_hand_over); !done) co_return broken(done.error(), false);
   } else {
-    co_return broken(Error{Errc::bug, "no action of the probe lane"}, false);
+    co_return broken(Error{Errc::bug, "not an action of the probe lane"}, false);
   }
   co_return completion;
 }

@@ -47,7 +47,7 @@ void Lanes::submit(std::vector<ha::Action> actions) {
   // freeze record, a configuration) was meant to happen first.
   if (std::any_of(actions.begin(), actions.end(), [](const ha::Action& a) { return is_immediate_stop(a.body); })) {
     hands_.stop_at_once();
-    preempt_local("an immediate stop was ordered");
+    preempt_local("an immediate stop was requested");
   }
   for (ha::Action& action : actions) {
     const ha::Lane lane = lane_of(action.body);
@@ -121,7 +121,7 @@ void Lanes::finished(ha::Lane lane, ha::Completion completion) {
   Queue& line = queue(lane);
   const bool broke = completion.outcome == Outcome::failed || completion.outcome == Outcome::unknown;
   if (broke && !line.preempted) {
-    drop_waiting(line, fmt::format("{} before it {}", name_of(line.running->body), completion.outcome == Outcome::failed ? "failed" : "got no answer"));
+    drop_waiting(line, fmt::format("the preceding {} {}", name_of(line.running->body), completion.outcome == Outcome::failed ? "failed" : "received no response"));
   }
   line.running.reset();
   line.preempted = false;

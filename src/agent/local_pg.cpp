@@ -109,7 +109,7 @@ void LocalPg::leave_failed_bootstrap() {
   if (failed_bootstrap_.empty()) return;
   auto now = pg::set_aside(server_.settings().layout);
   if (!now) {
-    log::error(kPostgresLog, "what the failed bootstrap has left cannot be cleaned up: {}", now.error().text);
+    log::error(kPostgresLog, "could not clean up after the failed bootstrap: {}", now.error().text);
   } else if (!now->empty()) {
     log::info(kPostgresLog, "the data of the failed bootstrap is kept in {}", *now);
   }
@@ -137,7 +137,7 @@ void LocalPg::judge_newcomer() {
   newcomer.obstacle = pg::port_obstacle(newcomer, server_.inputs().port);
   if (!newcomer.started_elsewhere || newcomer.unclaimed || !reading_.answers) return;
   reading_.answers->pending_restart.insert(waits_for_restart_.begin(), waits_for_restart_.end());
-  reading_.answers->pending_restart["guardian"] = {"watches a server that somebody else has started", "starts it, and ends it with itself"};
+  reading_.answers->pending_restart["guardian"] = {"attached to a server started outside pgdba", "starts the server, which exits with it"};
 }
 
 Task<Result<bool>> LocalPg::attend() {
@@ -450,7 +450,7 @@ Task<Result<bool>> LocalPg::perform(ha::Body body) {
   if (const auto* a = std::get_if<ha::CopySlots>(&body)) {
     co_return as_bool(co_await pg::copy_slots(server_, a->conn_url, a->names, loop_.after(kDying)));
   }
-  co_return fail(Errc::bug, fmt::format("{} is no action of the local lane", name_of(body)));
+  co_return fail(Errc::bug, fmt::format("{} is not an action of the local lane", name_of(body)));
 }
 
 }  // namespace pgdba::agent

@@ -31,16 +31,16 @@ namespace {
 constexpr const char* kUsage =
     "Usage: pgdba agent [FILE] [--validate-config]\n"
     "\n"
-    "Runs the HA agent of one PostgreSQL node until it is told to stop.\n"
+    "Runs the HA agent of one PostgreSQL node until it is stopped.\n"
     "\n"
-    "  FILE               patroni.yml, or a folder of *.yml files; without it, PATRONI_* variables only\n"
-    "  --validate-config  say what is wrong with the settings and change nothing; exit 0 or 1\n"
+    "  FILE               patroni.yml, or a directory of *.yml files; without it, PATRONI_* variables only\n"
+    "  --validate-config  validate the settings without changing anything; exit 0 or 1\n"
     "  --version          print the version\n"
-    "  --help             print this\n"
+    "  --help             print this help\n"
     "\n"
     "SIGTERM hands the leader lock over, stops PostgreSQL and exits; a second one does not wait for clients.\n"
-    "SIGUSR2 ends the agent alone: PostgreSQL runs on for the next agent, a primary until its lease ends.\n"
-    "SIGHUP reads FILE again.\n";
+    "SIGUSR2 stops only the agent: PostgreSQL keeps running for the next agent (a primary until its lease expires).\n"
+    "SIGHUP reloads FILE.\n";
 
 constexpr int kBeginAnew = -1;  // in place of an exit code
 
@@ -103,7 +103,7 @@ Task<void> tidy_memory(net::Loop& loop) {
 // To the cluster this is a killed agent, so it needs no rule of its own: the guardian keeps the deadline, and the next
 // agent proves the lock again (L5). Nothing is unwound, since a start that is cancelled kills its server.
 [[noreturn]] void leave_to_next_agent() {
-  log::info("agent", "ended for a restart: PostgreSQL is left to the next agent");
+  log::info("agent", "exiting for a restart: PostgreSQL keeps running for the next agent");
   log::flush();
   std::_Exit(0);
 }
@@ -155,7 +155,7 @@ int run(const std::string& file, conf::AgentSettings settings, std::vector<std::
   if (auto logging = log::init(log_options(settings.log)); !logging) return complain(1, logging.error().text);
 
   if (auto usable = pg::usable_passfile(settings.postgresql.pgpass); !usable) {
-    log::warning("config", "postgresql.pgpass is not used, a password file in {} is: {}", pg.layout.run_dir, usable.error().text);
+    log::warning("config", "ignoring postgresql.pgpass and using a password file in {} instead: {}", pg.layout.run_dir, usable.error().text);
     settings.postgresql.pgpass.clear();
   }
 
@@ -190,7 +190,7 @@ int run(const std::string& file, conf::AgentSettings settings, std::vector<std::
   loop.spawn(run_agent(loop, agent, **store, prefix, stopping, code), "agent");
   loop.spawn(tidy_memory(loop), "memory");
   loop.run();
-  if (code != kBeginAnew) log::info("agent", "ended code={}", code);
+  if (code != kBeginAnew) log::info("agent", "exiting code={}", code);
   log::flush();
   return code;
 }

@@ -41,7 +41,7 @@ Task<Result<void>> write_under(const Replacing& at, const dcs::KeyValue& order, 
   dcs::Txn txn({dcs::Compare::mod_is(order.key, order.mod)}, std::move(operations));
   auto written = co_await at.store.txn(std::move(txn), at.loop.after(kEtcdAnswer));
   if (!written) co_return tl::unexpected(written.error());
-  if (!written->succeeded) co_return fail(Errc::conflict, "another member has changed the order");
+  if (!written->succeeded) co_return fail(Errc::conflict, "another member has changed the restore request");
   co_return Result<void>();
 }
 
@@ -73,11 +73,11 @@ Task<Result<void>> try_to_leave(const Replacing& at) {
   // before.
   const auto made = keys.find(wire::keys::initialize);
   if (source != at.member && (pending.contains(source) || made == keys.end() || made->second.value.empty()))
-    co_return fail(Errc::unavailable, fmt::format("waiting until {} has begun the restored cluster", source));
+    co_return fail(Errc::unavailable, fmt::format("waiting for {} to start the restored cluster", source));
   for (const auto& entry : keys) {
     const wire::KeyKind kind = wire::classify_key(entry.first).kind;
     if (source == at.member && (kind == wire::KeyKind::member || kind == wire::KeyKind::leader))
-      co_return fail(Errc::unavailable, fmt::format("waiting until {} has gone", entry.first));
+      co_return fail(Errc::unavailable, fmt::format("waiting for {} to leave the cluster", entry.first));
   }
   std::function<Result<void>()> replace = [layout = at.layout, id = order.text("id"),
                                            leads = source == at.member]() -> Result<void> {
@@ -107,10 +107,10 @@ Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout,
   const model::ClusterView* cluster = node.cluster();
   const std::string id = wanted.text("id");
   if (id.find('/') != std::string::npos || !pg::exists(pg::staged_data(layout, id)))
-    co_return fail(Errc::denied, "the restored data is not here any more");
+    co_return fail(Errc::denied, "the restored data no longer exists on this member");
   if (cluster == nullptr || !cluster->config) co_return fail(Errc::unavailable, "there is no configuration in etcd");
   if (!node.settings().tags.may_lead())
-    co_return fail(Errc::denied, "this member may not lead, so it cannot begin the restored cluster");
+    co_return fail(Errc::denied, "this member cannot be promoted, so it cannot start the restored cluster");
   if (node.status().pause)
     co_return fail(Errc::denied, "the cluster is paused, so its agents would not stop PostgreSQL");
   auto config = wire::patch_config(cluster->config_json, wire::format_json_value(wanted["patch"], JsonStyle::compact));
@@ -121,7 +121,8 @@ Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout,
   if (const auto record = read_cluster_record(layout); record && *record)
     pending.insert((*record)->members.begin(), (*record)->members.end());
   for (const auto& [name, member] : cluster->members) {
-    if (!member.value.runs_pgdba()) co_return fail(Errc::denied, name + " runs Patroni, which would not follow");
+    if (!member.value.runs_pgdba())
+      co_return fail(Errc::denied, name + " runs Patroni, which does not support an in-place restore");
     pending.insert(name);
   }
   JsonValue order;
@@ -136,7 +137,7 @@ Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout,
   auto written = co_await node.write(std::move(txn), node.now() + kEtcdAnswer);
   if (!written) co_return tl::unexpected(written.error());
   if (!written->succeeded)
-    co_return fail(Errc::denied, "somebody else has changed the configuration, or ordered a restore");
+    co_return fail(Errc::denied, "the configuration was changed concurrently, or another restore was requested");
   co_return Result<void>();
 }
 
@@ -146,7 +147,7 @@ Task<void> follow_replacement(const Replacing& replacing, const bool& stopping) 
   for (std::string told; !stopping;) {
     auto left = co_await try_to_leave(replacing);
     if (left) {
-      log::info("restore", "this member begins anew; data of before a restore is kept in {}",
+      log::info("restore", "restarting this member; data from before a restore is kept in {}",
                 pg::kept_data(replacing.layout));
       co_return;
     }

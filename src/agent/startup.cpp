@@ -44,7 +44,7 @@ Result<conf::SettingsReading> read_settings(const std::string& file, const std::
       if (extension == ".yml" || extension == ".yaml") names.push_back(entry.path());
     }
     std::sort(names.begin(), names.end());
-    if (names.empty()) return fail(Errc::not_found, fmt::format("{}: no *.yml or *.yaml in this folder", file));
+    if (names.empty()) return fail(Errc::not_found, fmt::format("{}: no *.yml or *.yaml files in this directory", file));
   } else if (!file.empty()) {
     names.push_back(file);
   }
@@ -91,7 +91,7 @@ Result<std::string> leave_root(const std::string& data_dir) {
     return fail(Errc::denied, "PostgreSQL does not run as root, and there is no user postgres to run as: start `pgdba agent` as the user who owns the data directory");
   }
   if (initgroups(user->name.c_str(), user->gid) != 0 || setgid(user->gid) != 0 || setuid(user->uid) != 0) {
-    return fail(Errc::denied, fmt::format("PostgreSQL does not run as root, and this process may not become {}: {}", user->name, std::strerror(errno)));
+    return fail(Errc::denied, fmt::format("PostgreSQL does not run as root, and this process could not switch to user {}: {}", user->name, std::strerror(errno)));
   }
   setenv("HOME", user->home.c_str(), 1);
   setenv("USER", user->name.c_str(), 1);
@@ -108,7 +108,7 @@ Result<DataDirLock> DataDirLock::take(const std::string& state_dir) {
     const ssize_t got = read(fd, pid, sizeof pid - 1);
     close(fd);
     const std::string holder(pid, got > 0 ? static_cast<size_t>(got) : 0);
-    return fail(Errc::conflict, fmt::format("another pgdba agent{}{} runs this data directory", holder.empty() ? "" : ", pid ", holder));
+    return fail(Errc::conflict, fmt::format("another pgdba agent{}{} is managing this data directory", holder.empty() ? "" : ", pid ", holder));
   }
   const std::string pid = std::to_string(getpid());
   if (ftruncate(fd, 0) != 0 || pwrite(fd, pid.data(), pid.size(), 0) < 0) {

@@ -62,7 +62,7 @@ Task<Result<void>> settle_etcd_format(net::Loop& loop, dcs::Store& store, std::s
     // A member without a quorum has told its cluster's id, and then etcd was restored. Nothing was read from the old
     // one.
     if (const uint64_t other = store.foreign_cluster(); range.error().code == Errc::conflict && other != 0) {
-      log::info(kFormatLog, "etcd was wiped or restored: another cluster id cluster_id={:x}", other);
+      log::info(kFormatLog, "etcd was wiped or restored: the cluster ID changed cluster_id={:x}", other);
       store.accept_cluster(other);
       continue;
     }

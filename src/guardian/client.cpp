@@ -126,13 +126,13 @@ Result<bool> Client::adopt() {
     memory = mmap(nullptr, sizeof(Page), PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
   }
   close(file);
-  if (memory == MAP_FAILED) return fail(Errc::invalid, settings_.page + " is not a guardian's page");
+  if (memory == MAP_FAILED) return fail(Errc::invalid, settings_.page + " is not a guardian state file");
   page_ = static_cast<Page*>(memory);
   char boot_id[40] = {};
   read_boot_id(boot_id);
   if (page_->magic != Page::kMagic) {
     unmap();
-    return fail(Errc::invalid, settings_.page + " is not a guardian's page");
+    return fail(Errc::invalid, settings_.page + " is not a guardian state file");
   }
   // Before the version: nothing lives that an earlier boot has left, whoever wrote its page.
   if (std::memcmp(page_->boot_id, boot_id, sizeof boot_id) != 0) {
@@ -142,8 +142,7 @@ Result<bool> Client::adopt() {
   if (page_->version != Page::kVersion) {
     uint32_t version = page_->version;
     unmap();
-    return fail(Errc::invalid, fmt::format("{} has version {}, and this pgdba knows {}: go on with the pgdba that started PostgreSQL "
-                                           "here, or stop PostgreSQL with that one first",
+    return fail(Errc::invalid, fmt::format("{} has version {}, but this pgdba supports version {}: keep using the pgdba version that started PostgreSQL, or stop PostgreSQL with that version first",
                                            settings_.page, version, Page::kVersion));
   }
   Status found = status();
@@ -153,12 +152,12 @@ Result<bool> Client::adopt() {
 }
 
 Result<void> Client::launch(const Launch& launch) {
-  if (find_guardian()) return fail(Errc::conflict, fmt::format("guardian {} lives", page_->guardian_pid.load()));
+  if (find_guardian()) return fail(Errc::conflict, fmt::format("guardian {} is still running", page_->guardian_pid.load()));
   if (!launch.data_dir.starts_with('/') || !launch.log_file.starts_with('/') || launch.command.empty() != (launch.attend > 0)) {
     return fail(Errc::bug, "guardian: paths must be absolute, and there must be a command or a postmaster");
   }
   if (deadline_ && *deadline_ <= at_ns(boot_now_ns())) {
-    if (launch.primary) return fail(Errc::conflict, "the deadline of the leader lock is over");
+    if (launch.primary) return fail(Errc::conflict, "the leader lock deadline has passed");
     deadline_.reset();
   }
   unmap();
@@ -205,7 +204,7 @@ Result<void> Client::launch(const Launch& launch) {
 }
 
 Result<void> Client::go() {
-  if (!find_guardian()) return fail(Errc::unavailable, "no guardian lives");
+  if (!find_guardian()) return fail(Errc::unavailable, "no guardian is running");
   if (page_->state.load() != State::ready) return fail(Errc::conflict, "the guardian is not waiting for a start");
   page_->command.store(Command::go);
   wake();

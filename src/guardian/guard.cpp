@@ -260,11 +260,11 @@ void finish(const Guarded& it) {
   page.state.store(State::all_dead);
   // Last, because the log may be on the disk that does not answer.
   if (page.postmaster_pid.load() == 0) return;
-  const char* why = page.killed_by_deadline.load() != 0 ? "the deadline of the leader lock was over"
-                    : page.told_to_stop.load() != 0     ? "its agent asked for it"
-                                                        : "it ended by itself";
+  const char* why = page.killed_by_deadline.load() != 0 ? "the leader lock deadline passed"
+                    : page.told_to_stop.load() != 0     ? "the agent requested the stop"
+                                                        : "the server exited on its own";
   char line[256];
-  int length = std::snprintf(line, sizeof line, "pgdba guardian: PostgreSQL (postmaster %d) is all dead: %s\n",
+  int length = std::snprintf(line, sizeof line, "pgdba guardian: PostgreSQL (postmaster %d) has fully exited: %s\n",
                              page.postmaster_pid.load(), why);
   (void)!write(2, line, static_cast<size_t>(std::min<int>(length, sizeof line - 1)));
 }

@@ -83,7 +83,7 @@ int refuse(Page& page, const char* why, const char* what, int error) {
 int main(int argc, char** argv) {
   Arguments arguments;
   if (!parse(argc, argv, arguments)) {
-    std::fprintf(stderr, "pgdba guardian is started by pgdba agent and by nobody else\n");
+    std::fprintf(stderr, "pgdba guardian can only be started by pgdba agent\n");
     return 2;
   }
   // Whatever the launcher had open is not ours to keep: a socket or lock held by the guardian would outlive the agent.
@@ -109,11 +109,11 @@ int main(int argc, char** argv) {
   if (it.data_dir < 0) return refuse(*page, "cannot open", arguments.data_dir, errno);
   // The lock is on the directory itself, so it holds whatever path or run folder a second guardian was given.
   if (flock(it.data_dir, LOCK_EX | LOCK_NB) != 0) {
-    return refuse(*page, "another guardian has the lock of", arguments.data_dir, errno == EWOULDBLOCK ? 0 : errno);
+    return refuse(*page, "another guardian holds the lock on", arguments.data_dir, errno == EWOULDBLOCK ? 0 : errno);
   }
   if (arguments.attend > 0) {
     it.stranger = open_stranger(it.data_dir, arguments.attend);
-    if (it.stranger < 0) return refuse(*page, "the postmaster has ended that worked in", arguments.data_dir, 0);
+    if (it.stranger < 0) return refuse(*page, "the postmaster has exited for data directory", arguments.data_dir, 0);
   }
   it.log = open(arguments.log, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
   if (it.log < 0) return refuse(*page, "cannot open", arguments.log, errno);
@@ -131,7 +131,7 @@ int main(int argc, char** argv) {
 
   const bool go = wait_for_go(it);
   if (arguments.attend > 0) {
-    if (!go) return refuse(*page, "not told to go on in time; left alone:", arguments.data_dir, 0);
+    if (!go) return refuse(*page, "timed out waiting for the agent; left unchanged:", arguments.data_dir, 0);
     attend(it, arguments.attend);
   }
   if (go && (arguments.attend > 0 || start_postmaster(it))) {

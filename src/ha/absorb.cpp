@@ -57,7 +57,7 @@ void Core::Impl::absorb() {
           if (!ok) rejoining.failed_rewinds = {rejoining.copying_in, rejoining.failed_rewinds.count + 1, now};
         }
         if (std::holds_alternative<Clone>(was.body) && orders.reinitialize) {
-          emit(Answer{*orders.reinitialize, ok, ok ? "reinitialized" : "reinitialize failed: " + done.text}, "clone ended");
+          emit(Answer{*orders.reinitialize, ok, ok ? "reinitialized" : "reinitialize failed: " + done.text}, "clone finished");
           orders.reinitialized = orders.reinitialize;
           orders.reinitialize.reset();
         }

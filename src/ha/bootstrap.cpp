@@ -19,19 +19,20 @@ bool Core::Impl::others_may_have_data() {
   if (!rules.d1_data_before_initdb) return false;
   if (!c().data.empty()) {
     const std::string& name = c().data.begin()->first;
-    d.state = name == self.name
-                  ? "this data directory was not always empty: waiting until that is certain"
-                  : fmt::format("{} has data: waiting for a leader to clone from; if none comes: pgdba cluster recover",
-                                name);
+    d.state =
+        name == self.name
+            ? "this data directory previously held data: waiting to confirm that it is empty"
+            : fmt::format(
+                  "{} has data: waiting for a leader to clone from; if none is elected, run: pgdba cluster recover",
+                  name);
     return true;
   }
   if (!disk.record) return false;
   for (const std::string& name : disk.record->members) {
     if (name == self.name || c().members.contains(name)) continue;
     d.state = fmt::format(
-        "this member belonged to a cluster of which {} may still have the data: waiting for it; if that is gone for "
-        "good, delete "
-        "cluster.json beside this data directory and restart this agent",
+        "this member belonged to a cluster whose data may still be on {}: waiting for that member; if it is "
+        "permanently lost, delete cluster.json next to this data directory and restart this agent",
         name);
     return true;
   }
@@ -51,7 +52,7 @@ void Core::Impl::bootstrap() {
     if (others_may_have_data()) return new_cluster.none_since.reset();
     if (!new_cluster.none_since) new_cluster.none_since = now;
     if (now < *new_cluster.none_since + self.bootstrap_delay) {
-      d.state = "leaving it to another member to bootstrap";
+      d.state = "deferring the bootstrap to another member";
       return wake(*new_cluster.none_since + self.bootstrap_delay);
     }
     // Leased: when the bootstrapping member dies, another one may begin.
@@ -70,8 +71,8 @@ void Core::Impl::bootstrap() {
     return;
   }
   if (others_may_have_data()) {  // it came while initdb ran; what that made is pristine, and given up for a clone
-    emit(Txn{{unchanged(KeyKind::initialize, c().initialize)}, {}, {key}}, "another member has data: no new cluster",
-         TxnFor::upkeep);
+    emit(Txn{{unchanged(KeyKind::initialize, c().initialize)}, {}, {key}},
+         "another member has data: not creating a new cluster", TxnFor::upkeep);
     return;
   }
   d.state = "bootstrapping a new cluster";

@@ -182,8 +182,8 @@ bool Core::Impl::fence() {
   // Started by hand behind our back, with the files of a server at rest (G2), or its guardian was killed and the kernel is
   // about to end it. What nobody can end in time is not steered, it is stopped; then it is ours to start.
   if (v->cluster && pg().process == PgProcess::running && !pg().guardian_alive && !(tenure.led && lease.owns_lock() && attach_guardian())) {
-    stop_now("no guardian watches this PostgreSQL");
-    d.state = "stopping a PostgreSQL that somebody else has started";
+    stop_now("PostgreSQL is running without a guardian");
+    d.state = "stopping a PostgreSQL server that was started outside pgdba";
     return true;
   }
   if (!writability.may_write || writability.by_name) return false;
@@ -202,8 +202,8 @@ bool Core::Impl::fence() {
     return true;
   }
   if (!lease.owns_lock() || !lease.deadline() || now >= *lease.deadline() - b.stop_budget) {
-    stop_now(lease.owns_lock() ? "the leader lock could not be proved in time" : "a primary without the leader lock");
-    d.state = "demoting: the leader lock is not proved";
+    stop_now(lease.owns_lock() ? "the leader lock could not be confirmed in time" : "running as a primary without the leader lock");
+    d.state = "demoting: the leader lock is not confirmed";
     return true;
   }
   return false;
@@ -223,7 +223,7 @@ void Core::Impl::arm() {
     writability.deadline = lease.deadline();
     ActionId id = given.next_id++;
     SetDeadline set{lease.deadline(), lease.deadline_lease(), lease.lock_mod(), newest_term};
-    d.actions.insert(d.actions.begin(), Action{id, set, "the lock is proved until then"});
+    d.actions.insert(d.actions.begin(), Action{id, set, "the leader lock is confirmed until this deadline"});
   } else if (writability.guardian_armed && (idle || (!writability.may_write && !starting_primary))) {
     writability.guardian_armed = false;
     writability.deadline.reset();
@@ -241,7 +241,7 @@ bool Core::Impl::keep_in_order() {
     return false;
   }
   if (!lane_idle(Lane::dcs)) wake(now + 50ms);
-  if (lane_idle(Lane::dcs) && c().as_of < given.read_after) emit(ReadCluster{}, "a write was lost or not answered");
+  if (lane_idle(Lane::dcs) && c().as_of < given.read_after) emit(ReadCluster{}, "an etcd write failed or received no response");
   if (lease.vanished() && take_back()) return false;
   requests();
   publish_data_key();
@@ -264,7 +264,7 @@ void Core::Impl::withdraw_stray_promise() {
   if (!dcs_ready() || v->freeze_record || freeze) return;
   const auto mine = c().promises.find(self.name);
   if (mine == c().promises.end() || mine->second.value.state != model::Promise::State::active) return;
-  withdraw("an active promise of ours without a freeze");
+  withdraw("this member has an active promise but is not frozen");
 }
 
 // What a PANIC leaves on the disk may lack what was acknowledged (H4). The mark is written before anything starts this
@@ -272,7 +272,7 @@ void Core::Impl::withdraw_stray_promise() {
 void Core::Impl::mark_panic() {
   if (rules.h4_not_behind_voters && stopped() && pg().exit_after_panic && present() && !pg().novote && local_ready() &&
       now >= retry.mark_at) {
-    emit(MarkNovote{}, "postgres ended with a PANIC on its WAL");
+    emit(MarkNovote{}, "PostgreSQL exited with a WAL-related PANIC");
   }
 }
 
@@ -280,7 +280,7 @@ void Core::Impl::mark_panic() {
 void Core::Impl::end_leftovers() {
   if (!stopped() || pg().all_dead || !local_ready() || now < std::max(server.stopped_since, server.leftovers_at) + waits::kGuardianCleansUp) return;
   server.leftovers_at = now;
-  stop_now("processes of a dead postmaster are left");
+  stop_now("child processes remain after the postmaster exited");
 }
 
 void Core::Impl::move_lock_to_new_ttl() {
@@ -289,7 +289,7 @@ void Core::Impl::move_lock_to_new_ttl() {
   emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, lease.lock_mod()}},
            {Write{Key{KeyKind::leader, {}}, self.name, lease.move_to()}},
            {}},
-       "ttl was changed: the same lock under another lease", TxnFor::move_lease);
+       "ttl was changed: moving the leader lock to a new lease", TxnFor::move_lease);
 }
 
 // The mutation of L5: whoever it was that took the lock under our name, and whether our lease still holds it.
@@ -298,7 +298,7 @@ void Core::Impl::take_by_name() {
   if (sync_active()) same = c().sync->value;
   Txn txn;
   txn.compares.push_back(Compare{Key{KeyKind::leader, {}}, Compare::What::mod, c().leader->mod});
-  take_lock(std::move(txn), "return", std::nullopt, same, "the lock bears our name");
+  take_lock(std::move(txn), "return", std::nullopt, same, "the leader lock names this member");
 }
 
 // The key is gone or was rewritten although no proof has failed yet. True: and we may still write.
@@ -308,7 +308,7 @@ bool Core::Impl::lost_key() {
   return writability.may_write;
 }
 
-void Core::Impl::stop_without_key() { stop_now("the leader key is not ours any more"); }
+void Core::Impl::stop_without_key() { stop_now("this member no longer owns the leader key"); }
 
 bool Core::Impl::hands_off() const { return paused() && !lost_with_etcd(); }
 
@@ -337,14 +337,14 @@ void Core::Impl::requests() {
       case Request::Kind::shutdown:
         if (!orders.shutdown) {
           orders.shutdown = Orders::Shutdown{r.force, now};
-          if (under_way<CreateUsers>()) emit(CancelJob{}, "this agent ends");  // post_bootstrap takes whatever time it takes
+          if (under_way<CreateUsers>()) emit(CancelJob{}, "the agent is shutting down");  // post_bootstrap takes whatever time it takes
         }
         orders.shutdown->force = orders.shutdown->force || r.force;
         break;
       case Request::Kind::restart:
         if (orders.restart.request == r.id || orders.restart.answered == r.id) break;  // its answer may not have gone out yet
         if (orders.restart.request) {
-          emit(Answer{r.id, false, "restart already in progress"}, "one at a time");
+          emit(Answer{r.id, false, "restart already in progress"}, "another request is in progress");
         } else {
           orders.restart.request = r.id;
           orders.restart.stopped = false;
@@ -358,9 +358,9 @@ void Core::Impl::requests() {
         if (owner() || leader_name() == self.name) {
           emit(Answer{r.id, false, "I am the leader, can not reinitialize"}, "the leader holds the data");
         } else if (!c().leader) {
-          emit(Answer{r.id, false, "Cluster has no leader, can not reinitialize"}, "nobody to clone from");
+          emit(Answer{r.id, false, "Cluster has no leader, can not reinitialize"}, "no leader to clone from");
         } else if (orders.reinitialize) {
-          emit(Answer{r.id, false, "reinitialize already in progress"}, "one at a time");
+          emit(Answer{r.id, false, "reinitialize already in progress"}, "another request is in progress");
         } else {
           orders.reinitialize = r.id;
         }
@@ -374,7 +374,7 @@ void Core::Impl::started(bool ok, const std::string& text) {
   retry.failed_starts = ok ? 0 : retry.failed_starts + 1;
   retry.start_at = ok ? BootTime{} : now + std::min<Duration>(waits::kStartAgainAtMost, waits::kStartAgain * (1 << std::min(retry.failed_starts, 8)));
   if (!orders.restart.request || !orders.restart.stopped) return;
-  emit(Answer{*orders.restart.request, ok, ok ? "restarted successfully" : "restart failed: " + text}, "postgres was stopped and started");
+  emit(Answer{*orders.restart.request, ok, ok ? "restarted successfully" : "restart failed: " + text}, "PostgreSQL was restarted");
   orders.restart.answered = orders.restart.request;
   orders.restart.request.reset();
   orders.restart.stopped = false;
@@ -382,7 +382,7 @@ void Core::Impl::started(bool ok, const std::string& text) {
 
 void Core::Impl::measure(const std::string& why) {
   if (now < retry.measure_at) {
-    d.state = "our WAL cannot be read: " + retry.measure_problem;
+    d.state = "could not read local WAL: " + retry.measure_problem;
     return wake(retry.measure_at);
   }
   emit(MeasureWal{}, why);

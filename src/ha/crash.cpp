@@ -68,7 +68,7 @@ bool Core::Impl::hand_over() {
               Compare{Key{KeyKind::switchover, {}}, Compare::What::mod, c().switchover ? c().switchover->mod : 0}},
              {Write{Key{KeyKind::switchover, {}}, s, 0}},
              {}},
-         fmt::format("postgres died at {}; {} has it all", format_lsn(pg().wal_end->lsn), s.to), TxnFor::switchover);
+         fmt::format("PostgreSQL exited at {}; {} has all of its WAL", format_lsn(pg().wal_end->lsn), s.to), TxnFor::switchover);
     return true;
   }
   return false;
@@ -87,14 +87,14 @@ void Core::Impl::handle_crash() {
     return;
   }
   if (!pg().all_dead && rules.g1_all_dead) {
-    d.state = "waiting until every process of the dead postmaster is gone";
+    d.state = "waiting for all processes of the previous postmaster to exit";
     return;
   }
   if (!dcs_ready()) return;
   // A disk that cannot be read keeps nobody from an election.
   const bool unreadable = !pg().wal_end && has_voters() && now >= tenure.crashed_at + waits::kWalRead;
   if (!unreadable && !local_ready()) return;
-  if (!pg().wal_end && local_ready()) measure("how far our WAL goes");
+  if (!pg().wal_end && local_ready()) measure("determining the end of local WAL");
   if (!pg().wal_end && !unreadable) {
     if (now < tenure.crashed_at + waits::kWalRead) wake(tenure.crashed_at + waits::kWalRead);
     for (const auto& [name, member] : c().members) {
@@ -120,11 +120,11 @@ void Core::Impl::handle_crash() {
              {Write{Key{KeyKind::suspect, self.name},
                     model::Suspicion{newest_term, self.name, "its own agent: postgres died, every process is gone"}, lease.id()}},
              {}},
-         "the voters may elect", TxnFor::suspicion);
+         "allowing the voters to elect a new leader", TxnFor::suspicion);
     return;
   }
   if (!pg().wal_end) {
-    d.state = "our WAL cannot be read: waiting for the voters";
+    d.state = "could not read local WAL: waiting for the voters";
     return;
   }
   if (has_voters() && now < tenure.election_asked_at + waits::kElection) {
@@ -132,7 +132,7 @@ void Core::Impl::handle_crash() {
     wake(tenure.election_asked_at + waits::kElection);
     return;
   }
-  restart_in_place("nobody took over");
+  restart_in_place("no other member took over");
 }
 
 bool Core::Impl::abort_switchover(const std::string& why) {
@@ -161,7 +161,7 @@ bool Core::Impl::no_offer_stands() {
   if ((tenure.handover_tried || draining.offered_at != BootTime{}) && !dcs_ready()) return false;
   const bool offered = c().switchover && c().switchover->value.state == State::stopped && c().switchover->value.from == self.name &&
                        c().switchover->value.term == newest_term;
-  return (!offered && !tenure.offer_uncertain) || abort_switchover("the primary starts again");
+  return (!offered && !tenure.offer_uncertain) || abort_switchover("the primary is restarting");
 }
 
 // On the same timeline, so only when our WAL is whole: not behind any voter, and never after a PANIC on the WAL (H4).
@@ -173,7 +173,7 @@ void Core::Impl::restart_in_place(const std::string& why) {
       if (counts && peer.position && position_on(peer.timeline, *peer.position) > position_on(pg().wal_end->timeline, pg().wal_end->lsn)) behind = true;
     }
     if (behind || wal_may_be_incomplete()) {
-      d.state = behind ? "a voter has more WAL than this disk: letting the lock go" : "postgres ended with a PANIC on its WAL: letting the lock go";
+      d.state = behind ? "a voter has more WAL than this member: releasing the leader lock" : "PostgreSQL exited with a WAL-related PANIC: releasing the leader lock";
       return release_lock(d.state);
     }
   }

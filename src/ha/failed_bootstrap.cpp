@@ -14,7 +14,7 @@ using model::Key;
 using model::KeyKind;
 
 void Core::Impl::give_up_bootstrap() {
-  d.state = fmt::format("the bootstrap failed and is given up: {}", pg().bootstrap_failed);
+  d.state = fmt::format("the bootstrap failed and was abandoned: {}", pg().bootstrap_failed);
   observe(50ms);
   if (!stopped()) {
     stop_now("the bootstrap failed");
@@ -50,7 +50,7 @@ void Core::Impl::give_up_bootstrap() {
     // As it was written with the others; somebody's own stays.
     if (c().config && c().config->mod == initialize->mod) txn.deletes.push_back(Key{KeyKind::config, {}});
   }
-  emit(std::move(txn), "nothing is left of a cluster whose bootstrap failed", made ? TxnFor::release : TxnFor::upkeep);
+  emit(std::move(txn), "removing the cluster's keys after a failed bootstrap", made ? TxnFor::release : TxnFor::upkeep);
 }
 
 }  // namespace pgdba::ha

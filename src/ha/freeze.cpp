@@ -56,7 +56,7 @@ void Core::Impl::watch_leader() {
              {}},
          fmt::format("{} of term {}: {}", leader, term, leader_check.evidence), TxnFor::suspicion);
   } else if (!suspect && mine != c().suspects.end()) {
-    emit(Txn{{}, {}, {Key{KeyKind::suspect, self.name}}}, "the leader is not suspected any more", TxnFor::suspicion);
+    emit(Txn{{}, {}, {Key{KeyKind::suspect, self.name}}}, "the leader is no longer suspected", TxnFor::suspicion);
   }
 }
 
@@ -140,8 +140,8 @@ void Core::Impl::frozen() {
   if (freeze && !freeze->uncertain) return freezing();
   // A record from before this agent's time, or a promise without an answer: it may still land. Writing `withdrawn` over
   // the revision that it compares settles it, whichever comes first (W2).
-  if (rules.w2_withdraw_by_cas) return withdraw(freeze ? "the promise had no answer" : "a freeze from before this agent started");
-  unfreeze("not promised");
+  if (rules.w2_withdraw_by_cas) return withdraw(freeze ? "etcd did not acknowledge the promise" : "the freeze predates the start of this agent");
+  unfreeze("no promise was recorded");
 }
 
 void Core::Impl::freezing() {
@@ -150,14 +150,14 @@ void Core::Impl::freezing() {
     return;
   }
   std::string why;
-  if (!freeze->promise_sent && !election_wanted(why)) return unfreeze("the reason to freeze is gone");
+  if (!freeze->promise_sent && !election_wanted(why)) return unfreeze("an election is no longer needed");
   // The last leader's timeline may have come in the moment of the freeze.
   if (!freeze->promise_sent && note_streamed_timeline()) return;
 
   PgConfig want = standby_config(PgConfig::Upstream::frozen);
   want.freeze_nonce = freeze->nonce;
   std::optional<model::Position> position;
-  if (!configured(want, "frozen: nothing can stream in")) {
+  if (!configured(want, "frozen: WAL streaming is disabled")) {
     if (!rules.w3_freeze_proof && freeze->early) position = freeze->early;  // the mutation believes the reload
     if (!position) return;
   } else if (pg().process == model::PgProcess::stopped) {
@@ -165,7 +165,7 @@ void Core::Impl::freezing() {
     position = own_position();
     if (!position) {
       if (!pg().wal_end && local_ready()) measure("position of a stopped voter");
-      if (pg().wal_end) d.state = "frozen without a position: its timeline is not the one that etcd knows";
+      if (pg().wal_end) d.state = "frozen without a position: the local timeline does not match the record in etcd";
       return;
     }
   } else {
@@ -174,14 +174,14 @@ void Core::Impl::freezing() {
     if (!rules.w3_freeze_proof) proved = true;
     if (!proved) {
       // No proof in the budget: a stopped postmaster acknowledges nobody either.
-      if (now >= freeze->config_at + b.freeze_proof && local_ready()) stop_now("the freeze could not be proved in time");
+      if (now >= freeze->config_at + b.freeze_proof && local_ready()) stop_now("the freeze could not be verified in time");
       wake(freeze->config_at + b.freeze_proof);
       observe(10ms);
       return;
     }
     position = rules.w4_position_after_freeze ? own_position() : freeze->early;
     if (!position) {
-      if (now >= freeze->config_at + b.freeze_proof && local_ready()) stop_now("the position is not known while it runs");
+      if (now >= freeze->config_at + b.freeze_proof && local_ready()) stop_now("could not determine the WAL position while PostgreSQL is running");
       return;
     }
   }
@@ -209,15 +209,15 @@ void Core::Impl::promised(const model::Keyed<Promise>& mine) {
   d.state = fmt::format("frozen: promised {} to the next leader", format_lsn(mine.value.position.lsn));
 
   bool newer = c().term && c().term->value.term > mine.value.term;
-  if (newer) return withdraw(fmt::format("term {} has a leader by another way", c().term->value.term));
-  if (!sync_wanted()) return withdraw("synchronous mode was switched off");
+  if (newer) return withdraw(fmt::format("term {} already has a leader", c().term->value.term));
+  if (!sync_wanted()) return withdraw("synchronous mode was disabled");
   if (of_remote_primary()) return withdraw("the configuration names a remote primary");
   if (c().leader && c().leader->value == mine.value.leader) {
     auto peer = v->peers.find(mine.value.leader);
     bool answers = peer != v->peers.end() && peer->second.asked_at > freeze->promised_at && peer->second.pg_port == Peer::Port::accepted;
     bool beats = c().beat && c().beat->mod > mine.mod;
-    if (answers && beats) return withdraw("the leader lives");
-    if (now >= freeze->promised_at + b.ttl) return withdraw("no take-over within the lease time");
+    if (answers && beats) return withdraw("the leader is alive");
+    if (now >= freeze->promised_at + b.ttl) return withdraw("no takeover occurred within ttl");
     wake(freeze->promised_at + b.ttl);
     probe(mine.value.leader, 200ms);
   }
@@ -228,7 +228,7 @@ void Core::Impl::promised(const model::Keyed<Promise>& mine) {
     return p.second.value.state == Promise::State::active && p.second.value.may_lead && c().sync && c().sync->value.standbys.contains(p.first);
   });
   if (!somebody && c().sync) {
-    d.state += fmt::format("; none of the frozen voters may lead (nofailover): bring {} back with its data, or take the tag from one of them",
+    d.state += fmt::format("; no frozen voter can be promoted (nofailover): bring {} back with its data, or remove the tag from a voter",
                            c().sync->value.leader);
   }
   freeze->said = d.state;

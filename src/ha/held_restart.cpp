@@ -30,7 +30,7 @@ bool Core::Impl::restart_held() {
                       !held_for_restart();
   if (moving) return false;  // then it restarts as a standby
   if (!draining.checkpointed) {
-    if (!under_way<Checkpoint>()) emit(Checkpoint{}, "before the restart, while traffic flows");
+    if (!under_way<Checkpoint>()) emit(Checkpoint{}, "before the restart, while clients are still served");
     return false;
   }
   d.state = "restart requested: draining";
@@ -53,7 +53,7 @@ bool Core::Impl::restart_held() {
 
 void Core::Impl::end_held_restart() {
   if (!held_for_restart() || orders.restart.request || !dcs_ready() || !pg().loaded || pg().loaded->gate_closed) return;
-  abort_switchover("the restart is over");
+  abort_switchover("the restart has finished");
 }
 
 // One after the other: commits wait for a standby that is away, and reads want one that is there.
@@ -66,7 +66,7 @@ bool Core::Impl::restart_outgrown() {
   const long before = std::ranges::count_if(
       c().members, [&](const auto& m) { return m.first < self.name && m.first != leader_name(); });
   const BootTime at = server.outgrown_since + before * waits::kTurnToRestart;
-  d.state = "the replay is paused until a restart: the primary has greater settings";
+  d.state = "WAL replay is paused until a restart: the primary has higher parameter values";
   if (now < at) {
     wake(at);
     return false;

@@ -31,7 +31,7 @@ void Core::Impl::keep_history_files() {
   std::vector<uint32_t> before;
   for (uint32_t t = std::max(2U, timeline - std::min(timeline, kTimelinesWritten)); t < timeline; ++t)
     before.push_back(t);
-  if (!before.empty()) emit(SkipTimelines{before}, "standbys ask for the history of each timeline before ours");
+  if (!before.empty()) emit(SkipTimelines{before}, "standbys request the history file of every earlier timeline");
 }
 
 // Why the timeline before ours ended, for people who read the history. PostgreSQL's own words, where the term does not
@@ -82,7 +82,7 @@ bool Core::Impl::write_history() {
     int keep = config().max_timelines_history;
     if (keep > 0 && lines.size() > static_cast<size_t>(keep)) lines.erase(lines.begin(), lines.end() - keep);
     if (!lines.empty() && (!c().history || lines != c().history->value)) {
-      emit(Txn{{}, {Write{Key{KeyKind::history, {}}, lines, 0}}, {}}, "history of timelines", TxnFor::upkeep);
+      emit(Txn{{}, {Write{Key{KeyKind::history, {}}, lines, 0}}, {}}, "recording the timeline history", TxnFor::upkeep);
       return true;
     }
   }

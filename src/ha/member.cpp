@@ -42,7 +42,7 @@ bool Core::Impl::note_streamed_timeline() {
     auto known = c().timelines.find(timeline);
     if (known == c().timelines.end() || known->second.value.nonce != nonce) return false;
   }
-  emit(RecordTimeline{newest, record->second.value.nonce}, "streamed before it was noted");
+  emit(RecordTimeline{newest, record->second.value.nonce}, "the timeline was streamed before it was recorded");
   return true;
 }
 

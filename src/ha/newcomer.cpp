@@ -37,7 +37,7 @@ bool Core::Impl::not_ours() const {
 }
 
 void Core::Impl::leave_newcomer() {
-  emit(Exit{0}, "the server that runs here is no member yet, and goes on");
+  emit(Exit{0}, "the local server has not been adopted yet and keeps running");
   exiting = true;
 }
 
@@ -45,9 +45,9 @@ void Core::Impl::leave_newcomer() {
 bool Core::Impl::attach_guardian() {
   if (!pg().newcomer.started_elsewhere || stopped()) return false;
   if (!pg().guardian_alive) {
-    d.state = "a guardian begins to watch this server";
+    d.state = "attaching a guardian to this server";
     observe(20ms);
-    if (local_ready()) emit(AttendPg{}, "started by somebody else: a guardian watches it from now on");
+    if (local_ready()) emit(AttendPg{}, "PostgreSQL was started outside pgdba");
     return true;
   }
   // It had no start of ours, at which this would have been noted.
@@ -57,7 +57,7 @@ bool Core::Impl::attach_guardian() {
   auto known = pg().timeline_nonces.find(record->first);
   if (known != pg().timeline_nonces.end() && known->second == record->second.value.nonce) return false;
   observe(20ms);
-  if (local_ready()) emit(RecordTimeline{record->first, record->second.value.nonce}, "our timeline from now on");
+  if (local_ready()) emit(RecordTimeline{record->first, record->second.value.nonce}, "the new local timeline");
   return true;
 }
 
@@ -78,16 +78,17 @@ bool Core::Impl::bring_in() {
     new_cluster.backup.problem = done.text;
   }
   if (n.standby || (n.started_elsewhere && running() && pg().answers->in_recovery)) {
-    d.state = stopped() ? "this data directory was left as a standby, and its primary may have more: start the agent "
-                          "of that one first. To lead with "
-                          "this data instead, remove the file standby.signal from it"
-                        : "this server is a standby, and its primary may have more: start the agent of that one first. "
-                          "To lead with this data "
-                          "instead, stop that primary and call SELECT pg_promote() here";
+    d.state =
+        stopped()
+            ? "this data directory belongs to a standby, and its primary may have newer data: start the agent on the "
+              "primary first. To make this member the leader instead, remove standby.signal from the data directory"
+            : "this server is a standby, and its primary may have newer data: start the agent on the primary first. To "
+              "make this member the leader instead, stop the primary and run SELECT pg_promote() here";
     return true;
   }
   if (!self.tags.may_lead()) {
-    d.state = "this member has data and may not lead (nofailover): take that tag away until the cluster has been made";
+    d.state =
+        "this member has data but cannot be promoted (nofailover): remove the tag until the cluster has been created";
     return true;
   }
   if (!n.obstacle.empty()) {
@@ -96,14 +97,14 @@ bool Core::Impl::bring_in() {
   }
   if (!present() || !local_ready() || !dcs_ready()) {
     d.state = under_way<FinishRecovery>() ? "finishing the recovery of the backup in this data directory"
-                                          : "this data begins a new cluster";
+                                          : "creating a new cluster from the existing data";
     return true;
   }
   if (n.started_elsewhere) {
     if (!running()) {
-      d.state = "waiting until the server that runs here answers its agent";
+      d.state = "waiting for the running server to respond to the agent";
     } else if (!attach_guardian()) {
-      lead_as_found(pg().answers->timeline, "the server that runs here begins a new cluster");
+      lead_as_found(pg().answers->timeline, "creating a new cluster from the running server");
     }
     return true;
   }
@@ -115,20 +116,19 @@ bool Core::Impl::bring_in() {
 bool Core::Impl::recovery_is_asked() {
   if (!stopped() || !pg().newcomer.recovery_asked || !present() || of_another_cluster()) return false;
   d.state =
-      "a backup with a recovery.signal lies here, and etcd still knows its cluster: stop all agents, delete the "
-      "cluster's keys (etcdctl del "
-      "--prefix NAMESPACE/SCOPE/), and start this agent first";
+      "the data directory contains a backup with recovery.signal, but its cluster still exists in etcd: stop all "
+      "agents, delete the cluster's keys (etcdctl del --prefix NAMESPACE/SCOPE/), and start this agent first";
   return true;
 }
 
 void Core::Impl::bring_in_stopped() {
   if (!stopped()) {  // what an agent before this one had begun
-    d.state = "stopping a recovery that nobody waits for any more";
+    d.state = "stopping an abandoned recovery";
     if (pg().process == model::PgProcess::running) emit(StopPg{StopPg::Mode::fast, b.fast_stop}, d.state);
     return;
   }
   if (!pg().all_dead) {
-    d.state = "waiting until every process of the last postmaster is gone";
+    d.state = "waiting for all processes of the previous postmaster to exit";
     return;
   }
   if (pg().newcomer.to_recover) {
@@ -137,14 +137,14 @@ void Core::Impl::bring_in_stopped() {
       d.state = new_cluster.backup.problem;
       return wake(new_cluster.backup.retry_at);
     }
-    new_cluster.backup.id = emit(FinishRecovery{}, "a restored backup begins a new cluster");
+    new_cluster.backup.id = emit(FinishRecovery{}, "creating a new cluster from a restored backup");
     return;
   }
   if (!pg().wal_end) {
-    measure("the timeline of the data that begins a new cluster");
+    measure("determining the timeline of the existing data");
     return;
   }
-  lead_as_found(pg().wal_end->timeline, "the data found here begins a new cluster");
+  lead_as_found(pg().wal_end->timeline, "creating a new cluster from the existing data");
 }
 
 // Also over the head of a member that is running initdb for it: its own transaction compares `initialize`, and what it

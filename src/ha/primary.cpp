@@ -28,7 +28,7 @@ void Core::Impl::note_own_postgres() {
 }
 
 void Core::Impl::leave_freeze() {
-  if (local_ready()) emit(ClearFreezeRecord{}, "this member leads now");
+  if (local_ready()) emit(ClearFreezeRecord{}, "this member is now the leader");
 }
 
 bool Core::Impl::holds_lock_for_keys() const {
@@ -52,7 +52,7 @@ void Core::Impl::serve() {
 }
 
 void Core::Impl::watch_start() {
-  if (pg().process == PgProcess::stopping) d.state = "postgres is ending";
+  if (pg().process == PgProcess::stopping) d.state = "PostgreSQL is stopping";
   if (tenure.planned_stop) d.state = "stopping for a switchover";
   observe(10ms);
   stop_if_hung();
@@ -62,20 +62,20 @@ void Core::Impl::promote(const PgConfig& want, const std::optional<RecordTimelin
   const model::TermRecord& term = c().term->value;
   // One after the other in the local lane, with no reading in between: the promotion itself sees to it that the
   // configuration is in force (W7), and when one fails those behind it are dropped.
-  if (note) emit(*note, "our timeline from now on");
+  if (note) emit(*note, "the new local timeline");
   keep_slots(true);  // whoever has seen the term already streams from here
-  if (!loaded_is(want)) emit(ApplyConfig{want}, "before promotion: nobody may acknowledge yet");
+  if (!loaded_is(want)) emit(ApplyConfig{want}, "preparing for promotion: commits cannot be acknowledged yet");
   std::vector<uint32_t> taken;
   for (uint32_t t = pg().answers->timeline + 1; rules.r1_unique_timelines && t < term.timeline; ++t) {
     if (!pg().timeline_starts.contains(t)) taken.push_back(t);
   }
-  if (!taken.empty()) emit(SkipTimelines{taken}, "numbers that other nodes have used");
+  if (!taken.empty()) emit(SkipTimelines{taken}, "other nodes have used these timeline IDs");
   tenure.promote_given = true;
   tenure.gate_shut = want.gate_closed;
   tenure.promote_incarnation = pg().incarnation;
   tenure.promote_since = now;
   emit(Promote{want, rules.r1_unique_timelines ? term.timeline : 0}, fmt::format("leader of term {}", term.term));
-  if (want.sync_names.kind != SyncNames::Kind::none && rules.y3_probe_checkpointer) emit(ProbeSync{}, "a commit must be seen to wait");
+  if (want.sync_names.kind != SyncNames::Kind::none && rules.y3_probe_checkpointer) emit(ProbeSync{}, "verifying that commits wait for a standby");
 }
 
 void Core::Impl::become_primary() {
@@ -97,7 +97,7 @@ void Core::Impl::become_primary() {
   }
   const bool to_promote = running() && pg().answers->in_recovery;
   if (note && !to_promote) {
-    emit(*note, "our timeline from now on");
+    emit(*note, "the new local timeline");
     return;
   }
   const bool begins_timeline = begins_a_timeline();
@@ -105,20 +105,20 @@ void Core::Impl::become_primary() {
     // A promotion that was cut short may have begun the timeline already: a second one would begin another, which nobody
     // has recorded (R1).
     if (!pg().wal_end) {
-      measure("has our timeline begun?");
+      measure("checking whether the new timeline exists");
       return;
     }
-    if (pg().wal_end->timeline == term.timeline) return start_as_primary("its timeline has begun");
-    if (pg().timeline_starts.contains(term.timeline)) return release_lock("the promotion was cut short in the middle");
+    if (pg().wal_end->timeline == term.timeline) return start_as_primary("the new timeline already exists");
+    if (pg().timeline_starts.contains(term.timeline)) return release_lock("the promotion was interrupted");
   }
   if (begins_timeline && running() && pg().answers->in_recovery && !tenure.promote_given && pg().timeline_starts.contains(term.timeline)) {
-    emit(StopPg{StopPg::Mode::fast, b.fast_stop}, "its timeline has begun, in a promotion that was cut short");
+    emit(StopPg{StopPg::Mode::fast, b.fast_stop}, "an interrupted promotion already created the new timeline");
     return;
   }
-  if (stopped() && !begins_timeline) return start_as_primary(term.cause == "bootstrap" ? "first start" : "the former leader returns");
+  if (stopped() && !begins_timeline) return start_as_primary(term.cause == "bootstrap" ? "first start" : "the former leader is resuming with its own data");
 
   if (!begins_timeline) {  // the lock was taken for a data directory at rest, but somebody started it as a standby
-    if (pg().process == PgProcess::running) emit(StopPg{StopPg::Mode::fast, b.fast_stop}, "to be started as a primary on its own timeline");
+    if (pg().process == PgProcess::running) emit(StopPg{StopPg::Mode::fast, b.fast_stop}, "restarting as a primary on the current timeline");
     return;
   }
   PgConfig want = standby_config(PgConfig::Upstream::none);
@@ -126,12 +126,12 @@ void Core::Impl::become_primary() {
   want.gate_closed = rules.g4_gate;
   want.term = term.term;
   if (!running()) {
-    if (!configured(want, "before promotion: nobody may acknowledge yet")) return;
-    if (stopped() && may_start()) emit(StartPg{false}, "to be promoted");
+    if (!configured(want, "preparing for promotion: commits cannot be acknowledged yet")) return;
+    if (stopped() && may_start()) emit(StartPg{false}, "preparing for promotion");
     return;
   }
   if (!tenure.promote_given && pg().answers->outgrown) {  // PostgreSQL does not end such a pause for a promotion
-    emit(StopPg{StopPg::Mode::fast, b.fast_stop}, "the last primary had greater settings");
+    emit(StopPg{StopPg::Mode::fast, b.fast_stop}, "the previous primary had higher parameter values");
     return;
   }
   if (tenure.promote_given) {
@@ -155,7 +155,7 @@ bool Core::Impl::begins_a_timeline() const {
 
 bool Core::Impl::may_become_primary() {
   if (lease.deadline() && now < *lease.deadline() - b.stop_budget) return true;
-  d.state += ": waiting for the proof of the lock";
+  d.state += ": waiting for lock confirmation";
   return false;
 }
 
@@ -189,7 +189,7 @@ void Core::Impl::warn_of_strict_mode() {
 void Core::Impl::warn_of_missing_standbys() {
   if (!sync_wanted() || !sync_active() || config().synchronous_mode_strict || c().sync->value.standbys.empty()) return;
   if (!pg().answers->replication.empty() || tenure.active_streamed_at == BootTime{} || now < tenure.active_streamed_at + waits::kStandbyStreams) return;
-  d.warnings.push_back(fmt::format("no standby streams: commits wait until one is back, or for ttl ({} s) since the last one left; then this leader commits alone",
+  d.warnings.push_back(fmt::format("no standby is streaming: commits wait until one reconnects, or until ttl ({} s) after the last one disconnected; the leader then commits without a standby",
                                    std::chrono::round<std::chrono::seconds>(b.ttl).count()));
 }
 
@@ -242,8 +242,8 @@ void Core::Impl::lead() {
     observe(20ms);
     if (ready) {
       if (names_change) sync.names_changing(pg().loaded->sync_names, want.sync_names);
-      emit(ApplyConfig{want}, names_change ? "synchronous_standby_names" : want.gate_closed ? "leader" : "clients may come in");
-      if (names_change) emit(WriteWal{}, "something to confirm the new list by");
+      emit(ApplyConfig{want}, names_change ? "synchronous_standby_names" : want.gate_closed ? "leader" : "ready for clients");
+      if (names_change) emit(WriteWal{}, "confirming the new synchronous_standby_names");
     }
   }
   housekeeping();
@@ -368,7 +368,7 @@ void Core::Impl::keep_sync(PgConfig& want) {
   }
   // Nothing is acknowledged in a term that no disk could date, should etcd lose its data (D2).
   if (rules.d2_all_members && c().term && (!disk.record || disk.record->term < c().term->value.term)) {
-    d.state = "writing down the cluster's term, before anything is acknowledged in it";
+    d.state = "recording the cluster's term before acknowledging writes";
     return observe(10ms);
   }
   std::vector<Compare> unchanged;
@@ -385,7 +385,7 @@ void Core::Impl::keep_sync(PgConfig& want) {
       return;
     }
     emit(Txn{unchanged, {Write{Key{KeyKind::sync, {}}, c().sync->value, 0}}, {}},
-         "writes without an answer must not land any more", TxnFor::sync_write);
+         "invalidating unacknowledged etcd writes", TxnFor::sync_write);
     sync.restart(SyncDuty::Postmaster::same);
     return;
   }
@@ -396,7 +396,7 @@ void Core::Impl::keep_sync(PgConfig& want) {
   bool confirmed_before = upkeep.sync_confirmed;
   upkeep.sync_confirmed = sync.confirmed();
   if (upkeep.sync_confirmed && !confirmed_before && in.loaded.kind != SyncNames::Kind::none) {
-    emit(WriteWal{}, "wakes the commits that wait");
+    emit(WriteWal{}, "waking up waiting commits");
   }
   carry_out(step, unchanged, want);
 }
@@ -410,7 +410,7 @@ void Core::Impl::end_doubles() {
     if (is_new) continue;
     int older = std::min(it->second, row.pid);
     it->second = std::max(it->second, row.pid);
-    emit(EndWalsender{older, row.application_name + " is connected twice"}, "one connection for one member");
+    emit(EndWalsender{older, row.application_name + " is connected twice"}, "duplicate replication connection of a member");
     return;
   }
 }
@@ -419,13 +419,13 @@ void Core::Impl::end_doubles() {
 void Core::Impl::housekeeping() {
   if (local_ready()) {
     if (users_missing()) {
-      emit(CreateUsers{}, "this cluster has just begun");
+      emit(CreateUsers{}, "the cluster was just created");
     } else if (keep_slots(true)) {
     } else if (pg().loaded && !pg().loaded->gate_closed) {
       // Somebody's function in its place may not let itself be replaced: asking twice a second would fill the logs.
       if (!pg().answers->pooler_auth_present && now >= std::max(tenure.since + waits::kClientsReturn, tenure.pooler_auth_at + waits::kRetryLater)) {
         tenure.pooler_auth_at = now;
-        emit(EnsurePoolerAuth{}, "the pooler's role or function is missing or not as it should be");
+        emit(EnsurePoolerAuth{}, "the pooler's role or function is missing or incorrect");
       }
     }
   }
@@ -437,7 +437,7 @@ void Core::Impl::housekeeping() {
   }
   if (local_ready()) keep_history_files();
   if (local_ready()) end_doubles();
-  if (pg().novote && pg().loaded && !pg().loaded->gate_closed && local_ready()) emit(ClearNovote{}, "this member leads: its data is the cluster's");
+  if (pg().novote && pg().loaded && !pg().loaded->gate_closed && local_ready()) emit(ClearNovote{}, "this member is the leader, so its data is authoritative");
   if (!dcs_ready()) return;
 
   std::string system_id = pg().control ? fmt::format("{}", pg().control->system_id) : "";

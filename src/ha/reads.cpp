@@ -36,18 +36,18 @@ bool Core::Impl::reads_only() {
 void Core::Impl::serve_reads() {
   observe(100ms);
   if (now < c().as_of + b.ttl) {
-    d.state = "etcd answers again: ending the server that was for reads only";
+    d.state = "etcd is reachable again: stopping the read-only server";
     if (!stopped()) stop_now(d.state);
     return;
   }
-  if (stopped()) return start_standby("etcd does not answer: starting for reads only");
+  if (stopped()) return start_standby("etcd is unreachable: starting in read-only mode");
   if (!running() || !local_ready()) return;
   model::PgConfig want = standby_config(model::PgConfig::Upstream::none);
   if (kept_by_elections()) want.gate_closed = false;
   if (want.gate_closed)
     d.state +=
-        fmt::format(", when enough members have flushed {}, the end of our WAL", format_lsn(pg().answers->flush_lsn));
-  configured(want, "clients may read");
+        fmt::format(", once enough members have flushed {}, the end of local WAL", format_lsn(pg().answers->flush_lsn));
+  configured(want, "allowing read-only clients");
 }
 
 // Whether every leader that may come has all of our WAL.

@@ -41,7 +41,7 @@ void Core::Impl::restore_cluster() {
   }
   int needed = static_cast<int>(same.standbys.size()) - same.quorum;
   if (words < needed) {
-    d.state = fmt::format("etcd was wiped or restored: {} of {} voters say that they know no newer term", words, needed);
+    d.state = fmt::format("etcd was wiped or restored: {} of {} voters report no newer term", words, needed);
     return;
   }
   Txn txn;
@@ -63,7 +63,7 @@ void Core::Impl::restore_cluster() {
   }
   std::optional<model::SyncState> sync_again;
   if (!same.leader.empty()) sync_again = same;
-  take_lock(std::move(txn), whole ? "return" : kOnlyKeys, begins, sync_again, "the last leader writes the keys again", serving);
+  take_lock(std::move(txn), whole ? "return" : kOnlyKeys, begins, sync_again, "the last leader is recreating the cluster's keys", serving);
 }
 
 // The agent of the last leader may have been restarted since etcd was replaced, and remember nothing. Somebody who does
@@ -80,7 +80,7 @@ void Core::Impl::name_last_leader() {
   for (const std::string& name : etcd.members) {
     auto member = c().members.find(name);
     if (member == c().members.end() || member->second.mod <= *etcd.reset_at) {
-      d.state = fmt::format("etcd was wiped or restored: {}, the last leader, has to write the keys again; waiting for the word of {}",
+      d.state = fmt::format("etcd was wiped or restored: {}, the last leader, must recreate the keys; waiting for a reply from {}",
                             etcd.last_known.term->value.leader, name);
       return;
     }

@@ -39,8 +39,8 @@ using model::PgProcess;
 
 // Of a server that runs, and that pgdba has not made (G7): nothing here stops it.
 constexpr const char* kNotAlone =
-    "a server runs here that is no member yet, and another member has the data of a cluster of this name: move that "
-    "data away, or give this server another scope";
+    "the local server has not been adopted yet, and another member has the data of a cluster with the same name: move "
+    "that data away, or give this server a different scope";
 
 // A pause that is remembered from the copy of the configuration went with the etcd that held it: nobody could end it.
 bool Core::Impl::lost_with_etcd() const {
@@ -74,7 +74,7 @@ void Core::Impl::keep_record() {
   disk.compared_with = c().revision;
   if (disk.record == next) return;
   retry.record_at = now + waits::kRetrySoon;
-  emit(KeepRecord{std::move(next)}, "what is needed should etcd lose its data");
+  emit(KeepRecord{std::move(next)}, "needed for recovery from etcd data loss");
 }
 
 bool Core::Impl::recorded(const std::set<std::string>& names) const {
@@ -118,7 +118,7 @@ void Core::Impl::publish_data_key() {
   if (have || !said) disk.gone_since = {};
   if (!dcs_ready() || (!said && (!have || !no_cluster()))) return;
   const Key key{KeyKind::data, self.name};
-  if (!no_cluster()) return void(emit(Txn{{}, {}, {key}}, "etcd knows the cluster", TxnFor::upkeep));
+  if (!no_cluster()) return void(emit(Txn{{}, {}, {key}}, "the cluster exists in etcd", TxnFor::upkeep));
   if (!have) {
     if (disk.gone_since == BootTime{}) disk.gone_since = now;
     if (now >= disk.gone_since + waits::kDataReturns)
@@ -136,12 +136,13 @@ bool Core::Impl::final_end() {
   if (disk.end) return true;
   if (!local_ready()) return false;
   if (!stopped()) {
-    if (pg().process == PgProcess::running) emit(StopPg{StopPg::Mode::fast, b.fast_stop}, "how far does our data go?");
+    if (pg().process == PgProcess::running)
+      emit(StopPg{StopPg::Mode::fast, b.fast_stop}, "determining the end of local WAL");
     return false;
   }
   if (!pg().all_dead && rules.g1_all_dead) return false;
   if (!pg().wal_end) {
-    measure("how far does our data go?");
+    measure("determining the end of local WAL");
     return false;
   }
   disk.end = DataWord{};
@@ -198,28 +199,29 @@ Core::Impl::Successor Core::Impl::who_has_most() const {
     } else if (!word->second.value.position) {
       missing.push_back(name + " (reading its position)");
     } else if (const model::Position theirs = dated(word->second.value, words); theirs.term == 0) {
-      missing.push_back(fmt::format("{} (its timeline {} is in no record)", name, theirs.timeline));
+      missing.push_back(fmt::format("{} (its timeline {} is not recorded)", name, theirs.timeline));
     } else if (!most || theirs > *most || (theirs == *most && rank(name) > rank(best))) {
       most = theirs;
       best = name;
     }
   }
-  constexpr std::string_view lost = "etcd holds no trace of this cluster";
+  constexpr std::string_view lost = "etcd has no record of this cluster";
   if (!foreign.empty()) {
-    return {"", fmt::format("{}, and {} has the data of another database: see both and choose: pgdba cluster recover",
+    return {"", fmt::format("{}, and {} has data from a different database system; to compare them and choose, run: "
+                            "pgdba cluster recover",
                             lost, foreign)};
   }
   if (!missing.empty()) {
-    return {"", fmt::format("{}: who has the newest data is certain when every member has told; missing: {}. To go on "
-                            "without: pgdba cluster recover",
+    return {"", fmt::format("{}: all members must report their positions to determine the newest data; missing: {}. To "
+                            "continue without them, run: pgdba cluster recover",
                             lost, fmt::join(missing, ", "))};
   }
   if (!rank(best).first) {
-    return {"", fmt::format("{}, and {}, which has the newest data, may not lead (nofailover): take the tag away, or: "
-                            "pgdba cluster recover",
+    return {"", fmt::format("{}, and {}, which has the newest data, cannot be promoted (nofailover): remove the tag, "
+                            "or run: pgdba cluster recover",
                             lost, best)};
   }
-  return {best, fmt::format("{}: {} has the newest data, and leads", lost, best)};
+  return {best, fmt::format("{}: {} has the newest data and becomes the leader", lost, best)};
 }
 
 // True: it has the step.
@@ -231,21 +233,21 @@ bool Core::Impl::recover() {
   }
   if (!present()) {
     d.state = fmt::format(
-        "etcd holds no trace of this cluster, and pg_control cannot be read ({}): if no other member can lead: pgdba "
-        "cluster recover",
+        "etcd has no record of this cluster, and pg_control cannot be read ({}); if no other member can become the "
+        "leader, run: pgdba cluster recover",
         pg().unusable_why);
     return true;
   }
-  d.state = "etcd holds no trace of this cluster: reading how far our own data goes";
+  d.state = "etcd has no record of this cluster: determining the end of local WAL";
   if (!final_end()) return true;
   const Successor successor = who_has_most();
   auto mine = c().data.find(self.name);
   if (successor.name == self.name && mine != c().data.end() && mine->second.value == data_word()) {
     d.state = successor.why;
-    take_over_data("every member has told how far its data goes, and none has more");
+    take_over_data("all members have reported their positions, and none is ahead");
     return true;
   }
-  if (stopped()) start_standby("no leader: the data can be read");
+  if (stopped()) start_standby("no leader: serving reads only");
   d.state = successor.why;
   return false;
 }
@@ -286,28 +288,29 @@ void Core::Impl::order_recovery(const Request& request) {
   std::string refusal;
   if (owner()) {
     orders.recovery.request.reset();
-    emit(Answer{request.id, true, fmt::format("{} leads now", self.name)}, "the lock is taken");
+    emit(Answer{request.id, true, fmt::format("{} is now the leader", self.name)}, "the leader lock was acquired");
     return;
   }
   // The watch may show our own lock before its transaction is answered.
   const bool taking_it = orders.recovery.request == request.id && c().leader && c().leader->value == self.name;
-  if (c().leader && !taking_it) refusal = fmt::format("{} leads: there is nothing to recover", c().leader->value);
+  if (c().leader && !taking_it)
+    refusal = fmt::format("{} is the leader: there is nothing to recover", c().leader->value);
   if (!present()) refusal = "this member has no data";
   if (not_ours()) refusal = kNotAlone;
   if (of_remote_primary()) refusal = why_not_lead();
   if (present() && !no_cluster() && of_another_cluster()) {
-    refusal = fmt::format("this data belongs to the database {}, the cluster to {}", pg().control->system_id,
+    refusal = fmt::format("the local data has system identifier {}, but the cluster has {}", pg().control->system_id,
                           c().initialize->value);
   }
   if (orders.recovery.request != request.id) orders.recovery.since = now;
   const BootTime until = orders.recovery.since + std::max<Duration>(3 * b.ttl, waits::kOrderedRecovery);
-  if (refusal.empty() && now >= until) refusal = "the lock could not be taken in time: " + orders.recovery.state;
+  if (refusal.empty() && now >= until) refusal = "could not acquire the leader lock in time: " + orders.recovery.state;
   if (refusal.empty()) {
     orders.recovery.request = request.id;
     return;
   }
   orders.recovery.request.reset();
-  emit(Answer{request.id, false, refusal}, "an order to recover");
+  emit(Answer{request.id, false, refusal}, "recovery requested");
 }
 
 // Whoever led last must have stopped: its lease has ended since it was last seen (L3), as in an election by lease.
@@ -315,10 +318,10 @@ void Core::Impl::lead_by_order() {
   observe(50ms);
   const BootTime free_at = etcd.leader_seen_at != BootTime{} ? last_lease_ended() : orders.recovery.since + b.ttl;
   if (now < free_at) {
-    d.state += ": waiting until the last lease has certainly ended";
+    d.state += ": waiting for the previous lease to expire";
     wake(free_at);
   } else if (lane_idle(Lane::local) && (!stopped() || pg().all_dead)) {
-    take_over_data("ordered by a person");
+    take_over_data("requested by the operator");
   }
   orders.recovery.state = d.state;
 }

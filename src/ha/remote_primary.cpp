@@ -19,9 +19,8 @@ bool Core::Impl::of_remote_primary() const {
 
 std::string Core::Impl::why_not_lead() const {
   return fmt::format(
-      "this is a standby cluster (standby_cluster in its configuration), which pgdba does not lead yet: {} never "
-      "becomes a primary; "
-      "to make this cluster a primary of its own: {}",
+      "this is a standby cluster (standby_cluster in its configuration), which pgdba cannot manage as leader yet: {} "
+      "will not be promoted; to promote this cluster: {}",
       self.name,
       c().config ? "pgdba cluster config set standby_cluster=null"
                  : "remove standby_cluster from bootstrap.dcs in the settings of each member, and restart the agents");
@@ -45,7 +44,7 @@ void Core::Impl::leave_to_remote_primary() {
     if (pg().all_dead || !rules.g1_all_dead) release_lock("the configuration names a remote primary");
     return;
   }
-  start_standby("a standby cluster: nobody here becomes a primary");
+  start_standby("members of a standby cluster are not promoted");
   d.state = why_not_lead();
 }
 

@@ -28,16 +28,14 @@ void Core::Impl::warn_of_wal() {
   if (running()) {
     for (std::string& warning : Slots::warnings(slots_input(owner()))) d.warnings.push_back(std::move(warning));
   }
-  if (!slots.problem.empty())
-    d.warnings.push_back("a slot that the configuration declares is not there: " + slots.problem);
+  if (!slots.problem.empty()) d.warnings.push_back("a configured replication slot is missing: " + slots.problem);
   const std::string& gone = rejoining.missing_wal.gone;
   if (gone.empty()) return;
-  d.warnings.push_back(
-      config().postgresql.clone_on_missing_wal
-          ? gone + ": this member is cloned anew"
-          : fmt::format(
-                "{}, and postgresql.clone_on_missing_wal is off: pgdba cluster reinit {} makes this member anew", gone,
-                self.name));
+  d.warnings.push_back(config().postgresql.clone_on_missing_wal
+                           ? gone + ": this member will be cloned again"
+                           : fmt::format("{}, and postgresql.clone_on_missing_wal is off: run pgdba cluster reinit {} "
+                                         "to reinitialize this member",
+                                         gone, self.name));
 }
 
 bool Core::Impl::keep_slots(bool leads) {
@@ -56,7 +54,7 @@ bool Core::Impl::keep_slots(bool leads) {
   }
   slots.given_at = now;
   emit(SyncSlots{std::move(plan.drop), std::move(plan.make), std::move(plan.advance)},
-       "WAL for members that return, and for declared slots");
+       "retaining WAL for other members and for configured slots");
   return true;
 }
 
@@ -73,7 +71,7 @@ bool Core::Impl::keep_logical_slots(const SlotsPlan& plan, bool leads) {
     } else if (leader != c().members.end() && !pg().novote) {
       slots.copies_wanted.second = now + waits::kCopySlotsAgain;  // not again at once, if it fails
       emit(CopySlots{plan.copy, leader->first, leader->second.value.conn_url},
-           "declared logical slots that this standby lacks");
+           "configured logical slots are missing on this standby");
       return true;
     }
   }
@@ -81,7 +79,7 @@ bool Core::Impl::keep_logical_slots(const SlotsPlan& plan, bool leads) {
   if ((plan.make_logical.empty() && plan.advance_logical.empty()) || under_way<TendLogicalSlots>()) return false;
   if (now < slots.logical_given_at + (plan.make_logical.empty() ? waits::kRetry : waits::kMakeSlotAgain)) return false;
   slots.logical_given_at = now;
-  emit(TendLogicalSlots{plan.make_logical, plan.advance_logical}, "declared logical slots");
+  emit(TendLogicalSlots{plan.make_logical, plan.advance_logical}, "declared in the configuration");
   return false;
 }
 
@@ -103,14 +101,13 @@ bool Core::Impl::lacks_wal(const std::string& leader, const model::Member& membe
   if (!answered || now >= up->asked_at + waits::kNextWal) {
     if (!under_way<FetchHistory>() && now >= rejoining.history_asked + waits::kRetry) {
       rejoining.history_asked = now;
-      emit(FetchHistory{leader, member.conn_url, missing.at},
-           "does the leader still have the WAL that this member needs?");
+      emit(FetchHistory{leader, member.conn_url, missing.at}, "checking whether the leader still has the required WAL");
     }
     wake(now + waits::kRetry);
   }
   if (!answered || !up->removed || missing.at >= up->flush_lsn) return false;
-  missing.gone = fmt::format("WAL from {} on is gone from {}{}", format_lsn(missing.at), leader,
-                             a.has_archive ? " and not in the archive" : "");
+  missing.gone = fmt::format("WAL starting at {} is no longer available on {}{}", format_lsn(missing.at), leader,
+                             a.has_archive ? " or in the archive" : "");
   begin_anew_without_wal();
   return true;
 }
@@ -122,7 +119,7 @@ void Core::Impl::begin_anew_without_wal() {
   // Asking for it five times a second would only fill two logs. An archive may still get it.
   const bool asks_in_vain = running() && !pg().answers->has_archive;
   if (asks_in_vain)
-    configured(standby_config(model::PgConfig::Upstream::none), "nobody has the WAL that this member needs");
+    configured(standby_config(model::PgConfig::Upstream::none), "the required WAL is no longer available");
   if (stopped()) start_standby(d.state);
 }
 

@@ -29,7 +29,7 @@ void Core::Impl::watch_disk() {
   if (now < next) return wake(next);
   if (server.wal.asked || !lane_idle(Lane::local)) return;
   server.wal.asked = true;
-  emit(WriteWal{}, "does the disk still take what is written?");
+  emit(WriteWal{}, "checking that the disk accepts writes");
 }
 
 // One that failed at once says nothing of the disk.
@@ -94,9 +94,10 @@ bool Core::Impl::cannot_serve() const {
 }
 
 void Core::Impl::step_down() {
-  if (!has_voters() && !stopped()) return stop_now("its disk takes no writes");  // then it is a crash like any other
-  if (!abort_switchover("this member cannot serve")) return;
-  if (disk_hangs()) d.state = "the disk of this member takes no writes: letting the lock go";
+  if (!has_voters() && !stopped())
+    return stop_now("the disk does not accept writes");  // then it is a crash like any other
+  if (!abort_switchover("this member cannot serve as the primary")) return;
+  if (disk_hangs()) d.state = "the disk of this member does not accept writes: releasing the leader lock";
   retry.lead_at = now + std::max<Duration>(3 * b.ttl, waits::kStandBack);
   release_lock(d.state);
 }
@@ -110,9 +111,8 @@ void Core::Impl::stop_if_hung() {
     return;
   }
   if (server.hung_since == BootTime{}) server.hung_since = pg().measured_at;
-  d.state = "postgres runs and does not answer";
-  if (now >= server.hung_since + b.hung_after)
-    return stop_now("postgres has answered nothing for nearly the lease time");
+  d.state = "PostgreSQL is running but not responding";
+  if (now >= server.hung_since + b.hung_after) return stop_now("PostgreSQL has not responded for almost ttl");
   wake(server.hung_since + b.hung_after);
 }
 

@@ -179,10 +179,11 @@ std::vector<std::string> Slots::warnings(const SlotsInput& in) {
     const Lsn end = end_of_wal(*in.pg);
     if (slot.lost && slot.kind.logical) {
       out.push_back(fmt::format(
-          "the WAL that replication slot {} needs is gone: its reader has to begin anew, with a new slot", slot.name));
+          "WAL required by replication slot {} has been removed: its consumer must start over with a new slot",
+          slot.name));
     } else if (!slot.lost && slot.restart.bytes != 0 && end.bytes >= slot.restart.bytes + kMuch) {
       out.push_back(fmt::format(
-          "replication slot {} has no reader and holds {:.1f} GB of WAL; if nobody needs it any more: select "
+          "replication slot {} is inactive and retains {:.1f} GB of WAL; if it is no longer needed, run: select "
           "pg_drop_replication_slot('{}')",
           slot.name, static_cast<double>(end.bytes - slot.restart.bytes) / static_cast<double>(kMuch), slot.name));
     }

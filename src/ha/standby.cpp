@@ -27,7 +27,7 @@ void Core::Impl::no_leader() {
   }
   if (of_another_cluster()) {
     if (!pg().pristine) return refuse_foreign_data();
-    d.state = "another member made the cluster first: waiting for a leader to clone from";
+    d.state = "another member created the cluster first: waiting for a leader to clone from";
     return;
   }
   if (!sync_wanted() || !sync_active()) {
@@ -43,10 +43,10 @@ void Core::Impl::no_leader() {
   }
   std::string why;
   if (election_wanted(why)) return begin_freeze(why);
-  d.state = c().sync->value.standbys.empty() ? fmt::format("no leader: only {} may lead", c().sync->value.leader)
+  d.state = c().sync->value.standbys.empty() ? fmt::format("no leader: only {} can become the leader", c().sync->value.leader)
                                              : "no leader: waiting for the voters";
   for (const auto& [name, member] : c().members) {
-    if (member.value.etcd_reset) d.state = fmt::format("no leader: {} saw etcd replaced; start the last leader, or: pgdba cluster recover", name);
+    if (member.value.etcd_reset) d.state = fmt::format("no leader: {} detected that etcd was wiped or restored; start the last leader, or run: pgdba cluster recover", name);
   }
   if (stopped()) start_standby("no leader yet");
 }
@@ -72,6 +72,11 @@ void Core::Impl::start_standby(const std::string& why) {
 void Core::Impl::follow() {
   rejoining.leave_sync = false;
   const std::string leader = leader_name();
+  if (under_way<Rewind>() || under_way<Clone>()) {
+    d.state = fmt::format("{} from {}", under_way<Rewind>() ? "rewinding" : "cloning", leader);
+  } else if (pg().process != PgProcess::running || under_way<StopPg>()) {
+    d.state = fmt::format("preparing to follow {}", leader);
+  }
   warn_of_wal();
   if (of_another_cluster()) return leave_other_cluster();
   if (without_data()) return;
@@ -110,7 +115,7 @@ void Core::Impl::follow() {
 // Our initdb lost the race: its lease ended, and another member has made the cluster since. Other data is never given up for that.
 void Core::Impl::leave_other_cluster() {
   if (!pg().pristine) return refuse_foreign_data();
-  const std::string why = "another member made the cluster first, and nothing was ever written here";
+  const std::string why = "another member created the cluster first, and nothing was ever written here";
   d.state = why;
   if (stopped() && pg().all_dead) return clone(why);
   if (local_ready() && pg().process == PgProcess::running) emit(StopPg{StopPg::Mode::fast, b.fast_stop}, why);
@@ -122,7 +127,7 @@ bool Core::Impl::without_data() {
   // It may be a reading that failed: only an empty directory, or one that a mark calls half-made, is replaced unasked.
   if (unreadable()) {
     if (orders.reinitialize) return false;
-    d.state = fmt::format("pg_control cannot be read ({}): this data directory is left alone; pgdba cluster reinit {} makes it anew",
+    d.state = fmt::format("pg_control cannot be read ({}): this data directory is left unchanged; run pgdba cluster reinit {} to reinitialize it",
                           pg().unusable_why, self.name);
     observe(100ms);
   } else if (under_way<Rewind>() || under_way<Clone>()) {  // the mark of a half-made directory is that of this very job
@@ -133,7 +138,7 @@ bool Core::Impl::without_data() {
   } else if (pg().data == model::DataDir::unusable) {
     rejoin(pg().unusable_why, true);
   } else {
-    clone("an empty data directory");
+    clone("the data directory is empty");
   }
   return true;
 }
@@ -186,12 +191,12 @@ bool Core::Impl::keep_streaming(const PgConfig& want) {
   if (record != c().timelines.end() && known->second != record->second.value.nonce) return false;
   rejoining.copied_in = -1;
   rejoining.missing_wal = {};
-  if (!configured(want, "streams on the leader's timeline: clients may read")) return true;
+  if (!configured(want, "streaming on the leader's timeline")) return true;
   if (!switchover_open() && !want.awaits_timeline) keep_slots(false);
   if (!pg().novote) return true;
   const bool listed = sync_active() && c().sync->value.standbys.contains(self.name);
   if (!sync_wanted() || (self.tags.nosync && !listed)) {
-    emit(ClearNovote{}, "never to vote");
+    emit(ClearNovote{}, "this member is not a voter");
   } else if (caught_up() && listed) {
     emit(ClearNovote{}, "confirmed by the leader");
   }
@@ -207,7 +212,7 @@ bool Core::Impl::waits_until_leader_is_open(const std::string& leader, const mod
   const BootTime until = leader_seen_first(current_term()) + waits::kLeaderOpens;
   const bool opens = sync_wanted() && member.runs_pgdba() && member.ready_term < current_term() && helpers >= sync_node_count();
   if (!stopped() || !standby_config(PgConfig::Upstream::member).gate_closed || !opens || now >= until) return false;
-  d.state = fmt::format("waiting until {} is open: a client that asks here first goes on to it", leader);
+  d.state = fmt::format("waiting for {} to accept connections, so that clients trying this member first move on to it", leader);
   wake(until);
   return true;
 }
@@ -220,7 +225,7 @@ void Core::Impl::join_leader(const PgConfig& want) {
   observe(50ms);
   if (!rejoining.missing_wal.gone.empty() && rejoining.missing_wal.term == term) return begin_anew_without_wal();
   if (waits_until_leader_is_open(leader, member)) return;
-  if (stopped() && !pg().wal_end && !copied_from_leader()) return measure("does our WAL fit the leader's?");
+  if (stopped() && !pg().wal_end && !copied_from_leader()) return measure("checking whether local WAL has diverged from the leader");
   std::string why;
   switch (find_divergence(why)) {
     case Divergence::unknown: {
@@ -266,8 +271,8 @@ void Core::Impl::rewind_or_clone(const std::string& why, bool rewindable) {
     rejoin(why, false);
   }
   observe(1s);
-  d.state = fmt::format("{}: {}, and {} is off, so this data directory is left alone; pgdba cluster reinit {} makes it anew", why,
-                        rewind ? "pg_rewind fails" : rewindable ? "use_pg_rewind is off" : "pg_rewind cannot help",
+  d.state = fmt::format("{}: {}, and {} is off, so this data directory is left unchanged; run pgdba cluster reinit {} to reinitialize it", why,
+                        rewind ? "pg_rewind failed" : rewindable ? "use_pg_rewind is off" : "pg_rewind cannot be used",
                         use_pg_rewind ? "remove_data_directory_on_rewind_failure" : "remove_data_directory_on_diverged_timelines", self.name);
 }
 
@@ -344,10 +349,10 @@ Core::Impl::Divergence Core::Impl::find_divergence(std::string& why) {
   auto recorded = c().timelines.find(timeline);
   if (rules.r1_unique_timelines && recorded != c().timelines.end() && !term_of(timeline)) {
     if (note_streamed_timeline()) {
-      why = fmt::format("noting that timeline {} came by streaming", timeline);
+      why = fmt::format("recording streamed timeline {}", timeline);
       return Divergence::unknown;
     }
-    why = fmt::format("our timeline {} is not the one that etcd knows by this number", timeline);
+    why = fmt::format("local timeline {} does not match the record in etcd", timeline);
     return Divergence::clone;
   }
   if (!rules.r3_rewind_past_fork) return Divergence::none;
@@ -357,19 +362,19 @@ Core::Impl::Divergence Core::Impl::find_divergence(std::string& why) {
     // The answer may be older than our reading: believe only one that was asked for after this end was seen.
     if (rejoining.ahead_seen.first != end) rejoining.ahead_seen = {end, now};
     if (up->asked_at <= rejoining.ahead_seen.second) {
-      why = "asking the leader again how far it is";
+      why = "requesting the leader's WAL position again";
       return Divergence::unknown;
     }
-    why = fmt::format("our WAL ends at {}, past the leader's {} on the same timeline", format_lsn(end), format_lsn(up->flush_lsn));
+    why = fmt::format("local WAL ends at {}, past the leader's {} on the same timeline", format_lsn(end), format_lsn(up->flush_lsn));
     return Divergence::clone;
   }
   auto left = up->ends.find(timeline);
   if (left == up->ends.end() || timeline > up->timeline) {
-    why = fmt::format("our timeline {} is not in the leader's history", timeline);
+    why = fmt::format("local timeline {} is not in the leader's history", timeline);
     return Divergence::rewind;
   }
   if (end > left->second) {
-    why = fmt::format("our WAL ends at {} on timeline {}, past the fork at {}", format_lsn(end), timeline, format_lsn(left->second));
+    why = fmt::format("local WAL ends at {} on timeline {}, past the fork at {}", format_lsn(end), timeline, format_lsn(left->second));
     return Divergence::rewind;
   }
   return Divergence::none;
@@ -412,7 +417,7 @@ bool Core::Impl::may_replace(bool by_clone, std::string& waiting) {
     });
   }
   if (rules.r2_keep_other_copy && pg().data == model::DataDir::present && sync_wanted() && others_exist && !leader_ready && !my_turn) {
-    waiting = fmt::format("waiting until enough other members hold what {} was promoted with", leader);
+    waiting = fmt::format("waiting for enough other members to reach the promotion LSN of {}", leader);
     return false;
   }
   return true;
@@ -442,7 +447,7 @@ void Core::Impl::rejoin(const std::string& why, bool by_clone) {
   const model::Term term = current_term();
   const bool alive = up && up->from == leader && !up->in_recovery && (up->term == 0 || up->term == term) && now <= up->asked_at + b.ttl;
   if (pg().data == model::DataDir::present && !alive) {
-    d.state = fmt::format("{}: waiting for {} to answer as the primary", why, leader);
+    d.state = fmt::format("{}: waiting for {} to respond as the primary", why, leader);
     return ask_history(leader, member->second.value, term);
   }
   if (!local_ready()) {

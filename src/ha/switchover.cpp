@@ -41,7 +41,7 @@ bool Core::Impl::hand_over_to_leave() {
     return true;
   }
   if (!draining.checkpointed && now < orders.shutdown->since + waits::kCheckpointBeforeLeaving) {
-    if (!under_way<Checkpoint>()) emit(Checkpoint{.before_hand_over = true}, "before handing over, while traffic flows");
+    if (!under_way<Checkpoint>()) emit(Checkpoint{.before_hand_over = true}, "before handing over, while clients are still served");
     lead();
     return true;
   }
@@ -54,7 +54,7 @@ bool Core::Impl::hand_over_to_leave() {
 // member: then it ends, and the agent archives the rest (pg/archive.h) beside a standby that streams.
 void Core::Impl::end_archiving_when_needed() {
   if (pg().process != model::PgProcess::stopping || !pg().wal_end || orders.shutdown || owner()) return;
-  if (!c().leader) return stop_now("nobody leads: this member is needed more than its archiver");
+  if (!c().leader) return stop_now("no leader; aborting WAL archiving to join the election");
   const std::string leader = leader_name();
   const long others = std::ranges::count_if(c().members, [&](const auto& m) {
     return m.first != self.name && m.first != leader && m.second.value.state == model::PgState::running && !m.second.value.tags.nosync;
@@ -62,7 +62,7 @@ void Core::Impl::end_archiving_when_needed() {
   if (!sync_wanted() || others >= sync_node_count()) return;
   // A command that is cut off may leave half a file in the archive.
   const BootTime until = leader_seen_first(c().term ? c().term->value.term : 0) + waits::kArchiveCommand;
-  if (now >= until) return stop_now(fmt::format("writes on {} wait for this member; the agent archives the rest", leader));
+  if (now >= until) return stop_now(fmt::format("writes on {} are waiting for this member; the agent will archive the remaining WAL", leader));
   wake(until);
 }
 
@@ -85,20 +85,20 @@ std::string Core::Impl::pick_candidate(const std::string& wanted, std::string& r
     auto row = std::ranges::find_if(rows, [&](const auto& r) { return r.application_name == name && r.state == "streaming"; });
     std::string why;
     if (!m.tags.may_lead()) {
-      why = "may not lead (nofailover)";
+      why = "cannot be promoted (nofailover)";
     } else if (!m.runs_pgdba()) {
       why = "runs Patroni";
     } else if (sync_only && wanted.empty() && !c().sync->value.standbys.contains(name)) {
       why = "is not synchronous";
     } else if (m.leaving_sync) {
-      why = "is about to stop or to be re-made";
+      why = "is about to be stopped or reinitialized";
     } else if (checks_obstacles && v->switchover_obstacles.contains(name)) {
       why = "could not serve as the primary: " + v->switchover_obstacles.at(name);
     } else if (row == rows.end()) {
       why = "does not stream from the leader";
     } else if (uint64_t lag = lag_bytes(pg().answers->insert_lsn, row->flush); lag > config().maximum_lag_on_failover && row->flush < draining.to_reach) {
       draining.behind = true;
-      why = fmt::format("is {} bytes behind and has not caught up in {} s: ask again when it has, or with fewer writes", lag,
+      why = fmt::format("is {} bytes behind and has not caught up in {} s: try again when it has caught up, or under a lower write load", lag,
                         std::chrono::round<std::chrono::seconds>(now - draining.to_reach_at).count());
     } else if (std::pair rank(-m.tags.failover_priority, lag); best.empty() || rank < best_rank) {
       best = name;
@@ -137,7 +137,7 @@ bool Core::Impl::drain() {
   observe(20ms);
   if (!dcs_ready()) return true;
   if (draining.since == BootTime{}) {  // published by an agent before us: nobody knows what it waited for
-    abort_switchover("the agent that had begun it is gone");
+    abort_switchover("the agent that started the switchover has exited");
     return true;
   }
   std::string refusal;
@@ -152,14 +152,14 @@ bool Core::Impl::drain() {
   if (auto waits_for = undrained_pooler(grace_over)) {
     if (!grace_over || !orders.shutdown) {
       const std::string& clients = c().poolers.at(*waits_for).value.blocked_by;
-      if (grace_over) abort_switchover(fmt::format("transactions were still open after the grace, through pooler {}{}{}", *waits_for, clients.empty() ? "" : ": ", clients));
+      if (grace_over) abort_switchover(fmt::format("transactions were still open after the grace period, through pooler {}{}{}", *waits_for, clients.empty() ? "" : ": ", clients));
       else release_commits();
       wake(grace_ends);
       return true;
     }
   }
   if (!orders.shutdown && now + b.fast_stop >= draining.since + std::chrono::milliseconds(s.hold_ms)) {
-    abort_switchover("too late to stop within the time that poolers hold");
+    abort_switchover("not enough time left to stop PostgreSQL before poolers stop holding clients");
     return true;
   }
   if (!local_ready()) return true;
@@ -173,7 +173,7 @@ bool Core::Impl::drain() {
 bool Core::Impl::request_is_due(const model::FailoverRequest& r) {
   if (!dcs_ready()) return false;
   if (!r.leader.empty() && r.leader != self.name) {
-    clear_failover_key(fmt::format("the request names {} as leader, which is {}", r.leader, self.name));
+    clear_failover_key(fmt::format("the request names {} as leader, but the leader is {}", r.leader, self.name));
     return false;
   }
   if (r.candidate == self.name) {
@@ -182,7 +182,7 @@ bool Core::Impl::request_is_due(const model::FailoverRequest& r) {
   }
   const bool called_off = draining.first.first == c().failover->mod && c().switchover && c().switchover->value.state == State::aborted;
   if (called_off && now >= draining.first.second + waits::kSwitchoverBeginsAgain) {
-    clear_failover_key("the switchover was called off");
+    clear_failover_key("the switchover was canceled");
     return false;
   }
   if (r.scheduled_at) {
@@ -192,7 +192,7 @@ bool Core::Impl::request_is_due(const model::FailoverRequest& r) {
       return false;
     }
     if (v->wall - *r.scheduled_at > waits::kScheduleOverdue + b.ttl) {
-      clear_failover_key("the scheduled time has passed long ago");
+      clear_failover_key("the scheduled time is too far in the past");
       return false;
     }
   }
@@ -223,7 +223,7 @@ void Core::Impl::refuse_switchover(const std::string& candidate, const std::stri
 
 bool Core::Impl::switchover_duty() {
   if (held_for_restart()) {
-    if (orders.shutdown) abort_switchover("this agent ends");
+    if (orders.shutdown) abort_switchover("the agent is shutting down");
     return orders.shutdown.has_value();
   }
   bool ours = c().switchover && c().switchover->value.from == self.name && c().switchover->value.term == newest_term &&
@@ -251,7 +251,7 @@ bool Core::Impl::switchover_duty() {
     return false;
   }
   if (!draining.checkpointed) {
-    if (!under_way<Checkpoint>()) emit(Checkpoint{.before_hand_over = true}, "before the switchover, while traffic flows");
+    if (!under_way<Checkpoint>()) emit(Checkpoint{.before_hand_over = true}, "before the switchover, while clients are still served");
     return false;
   }
   begin_switchover(candidate, true);
@@ -266,7 +266,7 @@ bool Core::Impl::switchover_duty() {
 // before the pause counts only for a while.
 void Core::Impl::note_switching() {
   if (orders.shutdown && paused() && !exiting) {
-    emit(Exit{0}, "paused: postgres and the lock stay as they are");
+    emit(Exit{0}, "paused: leaving PostgreSQL and the leader lock unchanged");
     exiting = true;
     d.state = "stopped";
     return;
@@ -349,7 +349,7 @@ void Core::Impl::pass_lock() {
   observe(10ms);
   // It ended with a PANIC: nobody may take over by a position that this disk tells (H4).
   if (stopped() && wal_may_be_incomplete()) {
-    if (dcs_ready() && abort_switchover("postgres ended with a PANIC on its WAL")) release_lock("postgres ended with a PANIC on its WAL");
+    if (dcs_ready() && abort_switchover("PostgreSQL exited with a WAL-related PANIC")) release_lock("PostgreSQL exited with a WAL-related PANIC");
     return;
   }
   // While it is only ending (7.4) nobody can write there any more, and whoever takes the lock has the shutdown record.
@@ -395,8 +395,8 @@ void Core::Impl::pass_lock() {
   }
   if (!abort_switchover("the candidate did not take the lock")) return;
   if (c().failover && c().failover->value.present()) return clear_failover_key("the switchover was aborted");
-  if (orders.shutdown) return release_lock("this agent ends and nobody could take over");
-  if (!stopped()) return stop_now("it still archives, and is to be started again");  // then it goes on with that
+  if (orders.shutdown) return release_lock("the agent is shutting down and no other member could take over");
+  if (!stopped()) return stop_now("aborting WAL archiving to restart PostgreSQL");  // then it goes on with that
   start_as_primary("the switchover was aborted");
 }
 
@@ -408,18 +408,18 @@ void Core::Impl::shut_down() {
     d.state = "stopped";
   };
   // A leader in the middle of a switchover hands over as it would without the pause.
-  if (config().pause && !(orders.under_way && owner())) return leave("paused: postgres and the lock stay as they are");
+  if (config().pause && !(orders.under_way && owner())) return leave("paused: leaving PostgreSQL and the leader lock unchanged");
   observe(20ms);
   wake(now + 100ms);
   // Whoever waits for etcd here waits for ever. The lease of the lock is over by now, and an agent may die at any time.
   bool etcd_is_away = now >= orders.shutdown->since + waits::kEtcdReturns && now >= c().as_of + b.ttl;
-  if (stopped() && etcd_is_away && local_ready()) return leave("postgres is stopped, and etcd does not answer");
+  if (stopped() && etcd_is_away && local_ready()) return leave("PostgreSQL is stopped, and etcd is unreachable");
   bool announced = c().intents.contains(self.name) || orders.shutdown->force;
   Duration fast = orders.shutdown->force ? Duration(0) : b.fast_stop;
   if (owner()) {
     if (stopped() || (tenure.led && tenure.planned_stop && pg().wal_end)) {
       if (!tenure.led) {
-        release_lock("this agent ends");
+        release_lock("the agent is shutting down");
         return;
       }
       tenure.planned_stop = true;
@@ -427,14 +427,14 @@ void Core::Impl::shut_down() {
       return;
     }
     if (!running() || pg().answers->in_recovery) {  // it was becoming a primary
-      if (local_ready()) stop_now("this agent ends");
+      if (local_ready()) stop_now("the agent is shutting down");
       return;
     }
     // A planned switchover, in which no transaction fails, where there is somebody to hand over to and time for it.
     if (!orders.shutdown->force && switchover_duty()) return;
-    d.state = "shutting down: nobody can take over in an orderly way";
+    d.state = "shutting down: no switchover candidate is available";
     if (!announced && dcs_ready() && now < orders.shutdown->since + waits::kIntentWritten) {
-      emit(Txn{{}, {Write{Key{KeyKind::intent, self.name}, model::Intent{}, lease.id()}}, {}}, "stops on purpose", TxnFor::upkeep);
+      emit(Txn{{}, {Write{Key{KeyKind::intent, self.name}, model::Intent{}, lease.id()}}, {}}, "announcing a planned shutdown", TxnFor::upkeep);
       return;
     }
     if (!announced && now < orders.shutdown->since + waits::kIntentWritten) return;
@@ -442,13 +442,13 @@ void Core::Impl::shut_down() {
       tenure.planned_stop = true;
       draining.offered_at = {};
       active_members();
-      emit(StopPg{StopPg::Mode::fast, fast}, "this agent ends");
+      emit(StopPg{StopPg::Mode::fast, fast}, "the agent is shutting down");
     }
     return;
   }
   if (stopped()) {
     if (local_ready() && lane_idle(Lane::dcs)) return leave("postgres is stopped");
-    if (under_way<Clone>() || under_way<Rewind>() || under_way<InitDb>()) emit(CancelJob{}, "this agent ends");
+    if (under_way<Clone>() || under_way<Rewind>() || under_way<InitDb>()) emit(CancelJob{}, "the agent is shutting down");
     return;
   }
   bool listed = sync_active() && c().sync->value.standbys.contains(self.name) && c().leader;
@@ -457,9 +457,9 @@ void Core::Impl::shut_down() {
     return;
   }
   if (local_ready()) {
-    emit(StopPg{StopPg::Mode::fast, fast}, "this agent ends");
+    emit(StopPg{StopPg::Mode::fast, fast}, "the agent is shutting down");
   } else if (orders.shutdown->force) {
-    stop_now("this agent ends, and somebody is in a hurry");
+    stop_now("immediate agent shutdown requested");
   }
 }
 

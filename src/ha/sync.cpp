@@ -171,14 +171,14 @@ SyncStep SyncDuty::next(const SyncInput& in) {
   }
   if (sync.leader != in.self && rules_.w6_takeover_writes_sync) {  // an acquisition writes it; after synchronous mode was switched on it is absent
     if (in.loaded.kind == SyncNames::Kind::none || only_placeholder(in.loaded)) {
-      return {SyncStep::What::write_sync, {}, SyncState{named, 0, {}}, "synchronous mode begins with the leader only"};
+      return {SyncStep::What::write_sync, {}, SyncState{named, 0, {}}, "synchronous mode starts in the leader-only state"};
     }
     return {SyncStep::What::wait, {}, {}, "sync names another leader"};
   }
 
   // Only somebody else's hand makes it so. Nothing may be acknowledged alone while others may lead.
   if (in.loaded.kind == SyncNames::Kind::none && !sync.standbys.empty() && rules_.y1_order) {
-    return {SyncStep::What::set_names, placeholder(in.mode), {}, "etcd names voters: commits have to wait"};
+    return {SyncStep::What::set_names, placeholder(in.mode), {}, "synchronous standbys are registered: commits must wait"};
   }
 
   // Voters that etcd names may be waited for before they stream: their return then costs no more than the confirmation.
@@ -191,20 +191,20 @@ SyncStep SyncDuty::next(const SyncInput& in) {
     if (in.strict) {
       if (!leader_only && in.leaving && in.may_degrade && only_placeholder(in.loaded)) {
         // Only this leader may lead then, and it still commits nothing alone.
-        return {SyncStep::What::write_sync, {}, SyncState{named, 0, {}}, "the last voters ask to be dropped: their data is to be replaced"};
+        return {SyncStep::What::write_sync, {}, SyncState{named, 0, {}}, "the last voters requested removal because their data will be replaced"};
       }
-      if (in.loaded == placeholder(in.mode)) return {SyncStep::What::wait, {}, {}, "nobody streams; strict mode keeps commits waiting"};
+      if (in.loaded == placeholder(in.mode)) return {SyncStep::What::wait, {}, {}, "no standby is streaming; strict mode keeps commits waiting"};
       if (leader_only || only_placeholder(in.loaded) || (in.leaving && in.may_degrade)) {
-        return {SyncStep::What::set_names, placeholder(in.mode), {}, "nobody streams; strict mode keeps commits waiting"};
+        return {SyncStep::What::set_names, placeholder(in.mode), {}, "no standby is streaming; strict mode keeps commits waiting"};
       }
-      return {SyncStep::What::wait, {}, {}, "nobody streams; strict mode keeps commits waiting"};
+      return {SyncStep::What::wait, {}, {}, "no standby is streaming; strict mode keeps commits waiting"};
     }
     if (!leader_only) {
-      if (!in.may_degrade) return {SyncStep::What::wait, {}, {}, "nobody streams; waiting before the leader may commit alone"};
-      return {SyncStep::What::write_sync, {}, SyncState{named, 0, {}}, "no member streams: only this leader may lead from now on"};
+      if (!in.may_degrade) return {SyncStep::What::wait, {}, {}, "no standby is streaming; waiting before committing without one"};
+      return {SyncStep::What::write_sync, {}, SyncState{named, 0, {}}, "no standby is streaming: no other member can take over from now on"};
     }
     if (in.loaded.kind != SyncNames::Kind::none) {
-      return {SyncStep::What::set_names, {}, {}, "etcd says that only the leader may lead: commits need nobody"};
+      return {SyncStep::What::set_names, {}, {}, "no synchronous standby is registered; committing without one"};
     }
     return {};
   }
@@ -232,9 +232,9 @@ SyncStep SyncDuty::towards(const SyncInput& in, const SyncState& target, const S
   if (rules_.y3_probe_checkpointer && !waits_proved_) {
     if (!only_placeholder(in.loaded)) {
       if (!sync_invariant(sync, placeholder(in.mode))) return {What::wait, {}, {}, "sync does not allow the placeholder"};
-      return {What::set_names, placeholder(in.mode), {}, "commits must be seen to wait before names are believed"};
+      return {What::set_names, placeholder(in.mode), {}, "verifying that commits wait before relying on synchronous_standby_names"};
     }
-    return {What::probe, {}, {}, "a commit must be seen to wait"};
+    return {What::probe, {}, {}, "verifying that commits wait for a standby"};
   }
 
   // A walsender that still goes by names of before counts itself, and must not be counted by those that read the next.

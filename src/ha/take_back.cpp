@@ -35,8 +35,8 @@ bool Core::Impl::take_back() {
   if (!may_take_back()) {
     lease.forget_lock();
     if (!writability.may_write || paused()) return false;
-    stop_now("the leader lock is gone");
-    d.state = "demoting: the leader lock is gone";
+    stop_now("the leader lock no longer exists");
+    d.state = "demoting: the leader lock no longer exists";
     return true;
   }
   // An answer was lost: the lease is one that holds nothing else.
@@ -44,7 +44,7 @@ bool Core::Impl::take_back() {
     lease.moved(c().leader->mod, b);
     return false;
   }
-  d.state = "the leader key has vanished: taking it back";
+  d.state = "the leader key has disappeared: reacquiring it";
   wake(*lease.deadline() - b.stop_budget - b.renew_every);
   if (!lease.may_take_back() || !dcs_ready()) return true;
   Txn txn;
@@ -55,7 +55,8 @@ bool Core::Impl::take_back() {
   }
   txn.puts.emplace_back(Key{KeyKind::leader, {}}, self.name, lease.id());
   if (c().term) txn.puts.emplace_back(Key{KeyKind::term, {}}, c().term->value, 0);
-  emit(std::move(txn), fmt::format("the leader key has vanished, and nobody else has led since term {}", newest_term),
+  emit(std::move(txn),
+       fmt::format("the leader key has disappeared, and there has been no other leader since term {}", newest_term),
        TxnFor::move_lease);
   return true;
 }

@@ -18,7 +18,7 @@ using model::KeyKind;
 using model::PgConfig;
 using model::Promise;
 
-static constexpr const char* kDoubtfulWal = "no leader: our WAL may be incomplete after a PANIC; another member has to lead, or a person to decide";
+static constexpr const char* kDoubtfulWal = "no leader: local WAL may be incomplete after a PANIC; another member must take over, or the operator must decide";
 
 // PostgreSQL takes the first number for which it knows no history file. Numbers that etcd or our own files know are
 // taken, so that no two nodes ever write records under one number (R1).
@@ -47,15 +47,15 @@ void Core::Impl::take_lock(Txn txn, const std::string& cause, std::optional<uint
     return;
   }
   if (new_sync && !recorded(new_sync->standbys)) {  // D2
-    d.state += "; writing down who the members are";
+    d.state += "; recording the member list";
     return wake(now + 20ms);
   }
   if (acquisition.uncertain) {
-    d.state += "; the last attempt to take the lock has no answer yet";
+    d.state += "; waiting for the result of the last attempt to acquire the lock";
     return;
   }
   if (!lease.spare_fresh(now, b)) {
-    d.state += "; waiting for etcd to keep the lease alive";
+    d.state += "; waiting for etcd to renew the lease";
     wake(now + 20ms);
     return;
   }
@@ -104,7 +104,7 @@ void Core::Impl::fetch_missing_wal(const std::string& ahead, const model::Keyed<
   const Promise& theirs = c().promises.at(ahead).value;
   auto member = c().members.find(ahead);
   if (member == c().members.end()) return;
-  d.state += fmt::format("; fetching the rest from {}, which may not lead", ahead);
+  d.state += fmt::format("; fetching the remaining WAL from {}, which cannot be promoted", ahead);
   if (stopped()) return start_frozen();
   if (restart_outgrown()) return;
   // Streaming from a frozen standby releases no commit: only a primary counts acknowledgements.
@@ -116,7 +116,7 @@ void Core::Impl::fetch_missing_wal(const std::string& ahead, const model::Keyed<
     want.upstream_member = ahead;
     want.upstream_conn_url = member->second.value.conn_url;
   }
-  if (!configured(want, "W8: the WAL of a frozen voter that may not lead") || !reached) return;
+  if (!configured(want, "fetching WAL from a frozen voter that cannot be promoted") || !reached) return;
   auto position = own_position();
   if (pg().answers->frozen_nonce != want.freeze_nonce || !position || !dcs_ready()) return;
   Promise renewed = mine.value;
@@ -227,19 +227,19 @@ bool Core::Impl::voters_have_no_more(const model::Position& end, bool chosen) {
     if (voter && !theirs && peer != nullptr && peer->no_data) ++words;
     auto asked = v->peers.find(name);
     if ((asked == v->peers.end() || asked->second.asked_at < server.stopped_since) && !theirs && !voter) {
-      d.state = fmt::format("the lock was mine; asking {} for its position", name);
+      d.state = fmt::format("this member last held the leader lock; requesting the position of {}", name);
       return false;
     }
     if (!theirs) continue;
     if (*theirs > end) {
-      d.state = fmt::format("{} has more WAL than this disk: the voters decide", name);
+      d.state = fmt::format("{} has more WAL than this member: an election is required", name);
       if (stopped() && local_ready() && !pg().novote && !chosen) emit(MarkNovote{}, d.state);
       return false;
     }
     if (voter) ++words;
   }
   if (words >= needed) return true;
-  d.state = fmt::format("the lock was mine; {} of {} voters say that they have no more WAL than this disk", words, needed);
+  d.state = fmt::format("this member last held the leader lock; {} of {} voters confirm that they are not ahead of it", words, needed);
   return false;
 }
 
@@ -264,11 +264,11 @@ bool Core::Impl::own_wal_is_whole() {
   const model::TermRecord& term = c().term->value;
   const bool chosen = term.cause == "recovery" && !pg().timeline_starts.contains(term.timeline) && !pg().exit_after_panic;
   if (pg().novote && (chosen || pg().fresh_copy)) {
-    if (local_ready()) emit(ClearNovote{}, "this member was elected with the data that is here");
+    if (local_ready()) emit(ClearNovote{}, "this member was elected with its current data");
     return false;
   }
   if (pg().novote) {  // durable: until a leader lists this member again
-    start_standby(has_voters() ? "our WAL may be incomplete: the voters decide" : kDoubtfulWal);
+    start_standby(has_voters() ? "local WAL may be incomplete: an election is required" : kDoubtfulWal);
     return false;
   }
   bool clean = pg().control && (pg().control->state == model::ControlState::shut_down ||
@@ -302,27 +302,27 @@ void Core::Impl::try_return() {
     emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, c().leader->mod}},
              {Write{Key{KeyKind::released, {}}, model::Released{newest_term, self.name}, 0}},
              {Key{KeyKind::leader, {}}}},
-         "the lock bears our name, and this member may not lead", TxnFor::release);
+         "the leader lock names this member, but this member cannot be promoted", TxnFor::release);
     return;
   }
   if (now < retry.lead_at) {
-    d.state = "could not serve: leaving the lock to others for a while";
+    d.state = "could not serve as the primary: temporarily not competing for the leader lock";
     return wake(retry.lead_at);
   }
   bool mine = c().term && (c().term->value.leader == self.name || !rules.w6_takeover_writes_sync) &&
               (!sync_active() || c().sync->value.leader == self.name);
   if (!mine || !present()) return c().leader ? void() : start_standby("no leader yet");
   if (stopped() && !pg().all_dead && rules.g1_all_dead) {
-    d.state = "waiting until every process of the last postmaster is gone";
+    d.state = "waiting for all processes of the previous postmaster to exit";
     return;
   }
   if (stopped() && !pg().wal_end) {
-    if (local_ready()) measure("is our own WAL complete?");
+    if (local_ready()) measure("checking whether local WAL is complete");
     return;
   }
   if (!stopped() && pg().process != model::PgProcess::running) return;
   if (!term_of(stopped() ? pg().wal_end->timeline : running() ? pg().answers->timeline : 0)) {
-    return start_standby("our timeline is not the one that etcd knows");
+    return start_standby("the local timeline does not match the record in etcd");
   }
   if (!own_wal_is_whole()) return;
   Txn txn;
@@ -333,7 +333,7 @@ void Core::Impl::try_return() {
   // Stopped, it goes on where it was; a running standby is promoted, which begins a timeline.
   std::optional<uint32_t> timeline;
   if (!stopped() || !at_rest_on_own_timeline()) timeline = next_timeline();
-  take_lock(std::move(txn), "return", timeline, same, "the former leader with its own data");
+  take_lock(std::move(txn), "return", timeline, same, "the former leader is resuming with its own data");
 }
 
 // The old leader has stopped and named us; having its whole WAL we take the lock (S1).
@@ -377,7 +377,7 @@ void Core::Impl::race_for_lock() {
     if (stopped()) start_standby("no leader yet");
     if (doubtful) d.state = kDoubtfulWal;
     if (!self.tags.may_lead()) {
-      d.state = "no leader: this member may not lead (nofailover); if no other one has data, take the tag from one that has";
+      d.state = "no leader: this member cannot be promoted (nofailover); if no other member has data, remove the tag from a member that does";
     }
     return;
   }
@@ -395,11 +395,11 @@ void Core::Impl::race_for_lock() {
                                        old_peer->second.api_answered && !old_peer->second.is_primary);
   if (!released && !expired && !resigned && !polled) {
     wake(last_lease_ended());
-    d.state = "no leader: waiting until its lease has certainly ended";
+    d.state = "no leader: waiting for the previous lease to expire";
     return;
   }
   if (c().status && lag_bytes(c().status->value.optime, pg().answers->flush_lsn) > config().maximum_lag_on_failover) {
-    d.state = "no leader: I lag too far behind";
+    d.state = "no leader: this member's replication lag is too high";
     return;
   }
   for (const auto& [name, member] : c().members) {
@@ -425,7 +425,7 @@ void Core::Impl::race_for_lock() {
   std::optional<model::SyncState> sync_next;
   if (polled) sync_next = sync_after(c().sync->value.leader);
   acquisition.last_leader = why_leader_is_gone();
-  take_lock(std::move(txn), "lease", next_timeline(), sync_next, "the healthiest member that answers");
+  take_lock(std::move(txn), "lease", next_timeline(), sync_next, "this is the healthiest reachable member");
 }
 
 void Core::Impl::release_lock(const std::string& why) {

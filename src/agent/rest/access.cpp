@@ -87,7 +87,7 @@ bool address_matches(std::string_view rule, std::string_view ip) {
 
 std::optional<net::Response> refuse(const net::Request& request, const net::PeerAddress& peer, const conf::RestapiSettings& settings,
                                     const model::ClusterView* members) {
-  if (is_of_another_site(request)) return text_response(403, "Access is denied: the page of another site asks");
+  if (is_of_another_site(request)) return text_response(403, "Access is denied: cross-site request");
   if ((!settings.allowlist.empty() || settings.allowlist_include_members) && !on_allowlist(peer, settings, members)) {
     return text_response(403, "Access is denied");
   }

@@ -48,7 +48,7 @@ Task<RestAnswer> Api::patch_config(const Call& call, std::string& json_body) {
     txn.then_ops.push_back(dcs::Op::put(key, patched->json));
     auto written = co_await node_.write(std::move(txn), node_.now() + kWriteBudget);
     if (!written) co_return page(503, "the configuration was not written: " + written.error().text);
-    if (!written->succeeded) co_return page(409, "somebody else changed the configuration meanwhile; read it again");
+    if (!written->succeeded) co_return page(409, "the configuration was changed concurrently; read it again");
   }
   json_body = wire::restyle_json(patched->json, JsonStyle::spaced).value_or(patched->json);
   co_return RestAnswer{200, "config changed", false};

@@ -24,7 +24,7 @@ Task<RestAnswer> Api::restart(const Call& call) {
   if (!answer) {
     // It has begun, and goes on; or it has not, and is dropped.
     if (node_.status().state != model::PgState::running) co_return RestAnswer{503, "postgres is still starting", false};
-    co_return RestAnswer{503, "restart failed: it could not begin in time, and is not tried any more", false};
+    co_return RestAnswer{503, "restart failed: it could not start in time and will not be retried", false};
   }
   if (!answer->ok) co_return RestAnswer{503, answer->text.empty() ? "restart failed" : answer->text, false};
   co_return RestAnswer{200, "restarted successfully", false};
@@ -56,7 +56,7 @@ RestAnswer Api::failsafe(const Call& call) const {
   if (node_.believes_leader()) return RestAnswer{500, "Running as a leader", false};
   if (!node_.dynamic().failsafe_mode) return RestAnswer{502, "Failsafe mode is not enabled", true};
   // A consent binds this node until t_received + ttl, also after a restart (F1). As long as nothing keeps it, none is given.
-  return RestAnswer{503, "this node does not give consents yet", true};
+  return RestAnswer{503, "this node does not support failsafe requests yet", true};
 }
 
 }  // namespace pgdba::agent::rest

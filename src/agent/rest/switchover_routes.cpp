@@ -48,7 +48,7 @@ Task<RestAnswer> Api::switchover(const Call& call, bool is_switchover) {
   if (!request) co_return request.error();
   // The leader carries it out, and in pause nobody elects one.
   if (paused && !view->leader) {
-    co_return RestAnswer{503, fmt::format("{} is not possible: there is no leader, and in the paused state nobody becomes one; resume first", is_switchover ? "switchover" : "failover"), false};
+    co_return RestAnswer{503, fmt::format("{} is not possible: there is no leader, and none is elected while the cluster is paused; resume first", is_switchover ? "switchover" : "failover"), false};
   }
   auto to_ask = wire::precheck_switchover(*request, *view);
   if (!to_ask) co_return to_ask.error();
