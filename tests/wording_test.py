@@ -1,16 +1,22 @@
-"""The English Markdown pages use the field's terms, as PostgreSQL's manual does.
+"""The English Markdown pages and all --help texts use the field's terms, as PostgreSQL's manual does.
 
 WORDS lists nonstandard expressions with their replacements. Only prose is checked: code blocks, inline code, link targets and the tables in
 QUOTED_TABLES are skipped, so put program output and identifiers in backticks. Each pattern must be narrow enough to accept ordinary English;
 add such a sentence to STANDARD when you narrow one.
 """
+import os
 import pathlib
 import re
 import subprocess
+import sys
 
 import pytest
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
+sys.path.insert(0, str(ROOT / "tests" / "released"))
+import cli_surface  # noqa: E402
+
+PROGRAM = os.environ.get("PGDBA_PROGRAM", ROOT / "bin" / "pgdba")
 SOFTWARE = r"(?:agent|member|pooler|leader|primary|replica|standby|voter|candidate|guardian|supervisor|worker|server|client|node|etcd|PostgreSQL)s?"
 BE = r"(?:is|are|was|were|be|been|being|stays?)"
 
@@ -84,8 +90,12 @@ def prose(name, text):
 
 
 def findings(name, text):
+    return plain_text_findings(name, prose(name, text))
+
+
+def plain_text_findings(name, text):
     # Line breaks become single spaces, so that an expression is also found when it is wrapped.
-    lines = [line.strip() + " " for line in prose(name, text).split("\n")]
+    lines = [line.strip() + " " for line in text.split("\n")]
     line_of = [number for number, line in enumerate(lines, 1) for _ in line]
     joined = "".join(lines)
     found = sorted((match.start(), match[0], word) for pattern, word in PATTERNS for match in pattern.finditer(joined))
@@ -97,6 +107,32 @@ def test_page_uses_standard_terms(name):
     found = findings(name, (ROOT / name).read_text())
     if found:
         pytest.fail("\n".join(found), pytrace=False)
+
+
+@pytest.fixture(scope="module")
+def help_texts():
+    texts = {}
+    for command in cli_surface.surface(PROGRAM):
+        words = [] if command == "pgdba" else command.split()
+        texts[command] = subprocess.run([PROGRAM, *words, "--help"], capture_output=True, text=True, check=True, timeout=20).stdout
+    assert "cluster config set" in texts and all(texts.values())
+    return texts
+
+
+def test_help_uses_standard_terms(help_texts):
+    found = [finding for command, text in help_texts.items() for finding in plain_text_findings(f"{command} --help", text)]
+    if found:
+        pytest.fail("\n".join(found), pytrace=False)
+
+
+def test_help_shows_no_parser_internals(help_texts):
+    for command, text in help_texts.items():
+        assert not re.findall(r"\b(?:FLOAT|U?INT|TEXT|REQUIRED)\b|\{false\}|Excludes:|Needs:", text), command
+
+
+def test_help_lists_every_command_under_a_task(help_texts):
+    assert {"up", "agent", "pooler"} <= set(cli_surface.read_help(PROGRAM, [])[0])
+    assert help_texts["pgdba"].count("Subcommands:") == 1, "a command is missing from group_by_task()"
 
 
 def test_nonstandard_sentence_is_detected():

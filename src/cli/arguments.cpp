@@ -3,7 +3,10 @@
 #include <fmt/format.h>
 
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <iostream>
+#include <memory>
+#include <set>
 #include <thread>
 
 #include "base/text.h"
@@ -16,30 +19,86 @@ namespace pgdba::cli {
 namespace {
 
 constexpr const char* kAbout =
-    "PostgreSQL that fails over by itself and loses no acknowledged write.\n"
-    "A cluster on this machine in one command, and the command line for any cluster that pgdba or Patroni runs.";
+    "Highly available PostgreSQL with automatic failover, connection pooling and backups.\n"
+    "Creates a local cluster with one command, and manages any pgdba or Patroni cluster.";
 
 constexpr const char* kExamples =
-    "Begin here:\n"
-    "  pgdba up                            three PostgreSQL nodes and three etcd members on 127.0.0.1\n"
-    "  pgdba up --docker                   the same in containers; every command below knows them, too\n"
-    "  eval \"$(pgdba env)\" && psql         talk to the leader, whoever it is\n"
-    "  pgdba status --watch                see who leads and how far everybody is\n"
-    "  pgdba kill primary                  break it; `pgdba start` brings the node back\n"
-    "  pgdba cluster switchover            move the leader without losing a write\n"
-    "  pgdba down --purge                  remove everything\n"
+    "Getting started:\n"
+    "  pgdba up                            start three PostgreSQL nodes and three etcd members on 127.0.0.1\n"
+    "  pgdba up --docker                   the same in containers; the commands below also work there\n"
+    "  eval \"$(pgdba env)\" && psql         connect to the current leader\n"
+    "  pgdba status --watch                show roles and replication lag\n"
+    "  pgdba kill primary                  test a failover; `pgdba start` restarts the node\n"
+    "  pgdba cluster switchover            change the leader without losing a write\n"
+    "  pgdba down --purge                  delete the cluster and its data\n"
     "\n"
-    "A cluster that others run:\n"
+    "Managing an existing cluster:\n"
     "  pgdba cluster connect --name prod --patroni-url http://db1:8008\n"
     "\n"
-    "Exit codes: 0 done, 1 failed, 2 usage, 3 refused as unsafe, 4 timed out, 5 unreachable, 6 partly done;\n"
-    "            status --check: 0, 1, 2, 3 as Nagios.\n"
+    "Exit codes: 0 success, 1 failure, 2 usage error, 3 refused as unsafe, 4 timed out, 5 unreachable, 6 partial success;\n"
+    "            status --check: 0, 1, 2, 3 as for a Nagios plugin.\n"
     "`pgdba COMMAND --help` has examples for each command.";
+
+// CLI11's help without its notation for validators, negated flags and dependencies between options.
+class HelpFormatter : public CLI::Formatter {
+ public:
+  std::string make_option_name(const CLI::Option* option, bool positional) const override {
+    if (positional) return CLI::Formatter::make_option_name(option, true);
+    std::vector<std::string> names;
+    for (const std::string& name : option->get_snames()) names.push_back("-" + name);
+    for (const std::string& name : option->get_lnames()) names.push_back("--" + name);
+    return join(names, ", ");
+  }
+
+  std::string make_option_opts(const CLI::Option* option) const override {
+    const std::string value = value_placeholder(*option);
+    return value.empty() || option->get_positional() ? std::string() : " " + value;
+  }
+
+  std::string make_option_desc(const CLI::Option* option) const override {
+    return option->get_description() + (option->get_required() ? " (required)" : "") +
+           related("; requires ", option->get_needs()) + related("; conflicts with ", option->get_excludes());
+  }
+
+  // The task headings are indented because tests/released/cli_surface.py reads the commands from one section.
+  std::string make_subcommands(const CLI::App* app, CLI::AppFormatMode mode) const override {
+    std::string out = CLI::Formatter::make_subcommands(app, mode);
+    if (app->get_parent() != nullptr) return out;
+    out += "\n Run a service:\n";
+    for (const ServiceCommand& service : kServiceCommands)
+      out += fmt::format("  {:<{}}{}\n", service.name, get_column_width() - 2, service.about);
+    return "\nSubcommands:" + out;
+  }
+
+ private:
+  static std::string related(const std::string& prefix, const std::set<CLI::Option*>& options) {
+    std::vector<std::string> names;
+    for (const CLI::Option* option : options)
+      names.push_back(option->get_positional() ? "the " + option->get_name() + " argument" : option->get_name());
+    std::ranges::sort(names);
+    return names.empty() ? std::string() : prefix + join(names, ", ");
+  }
+};
+
+// Called after all commands are added, because a new subcommand inherits the group of its parent.
+void group_by_task(CLI::App& app) {
+  auto group = [&app](const std::string& task, std::initializer_list<const char*> names) {
+    for (const char* name : names) app.get_subcommand(std::string(name))->group(" " + task);
+  };
+  group("Create and manage clusters", {"up", "down", "cluster", "node"});
+  group("Monitor and diagnose", {"status", "doctor", "report", "ui", "logs"});
+  group("Connect", {"env", "psql"});
+  group("Test failures on a local cluster", {"stop", "start", "kill", "freeze", "thaw"});
+  group("Back up and restore", {"backup", "restore"});
+}
 
 std::vector<std::string> names_of(const CLI::App& app) {
   std::vector<std::string> out;
   for (const CLI::App* command : app.get_subcommands([](const CLI::App*) { return true; })) {
     if (!command->get_name().empty() && !command->get_group().empty()) out.push_back(command->get_name());
+  }
+  if (app.get_parent() == nullptr) {
+    for (const ServiceCommand& service : kServiceCommands) out.emplace_back(service.name);
   }
   return out;
 }
@@ -74,7 +133,7 @@ int which_command(const CLI::App& app, const CLI::App* group, const std::vector<
   std::string path = path_of(app, group);
   std::vector<std::string> names = names_of(*group);
   if (extras.empty())
-    return usage_error(fmt::format("which command? {} is one of: {}", path + " …", join(names, ", ")),
+    return usage_error(fmt::format("missing command; {} accepts: {}", path, join(names, ", ")),
                        group == &app ? "pgdba up   or   pgdba --help" : path + " --help");
   if (extras.front().starts_with("-")) {
     auto guess = nearest(extras.front(), flags_of(*group));
@@ -86,7 +145,7 @@ int which_command(const CLI::App& app, const CLI::App* group, const std::vector<
   std::string text = fmt::format("unknown command {}", extras.front());
   if (guess)
     return usage_error(text + fmt::format("; did you mean {} {}?", path, *guess), fmt::format("{} {}", path, *guess));
-  return usage_error(fmt::format("{}; {} has: {}", text, path, join(names, ", ")), path + " --help");
+  return usage_error(fmt::format("{}; {} accepts: {}", text, path, join(names, ", ")), path + " --help");
 }
 
 // CLI11 says "The following argument was not expected: --node".
@@ -133,6 +192,14 @@ int run(const Parsed& parsed) {
 
 }  // namespace
 
+std::string value_placeholder(const CLI::Option& option) {
+  if (option.get_items_expected_max() == 0) return {};
+  // CLI11 appends the range check, as in "S:FLOAT in [0 - 1e+06]". Other colons are ours: "HH:MM".
+  const std::string name = option.get_type_name();
+  const size_t range = name.find(" in [");
+  return range == std::string::npos ? name : name.substr(0, name.rfind(':', range));
+}
+
 void add_output(CLI::App& command, Parsed& parsed) {
   static const std::map<std::string, Format> formats = {
       {"table", Format::table}, {"json", Format::json}, {"yaml", Format::yaml}, {"tsv", Format::tsv}};
@@ -149,10 +216,10 @@ void add_output(CLI::App& command, Parsed& parsed) {
           [&parsed, checked](const std::string& word) {
             auto found = formats.find(word);
             if (found == formats.end())
-              throw CLI::ValidationError("-o", fmt::format("{} is none of {}", word, checked(formats)));
+              throw CLI::ValidationError("-o", fmt::format("{} is not one of {}", word, checked(formats)));
             parsed.terminal.format = found->second;
           },
-          "table, json, yaml or tsv")
+          "Output format: table, json, yaml or tsv")
       ->type_name("FORMAT");
   command
       .add_option_function<std::string>(
@@ -160,16 +227,16 @@ void add_output(CLI::App& command, Parsed& parsed) {
           [&parsed, checked](const std::string& word) {
             auto found = colours.find(word);
             if (found == colours.end())
-              throw CLI::ValidationError("--color", fmt::format("{} is none of {}", word, checked(colours)));
+              throw CLI::ValidationError("--color", fmt::format("{} is not one of {}", word, checked(colours)));
             parsed.terminal.colour = found->second;
           },
-          "auto (also obeys NO_COLOR), always or never")
+          "Use color: auto (respects NO_COLOR), always or never")
       ->type_name("WHEN");
 }
 
 void add_watch(CLI::App& command, Parsed& parsed) {
   auto text = std::make_shared<std::string>();
-  auto* option = command.add_option("--watch", *text, "Repeat each S seconds (2) until interrupted")
+  auto* option = command.add_option("--watch", *text, "Repeat every S seconds until interrupted (default: 2)")
                      ->expected(0, 1)
                      ->type_name("S");
   // Runs before the command's own callback.
@@ -178,24 +245,24 @@ void add_watch(CLI::App& command, Parsed& parsed) {
     char* end = nullptr;
     double seconds = text->empty() ? 2 : std::strtod(text->c_str(), &end);
     if (!text->empty() && (*end != '\0' || !(seconds > 0)))
-      throw CLI::ValidationError("--watch", *text + " is no number of seconds");
+      throw CLI::ValidationError("--watch", *text + " is not a positive number of seconds");
     parsed.watch_s = std::max(0.05, seconds);
   });
 }
 
 void add_consent(CLI::App& command, Parsed& parsed) {
-  command.add_flag("-y,--yes", parsed.terminal.yes, "Answer every question with yes");
-  command.add_flag("--dry-run", parsed.terminal.dry_run, "Check and say what would be done; change nothing");
+  command.add_flag("-y,--yes", parsed.terminal.yes, "Answer yes to all prompts");
+  command.add_flag("--dry-run", parsed.terminal.dry_run, "Run the checks and show the planned actions without changing anything");
 }
 
 void add_target(CLI::App& command, TargetOptions& target, bool by_url) {
-  command.add_option("--name", target.name, "The cluster; not needed when only one is known")->type_name("NAME");
+  command.add_option("--name", target.name, "Cluster name; optional if only one is registered")->type_name("NAME");
   if (!by_url) return;
   command
       .add_option("--patroni-url", target.patroni_url,
-                  "A cluster that is not registered, by the REST address of one or more members")
+                  "REST API URLs of one or more members of an unregistered cluster")
       ->type_name("URL[,URL]");
-  command.add_option("--cacert", target.cacert, "Certificates that https members must have been signed with")
+  command.add_option("--cacert", target.cacert, "CA certificates for verifying members over HTTPS")
       ->type_name("FILE");
 }
 
@@ -205,12 +272,15 @@ int main(int argc, char** argv) {
   bool version = false;
   app.add_flag("-V,--version", version, "Print the version");
   app.footer(kExamples);
-  app.get_formatter()->column_width(26);
+  app.formatter(std::make_shared<HelpFormatter>());
+  app.get_formatter()->label("Positionals", "Arguments");
+  app.get_formatter()->column_width(28);
   add_local_commands(app, parsed);
   add_cluster_commands(app, parsed);
   add_backup_commands(app, parsed);
   add_node_commands(app, parsed);
   add_manual(app, parsed);
+  group_by_task(app);
   app.allow_extras();  // an unknown word is ours to explain; set last, for subcommands would inherit it
   try {
     app.parse(argc, argv);

@@ -9,6 +9,7 @@
 
 namespace CLI {
 class App;
+class Option;
 }
 
 namespace pgdba::cli {
@@ -19,6 +20,19 @@ struct Parsed {
   std::optional<double> watch_s;  // repeat until interrupted
   std::function<Done(Context&)> run;
 };
+
+// Commands with their own argument parsers, dispatched in main.cpp. They must not be CLI11 subcommands: `pgdba kill pooler`
+// would then be parsed as two commands.
+struct ServiceCommand {
+  const char* name;
+  const char* about;
+};
+inline constexpr ServiceCommand kServiceCommands[] = {
+    {"agent", "Run the agent of one node, configured by a patroni.yml"},
+    {"pooler", "Run the connection pooler, configured by a pgbouncer.ini"}};
+
+// The placeholder for an option's value in help and man pages; empty for a flag.
+std::string value_placeholder(const CLI::Option& option);
 
 void add_local_commands(CLI::App& app, Parsed& parsed);    // up down status doctor report env psql logs stop start kill freeze thaw
 void add_cluster_commands(CLI::App& app, Parsed& parsed);  // cluster …

@@ -12,25 +12,25 @@ namespace {
 void add_connect(CLI::App& group, Parsed& parsed) {
   auto options = std::make_shared<ConnectOptions>();
   CLI::App* command =
-      group.add_subcommand("connect", "Register a cluster that pgdba or Patroni runs, from the address of any member");
-  command->add_option("--name", options->name, "What it is called here")->type_name("NAME")->required();
-  command->add_option("--patroni-url", options->patroni_url, "REST address of one or more members")
+      group.add_subcommand("connect", "Register an existing pgdba or Patroni cluster by the URL of any member");
+  command->add_option("--name", options->name, "Local name for the cluster")->type_name("NAME")->required();
+  command->add_option("--patroni-url", options->patroni_url, "REST API URLs of one or more members")
       ->type_name("URL[,URL]")
       ->required();
-  command->add_option("--pg-host", options->pg_host, "Where its PostgreSQL is reached from here, if not as published")
+  command->add_option("--pg-host", options->pg_host, "PostgreSQL host to use instead of the advertised addresses")
       ->type_name("HOST");
   command
       ->add_option("--pg-port", options->pg_port,
-                   "Port of the first member there; the next members are on the next ports")
+                   "Port of the first member on that host; the other members use consecutive ports")
       ->type_name("PORT")
       ->check(CLI::Range(1, 65535));
-  command->add_option("--cacert", options->cacert, "Certificates that https members must have been signed with")
+  command->add_option("--cacert", options->cacert, "CA certificates for verifying members over HTTPS")
       ->type_name("FILE");
-  command->add_flag("--replace", options->replace, "Replace an entry of this name");
-  command->add_option("--timeout", options->timeout_s, "Seconds to wait for an answer (5)")
+  command->add_flag("--replace", options->replace, "Replace an existing entry with this name");
+  command->add_option("--timeout", options->timeout_s, "Seconds to wait for a response (default: 5)")
       ->check(CLI::Range(0.0, 1e6))->type_name("S");
-  command->add_flag("--dry-run", parsed.terminal.dry_run, "Say what was found; register nothing");
-  command->add_flag("-y,--yes", parsed.terminal.yes, "Accepted; nothing is asked");
+  command->add_flag("--dry-run", parsed.terminal.dry_run, "Show the cluster without registering it");
+  command->add_flag("-y,--yes", parsed.terminal.yes, "Ignored; this command does not prompt");
   add_output(*command, parsed);
   command->footer(
       "Examples:\n"
@@ -43,15 +43,15 @@ void add_connect(CLI::App& group, Parsed& parsed) {
 }
 
 void add_registry(CLI::App& group, Parsed& parsed) {
-  CLI::App* all = group.add_subcommand("list", "The clusters that are known here");
+  CLI::App* all = group.add_subcommand("list", "List the registered clusters");
   add_watch(*all, parsed);
   add_output(*all, parsed);
   all->callback([&parsed] { parsed.run = list; });
   auto name = std::make_shared<std::string>();
   CLI::App* command =
-      group.add_subcommand("forget", "Remove a cluster from the list; the cluster itself is not touched");
-  auto* positional = command->add_option("cluster", *name, "The cluster")->type_name("NAME");
-  command->add_option("--name", *name, "The same")->type_name("NAME")->excludes(positional);
+      group.add_subcommand("forget", "Unregister a cluster without changing it");
+  auto* positional = command->add_option("cluster", *name, "Cluster name")->type_name("NAME");
+  command->add_option("--name", *name, "Cluster name")->type_name("NAME")->excludes(positional);
   add_consent(*command, parsed);
   add_output(*command, parsed);
   command->callback([name, &parsed] {
@@ -62,7 +62,7 @@ void add_registry(CLI::App& group, Parsed& parsed) {
 
 void add_history(CLI::App& group, Parsed& parsed) {
   auto target = std::make_shared<TargetOptions>();
-  CLI::App* command = group.add_subcommand("history", "When and why the primary changed");
+  CLI::App* command = group.add_subcommand("history", "Show when and why the primary changed");
   add_target(*command, *target, true);
   add_watch(*command, parsed);
   add_output(*command, parsed);
@@ -75,19 +75,19 @@ void add_move(CLI::App& group, Parsed& parsed, bool failover) {
   options->failover = failover;
   CLI::App* command =
       failover ? group.add_subcommand("failover",
-                                      "Make a member the leader although there is none, or against the usual choice")
-               : group.add_subcommand("switchover", "Move the leader to another member without losing a write");
+                                      "Manually fail over to a member, even if there is no leader")
+               : group.add_subcommand("switchover", "Switch the leader role to another member without losing a write");
   add_target(*command, options->target, true);
   command
-      ->add_option("--candidate", options->candidate, failover ? "The new leader" : "The new leader (the best replica)")
+      ->add_option("--candidate", options->candidate, failover ? "The new leader" : "The new leader (default: the best replica)")
       ->type_name("MEMBER");
   if (failover)
     command->add_flag("--allow-data-loss", options->allow_data_loss,
-                      "Accept that acknowledged writes which the candidate lacks are lost");
+                      "Accept the loss of acknowledged writes that the candidate has not received");
   else
     command->add_flag("--terminate-clients", options->terminate_clients,
                       "Disconnect pooler clients whose transactions would block the switchover");
-  command->add_option("--timeout", options->timeout_s, "Seconds to wait for the new leader (60)")
+  command->add_option("--timeout", options->timeout_s, "Seconds to wait for the new leader (default: 60)")
       ->check(CLI::Range(0.0, 1e6))->type_name("S");
   add_consent(*command, parsed);
   add_output(*command, parsed);
@@ -100,13 +100,13 @@ void add_move(CLI::App& group, Parsed& parsed, bool failover) {
 
 void add_recover(CLI::App& group, Parsed& parsed) {
   auto options = std::make_shared<RecoverOptions>();
-  CLI::App* command = group.add_subcommand("recover", "Let a member lead where none can know who may: etcd's data was lost, or members are gone for good");
+  CLI::App* command = group.add_subcommand("recover", "Force a leader when automatic election is impossible after losing etcd data or members");
   add_target(*command, options->target, true);
-  command->add_option("--leader", options->leader, "The new leader (the member with the newest data)")->type_name("MEMBER");
-  command->add_option("--timeout", options->timeout_s, "Seconds to wait for the new leader (120)")->check(CLI::Range(0.0, 1e6))->type_name("S");
+  command->add_option("--leader", options->leader, "The new leader (default: the member with the newest data)")->type_name("MEMBER");
+  command->add_option("--timeout", options->timeout_s, "Seconds to wait for the new leader (default: 120)")->check(CLI::Range(0.0, 1e6))->type_name("S");
   add_consent(*command, parsed);
   add_output(*command, parsed);
-  command->footer("Shows how far the data of each member goes before it asks.\nExamples:\n  pgdba cluster recover --dry-run\n"
+  command->footer("Shows the WAL position of each member before asking for confirmation.\nExamples:\n  pgdba cluster recover --dry-run\n"
                   "  pgdba cluster recover --leader pg-replica-1");
   command->callback([options, &parsed] { parsed.run = [options](Context& context) { return recover(context, *options); }; });
 }
@@ -121,15 +121,15 @@ struct MembersText {
 void add_members(CLI::App& group, Parsed& parsed, const MembersText& text) {
   auto options = std::make_shared<MembersOptions>();
   CLI::App* command = group.add_subcommand(text.name, text.about);
-  command->add_option("member", options->members, "These members")->type_name("MEMBER");
+  command->add_option("member", options->members, "Member names")->type_name("MEMBER");
   add_target(*command, options->target, true);
   std::string name = text.name;
   if (name != "reinit")
     command->add_option("--role", options->role, "Only members of this role: primary, replica")->type_name("ROLE");
   if (name == "restart")
-    command->add_flag("--pending", options->pending, "Only members with a setting that waits for a restart");
-  if (name == "reinit") command->add_flag("--force", options->force, "Also when another job runs on that member");
-  command->add_option("--timeout", options->timeout_s, "Seconds for each member (120)")
+    command->add_flag("--pending", options->pending, "Only members with a pending restart");
+  if (name == "reinit") command->add_flag("--force", options->force, "Proceed even if another job is running on the member");
+  command->add_option("--timeout", options->timeout_s, "Seconds to wait for each member (default: 120)")
       ->check(CLI::Range(0.0, 1e6))->type_name("S");
   add_consent(*command, parsed);
   add_output(*command, parsed);
@@ -142,10 +142,10 @@ void add_members(CLI::App& group, Parsed& parsed, const MembersText& text) {
 void add_pause(CLI::App& group, Parsed& parsed, bool pause_it) {
   auto options = std::make_shared<PauseOptions>();
   options->pause = pause_it;
-  CLI::App* command = pause_it ? group.add_subcommand("pause", "Maintenance mode: no automatic failover")
-                               : group.add_subcommand("resume", "End of maintenance mode");
+  CLI::App* command = pause_it ? group.add_subcommand("pause", "Enter maintenance mode, which disables automatic failover")
+                               : group.add_subcommand("resume", "Leave maintenance mode");
   add_target(*command, options->target, true);
-  command->add_option("--timeout", options->timeout_s, "Seconds until every member must have seen it (30)")
+  command->add_option("--timeout", options->timeout_s, "Seconds to wait for all members to apply the change (default: 30)")
       ->check(CLI::Range(0.0, 1e6))
       ->type_name("S");
   add_consent(*command, parsed);
@@ -167,16 +167,16 @@ void add_set_password(CLI::App& group, Parsed& parsed) {
 }
 
 void add_config(CLI::App& group, Parsed& parsed) {
-  CLI::App* config = group.add_subcommand("config", "The configuration that all members share");
+  CLI::App* config = group.add_subcommand("config", "Show or change the dynamic configuration shared by all members");
   auto shown = std::make_shared<ConfigOptions>();
-  CLI::App* show = config->add_subcommand("show", "Print it, as YAML that `config set --file` takes");
+  CLI::App* show = config->add_subcommand("show", "Print the configuration as YAML, suitable for `config set --file`");
   add_target(*show, shown->target, true);
   add_watch(*show, parsed);
   add_output(*show, parsed);
   show->callback([shown, &parsed] { parsed.run = [shown](Context& context) { return config_show(context, *shown); }; });
   auto options = std::make_shared<ConfigOptions>();
   CLI::App* set = config->add_subcommand("set", "Change settings for all members");
-  set->add_option("assignment", options->assignments, "PATH=VALUE; null removes")->type_name("PATH=VALUE");
+  set->add_option("assignment", options->assignments, "Settings to change; the value null removes a setting")->type_name("PATH=VALUE");
   set->add_option("--file", options->file, "Merge in a YAML or JSON document (-: stdin)")->type_name("FILE");
   set->add_flag("--force", options->force, "Store settings even if a member could not start with them");
   add_target(*set, options->target, true);
@@ -196,7 +196,7 @@ void add_config(CLI::App& group, Parsed& parsed) {
 }  // namespace
 
 void add_cluster_commands(CLI::App& app, Parsed& parsed) {
-  CLI::App* group = app.add_subcommand("cluster", "Commands for any cluster that pgdba or Patroni runs");
+  CLI::App* group = app.add_subcommand("cluster", "Manage any pgdba or Patroni cluster: switchover, failover, restart, configuration");
   add_connect(*group, parsed);
   add_registry(*group, parsed);
   add_status(*group, parsed);
@@ -204,10 +204,10 @@ void add_cluster_commands(CLI::App& app, Parsed& parsed) {
   add_move(*group, parsed, false);
   add_move(*group, parsed, true);
   static constexpr MembersText kMembers[] = {
-      {"restart", "Restart PostgreSQL of members, replicas first and one at a time", restart,
+      {"restart", "Restart PostgreSQL on members, replicas first and one at a time", restart,
        "Examples:\n  pgdba cluster restart pg-replica-1\n  pgdba cluster restart --pending --yes"},
-      {"reload", "Let members read their configuration again", reload, "Example:\n  pgdba cluster reload"},
-      {"reinit", "Delete a replica's data and clone it anew", reinit, "Example:\n  pgdba cluster reinit pg-replica-1"}};
+      {"reload", "Reload the configuration on members", reload, "Example:\n  pgdba cluster reload"},
+      {"reinit", "Delete a replica's data and clone it again", reinit, "Example:\n  pgdba cluster reinit pg-replica-1"}};
   for (const MembersText& text : kMembers) add_members(*group, parsed, text);
   add_recover(*group, parsed);
   add_pause(*group, parsed, true);

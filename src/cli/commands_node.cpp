@@ -26,75 +26,79 @@ std::shared_ptr<NodeOptions> add(CLI::App& group, Parsed& parsed, const char* na
 }
 
 void add_timeout(CLI::App& command, NodeOptions& options) {
-  command.add_option("--timeout", options.timeout_s, "Seconds to wait until it works (90)")
+  command.add_option("--timeout", options.timeout_s, "Seconds to wait for completion (default: 90)")
       ->check(CLI::Range(0.0, 1e6))
       ->type_name("S");
 }
 
 void add_self(CLI::App& command, NodeOptions& options, Parsed& parsed) {
-  command.add_option("--name", options.name, "Name of this server (its host name)")->type_name("NAME");
+  command.add_option("--name", options.name, "Name of this server (default: its host name)")->type_name("NAME");
   command
       .add_option("--address", options.address,
-                  "Address by which the other servers reach this one (the only one it has)")
+                  "Address by which the other servers reach this one (default: its only address)")
       ->type_name("IP");
   command
-      .add_option("--pg-bin-dir", options.pg_bin_dir, "Folder of PostgreSQL's programs (the newest tested one found)")
+      .add_option("--pg-bin-dir", options.pg_bin_dir,
+                  "PostgreSQL binary directory (default: newest tested version found)")
       ->type_name("DIR");
   add_timeout(command, options);
   add_consent(command, parsed);
 }
 
 void add_cluster(CLI::App& command, NodeOptions& options) {
-  command.add_option("--cluster", options.cluster, "The cluster; not needed where the server belongs to one only")
+  command.add_option("--cluster", options.cluster, "Cluster name; optional if the server belongs to only one")
       ->type_name("NAME");
 }
 
 }  // namespace
 
 void add_node_commands(CLI::App& app, Parsed& parsed) {
-  CLI::App* group = app.add_subcommand("node", "This server as one of a cluster that spans several");
+  CLI::App* group = app.add_subcommand("node", "Create, join or leave a cluster of several servers");
   group->footer(
-      "Three servers:\n  db1$ sudo pgdba node create --cluster prod     prints the line for the others\n"
+      "Three servers:\n  db1$ sudo pgdba node create --cluster prod     prints the join command for the other servers\n"
       "  db2$ sudo pgdba node join pgdba1.…\n  db3$ sudo pgdba node join pgdba1.…");
   CLI::App* command = nullptr;
-  auto create = add(*group, parsed, "create", "Make a cluster with this server as its first one", node_create, command);
-  command->add_option("--cluster", create->cluster, "Its name")->type_name("NAME")->required();
+  auto create =
+      add(*group, parsed, "create", "Create a cluster with this server as its first node", node_create, command);
+  command->add_option("--cluster", create->cluster, "Cluster name")->type_name("NAME")->required();
   command
       ->add_option("--data-dir", create->data_dir,
-                   "Data directory of a stopped PostgreSQL that becomes the first one, with its data")
+                   "Data directory of a stopped PostgreSQL server to adopt as the first node, with its data")
       ->type_name("DIR");
   add_self(*command, *create, parsed);
-  auto join =
-      add(*group, parsed, "join", "Make this server one of the cluster that made the token", node_join, command);
+  auto join = add(*group, parsed, "join", "Add this server to the cluster that issued the token", node_join, command);
   command
-      ->add_option("token", join->token, "What `node create` or `node token` printed; - reads it from standard input")
+      ->add_option("token", join->token,
+                   "Token printed by `node create` or `node token`; - reads it from standard input")
       ->type_name("TOKEN")
       ->required();
   add_self(*command, *join, parsed);
-  auto token = add(*group, parsed, "token", "Print the line that lets another server join, good for an hour",
-                   node_token, command);
-  command->add_option("--servers", token->servers, "So many may join with it (1)")
+  auto token =
+      add(*group, parsed, "token", "Print a join command for another server, valid for one hour", node_token, command);
+  command
+      ->add_option("--servers", token->servers, "Number of servers that can join with the token, 1 to 20 (default: 1)")
       ->check(CLI::Range(1, 20))
       ->type_name("N");
   add_cluster(*command, *token);
-  auto list = add(*group, parsed, "list", "All servers: PostgreSQL, etcd, who lets others join, when certificates end",
-                  node_list, command);
+  auto list = add(*group, parsed, "list",
+                  "List all servers: PostgreSQL and etcd state, token issuers, certificate expiry", node_list, command);
   add_cluster(*command, *list);
-  auto status = add(*group, parsed, "status", "What this server is to its cluster, and where its files lie",
-                    node_status, command);
+  auto status = add(*group, parsed, "status", "Show this server's role and file locations", node_status, command);
   add_cluster(*command, *status);
-  auto start = add(*group, parsed, "start", "Start what does not run on this server; systemd does it at boot",
+  auto start = add(*group, parsed, "start", "Start the stopped services on this server; systemd does this at boot",
                    node_start, command);
   add_cluster(*command, *start);
   add_timeout(*command, *start);
   auto leave =
-      add(*group, parsed, "leave", "Take this server, or one that is dead, out of its cluster", node_leave, command);
-  command->add_option("server", leave->server, "One that is gone for good (this server)")->type_name("SERVER");
-  auto replace = add(*group, parsed, "replace",
-                     "Take a dead server out, and print the line for the machine in its place", node_replace, command);
-  command->add_option("server", replace->server, "The dead one")->type_name("SERVER")->required();
-  auto alone = add(*group, parsed, "recover", "Go on with this server alone, when most of them are gone for good",
-                   node_recover, command);
+      add(*group, parsed, "leave", "Remove this server, or a failed one, from its cluster", node_leave, command);
+  command->add_option("server", leave->server, "Permanently lost server to remove (default: this server)")
+      ->type_name("SERVER");
+  auto replace = add(*group, parsed, "replace", "Remove a failed server and print the join command for its replacement",
+                     node_replace, command);
+  command->add_option("server", replace->server, "Name of the failed server")->type_name("SERVER")->required();
+  auto alone =
+      add(*group, parsed, "recover", "Continue with only this server after permanently losing a majority of servers",
+          node_recover, command);
   for (const auto& [name, options] : {std::pair{"leave", leave}, {"replace", replace}, {"recover", alone}}) {
     command = group->get_subcommand(name);
     add_cluster(*command, *options);

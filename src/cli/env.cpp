@@ -40,7 +40,7 @@ Done env(Context& context, const EnvOptions& options) {
     }
   } else {
     return give_up(Exit::failed,
-                   fmt::format("how PostgreSQL of {} is reached from here is not known",
+                   fmt::format("no PostgreSQL address is registered for {}",
                                target->name.empty() ? "this cluster" : target->name),
                    "pgdba cluster connect --replace … --pg-host HOST --pg-port PORT");
   }
@@ -50,6 +50,13 @@ Done env(Context& context, const EnvOptions& options) {
     variables = {{"PGDBA_POOLER_URL", urls.pooler.libpq},
                  {"PGDBA_POOLER_RO_URL", urls.pooler_ro},
                  {"PGDBA_POOLER_JDBC_URL", urls.pooler.jdbc}};
+  }
+  if (target->local) {
+    variables.emplace_back("PGDBA_DIRECT_URL", urls.libpq);
+    variables.emplace_back("PGDBA_DIRECT_JDBC_URL", urls.jdbc);
+    variables.emplace_back("PGDBA_REST_URLS", join(urls.rest, ","));
+    if (const auto& monitoring = target->local->monitoring)
+      variables.emplace_back("PGDBA_PROMETHEUS_URL", fmt::format("http://127.0.0.1:{}", monitoring->prometheus_port));
   }
   const std::vector<std::pair<std::string, std::string>> libpq = {
       {"PGHOST", join(hosts, ",")}, {"PGPORT", join(ports, ",")},           {"PGUSER", "postgres"},
@@ -66,7 +73,7 @@ Done env(Context& context, const EnvOptions& options) {
   }
   for (const auto& [name, value] : variables) terminal.data(fmt::format("export {}={}\n", name, shell_quoted(value)));
   if (terminal.tty_out())
-    terminal.say(fmt::format("# this is for the shell:  eval \"$(pgdba env{})\"", target->flag()));
+    terminal.say(fmt::format("# to set these variables, run:  eval \"$(pgdba env{})\"", target->flag()));
   return Exit::done;
 }
 

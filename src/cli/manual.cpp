@@ -8,6 +8,7 @@
 #include <memory>
 
 #include "base/text.h"
+#include "cli/arguments.h"
 #include "local/files.h"
 #include "net/process.h"
 
@@ -23,8 +24,7 @@ ManualOption describe_option(const CLI::Option& option) {
   ManualOption out;
   for (const std::string& name : option.get_snames()) out.names.push_back("-" + name);
   for (const std::string& name : option.get_lnames()) out.names.push_back("--" + name);
-  // The parser adds what it checks: "S:FLOAT in [0 - 1e+06]".
-  if (option.get_items_expected_max() > 0) out.value = up_to(option.get_type_name(), ":");
+  out.value = value_placeholder(option);
   out.about = option.get_description();
   if (!out.value.empty()) out.choices = listed_words(out.about);
   return out;
@@ -90,8 +90,7 @@ Outcome<void> write_text(const std::string& path, const std::string& text) {
 
 Done write_manual(Context& context, const CLI::App& app, const std::string& folder) {
   std::vector<ManualCommand> all = describe(app);
-  for (const auto& [name, about] : {std::pair{"agent", "Run one node's agent, from a patroni.yml"},
-                                    std::pair{"pooler", "Run a pooler, from a pgbouncer.ini"}}) {
+  for (const auto& [name, about] : kServiceCommands) {
     auto program = describe_program(context.loop, name, about);
     if (!program) return tl::unexpected(program.error());
     all.front().commands.emplace_back(name);
@@ -144,9 +143,9 @@ std::vector<ManualCommand> describe(const CLI::App& app) {
 
 void add_manual(CLI::App& app, Parsed& parsed) {
   auto folder = std::make_shared<std::string>();
-  CLI::App* command = app.add_subcommand("manual", "Write man pages and completion for shells into a folder");
+  CLI::App* command = app.add_subcommand("manual", "Write man pages and shell completions to a directory");
   command->group("");  // for packages, not for people
-  command->add_option("folder", *folder, "The folder")->type_name("DIR")->required();
+  command->add_option("directory", *folder, "Output directory")->type_name("DIR")->required();
   command->callback([folder, &app, &parsed] {
     parsed.run = [folder, &app](Context& context) { return write_manual(context, app, *folder); };
   });

@@ -175,6 +175,12 @@ std::optional<JsonValue> pid_json(const std::optional<pid_t>& pid) {
 // Empty for a member that is silent or runs Patroni.
 std::string situation_of(const MemberSight& member) { return member.status && member.status->pgdba ? member.status->pgdba->situation : std::string(); }
 
+// The note of dcs::judge about an old etcd, which is left to `doctor` and JSON. Agents of every release send it as text,
+// so it is recognized by the fixed versions that it names.
+bool is_etcd_version_note(const std::string& text) {
+  return text.find("3.4.31") != std::string::npos && text.find("3.5.13") != std::string::npos;
+}
+
 JsonValue backups_of(const Sight& sight) {
   const MemberSight* leader = sight.leader_sight();
   const bool says = leader != nullptr && leader->status && leader->status->pgdba;
@@ -273,7 +279,7 @@ FullSight look(Rest& rest, const Target& target, Duration patience, bool contain
   if (out.machine->pooler && !out.machine->pooler->running())
     out.sight.problems.push_back(fmt::format("the pooler is {}", out.machine->pooler->state));
   if (!out.machine->containers && !out.machine->supervisor)
-    out.sight.problems.emplace_back("the supervisor does not run (pgdba up starts it again)");
+    out.sight.problems.emplace_back("the supervisor is not running (pgdba up starts it again)");
   return out;
 }
 
@@ -462,16 +468,20 @@ std::string status_text(const Terminal& terminal, const Target& target, const Fu
                        target.in_containers() ? "containers of " + target.local->compose->folder : "supervisor: " + starter);
     if (pooler && pooler->restarts > 0)
       out += fmt::format("pooler: restarted {} times, last {}\n", pooler->restarts, pooler->last_exit);
-    for (const std::string& note : full.machine->etcd_notes) out += terminal.tint(Tint::dim, note) + "\n";
+    for (const std::string& note : full.machine->etcd_notes) {
+      if (!is_etcd_version_note(note)) out += terminal.tint(Tint::dim, note) + "\n";
+    }
     for (const auto& node : full.machine->nodes) {
       if (node.restarts > 0)
         out += fmt::format("{}: agent restarted {} times, last {}\n", node.name, node.restarts, node.last_exit);
     }
   }
   out += backups_line(backups_of(sight));
-  if (!full.machine_unknown.empty()) out += fmt::format("the containers cannot be looked at: {}\n", full.machine_unknown);
+  if (!full.machine_unknown.empty()) out += fmt::format("could not inspect the containers: {}\n", full.machine_unknown);
   for (const std::string& problem : sight.problems) out += terminal.tint(Tint::warn, "! " + problem) + "\n";
-  for (const std::string& warning : sight.warnings) out += terminal.tint(Tint::warn, "! " + warning) + "\n";
+  for (const std::string& warning : sight.warnings) {
+    if (!is_etcd_version_note(warning)) out += terminal.tint(Tint::warn, "! " + warning) + "\n";
+  }
   if (sight.scheduled_switchover && sight.scheduled_switchover->scheduled_at) {
     out += fmt::format("switchover scheduled at {}\n", format_utc(*sight.scheduled_switchover->scheduled_at));
   }

@@ -30,13 +30,13 @@ Outcome<void> check_options(const UpOptions& options) {
   std::string problem;
   if (auto name = local::problem_with_name(options.name)) problem = fmt::format("--name {} {}", options.name, *name);
   if (options.nodes && (*options.nodes < 1 || *options.nodes > local::kMaxNodes)) {
-    problem = fmt::format("--nodes is 1 to {}, not {}", local::kMaxNodes, *options.nodes);
+    problem = fmt::format("--nodes must be 1 to {}, not {}", local::kMaxNodes, *options.nodes);
   }
   if (options.port_offset && (*options.port_offset < 0 || *options.port_offset > 50000)) {
-    problem = fmt::format("--port-offset is 0 to 50000, not {}", *options.port_offset);
+    problem = fmt::format("--port-offset must be 0 to 50000, not {}", *options.port_offset);
   }
   if (!options.profile.empty() && !local::parse_profile(options.profile)) {
-    problem = fmt::format("--profile is fast or standard, not {}", options.profile);
+    problem = fmt::format("--profile must be fast or standard, not {}", options.profile);
   }
   if (!problem.empty()) return give_up(Exit::usage, problem, "pgdba up --help");
   return {};
@@ -77,11 +77,11 @@ Outcome<void> wait_ready(Context& context, const UpPlan& plan, const Machine& ma
     if (auto done = start_new_etcd(machine, waiting); !done) return done;
   }
   if (auto done = waiting.etcd(); !done) return done;
-  terminal.phase("etcd: 3 members, one of them leads");
+  terminal.phase("etcd: 3 members, leader elected");
   if (plan.is_new) {
     // The node that wins the race makes the database; the others have nothing to do before that.
     if (auto done = waiting.first_node(cluster.nodes.front().name); !done) return done;
-    terminal.phase(fmt::format("{} makes the database", cluster.nodes.front().name));
+    terminal.phase(fmt::format("{} is initializing the database", cluster.nodes.front().name));
   }
   if (plan.etcd_is_new) {
     if (auto done = local::write_specs(cluster, machine.names()); !done) return tl::unexpected(as_failure(done.error()));
@@ -97,7 +97,7 @@ Outcome<bool> in_containers(const Context& context, const UpOptions& options) {
   auto entry = std::ranges::find(*known, options.name, &Registered::name);
   bool docker = entry != known->end() && !entry->compose.empty();
   if (!docker && !options.compose_dir.empty())
-    return give_up(Exit::usage, "--compose-dir goes with --docker", "pgdba up --docker --compose-dir " + options.compose_dir);
+    return give_up(Exit::usage, "--compose-dir requires --docker", "pgdba up --docker --compose-dir " + options.compose_dir);
   return docker;
 }
 
@@ -127,7 +127,7 @@ Outcome<void> run_supervisor(Terminal& terminal, const Machine& machine, const l
   const ClusterFile& cluster = machine.cluster();
   if (machine.supervisor_is_another_program()) {
     terminal.warn(
-        fmt::format("{0} still runs the build of pgdba that started it; to change that: "
+        fmt::format("{0} still runs the build of pgdba that started it; to update it: "
                     "pgdba down --name {0} && pgdba up --name {0}",
                     cluster.name));
   }
@@ -184,7 +184,7 @@ Done up(Context& context, const UpOptions& options) {
   auto containers = in_containers(context, options);
   if (!containers) return tl::unexpected(containers.error());
   if (*containers && options.monitoring)
-    return give_up(Exit::usage, "--monitoring is for clusters of processes", "beside docker-compose.yml: docker compose --profile monitoring up -d");
+    return give_up(Exit::usage, "--monitoring is not supported for a cluster in containers", "in the directory of docker-compose.yml: docker compose --profile monitoring up -d");
   if (*containers) return up_docker(context, options);
   if (auto good = check_options(options); !good) return tl::unexpected(good.error());
   auto root = find_root(context, options);
@@ -204,7 +204,7 @@ Done up(Context& context, const UpOptions& options) {
     if (terminal.options().dry_run) {
       terminal.data(fmt::format(
           "would {} cluster {} in {} as user {}: {} nodes, PostgreSQL {} from {}, ports from {}, REST from {}\n",
-          plan->is_new ? "make" : "start", cluster.name, *root, identity->user, cluster.nodes.size(), cluster.pg_major,
+          plan->is_new ? "create" : "start", cluster.name, *root, identity->user, cluster.nodes.size(), cluster.pg_major,
           cluster.bin_dir, cluster.nodes.front().pg_port, cluster.nodes.front().rest_port));
       return Exit::done;
     }
@@ -223,7 +223,7 @@ Done up(Context& context, const UpOptions& options) {
   if (auto free = check_ports(machine); !free) return tl::unexpected(free.error());
 
   if (plan->is_new && !local::is_tested_major(cluster.pg_major)) {
-    terminal.warn(fmt::format("PostgreSQL {} is supported but untested; tested are 15, 17 and 18", cluster.pg_major));
+    terminal.warn(fmt::format("PostgreSQL {} is supported but untested; the tested versions are 15, 17 and 18", cluster.pg_major));
   }
   if (auto done = write_cluster(context, options, *plan, machine, *root); !done) return tl::unexpected(done.error());
   return start_cluster(context, options, *plan, machine, *root, *identity);

@@ -42,7 +42,7 @@ Outcome<void> check_docker_options(const UpOptions& options) {
   }
   if (given.empty()) return {};
   return give_up(Exit::usage,
-                 fmt::format("{} {} for clusters of processes; {} runs in containers, whose ports and settings are in .env",
+                 fmt::format("{} {} not supported with containers; {} runs in containers, and its ports and settings are in .env",
                              join(given, ", "), given.size() == 1 ? "is" : "are", options.name),
                  "pgdba up --docker --help");
 }
@@ -51,7 +51,7 @@ std::vector<std::string> missing_images(const ComposeProject& project) {
   std::vector<std::string> out;
   for (const auto& image : project.images) {
     auto found = local::ask_docker({.arguments = {"image", "inspect", "--format", "{{.Id}}", image.name}});
-    if (!found) out.push_back(fmt::format("{} ({})", image.name, image.built ? "is built now" : "is pulled now"));
+    if (!found) out.push_back(fmt::format("{} ({})", image.name, image.built ? "building" : "pulling"));
   }
   return out;
 }
@@ -65,7 +65,7 @@ std::string last_lines(const ComposeProject& project, const std::string& service
 // `docker compose up -d`, which also makes anew what .env or an image changed.
 Outcome<void> start_containers(Terminal& terminal, const ComposeProject& project, Duration patience) {
   auto missing = missing_images(project);
-  if (!missing.empty()) terminal.phase("images: " + join(missing, ", ") + "; that takes minutes");
+  if (!missing.empty()) terminal.phase("images: " + join(missing, ", ") + "; this takes several minutes");
   const std::vector<std::string> services = project.services();
   local::DockerCall call = local::compose_call(project.folder, project.name, {"up", "-d"});
   // Pulling and building show what they do.
@@ -90,7 +90,7 @@ Outcome<void> start_containers(Terminal& terminal, const ComposeProject& project
   if (!rule.empty())
     return give_up(Exit::refused, rule, fmt::format("edit {}, then: pgdba up --docker", local::env_file_path(project.folder)));
   if (!missing.empty() && done.error().next.empty()) {
-    done.error().next = fmt::format("an image that is here or can be pulled as ETCD_IMAGE or PGDBA_IMAGE in {}, then: pgdba up --docker",
+    done.error().next = fmt::format("set ETCD_IMAGE or PGDBA_IMAGE in {} to an image that exists locally or can be pulled, then: pgdba up --docker",
                                     local::env_file_path(project.folder));
   }
   if (done.error().next.empty()) done.error().next = fmt::format("(cd {} && docker compose ps -a)   or   pgdba logs", project.folder);
@@ -119,7 +119,7 @@ class Restarts {
       std::string lines;
       for (const std::string& line : split(last_lines(project_, one.service, 6), '\n')) lines += "\n    " + line;
       return Failure{Exit::failed,
-                     fmt::format("{} ended with {}, {} times so far. Its last lines:{}", one.service, one.code, one.restarts + 1, lines),
+                     fmt::format("{} exited with code {}, {} times so far. Last log lines:{}", one.service, one.code, one.restarts + 1, lines),
                      fmt::format("pgdba logs{} {}", target_.flag(), one.service)};
     }
     return std::nullopt;
@@ -199,7 +199,7 @@ Done up_docker(Context& context, const UpOptions& options) {
   // One that cannot be read is written anew, but not what a newer pgdba wrote.
   if (!old && old.error().code == Errc::conflict) return tl::unexpected(as_failure(old.error()));
   if (std::string native = local::default_root(options.name); !registered && local::exists(local::cluster_file_path(native))) {
-    return give_up(Exit::refused, fmt::format("{} is the name of a cluster of processes in {}", options.name, native),
+    return give_up(Exit::refused, fmt::format("{} is the name of a non-Docker cluster in {}", options.name, native),
                    "pgdba up --docker --name OTHER");
   }
   auto folder = find_compose_folder(options, registered ? entry->compose : old && old->compose ? old->compose->folder : "");
@@ -212,7 +212,7 @@ Done up_docker(Context& context, const UpOptions& options) {
   if (auto good = check_passwords(context, *plan); !good) return tl::unexpected(good.error());
   if (terminal.options().dry_run) {
     terminal.data(fmt::format("would {} cluster {} in containers of {}{}: {} nodes, PostgreSQL from port {}, REST from {}, the pooler on {}\n",
-                              plan->has_data ? "start" : "make", options.name, *folder,
+                              plan->has_data ? "start" : "create", options.name, *folder,
                               plan->makes_env ? ", and a .env with two random passwords" : "", plan->project.nodes.size(),
                               plan->project.nodes.front().pg_port, plan->project.nodes.front().rest_port, plan->project.pooler_port));
     return Exit::done;
@@ -228,12 +228,12 @@ Done up_docker(Context& context, const UpOptions& options) {
   if (plan->makes_env) {
     auto env = local::make_env_file(*folder);
     if (!env && env.error().code != Errc::conflict) return tl::unexpected(as_failure(env.error()));
-    if (env) terminal.say(fmt::format("made {} with two random passwords, for you alone to read", local::env_file_path(*folder)));
+    if (env) terminal.say(fmt::format("created {} with two random passwords, readable only by you", local::env_file_path(*folder)));
     plan = plan_up_docker(*folder);
     if (!plan) return tl::unexpected(plan.error());
   }
   const ComposeProject& project = plan->project;
-  if (!plan->overridden.empty()) terminal.warn(fmt::format("{} of the environment counts, not that of .env", join(plan->overridden, ", ")));
+  if (!plan->overridden.empty()) terminal.warn(fmt::format("the environment overrides {} in .env", join(plan->overridden, ", ")));
   const local::ClusterFile cluster =
       local::cluster_of(project, options.name, root, old ? old->created : context.loop.wall_now());
   if (auto done = local::write_compose_state(cluster, project); !done) return tl::unexpected(as_failure(done.error()));

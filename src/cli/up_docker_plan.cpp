@@ -51,7 +51,7 @@ std::string variable_of(std::string service, const char* end) {
 }  // namespace
 
 Outcome<std::string> find_compose_folder(const UpOptions& options, const std::string& registered) {
-  std::string next = "pgdba up --docker --compose-dir DIR   with the folder deployments/docker of pgdba's source";
+  std::string next = "pgdba up --docker --compose-dir DIR   with the directory deployments/docker of the pgdba source tree";
   std::string folder = !options.compose_dir.empty() ? local::real_path(options.compose_dir) : registered;
   if (folder.empty()) {
     std::string program = local::real_path("/proc/self/exe");
@@ -69,7 +69,7 @@ Outcome<DockerPlan> plan_up_docker(const std::string& folder) {
   plan.overridden = passwords_in_environment();
   plan.makes_env = !local::exists(env) && plan.overridden.empty();
   if (!local::exists(env) && plan.overridden.size() == 1) {
-    return give_up(Exit::refused, fmt::format("the environment has {}, which Compose prefers to .env, and there is no other password", plan.overridden[0]),
+    return give_up(Exit::refused, fmt::format("{} is set in the environment, which overrides .env, but the other password is not set", plan.overridden[0]),
                    fmt::format("unset {}   or set both passwords, then: pgdba up --docker", plan.overridden[0]));
   }
   if (local::exists(env) && ::access(env.c_str(), R_OK) != 0)
@@ -85,8 +85,8 @@ Outcome<DockerPlan> plan_up_docker(const std::string& folder) {
   plan.has_data = !volumes->empty();
   if (plan.makes_env && plan.has_data) {
     return give_up(Exit::refused,
-                   fmt::format("there is no {}, but data of an earlier cluster, which takes only its old passwords", env),
-                   fmt::format("put that .env back, or delete the data: docker volume rm {}", join(*volumes, " ")));
+                   fmt::format("{} is missing, but the existing data of an earlier cluster requires its old passwords", env),
+                   fmt::format("restore that .env, or delete the data: docker volume rm {}", join(*volumes, " ")));
   }
   for (const Container& container : *containers) {
     // Of a folder that has moved: these containers are this one's now.
@@ -116,7 +116,7 @@ Outcome<void> check_published_ports(const DockerPlan& plan, const std::vector<ui
   check(plan.project.pooler, plan.project.pooler_port, "_PORT");
   if (taken.empty()) return {};
   return give_up(Exit::failed, join(taken, "; "),
-                 fmt::format("free the port, or another one in {}: {}", local::env_file_path(plan.project.folder), join(variables, " ")));
+                 fmt::format("free the port, or set another one in {}: {}", local::env_file_path(plan.project.folder), join(variables, " ")));
 }
 
 // Containers made anew with a password that the database does not have could not use it: a change begins in PostgreSQL.
@@ -132,8 +132,8 @@ Outcome<void> check_passwords(Context& context, const DockerPlan& plan) {
     for (const auto& [variable, role, password] : roles) {
       auto in = local::port_is_free(node.pg_port) ? Result<void>{} : log_in(context.loop, node.pg_port, role, password, 2s);
       if (in || in.error().code != Errc::denied) continue;
-      return give_up(Exit::refused, fmt::format("{} of .env is not what role {} has in the running database", variable, role),
-                     fmt::format("pgdba psql   and there \\password {}   or put the old one back into {}", role,
+      return give_up(Exit::refused, fmt::format("{} in .env does not match the password of role {} in the running database", variable, role),
+                     fmt::format("pgdba psql   and run \\password {}   or restore the old password in {}", role,
                                  local::env_file_path(project.folder)));
     }
   }
@@ -146,7 +146,7 @@ Outcome<void> check_free_name(const Context& context, const UpOptions& options, 
   if (!known) return tl::unexpected(known.error());
   for (const Registered& entry : *known) {
     if (entry.name != options.name && entry.compose == project.folder && local::exists(local::cluster_file_path(entry.root))) {
-      return give_up(Exit::refused, fmt::format("the containers of {} are cluster {} already", project.folder, entry.name),
+      return give_up(Exit::refused, fmt::format("the containers of {} are already registered as cluster {}", project.folder, entry.name),
                      "pgdba up --docker --name " + entry.name);
     }
     if (entry.name != options.name || !entry.compose.empty()) continue;
@@ -159,7 +159,7 @@ Outcome<void> check_free_name(const Context& context, const UpOptions& options, 
     if (!entry.managed && !entry.members.empty() && std::ranges::all_of(entry.members, is_ours)) continue;
     return give_up(Exit::refused,
                    fmt::format("{} is the name of {}", options.name,
-                               entry.managed ? "a cluster of processes on this machine" : "an external cluster"),
+                               entry.managed ? "a non-Docker cluster on this machine" : "an external cluster"),
                    "pgdba up --docker --name OTHER");
   }
   return {};

@@ -60,7 +60,8 @@ Outcome<void> start_monitoring(Context& context, const local::Machine& machine, 
   const local::ClusterFile& cluster = machine.cluster();
   const auto* leader = sight.leader && sight.leader_answers ? cluster.find_node(*sight.leader) : nullptr;
   if (leader == nullptr)
-    return give_up(Exit::partly, "nobody leads, so monitoring does not begin", "pgdba up --monitoring" + target.flag());
+    return give_up(Exit::partly, "could not start monitoring: the cluster has no leader",
+                   "pgdba up --monitoring" + target.flag());
   net::forget_libpq_environment();  // PGPASSWORD of whoever calls would beat the passfile
   backup::Runner runner(context.loop, local::current_identity());
   const auto role = role_sql(cluster).and_then(
@@ -71,10 +72,10 @@ Outcome<void> start_monitoring(Context& context, const local::Machine& machine, 
   const BootTime deadline = context.loop.after(kPrometheusStarts);
   while (local::port_is_free(port) && context.loop.now() < deadline) std::this_thread::sleep_for(20ms);
   if (local::port_is_free(port)) {
-    return give_up(Exit::partly, "the cluster is up, but Prometheus does not start",
+    return give_up(Exit::partly, "the cluster is up, but Prometheus did not start",
                    fmt::format("pgdba logs{} {}", target.flag(), local::kPrometheus));
   }
-  context.terminal.phase(fmt::format("Prometheus answers on http://127.0.0.1:{}", port));
+  context.terminal.phase(fmt::format("Prometheus is listening on http://127.0.0.1:{}", port));
   return {};
 }
 

@@ -60,7 +60,7 @@ Outcome<void> check_same(const ClusterFile& cluster, const UpOptions& options) {
     return give_up(
         Exit::refused, fmt::format("cluster {} exists with {} {}, not {}", cluster.name, flag, has, wanted),
         fmt::format(
-            "pgdba up --name {0}   as it is, or another --name, or (deletes its data) pgdba down --name {0} --purge",
+            "pgdba up --name {0}   to start it unchanged, or use another --name, or (deletes its data) pgdba down --name {0} --purge",
             cluster.name));
   };
   if (options.nodes && *options.nodes != static_cast<int>(cluster.nodes.size()))
@@ -73,8 +73,8 @@ Outcome<void> check_same(const ClusterFile& cluster, const UpOptions& options) {
 }
 
 Failure closed_to(const local::Identity& identity, const std::string& root) {
-  return {Exit::failed, fmt::format("as root the cluster runs as user {}, who cannot use {}", identity.user, root),
-          fmt::format("namei -l {}   shows which folder is closed; or choose another --data-dir", root)};
+  return {Exit::failed, fmt::format("a cluster started by root runs as user {}, who cannot access {}", identity.user, root),
+          fmt::format("namei -l {}   shows which directory is inaccessible; or choose another --data-dir", root)};
 }
 
 }  // namespace
@@ -95,7 +95,7 @@ Outcome<std::string> find_root(const Context& context, const UpOptions& options)
   std::string registered = entry == known->end() ? std::string() : entry->root;
   std::string wanted = options.data_dir.empty() ? std::string() : local::real_path(options.data_dir);
   if (!wanted.empty() && local::exists(wanted) && !local::is_folder(wanted))
-    return give_up(Exit::usage, fmt::format("--data-dir {} is not a folder", options.data_dir));
+    return give_up(Exit::usage, fmt::format("--data-dir {} is not a directory", options.data_dir));
   if (!registered.empty() && !wanted.empty() && registered != wanted &&
       local::exists(local::cluster_file_path(registered))) {
     return give_up(
@@ -106,8 +106,8 @@ Outcome<std::string> find_root(const Context& context, const UpOptions& options)
     auto inside = [](const std::string& one, const std::string& two) { return (one + "/").starts_with(two + "/"); };
     if (wanted.empty() || !other.managed || other.name == options.name || !local::exists(local::cluster_file_path(other.root))) continue;
     if (inside(wanted, other.root) || inside(other.root, wanted)) {
-      return give_up(Exit::refused, fmt::format("{} and {} of cluster {} lie in one another: to purge one would remove both", wanted, other.root, other.name),
-                     "another --data-dir");
+      return give_up(Exit::refused, fmt::format("{} and {} of cluster {} are nested: purging one would remove both", wanted, other.root, other.name),
+                     "choose another --data-dir");
     }
   }
   if (!wanted.empty()) return wanted;
@@ -127,7 +127,7 @@ Outcome<void> prepare_root(const std::string& root, const local::Identity& ident
     ::umask(old);
     if (!made) return tl::unexpected(as_failure(made.error()));
     bool given = ::lchown(before.c_str(), identity.uid, identity.gid) == 0 && ::rename(before.c_str(), root.c_str()) == 0;
-    Error problem = local::errno_error("cannot make " + root);
+    Error problem = local::errno_error("cannot create " + root);
     if (!given) ::rmdir(before.c_str());
     if (!given && !local::exists(root)) return tl::unexpected(as_failure(problem));
   }
@@ -138,7 +138,7 @@ Outcome<void> prepare_root(const std::string& root, const local::Identity& ident
   if (info.st_uid != identity.uid) {
     // An empty folder that the caller made for this is fine; anything else is somebody's.
     return give_up(Exit::refused,
-                   fmt::format("{} belongs to uid {}, the cluster would run as {}", root, info.st_uid, identity.user),
+                   fmt::format("{} belongs to uid {}, but the cluster would run as {}", root, info.st_uid, identity.user),
                    fmt::format("chown {}: {}   or choose another --data-dir", identity.user, root));
   }
   return {};
@@ -177,7 +177,7 @@ Outcome<void> check_ports(const Machine& machine) {
   auto offset = local::first_free_offset(static_cast<int>(cluster.nodes.size()));
   bool exists = local::exists(local::cluster_file_path(cluster.root));
   std::string next =
-      exists   ? fmt::format("stop what holds it, or make another cluster: pgdba up --name OTHER --port-offset {}",
+      exists   ? fmt::format("stop the process using the port, or create another cluster: pgdba up --name OTHER --port-offset {}",
                              offset.value_or(100))
       : offset ? fmt::format("pgdba up --port-offset {}   ({} is the first offset at which every port is free)",
                              *offset, *offset)
@@ -192,8 +192,8 @@ Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const 
   if (!found && found.error().code != Errc::not_found) return tl::unexpected(as_failure(found.error()));
   if (!found) {
     if (!folder_is_free(root)) {
-      return give_up(Exit::refused, fmt::format("{} is not empty, and it is no cluster of pgdba", root),
-                     "pgdba up --data-dir DIR   with an empty or new folder");
+      return give_up(Exit::refused, fmt::format("{} is not empty and does not contain a pgdba cluster", root),
+                     "pgdba up --data-dir DIR   with an empty or new directory");
     }
     auto made = plan_new(context, options, root, identity);
     if (!made) return tl::unexpected(made.error());
@@ -213,7 +213,7 @@ Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const 
     if (programs->major != found->pg_major) {
       return give_up(
           Exit::refused,
-          fmt::format("the data is of PostgreSQL {}, {} has {}", found->pg_major, programs->bin_dir, programs->version),
+          fmt::format("the data was initialized by PostgreSQL {}, but {} has version {}", found->pg_major, programs->bin_dir, programs->version),
           "pgdba up without --pg-bin-dir");
     }
     found->bin_dir = programs->bin_dir;

@@ -2,7 +2,8 @@
 
 #include <fmt/format.h>
 
-#include "base/text.h"
+#include <algorithm>
+#include <utility>
 
 namespace pgdba::cli {
 
@@ -11,26 +12,18 @@ namespace {
 std::string what_to_type(const Terminal& terminal, const Target& target, const Urls& urls) {
   std::string flag = target.flag();
   auto bold = [&](const std::string& text) { return terminal.tint(Tint::bold, text); };
-  std::string out;
-  if (!urls.pooler.libpq.empty()) {
-    out += "\nApplications connect to the pooler, which follows the leader and holds transactions while it moves:\n";
-    out += "  " + bold(urls.pooler.psql) + "\n";
-    out += "  libpq  " + urls.pooler.libpq + "\n";
-    out += "  JDBC   " + urls.pooler.jdbc + "\n";
-    out += "  reads  " + urls.pooler_ro + "   (any database: NAME_ro is NAME on a replica)\n";
-  }
-  out += "\nTo connect to the nodes themselves, type the first line, then plain `psql` is the leader:\n";
-  out += "  " + bold(to_type(fmt::format("eval \"$(pgdba env{})\"", flag))) + "\n";
-  out += "  " + urls.psql + "\n";
-  out += "  libpq  " + urls.libpq + "\n";
-  out += "  JDBC   " + urls.jdbc + "\n";
-  out += "  REST   " + join(urls.rest, "  ") + "\n";
-  if (target.local && target.local->monitoring) {
-    out += fmt::format("  Prometheus  http://127.0.0.1:{}   (alarms: /alerts)\n", target.local->monitoring->prometheus_port);
-  }
-  out += "To break it and watch it heal:\n";
-  out += fmt::format("  {}   {}   {}\n", bold(to_type("pgdba status" + flag + " --watch")),
-                     bold(to_type("pgdba kill" + flag + " primary")), bold(to_type("pgdba start" + flag)));
+  std::string out = urls.pooler.libpq.empty()
+                        ? "\nConnect to the leader:\n  " + bold(fmt::format("PGPASSFILE={} {}", urls.passfile, urls.psql))
+                        : "\nConnect through the pooler, which follows the leader:\n  " + bold(urls.pooler.psql);
+  out += "\n\nNext:\n";
+  const std::pair<std::string, const char*> commands[] = {
+      {to_type("pgdba env" + flag), "print all connection URLs"},
+      {to_type("pgdba status" + flag + " --watch"), "show roles and replication lag"},
+      {to_type("pgdba kill" + flag + " primary"), "test a failover"}};
+  size_t width = 0;
+  for (const auto& [command, about] : commands) width = std::max(width, command.size());
+  for (const auto& [command, about] : commands)
+    out += "  " + bold(command) + std::string(width - command.size(), ' ') + "   # " + about + "\n";
   return out;
 }
 

@@ -8,7 +8,7 @@
 namespace pgdba::cli {
 
 inline constexpr const char* kNamesAreNoRoles =
-    "A node's name says where it started, not its role: after a failover pg-primary may be a replica.";
+    "A node's name reflects only its initial role: after a failover pg-primary may be a replica.";
 
 // Then a command to copy has to name its cluster.
 bool several_known(const Context& context);

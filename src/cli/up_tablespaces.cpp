@@ -17,25 +17,26 @@ Outcome<void> part_tablespaces(const Terminal& terminal, const local::Machine& m
   const bool runs =
       std::ranges::any_of(cluster.nodes, [&](const auto& node) { return !machine.processes(node.name).empty(); });
   if (runs) {
-    terminal.warn(
-        fmt::format("the nodes of {0} write into one folder ({1}), each over the others' pages; to give each its own: "
-                    "pgdba down --name {0} && pgdba up --name {0}",
-                    cluster.name, where));
+    terminal.warn(fmt::format(
+        "the nodes of {0} share a tablespace directory ({1}) and overwrite each other's pages; to separate them: "
+        "pgdba down --name {0} && pgdba up --name {0}",
+        cluster.name, where));
     return {};
   }
   if (shared.keeper.empty()) {
     terminal.warn(
-        fmt::format("the nodes of {0} write into one folder ({1}), and their files do not tell which was the primary; "
-                    "once one leads, "
-                    "for each of the others: pgdba cluster reinit NODE --name {0}",
+        fmt::format("the nodes of {0} share a tablespace directory ({1}), and the last primary cannot be determined "
+                    "from their files; "
+                    "once there is a leader, "
+                    "run for each replica: pgdba cluster reinit NODE --name {0}",
                     cluster.name, where));
     return {};
   }
   if (auto done = local::order_own_tablespaces(cluster, shared); !done) return tl::unexpected(as_failure(done.error()));
-  terminal.say(
-      fmt::format("tablespaces in {} were shared by all nodes: {} keeps them, {} {} cloned anew with folders of {} own",
-                  where, shared.keeper, join(shared.others, " and "), shared.others.size() == 1 ? "is" : "are",
-                  shared.others.size() == 1 ? "its" : "their"));
+  terminal.say(fmt::format(
+      "tablespaces in {} were shared by all nodes: {} keeps them, {} {} cloned again with directories of {} own", where,
+      shared.keeper, join(shared.others, " and "), shared.others.size() == 1 ? "is" : "are",
+      shared.others.size() == 1 ? "its" : "their"));
   return {};
 }
 

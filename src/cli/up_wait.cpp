@@ -22,7 +22,7 @@ constexpr int64_t kTooOften = 4;
 std::string last_lines(const local::ClusterFile& cluster, const std::string& name) {
   std::string out;
   for (const local::LogLine& line : local::LogReader(cluster, {name}, 6).read()) out += "\n    " + line.text;
-  return out.empty() ? " it wrote none" : out;
+  return out.empty() ? " (none)" : out;
 }
 
 }  // namespace
@@ -44,14 +44,14 @@ Outcome<void> Waiting::peer(const local::ClusterFile::Etcd& member) {
 }
 
 Outcome<void> Waiting::etcd() {
-  return until("three etcd members to find a leader", [&] {
+  return until("three etcd members to elect a leader", [&] {
     look_closely();
     return full_.machine && std::ranges::all_of(full_.machine->etcd, &EtcdSight::healthy);
   });
 }
 
 Outcome<void> Waiting::first_node(const std::string& name) {
-  return until(name + " to begin", [&] {
+  return until(name + " to start", [&] {
     look_now();
     const MemberSight* member = full_.sight.find(name);
     return member && member->status && member->status->state && *member->status->state != model::PgState::stopped;
@@ -104,7 +104,7 @@ Outcome<void> Waiting::pooler() {
   std::string why;
   bool outdated = false;  // a stored password; waiting does not help, and the status that follows has the command
   bool may_ask = target_.in_containers();  // there the role got its password when the database was made
-  auto done = until("the pooler to pass on a write", [&] {
+  auto done = until("the pooler to forward a write", [&] {
     const auto* node = full_.sight.leader ? cluster.find_node(*full_.sight.leader) : nullptr;
     auto patience = std::min<Duration>(deadline_ - context_.loop.now(), 5s);
     Result<void> step = fail(Errc::unavailable, "no leader");
@@ -161,17 +161,17 @@ void Waiting::settle() {
 }
 
 Failure Waiting::wrong_password(const std::string& why) const {
-  return {Exit::failed, "PostgreSQL does not take POSTGRES_PASSWORD of .env: " + why,
-          fmt::format("put the password that the database has into {}/.env, then: pgdba up{}", cluster().compose->folder, target_.flag())};
+  return {Exit::failed, "PostgreSQL rejected POSTGRES_PASSWORD from .env: " + why,
+          fmt::format("set the current database password in {}/.env, then: pgdba up{}", cluster().compose->folder, target_.flag())};
 }
 
 Outcome<void> Waiting::until(const std::string& what, const std::function<bool()>& holds) {
   while (!holds()) {
     if (auto broken = hopeless_(); broken) return tl::unexpected(*broken);
     if (context_.loop.now() >= deadline_) {
-      std::string seen = full_.sight.problems.empty() ? "" : " Seen last: " + join(full_.sight.problems, "; ") + ".";
+      std::string seen = full_.sight.problems.empty() ? "" : " Last status: " + join(full_.sight.problems, "; ") + ".";
       return give_up(Exit::timed_out,
-                     fmt::format("waited too long for {}.{} Everything that was started goes on", what, seen),
+                     fmt::format("timed out waiting for {}.{} The started processes keep running", what, seen),
                      fmt::format("pgdba status{0}   pgdba logs{0}", target_.flag()));
     }
     std::this_thread::sleep_for(kPoll);
@@ -181,7 +181,7 @@ Outcome<void> Waiting::until(const std::string& what, const std::function<bool()
 
 Outcome<void> wait_serving(Terminal& terminal, Waiting& waiting, const local::ClusterFile& cluster) {
   if (auto done = waiting.leader(); !done) return done;
-  terminal.phase(fmt::format("{} leads", *waiting.full().sight.leader));
+  terminal.phase(fmt::format("{} is the leader", *waiting.full().sight.leader));
   if (auto done = waiting.replicas(); !done) return done;
   size_t others = cluster.nodes.size() - 1;
   if (others > 0) terminal.phase(fmt::format("{} node{} from it", others, others == 1 ? " streams" : "s stream"));
@@ -204,7 +204,7 @@ std::optional<Failure> never_starts(const local::Machine& machine, const Target&
     auto report = machine.report(name);
     if (report.exits.restarts < kTooOften || report.id) continue;
     return Failure{Exit::failed,
-                   fmt::format("{} {}, {} times so far. Its last lines:{}", name, report.exits.last,
+                   fmt::format("{} {}, {} times so far. Last log lines:{}", name, report.exits.last,
                                report.exits.restarts, last_lines(machine.cluster(), name)),
                    fmt::format("pgdba logs{} {}", target.flag(), name)};
   }
