@@ -13,25 +13,25 @@ WAITS_ARGS ?=
 PREFIX ?= /usr/local
 DESTDIR ?=
 
-help: ## This list
+help: ## Lists the targets
 	@awk -F ':.*## ' '/^[a-z%-]+:.*## / {sub(/%/, "NAME", $$1); printf "  make %-13s %s\n", $$1, $$2}' Makefile
 
-build: ## Builds bin/pgdba and bin/pgdba-sim (installs what is missing first)
+build: ## Builds bin/pgdba and bin/pgdba-sim (installs missing dependencies first)
 	@tools/setup run
 	@tools/build release
 
 up: build ## Builds, then starts a three-node cluster on this machine (ARGS="--nodes 5 …" goes to pgdba up)
 	@bin/pgdba up $(ARGS)
 
-package: build ## Builds a Debian package for the release that this machine has: build/pgdba_….deb
+package: build ## Builds a Debian package for this machine's release: build/pgdba_….deb
 	@tools/package deb
 
 # Builds only what is not there: `sudo make install` after `make` leaves no file of root's in build/.
-install: ## Installs what `make` has built below PREFIX (/usr/local); DESTDIR is put before it
+install: ## Installs the built files under PREFIX (/usr/local), prefixed with DESTDIR
 	@[ -x bin/pgdba ] || $(MAKE) build
 	@tools/package install "$(PREFIX)" "$(DESTDIR)"
 
-uninstall: ## Removes that again; clusters and their data stay
+uninstall: ## Removes the installed files; keeps clusters and their data
 	@tools/package remove "$(PREFIX)" "$(DESTDIR)"
 
 # The runner needs Python, which `tools/setup test` installs. It installs the packages of further suites itself.
@@ -67,7 +67,7 @@ lint: ## clang-format, clang-tidy, flake8 and mypy on files that are new since t
 long: ## Everything that is too slow for CI; takes hours
 	@$(RUN_SUITES) long
 
-long-%: ## One part of that; tests/README.md lists the names
+long-%: ## One part of the target long; tests/README.md lists the names
 	@$(RUN_SUITES) $@
 
 check: ## The inner loop: development build, unit and golden tests, 500 simulator seeds
@@ -82,18 +82,18 @@ peers: ## Black-box tests against Patroni 4.0.7 and others from a Debian 13 tree
 compose-test: ## All tests of the Docker Compose deployment, including the long ones
 	@$(RUN_SUITES) docker long-docker
 
-compose-bench: ## Failover times in containers, beside Patroni 4.0 and PgBouncer 1.24 from Debian's packages (half an hour)
+compose-bench: ## Failover times in containers, compared with Patroni 4.0 and PgBouncer 1.24 from Debian's packages (half an hour)
 	@tools/setup all
 	@tools/build release
 	@engine=$$(mktemp -d); trap 'tools/docker-engine stop $$engine' EXIT; tools/docker-engine start $$engine; \
 	  tools/docker-engine exec $$engine tools/docker-images packages; tools/docker-engine exec $$engine /usr/bin/python3 bench/compose.py $(ARGS)
 
-soak: ## An hour of random traffic through the pooler, every answer checked, memory watched (ARGS="--minutes 10 --load 0.2 …")
+soak: ## An hour of random traffic through the pooler, checking every response and memory use (ARGS="--minutes 10 --load 0.2 …")
 	@tools/setup test
 	@tools/build release
 	@/usr/bin/python3 tests/soak.py $(ARGS)
 
-bench: ## Failover times next to Patroni 4.0.7's, the pooler's cost next to PgBouncer 1.24.1's (root, an hour)
+bench: ## Compares failover times with Patroni 4.0.7 and pooler overhead with PgBouncer 1.24.1 (root, an hour)
 	@tools/setup all
 	@tools/build release
 	@tools/debian-tree 13 --packages "peers valgrind" > /dev/null
@@ -109,5 +109,5 @@ format: ## Formats the C++ files that the target lint checks
 	@tools/setup lint
 	@tools/lint --format
 
-clean: ## Deletes what was built here; clusters and their data stay
+clean: ## Deletes build output; keeps clusters and their data
 	@rm -rf build bin

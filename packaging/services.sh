@@ -17,7 +17,7 @@ hold_back() {
   if [ -e "$policy" ] || [ -L "$policy" ]; then mv "$policy" "$saved"; fi
   cat > "$policy" << END
 #!/bin/sh
-# Of the package pgdba, while it is being installed: etcd, which comes with it, is not started.
+# Temporary file of the package pgdba: prevents its dependency etcd from starting during installation.
 case " \$* " in *" etcd "* | *" etcd.service "*) exit 101 ;; esac
 [ ! -x $saved ] || exec $saved "\$@"
 END

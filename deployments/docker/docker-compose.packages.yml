@@ -4,7 +4,7 @@
 #   docker compose -f docker-compose.spilo.yml -f docker-compose.packages.yml up -d --wait
 name: pgdba-packages
 
-# The first service of each kind builds the image for all: several builds of one tag at a time get in each other's way.
+# The first service of each kind builds the image for all: concurrent builds of the same tag conflict.
 x-etcd: &etcd
   image: pgdba-etcd:latest
   pull_policy: never

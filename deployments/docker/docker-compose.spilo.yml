@@ -1,5 +1,5 @@
-# The same topology with the parts that many run today: Patroni in Spilo's image, PgBouncer tied to pg-primary. For comparing, and for
-# migrating: same .env, ports and container names as docker-compose.yml, so only one of them runs at a time; volumes of its own.
+# The same topology with Patroni in Spilo's image and PgBouncer fixed to pg-primary. For comparison and
+# migration: same .env, ports and container names as docker-compose.yml, so only one of them runs at a time. It uses separate volumes.
 #
 #   docker compose -f docker-compose.spilo.yml up -d
 #
@@ -42,8 +42,8 @@ x-node: &node
     SCOPE: ${SCOPE:-local-ha}
     PGVERSION: "16"
     ETCD3_HOSTS: etcd1:2379,etcd2:2379,etcd3:2379
-    PGPASSWORD_SUPERUSER: "${POSTGRES_PASSWORD:?cp .env.example .env, then put in two passwords}"
-    PGPASSWORD_STANDBY: "${REPLICATION_PASSWORD:?cp .env.example .env, then put in two passwords}"
+    PGPASSWORD_SUPERUSER: "${POSTGRES_PASSWORD:?cp .env.example .env, then set the two passwords}"
+    PGPASSWORD_STANDBY: "${REPLICATION_PASSWORD:?cp .env.example .env, then set the two passwords}"
     ALLOW_NOSSL: "true"
   healthcheck:
     test: ["CMD", "curl", "-sfo", "/dev/null", "http://127.0.0.1:8008/readiness"]
@@ -52,7 +52,7 @@ x-node: &node
     start_period: 180s
     retries: 5
 
-# In a new cluster Patroni prefers nobody: pg-primary leads because it starts alone.
+# In a new cluster Patroni has no preferred member: pg-primary becomes the leader because it starts first.
 x-after-etcd: &after-etcd
   etcd1: {condition: service_healthy}
   etcd2: {condition: service_healthy}
@@ -95,8 +95,8 @@ services:
       ETCD_ADVERTISE_CLIENT_URLS: http://etcd3:2379
       ETCD_INITIAL_ADVERTISE_PEER_URLS: http://etcd3:2380
 
-  # Spilo publishes addresses as numbers unless told otherwise. Patroni's timings and mode are Spilo's (ttl 30, asynchronous) but for
-  # what .env says; Patroni takes a TTL below 20 for 20, and knows quorum from version 4 on: here it is on or off.
+  # Spilo publishes IP addresses by default. Patroni's timings and mode are Spilo's (ttl 30, asynchronous) unless
+  # .env overrides them. Patroni raises a TTL below 20 to 20. Quorum mode requires Patroni 4, so use on or off.
   pg-primary:
     <<: *node
     container_name: pg-primary
@@ -145,7 +145,7 @@ services:
       - "127.0.0.1:${PG_REPLICA_2_REST_PORT:-8010}:8008"
     volumes: [pg-replica-2-data:/home/postgres/pgdata]
 
-  # Tied to pg-primary, as the guides have it: after a failover it leads nowhere until pg-primary leads again.
+  # Fixed to pg-primary, as in common guides: after a failover it reaches no primary until pg-primary is the leader again.
   pgbouncer:
     image: edoburu/pgbouncer:v1.25.1-p0
     container_name: pgbouncer
@@ -157,7 +157,7 @@ services:
       DB_HOST: pg-primary
       DB_PORT: "5432"
       DB_USER: postgres
-      DB_PASSWORD: "${POSTGRES_PASSWORD:?cp .env.example .env, then put in two passwords}"
+      DB_PASSWORD: "${POSTGRES_PASSWORD:?cp .env.example .env, then set the two passwords}"
       LISTEN_PORT: "6432"
       AUTH_TYPE: scram-sha-256
       POOL_MODE: ${POOL_MODE:-transaction}
@@ -166,7 +166,7 @@ services:
     ports:
       - "127.0.0.1:${PGBOUNCER_PORT:-6432}:6432"
     healthcheck:
-      # A write through it.
+      # Tests a write through PgBouncer.
       test:
         - CMD-SHELL
         - PGPASSWORD=$$DB_PASSWORD PGCONNECT_TIMEOUT=5 psql -h 127.0.0.1 -p 6432 -U postgres -d postgres -qAtc "SELECT pg_logical_emit_message(true, 'healthy', '')"
@@ -175,7 +175,7 @@ services:
       start_period: 180s
       retries: 5
 
-  # Patroni takes no part in holding clients, so this waits for longer than its ttl.
+  # Patroni does not coordinate with the pooler, so clients are held for longer than its ttl.
   pooler:
     profiles: [pgdba-pooler]
     image: ${PGDBA_IMAGE:-pgdba:latest}
@@ -189,8 +189,8 @@ services:
     environment:
       SCOPE: ${SCOPE:-local-ha}
       ETCD_HOSTS: etcd1:2379,etcd2:2379,etcd3:2379
-      POSTGRES_PASSWORD: "${POSTGRES_PASSWORD:?cp .env.example .env, then put in two passwords}"
-      REPLICATION_PASSWORD: "${REPLICATION_PASSWORD:?cp .env.example .env, then put in two passwords}"
+      POSTGRES_PASSWORD: "${POSTGRES_PASSWORD:?cp .env.example .env, then set the two passwords}"
+      REPLICATION_PASSWORD: "${REPLICATION_PASSWORD:?cp .env.example .env, then set the two passwords}"
       AUTH_USER: postgres
       FAILOVER_HOLD_TIMEOUT: 60
       POOL_MODE: ${POOL_MODE:-transaction}

@@ -1,6 +1,6 @@
 # Three PostgreSQL nodes, three etcd members and the pooler on one bridge network. Every port is bound to 127.0.0.1.
 #
-#   cp .env.example .env      # and put in two passwords
+#   cp .env.example .env      # and set the two passwords
 #   docker compose up -d      # with --wait it returns when the cluster accepts a write through 6432
 #   docker compose --profile monitoring up -d      # with Prometheus and Grafana: docs/monitoring.md
 #
@@ -27,7 +27,7 @@ x-etcd: &etcd
     start_period: 30s
     retries: 5
 
-# check-env builds it, once for all: several builds of one tag at a time get in each other's way.
+# check-env builds the image for all services: concurrent builds of the same tag conflict.
 x-image: &image
   image: ${PGDBA_IMAGE:-pgdba:latest}
   pull_policy: never
@@ -39,13 +39,13 @@ x-node: &node
   logging: *logging
   networks: [pgdba-net]
   shm_size: 256mb
-  # A clean stop hands the primary over and archives what is left; then the shutdown checkpoint.
+  # Allows time for the handover, archiving of the remaining WAL and the shutdown checkpoint.
   stop_grace_period: 60s
   environment: &node-environment
     SCOPE: ${SCOPE:-local-ha}
     ETCD_HOSTS: etcd1:2379,etcd2:2379,etcd3:2379
-    POSTGRES_PASSWORD: "${POSTGRES_PASSWORD:?cp .env.example .env, then put in two passwords}"
-    REPLICATION_PASSWORD: "${REPLICATION_PASSWORD:?cp .env.example .env, then put in two passwords}"
+    POSTGRES_PASSWORD: "${POSTGRES_PASSWORD:?cp .env.example .env, then set the two passwords}"
+    REPLICATION_PASSWORD: "${REPLICATION_PASSWORD:?cp .env.example .env, then set the two passwords}"
     POOLER_PASSWORD: ${POOLER_PASSWORD:-}
     RESTAPI_USERNAME: ${RESTAPI_USERNAME:-}
     RESTAPI_PASSWORD: ${RESTAPI_PASSWORD:-}
@@ -55,13 +55,13 @@ x-node: &node
     SHARED_BUFFERS: ${SHARED_BUFFERS:-128MB}
     LOG_LEVEL: ${LOG_LEVEL:-INFO}
     CREATE_TABLESPACE: ${CREATE_TABLESPACE:-false}
-    # Leaves it to pg-primary to make a new cluster, for so many seconds. pg-primary itself does not wait.
+    # Seconds to wait for pg-primary to create a new cluster. pg-primary itself does not wait.
     BOOTSTRAP_DELAY: 20
   healthcheck:
     test: ["CMD", "healthy", "node"]
     interval: 2s
     timeout: 5s
-    # Starting may take so long; who was healthy and is not any more says so after ten seconds.
+    # Time allowed for startup. After a node has been healthy, a failure is reported within ten seconds.
     start_period: 120s
     retries: 5
 
@@ -196,8 +196,8 @@ services:
     environment: &pooler-environment
       SCOPE: ${SCOPE:-local-ha}
       ETCD_HOSTS: etcd1:2379,etcd2:2379,etcd3:2379
-      POSTGRES_PASSWORD: "${POSTGRES_PASSWORD:?cp .env.example .env, then put in two passwords}"
-      REPLICATION_PASSWORD: "${REPLICATION_PASSWORD:?cp .env.example .env, then put in two passwords}"
+      POSTGRES_PASSWORD: "${POSTGRES_PASSWORD:?cp .env.example .env, then set the two passwords}"
+      REPLICATION_PASSWORD: "${REPLICATION_PASSWORD:?cp .env.example .env, then set the two passwords}"
       POOLER_PASSWORD: ${POOLER_PASSWORD:-}
       POOL_MODE: ${POOL_MODE:-transaction}
       DEFAULT_POOL_SIZE: ${DEFAULT_POOL_SIZE:-20}
@@ -205,14 +205,14 @@ services:
     ports:
       - "127.0.0.1:${PGBOUNCER_PORT:-6432}:6432"
     healthcheck:
-      # A write through 6432 that two nodes have, until the first one worked; then whether it knows a leader.
+      # Tests that a write through 6432 reaches two nodes. After the first success, checks only that a leader is known.
       test: ["CMD", "healthy", "pooler"]
       interval: 2s
       timeout: 10s
       start_period: 120s
       retries: 5
 
-  # Runs once, before everything else. It fails when .env breaks a rule, and says which: docker compose logs check-env
+  # Runs once, before everything else. It fails when .env is invalid, and logs the reason: docker compose logs check-env
   check-env:
     image: ${PGDBA_IMAGE:-pgdba:latest}
     build:
@@ -227,7 +227,7 @@ services:
     environment:
       <<: [*node-environment, *pooler-environment]
 
-  # Runs once: makes the exporters' role, so that they never see the superuser's password.
+  # Runs once: creates the exporters' role, so that they never see the superuser's password.
   monitor-role:
     profiles: [monitoring]
     image: pgdba-monitoring:latest
@@ -239,7 +239,7 @@ services:
     depends_on:
       pgbouncer: {condition: service_healthy}
     environment:
-      POSTGRES_PASSWORD: "${POSTGRES_PASSWORD:?cp .env.example .env, then put in two passwords}"
+      POSTGRES_PASSWORD: "${POSTGRES_PASSWORD:?cp .env.example .env, then set the two passwords}"
     volumes: [monitor-secret:/var/lib/monitoring/secret]
 
   exporter-pg-primary:
@@ -273,7 +273,7 @@ services:
     networks: [pgdba-net]
     depends_on: [prometheus]
     environment:
-      # Whoever reaches the port may look, as at Prometheus' own; nobody can log in and change anything.
+      # Anonymous read-only access, as in Prometheus. Login is disabled.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_ANONYMOUS_ORG_ROLE: Viewer
       GF_AUTH_DISABLE_LOGIN_FORM: "true"

@@ -11,12 +11,12 @@ password() {
   local name=$1 value=${!1-}
   local length=${#value} LC_ALL=C  # characters; below, letters are A to Z whatever the locale
   [ -n "$value" ] || refuse "$name is not set. Put it into .env, then: docker compose up -d"
-  [ "$value" != "$2" ] || refuse "$name is still the sample of .env.example. Put a password of your own into .env"
+  [ "$value" != "$2" ] || refuse "$name still has the sample value from .env.example. Set your own password in .env"
   [ $length -ge 12 ] || refuse "$name has fewer than 12 characters"
   [[ $value == *[A-Z]* ]] || refuse "$name has no upper case letter"
   [[ $value == *[a-z]* ]] || refuse "$name has no lower case letter"
   [[ $value == *[0-9]* ]] || refuse "$name has no digit"
-  [[ $value != *$'\n'* && $value != *\"* ]] || refuse "$name has a quotation mark or a line break, which the pooler's userlist cannot hold"
+  [[ $value != *$'\n'* && $value != *\"* ]] || refuse "$name has a quotation mark or a line break, which is not allowed in the pooler's userlist"
 }
 
 # As people write it: 010 would be 8 to this shell, and 08 nothing.
@@ -31,7 +31,7 @@ passwords() {
   POOLER_PASSWORD=${POOLER_PASSWORD:-$REPLICATION_PASSWORD}
   password POOLER_PASSWORD ""
   matches SCOPE '[A-Za-z0-9_.-]+' "a name of letters, digits, '_', '.' and '-'"
-  matches ETCD_HOSTS '[A-Za-z0-9_.:,-]+' "host:port, with commas between several"
+  matches ETCD_HOSTS '[A-Za-z0-9_.:,-]+' "a comma-separated list of host:port"
 }
 
 yaml_list() { local IFS=,; printf '"%s", ' $1 | sed 's/, $//'; }
@@ -47,7 +47,7 @@ check_node() {
   matches BOOTSTRAP_DELAY "$number" "a number of seconds"
   CREATE_TABLESPACE=${CREATE_TABLESPACE:-false}
   matches CREATE_TABLESPACE 'true|false' "true or false"
-  [ "${RESTAPI_USERNAME:+set}" = "${RESTAPI_PASSWORD:+set}" ] || refuse "RESTAPI_USERNAME and RESTAPI_PASSWORD belong together: set both or neither"
+  [ "${RESTAPI_USERNAME:+set}" = "${RESTAPI_PASSWORD:+set}" ] || refuse "RESTAPI_USERNAME and RESTAPI_PASSWORD must both be set or both be unset"
 }
 
 check_pooler() {
@@ -163,7 +163,7 @@ pooler() {
   cat > /run/pgdba/pooler.ini <<INI
 ; Written at each start of the container.
 [databases]
-; Any database, on the primary, whoever that is; with _ro behind its name on a replica.
+; Routes every database to the current primary, and NAME_ro to NAME on a replica.
 * = role=primary
 *_ro = role=replica max_lag=16MB
 

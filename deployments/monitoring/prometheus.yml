@@ -1,4 +1,4 @@
-# Prometheus for a cluster of pgdba. Who is asked stands in targets/, one file for each kind; docs/monitoring.md tells what to put there.
+# Prometheus configuration for a pgdba cluster. Scrape targets are in targets/, one file per job; see docs/monitoring.md.
 # `pgdba up --monitoring` uses this file as it is.
 global:
   scrape_interval: 5s
@@ -26,7 +26,7 @@ scrape_configs:
   - job_name: etcd
     file_sd_configs:
       - files: [targets/etcd.yml]
-    # Of some hundred names only what rules and dashboards need.
+    # Of etcd's hundreds of metrics, keep only those that the rules and dashboards use.
     metric_relabel_configs:
       - source_labels: [__name__]
         regex: etcd_server_(has_leader|is_leader|leader_changes_seen_total)|etcd_mvcc_db_total_size_in_bytes|etcd_server_quota_backend_bytes|etcd_disk_wal_fsync_duration_seconds_.*

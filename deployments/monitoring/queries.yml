@@ -1,4 +1,4 @@
-# What prometheus-postgres-exporter does not ask by itself: --extend.query-path=queries.yml
+# Additional queries for prometheus-postgres-exporter: --extend.query-path=queries.yml
 pg_database_ids:
   query: "SELECT datname, pg_catalog.age(datfrozenxid) AS age FROM pg_catalog.pg_database WHERE datallowconn"
   metrics:
@@ -7,4 +7,4 @@ pg_database_ids:
         description: "Name of the database"
     - age:
         usage: "GAUGE"
-        description: "Transactions since the oldest that vacuum has not frozen; PostgreSQL takes no writes from two billion on"
+        description: "Age of the oldest unfrozen transaction ID; PostgreSQL stops accepting writes at two billion"

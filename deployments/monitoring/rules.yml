@@ -1,4 +1,4 @@
-# Alarms of a cluster of pgdba. docs/monitoring.md has a paragraph for each: what it means, what to look at, what to type.
+# Alerts for a pgdba cluster. docs/monitoring.md gives the meaning, diagnosis and fix for each.
 groups:
   - name: pgdba
     rules:
@@ -6,7 +6,7 @@ groups:
         expr: 'max by (cluster) (pgdba_writable or up{job="pgdba"} == 0) == 0'
         for: 10s
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.cluster }} takes no writes"}
+        annotations: {summary: "{{ $labels.cluster }} is not accepting writes"}
       - alert: PgdbaTwoPrimaries
         expr: count by (cluster) (patroni_primary == 1) > 1
         for: 15s
@@ -15,12 +15,12 @@ groups:
       - alert: PgdbaEtcdLost
         expr: min by (cluster) (pgdba_view_age_seconds) > 15
         labels: {severity: critical}
-        annotations: {summary: "No member of {{ $labels.cluster }} hears etcd"}
+        annotations: {summary: "No member of {{ $labels.cluster }} can reach etcd"}
       - alert: PgdbaPoolerDown
         expr: 'up{job="pooler"} == 0'
         for: 30s
         labels: {severity: critical}
-        annotations: {summary: "The pooler {{ or $labels.pooler $labels.member }} of {{ $labels.cluster }} does not answer"}
+        annotations: {summary: "The pooler {{ or $labels.pooler $labels.member }} of {{ $labels.cluster }} is not responding"}
       - alert: PgdbaMemberDown
         expr: 'up{job="pgdba"} == 0 or patroni_postgres_running == 0'
         for: 1m
@@ -30,12 +30,12 @@ groups:
         expr: max by (cluster) (pgdba_sync_standbys) == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "No replica of {{ $labels.cluster }} confirms writes"}
+        annotations: {summary: "{{ $labels.cluster }} has no synchronous standby"}
       - alert: PgdbaReplicaNotStreaming
         expr: patroni_replica == 1 and patroni_postgres_streaming == 0
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.member }} of {{ $labels.cluster }} receives nothing from the primary"}
+        annotations: {summary: "{{ $labels.member }} of {{ $labels.cluster }} is not streaming from the primary"}
       - alert: PgdbaReplicaBehind
         expr: pgdba_replay_lag_bytes > 64 * 1024 * 1024
         for: 1m
@@ -50,7 +50,7 @@ groups:
         expr: pgdba_slot_lost == 1
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "The WAL of slot {{ $labels.slot }} is gone from {{ $labels.member }} of {{ $labels.cluster }}"}
+        annotations: {summary: "WAL required by slot {{ $labels.slot }} was removed from {{ $labels.member }} of {{ $labels.cluster }}"}
       - alert: PgdbaArchiveFails
         expr: pgdba_archive_failing == 1 or pgdba_unarchived_files > 0
         for: 1m
@@ -77,21 +77,21 @@ groups:
         expr: pgdba_disk_free_bytes < 0.1 * pgdba_disk_size_bytes
         for: 30s
         labels: {severity: critical}
-        annotations: {summary: "The disk of {{ $labels.place }} of {{ $labels.member }} in {{ $labels.cluster }} has {{ $value | humanize1024 }}B left"}
+        annotations: {summary: "The {{ $labels.place }} disk of {{ $labels.member }} in {{ $labels.cluster }} has {{ $value | humanize1024 }}B left"}
       - alert: PgdbaCertificateEnds
         expr: pgdba_certificate_end_time - time() < 30 * 86400
         labels: {severity: warning}
-        annotations: {summary: "The certificate of {{ $labels.member }} in {{ $labels.cluster }} ends in {{ $value | humanizeDuration }}"}
+        annotations: {summary: "The certificate of {{ $labels.member }} in {{ $labels.cluster }} expires in {{ $value | humanizeDuration }}"}
       - alert: PgdbaPoolerQueue
         expr: pgbouncer_pools_client_maxwait_seconds > 5
         for: 15s
         labels: {severity: warning}
-        annotations: {summary: "Clients of {{ $labels.database }} wait {{ $value | humanizeDuration }} for a server of the pooler {{ or $labels.pooler $labels.member }} in {{ $labels.cluster }}"}
+        annotations: {summary: "Clients of {{ $labels.database }} have waited {{ $value | humanizeDuration }} for a server connection from the pooler {{ or $labels.pooler $labels.member }} in {{ $labels.cluster }}"}
       - alert: PgdbaConnectionsFull
         expr: sum by (cluster, member) (pg_stat_activity_count) > on (cluster, member) 0.8 * pg_settings_max_connections
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "{{ $value }} connections of {{ $labels.member }} in {{ $labels.cluster }} are taken, nearly all"}
+        annotations: {summary: "{{ $value }} connections of {{ $labels.member }} in {{ $labels.cluster }} are in use, over 80% of max_connections"}
       - alert: PgdbaTransactionIds
         expr: max by (cluster, datname) (pg_database_ids_age) > 800 * 1000 * 1000
         for: 1m
@@ -101,9 +101,9 @@ groups:
         expr: 'up{job="etcd"} == 0'
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.member }}, which keeps who leads {{ $labels.cluster }}, does not answer"}
+        annotations: {summary: "etcd member {{ $labels.member }} of {{ $labels.cluster }} is not responding"}
       - alert: PgdbaExporterDown
         expr: '(up{job="postgres"} == 0 or pg_up == 0) unless on (cluster, member) (up{job="pgdba"} == 0 or patroni_postgres_running == 0)'
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "Nothing is measured inside of PostgreSQL of {{ $labels.member }} in {{ $labels.cluster }}"}
+        annotations: {summary: "No PostgreSQL metrics are being collected from {{ $labels.member }} in {{ $labels.cluster }}"}

@@ -166,15 +166,15 @@ std::optional<std::string> problem_with_name(std::string_view name) {
   if (name.size() > 40) return "is longer than 40 characters";
   if (!word(name.front())) return "does not begin with a letter or a digit";
   if (!std::ranges::all_of(name, [&](char c) { return word(c) || c == '-' || c == '_' || c == '.'; })) {
-    return "has other characters than letters, digits, '-', '_' and '.'";
+    return "contains characters other than letters, digits, '-', '_' and '.'";
   }
   return std::nullopt;
 }
 
 std::optional<std::string> problem_with_root(std::string_view root) {
   if (root.find_first_of(pg::kNotInPaths) == std::string_view::npos) return std::nullopt;
-  return "has a character that PostgreSQL's configuration does not take in a path: quotes, backslash, comma, %, $, ` or "
-         "a line end";
+  return "contains a character that is not allowed in a path in PostgreSQL's configuration: quotes, backslash, comma, %, $, ` or "
+         "a line break";
 }
 
 std::string choose_socket_root(const std::string& root, const std::vector<ClusterFile::Node>& nodes, uint32_t uid) {

@@ -39,7 +39,7 @@ Result<uint16_t> published(const std::string& service, const JsonValue& definiti
     if (port.integer("target") != target) continue;
     int64_t number = port.integer("published", parse_int(port.text("published")).value_or(0));
     if (number <= 0 || number > 65535)
-      return fail(Errc::invalid, fmt::format("{} publishes its port {} at no certain one", service, target));
+      return fail(Errc::invalid, fmt::format("{} does not publish port {} on a fixed host port", service, target));
     std::string host = port.text("host_ip");
     if (!host.empty() && host != "127.0.0.1" && host != "0.0.0.0" && host != "localhost")
       return fail(Errc::invalid, fmt::format("{} publishes its port {} on {}, not on 127.0.0.1", service, target, host));
@@ -58,7 +58,7 @@ std::optional<std::string> problem_with_password(const char* name, const std::st
   if (value.empty())
     what = "is not set. Put it into .env";
   else if (value == sample)
-    what = "is still the sample of .env.example. Put a password of your own into .env";
+    what = "still has the sample value from .env.example. Set your own password in .env";
   else if (characters < 12)
     what = "has fewer than 12 characters";
   else if (!has('A', 'Z'))
@@ -68,7 +68,7 @@ std::optional<std::string> problem_with_password(const char* name, const std::st
   else if (!has('0', '9'))
     what = "has no digit";
   else if (value.find_first_of("\n\"") != std::string::npos)
-    what = "has a quotation mark or a line break, which the pooler's userlist cannot hold";
+    what = "has a quotation mark or a line break, which is not allowed in the pooler's userlist";
   else
     return std::nullopt;
   return fmt::format("{} {}", name, what);
@@ -167,7 +167,7 @@ std::optional<std::string> problem_with_passwords(const ComposeProject& project)
   if (auto problem = problem_with_password("REPLICATION_PASSWORD", project.replication.reveal(), kSamples[1])) return problem;
   if (auto problem = problem_with_password("POOLER_PASSWORD", pooler.reveal(), "")) return problem;
   if (project.rest_user.empty() != project.rest_password.empty())
-    return "RESTAPI_USERNAME and RESTAPI_PASSWORD belong together: set both or neither";
+    return "RESTAPI_USERNAME and RESTAPI_PASSWORD must both be set or both be unset";
   return std::nullopt;
 }
 
@@ -203,9 +203,9 @@ Result<void> make_env_file(const std::string& folder) {
   if (auto done = write_atomic(before, env_text(example ? *example : "", secrets[0], secrets[1])); !done) return done;
   int failed = ::link(before.c_str(), path.c_str()) == 0 ? 0 : errno;
   ::unlink(before.c_str());
-  if (failed == EEXIST) return fail(Errc::conflict, path + " is there already");
+  if (failed == EEXIST) return fail(Errc::conflict, path + " already exists");
   errno = failed;
-  return failed == 0 ? Result<void>{} : tl::unexpected(errno_error("cannot make " + path));
+  return failed == 0 ? Result<void>{} : tl::unexpected(errno_error("cannot create " + path));
 }
 
 bool Container::well() const {

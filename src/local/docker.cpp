@@ -39,7 +39,7 @@ Result<net::SpawnPlan> plan_docker(const DockerCall& call) {
   spec.own_group = false;
   for (const std::string& name : call.without) spec.env.emplace_back(name, "");
   auto plan = net::plan_spawn(spec);
-  if (!plan && plan.error().code == Errc::not_found) return fail(Errc::not_found, "there is no program `docker` in PATH");
+  if (!plan && plan.error().code == Errc::not_found) return fail(Errc::not_found, "could not find `docker` in PATH");
   if (!plan) return plan;
   // The spec would remove a variable that is empty, and Compose tells that from one that is not set.
   for (const std::string& variable : call.variables) {
@@ -91,7 +91,7 @@ Result<DockerAnswer> run_docker(const DockerCall& call) {
     int ready = ::poll(wait, 2, call.patience ? static_cast<int>(std::max<int64_t>(0, left.count())) : -1);
     if (ready == 0) {
       (void)net::reap_child(child->pid, net::boot_now());
-      return fail(Errc::timeout, command_of(call) + " did not end; it was killed");
+      return fail(Errc::timeout, command_of(call) + " timed out and was killed");
     }
     for (int i = 0; i < 2; ++i) {
       if (ready < 0 || (wait[i].revents & (POLLIN | POLLHUP | POLLERR)) == 0) continue;
@@ -126,7 +126,7 @@ Error docker_error(const DockerCall& call, const DockerAnswer& answer) {
   if (said.empty()) said = progress;
   constexpr size_t enough = 4;
   if (said.size() > enough) said.erase(said.begin(), said.end() - enough);
-  std::string text = said.empty() ? fmt::format("{} ended with {}", command_of(call), answer.code) : join(said, "\n    ");
+  std::string text = said.empty() ? fmt::format("{} failed with exit code {}", command_of(call), answer.code) : join(said, "\n    ");
   std::string words = lower(text);
   Errc code = Errc::invalid;
   if (words.find("permission denied") != std::string::npos && words.find("sock") != std::string::npos) {
@@ -149,7 +149,7 @@ Result<std::string> ask_docker(const DockerCall& call) {
 Result<void> check_docker() {
   auto answer = run_docker({.arguments = {"compose", "version", "--short"}});
   if (!answer) return tl::unexpected(answer.error());
-  if (answer->code != 0) return fail(Errc::not_found, "there is a program `docker`, but not its plugin Compose v2 (docker compose version)");
+  if (answer->code != 0) return fail(Errc::not_found, "`docker` is installed, but the Compose v2 plugin is missing (docker compose version)");
   auto version = ask_docker({.arguments = {"version", "--format", "{{.Server.Version}}"}});
   if (!version) return tl::unexpected(version.error());
   return {};

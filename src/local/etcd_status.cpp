@@ -23,7 +23,7 @@ Result<EtcdStatus> parse_etcd_status(std::string_view body) {
   auto json = wire::parse_json_value(body);
   if (!json) return tl::unexpected(json.error());
   EtcdStatus out{number((*json)["header"], "member_id"), number(*json, "leader")};
-  if (out.member_id == 0) return fail(Errc::invalid, "no status of etcd");
+  if (out.member_id == 0) return fail(Errc::invalid, "invalid status response from etcd");
   return out;
 }
 

@@ -79,13 +79,13 @@ Result<void> make_private_folder(const std::string& path) {
   if (::mkdir(path.c_str(), 0700) == 0) return {};
   if (errno != EEXIST) return tl::unexpected(errno_error("cannot create " + path));
   struct stat info {};
-  if (::lstat(path.c_str(), &info) != 0) return tl::unexpected(errno_error("cannot look at " + path));
-  if (!S_ISDIR(info.st_mode)) return fail(Errc::denied, path + " is not a folder");
+  if (::lstat(path.c_str(), &info) != 0) return tl::unexpected(errno_error("cannot stat " + path));
+  if (!S_ISDIR(info.st_mode)) return fail(Errc::denied, path + " is not a directory");
   if (info.st_uid != ::geteuid()) {
     return fail(Errc::denied, fmt::format("{} belongs to another user (uid {})", path, info.st_uid));
   }
   if ((info.st_mode & 022) != 0 && ::chmod(path.c_str(), 0700) != 0)
-    return tl::unexpected(errno_error("cannot protect " + path));
+    return tl::unexpected(errno_error("cannot set permissions of " + path));
   return {};
 }
 

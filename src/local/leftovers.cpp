@@ -90,7 +90,7 @@ Result<void> copy_program(const std::string& target) {
     return ::open("/proc/self/exe", O_RDONLY | O_CLOEXEC);
   };
   Fd from(open_as_caller());
-  if (!from.open()) return tl::unexpected(errno_error("cannot read this program"));
+  if (!from.open()) return tl::unexpected(errno_error("cannot read the pgdba executable"));
   return pg::copy_durably(from.get(), target, {.path = fmt::format("{}.{}.tmp", target, ::getpid()), .mode = 0755}, errno_error);
 }
 
@@ -132,7 +132,7 @@ Result<std::string> program_for(const Identity& identity, const std::string& roo
   if (pid < 0) return tl::unexpected(errno_error("fork"));
   if (pid == 0) ::_exit(become_for_good(identity) && ::access("/proc/self/exe", R_OK | X_OK) == 0 ? 0 : 1);
   auto status = net::reap_child(pid, net::boot_now() + 30s);  // the user database may be remote
-  if (!status) return tl::unexpected(std::move(status.error()).context("while becoming user " + identity.user));
+  if (!status) return tl::unexpected(std::move(status.error()).context("while switching to user " + identity.user));
   if (status->success()) return std::string();
   std::string target = root + "/pgdba";
   if (auto done = copy_program(target); !done) return tl::unexpected(done.error());

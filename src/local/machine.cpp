@@ -133,7 +133,7 @@ Result<void> Machine::stop_supervisor() const {
   if (wait_gone({*id}, 2s)) return {};
   send_signal(*id, SIGKILL);
   if (wait_gone({*id}, 5s)) return {};
-  return fail(Errc::timeout, fmt::format("the supervisor (process {}) does not die", id->pid));
+  return fail(Errc::timeout, fmt::format("the supervisor (process {}) did not exit", id->pid));
 }
 
 Result<Reached> Machine::stop(const std::string& name, Duration patience) const {
@@ -231,7 +231,7 @@ Result<std::vector<std::string>> Machine::purge() const {
     if (!port_is_free(port)) left.push_back(describe_holder(find_holder(port)));
   }
   for (const std::string& path : {cluster_.root, cluster_.socket_root}) {
-    if (exists(path)) left.push_back(path + " is still there");
+    if (exists(path)) left.push_back(path + " still exists");
   }
   return left;
 }

@@ -13,13 +13,13 @@ std::string pooler_ini_text(const ClusterFile& cluster) {
   std::vector<std::string> etcd;
   for (const auto& member : cluster.etcd) etcd.push_back(fmt::format("127.0.0.1:{}", member.client_port));
   return fmt::format(
-      R"(; Written by `pgdba up`, and again at each `up`: what you change or add belongs into {2}/{6}.
-; PgBouncer's settings; those that begin with "cluster" or "failover", "role" and "max_lag" are pgdba's own.
+      R"(; Written by `pgdba up`, and again at each `up`: put your changes in {2}/{6}.
+; PgBouncer settings. "role", "max_lag" and settings that begin with "cluster" or "failover" are pgdba extensions.
 [databases]
-; Any database, on the primary, whoever that is. While there is none, transactions wait.
+; Routes every database to the current primary. Transactions wait while there is no primary.
 * = role=primary
-; A name that ends in _ro leads to the database without it, on a replica that is at most so far behind (if none is, on the
-; primary). A database that is really called like that is found by the line above.
+; NAME_ro routes to database NAME on a replica within max_lag, or on the primary if there is no such replica.
+; A database whose real name ends in _ro matches the entry above.
 *_ro = role=replica max_lag=16MB
 
 [pgbouncer]
@@ -31,13 +31,13 @@ default_pool_size = 20
 max_client_conn = 1000
 max_prepared_statements = 200
 query_wait_timeout = 120
-; libpq's own multi-host programs and JDBC send it
+; Sent by libpq's multi-host programs and by JDBC
 ignore_startup_parameters = extra_float_digits
 
-; Everybody logs in with the password that PostgreSQL has: {1} may ask for it, which needs a database that always exists.
+; Clients log in with their PostgreSQL passwords. {1} looks them up, which requires a database that always exists.
 auth_type = scram-sha-256
 auth_file = {2}/userlist.txt
-; Made at the first start; the salts that users get who do not exist, the same ones for ever, as real salts are.
+; Created at the first start. Gives nonexistent users salts that stay constant, like real salts.
 auth_seed_file = {2}/salt.seed
 auth_user = {1}
 auth_dbname = postgres
@@ -56,10 +56,10 @@ cluster_namespace = /service/
 
 std::string own_ini_text(const std::vector<std::string>& databases) {
   std::string out =
-      R"(; Yours: `pgdba up` has made this file and does not touch it again. What it says wins over pooler.ini.
-; In force when the pooler starts: `pgdba stop pooler`, then `pgdba start pooler`.
+      R"(; Your settings. They override pooler.ini, and `pgdba up` never overwrites this file.
+; Changes take effect when the pooler starts: `pgdba stop pooler`, then `pgdba start pooler`.
 
-; Settings, before the first heading:
+; Settings, before the first section header:
 ; default_pool_size = 50
 
 [databases]

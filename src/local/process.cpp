@@ -127,7 +127,7 @@ Result<Fd> open_pidfd(const ProcessId& id) {
   // The descriptor holds whoever has the pid now; it is ours if the start time says so after it was opened.
   auto stat = read_stat(id.pid);
   if (!stat || stat->id != id || stat->gone())
-    return fail(Errc::not_found, fmt::format("process {} has ended", id.pid));
+    return fail(Errc::not_found, fmt::format("process {} has exited", id.pid));
   return fd;
 }
 
@@ -208,7 +208,7 @@ Result<std::vector<ProcessStat>> kill_node(const NodeMark& mark, Duration patien
       std::vector<std::string> names;
       for (const ProcessStat& process : left)
         names.push_back(fmt::format("{} ({}, state {})", process.id.pid, process.name, process.state));
-      return fail(Errc::timeout, "these processes do not die: " + join(names, ", "));
+      return fail(Errc::timeout, "these processes did not exit: " + join(names, ", "));
     }
   }
 }

@@ -48,7 +48,7 @@ Result<PostgresPrograms> look_at(const std::string& folder) {
   if (!output) return tl::unexpected(output.error());
   auto words = split(trim(*output), ' ');
   if (words.size() < 3)
-    return fail(Errc::invalid, fmt::format("{}/postgres --version says \"{}\"", folder, trim(*output)));
+    return fail(Errc::invalid, fmt::format("{}/postgres --version returned unexpected output \"{}\"", folder, trim(*output)));
   PostgresPrograms out{folder, 0, words[2]};
   size_t digits = std::min(out.version.find_first_not_of("0123456789"), out.version.size());
   out.major = static_cast<int>(parse_int(out.version.substr(0, digits)).value_or(0));
@@ -79,7 +79,7 @@ Result<PostgresPrograms> find_postgres(const std::string& bin_dir) {
     auto found = look_at(absolute(bin_dir));
     if (!found) return tl::unexpected(std::move(found.error()).context("--pg-bin-dir"));
     if (!supported(*found)) {
-      return fail(Errc::invalid, fmt::format("{} is PostgreSQL {}; pgdba runs {} to {}", found->bin_dir, found->version,
+      return fail(Errc::invalid, fmt::format("{} is PostgreSQL {}; pgdba supports {} to {}", found->bin_dir, found->version,
                                              kOldestMajor, kNewestMajor));
     }
     return found;
@@ -110,7 +110,7 @@ Result<PostgresPrograms> find_postgres(const std::string& bin_dir) {
   return fail(
       Errc::not_found,
       fmt::format("no PostgreSQL {} to {} found in /usr/lib/postgresql, /usr/pgsql-*, /usr/local/pgsql or PATH.{} "
-                  "Install it (sudo apt-get install postgresql) or say where it is: pgdba up --pg-bin-dir DIR",
+                  "Install it (sudo apt-get install postgresql) or specify its location: pgdba up --pg-bin-dir DIR",
                   kOldestMajor, kNewestMajor, also));
 }
 

@@ -151,7 +151,7 @@ void Supervisor::adopt(Watched& watched) {
   watched.pidfd = std::move(*fd);
   watched.child = false;
   watch(watched);
-  say("INFO", fmt::format("{} runs as process {}: adopted", watched.spec.name, id->pid));
+  say("INFO", fmt::format("{} is already running as process {}: adopted", watched.spec.name, id->pid));
 }
 
 void Supervisor::watch(Watched& watched) {
@@ -211,7 +211,7 @@ void Supervisor::died(Watched& watched, const std::string& how) {
                                std::chrono::duration<double>(lived).count(), watched.exits.restarts,
                                std::chrono::duration<double>(delay).count()));
   } else {
-    say("INFO", fmt::format("{} {}; it stays down as asked", name, how));
+    say("INFO", fmt::format("{} {}; it stays down as requested", name, how));
   }
   if (auto done = files_.write_exits(name, watched.exits); !done) say("ERROR", done.error().text);
 }
@@ -258,7 +258,7 @@ int Supervisor::run() {
   if (!lock_.open()) return 1;
   if (::flock(lock_.get(), LOCK_EX | LOCK_NB) != 0) return 3;
   if (!prepare()) {
-    say("ERROR", errno_text("cannot set up"));
+    say("ERROR", errno_text("could not initialize"));
     return 1;
   }
   if (auto done = files_.write_own_run(Supervised::supervisor); !done) {
@@ -293,7 +293,7 @@ int Supervisor::run() {
       rotate();
     }
   }
-  say("INFO", "ends; what it started goes on");
+  say("INFO", "exiting; supervised processes keep running");
   return 0;
 }
 
@@ -323,7 +323,7 @@ Result<void> rotate_log(const std::string& path, int64_t limit) {
       return tl::unexpected(errno_error("cannot write " + path + ".1"));
     offset += n;
   }
-  if (::ftruncate(fd.get(), 0) != 0) return tl::unexpected(errno_error("cannot empty " + path));
+  if (::ftruncate(fd.get(), 0) != 0) return tl::unexpected(errno_error("cannot truncate " + path));
   return {};
 }
 

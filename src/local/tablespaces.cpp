@@ -96,8 +96,9 @@ SharedTablespaces find_shared_tablespaces(const ClusterFile& cluster) {
 
 Result<void> order_own_tablespaces(const ClusterFile& cluster, const SharedTablespaces& shared) {
   for (const std::string& node : shared.others) {
-    auto marked = pg::mark_unusable(layout_of(cluster, node), fmt::format("its tablespaces were in folders of {} ({})",
-                                                                          shared.keeper, join(shared.folders, ", ")));
+    auto marked = pg::mark_unusable(
+        layout_of(cluster, node),
+        fmt::format("its tablespaces were in directories of {} ({})", shared.keeper, join(shared.folders, ", ")));
     if (!marked) return marked;
   }
   return {};

@@ -60,17 +60,17 @@ std::optional<std::string> problem_with_data(const std::string& data_dir) {
   const pg::Layout layout = pg::Layout::beside(data_dir);
   if (pg::living_postmaster(layout)) {
     return fmt::format(
-        "PostgreSQL runs in {}: end it, and keep its unit from starting it again (Debian: sudo systemctl disable --now "
+        "PostgreSQL is running in {}: stop it and disable its systemd unit (Debian: sudo systemctl disable --now "
         "postgresql)",
         data_dir);
   }
   if (local::exists(layout.standby_signal()))
-    return fmt::format("{} is a standby's; adopt its primary, or promote it first", data_dir);
+    return fmt::format("{} is a standby's data directory; adopt its primary, or promote it first", data_dir);
   if (local::exists(layout.in_data("recovery.signal")))
-    return fmt::format("{} is a backup that is not recovered yet: start it once without pgdba", data_dir);
-  if (pg::has_record(layout)) return fmt::format("{} belongs to another cluster of pgdba's or Patroni's", data_dir);
+    return fmt::format("{} is a backup that has not been recovered yet: start it once without pgdba", data_dir);
+  if (pg::has_record(layout)) return fmt::format("{} belongs to another pgdba or Patroni cluster", data_dir);
   if (pg::find_own_files(layout, "").config_file.empty())
-    return fmt::format("no postgresql.conf is found for {}", data_dir);
+    return fmt::format("could not find postgresql.conf for {}", data_dir);
   return std::nullopt;
 }
 
@@ -108,7 +108,7 @@ Task<Result<std::vector<std::string>>> let_members_in(net::Loop& loop, NodeFile 
   if (!ran) co_return tl::unexpected(std::move(ran.error()).context("PostgreSQL's single-user mode"));
   if (values_after(ran->output, kGiven) != std::vector<std::string>{"3"}) {
     co_return fail(Errc::invalid,
-                   fmt::format("the cluster's roles got no passwords in PostgreSQL's single-user mode, which {}: {}",
+                   fmt::format("could not set passwords for the cluster's roles: PostgreSQL in single-user mode {}: {}",
                                ran->status.describe(), trim(ran->output).substr(0, 1000)));
   }
   co_return values_after(ran->output, kOldHash);

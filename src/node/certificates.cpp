@@ -95,7 +95,7 @@ Result<std::string> certify_authority(const std::string& cluster, EVP_PKEY* key)
       !extend(out.get(), out.get(), NID_key_usage, "critical,keyCertSign,cRLSign") ||
       !extend(out.get(), out.get(), NID_subject_key_identifier, "hash") ||
       X509_sign(out.get(), key, EVP_sha256()) == 0) {
-    return openssl_error("cannot make the certificate authority");
+    return openssl_error("cannot create the certificate authority");
   }
   return to_pem(out.get());
 }
@@ -114,7 +114,7 @@ Result<KeyPair> make_key_pair() {
   if (!key || !secret || !open ||
       PEM_write_bio_PrivateKey(secret.get(), key.get(), nullptr, nullptr, 0, nullptr, nullptr) != 1 ||
       PEM_write_bio_PUBKEY(open.get(), key.get()) != 1) {
-    return openssl_error("cannot make a key");
+    return openssl_error("cannot create a key");
   }
   return KeyPair{Secret(text_of(secret)), text_of(open)};
 }
@@ -133,8 +133,7 @@ Result<Authority> renew_authority(const Authority& authority) {
   const Certificate before = read_certificate(authority.certificate);
   const Key key = read_key(authority.key);
   const std::string name = before ? name_in(before.get()) : "";
-  if (!key || !name.starts_with(kAuthorityName))
-    return openssl_error("cannot read the authority's certificate and key");
+  if (!key || !name.starts_with(kAuthorityName)) return openssl_error("cannot read the CA certificate and key");
   auto text = certify_authority(name.substr(kAuthorityName.size()), key.get());
   if (!text) return tl::unexpected(text.error());
   return Authority{authority.key, std::move(*text)};
@@ -153,7 +152,7 @@ Result<std::string> public_key_of(std::string_view certificate) {
   const Certificate read = read_certificate(certificate);
   const Bio out(BIO_new(BIO_s_mem()));
   if (!read || !out || PEM_write_bio_PUBKEY(out.get(), X509_get0_pubkey(read.get())) != 1)
-    return openssl_error("that is no certificate");
+    return openssl_error("invalid certificate");
   return text_of(out);
 }
 
@@ -171,8 +170,8 @@ Result<std::string> sign_server(const Authority& authority, const std::string& p
   const Certificate issuer = read_certificate(authority.certificate);
   const Key signer = read_key(authority.key);
   const Key key(PEM_read_bio_PUBKEY(reader(public_key).get(), nullptr, nullptr, nullptr));
-  if (!issuer || !signer) return openssl_error("cannot read the authority's certificate and key");
-  if (!key) return openssl_error("that is no public key");
+  if (!issuer || !signer) return openssl_error("cannot read the CA certificate and key");
+  if (!key) return openssl_error("invalid public key");
   const Certificate out = begin_certificate(name, key.get(), kServerDays);
   const std::string names = fmt::format("DNS:{},DNS:localhost,IP:{},IP:127.0.0.1", name, address);
   if (out && net::certificate_end(out.get()) > net::certificate_end(issuer.get()))
@@ -202,7 +201,7 @@ Result<std::string> fingerprint(std::string_view certificate) {
   const Certificate read = read_certificate(certificate);
   unsigned char* der = nullptr;
   const int size = read ? i2d_X509(read.get(), &der) : -1;
-  if (size <= 0) return openssl_error("that is no certificate");
+  if (size <= 0) return openssl_error("invalid certificate");
   std::string out = sha256_hex({reinterpret_cast<const char*>(der), static_cast<size_t>(size)});
   OPENSSL_free(der);
   return out;
@@ -211,7 +210,7 @@ Result<std::string> fingerprint(std::string_view certificate) {
 Result<WallTime> certificate_ends(std::string_view certificate) {
   const Certificate read = read_certificate(certificate);
   const auto end = read ? net::certificate_end(read.get()) : std::nullopt;
-  if (!end) return openssl_error("that is no certificate");
+  if (!end) return openssl_error("invalid certificate");
   return *end;
 }
 

@@ -46,7 +46,7 @@ EtcdMembers::EtcdMembers(net::Loop& loop, const NodeFile& node) : loop_(loop), u
 Task<Result<std::string>> EtcdMembers::post(std::string target, std::string body, BootTime deadline) {
   auto tls = net::TlsContext::client(tls_);
   if (!tls) co_return tl::unexpected(tls.error());
-  Error last{Errc::unavailable, "no member of etcd is known"};
+  Error last{Errc::unavailable, "no etcd member is known"};
   for (const std::string& origin : urls_) {
     auto url = net::parse_url(origin + target);
     if (!url) co_return tl::unexpected(url.error());
@@ -69,7 +69,7 @@ Task<Result<std::string>> EtcdMembers::post(std::string target, std::string body
     if (answer->status == 200) co_return std::move(answer->body);
     auto said = wire::parse_json_value(answer->body);
     last = {Errc::unavailable,
-            fmt::format("{} says: {}", origin, said ? said->text("error", answer->body) : answer->body)};
+            fmt::format("{} returned an error: {}", origin, said ? said->text("error", answer->body) : answer->body)};
   }
   co_return tl::unexpected(std::move(last));
 }

@@ -45,8 +45,8 @@ net::Request post(const char* target, const JoinRequest& request) {
 
 tl::unexpected<Error> refusal(const std::string& address, const net::Response& answer) {
   auto said = wire::parse_json_value(answer.body);
-  return fail(Errc::denied,
-              fmt::format("{} refuses: {}", address, said ? said->text("error", answer.body) : answer.body));
+  return fail(Errc::denied, fmt::format("{} rejected the request: {}", address,
+                                        said ? said->text("error", answer.body) : answer.body));
 }
 
 }  // namespace
@@ -95,7 +95,7 @@ Result<Admission> parse_admission(std::string_view text) {
   for (const NamedSecret& secret : kSecrets) {
     out.secrets.*secret.field = Secret((*value)["secrets"].text(secret.name));
     if ((out.secrets.*secret.field).empty())
-      return fail(Errc::invalid, fmt::format("no password for {} came", secret.name));
+      return fail(Errc::invalid, fmt::format("the response contains no password for {}", secret.name));
   }
   out.now = parse_utc(value->text("now")).value_or(WallTime{});
   return out;
@@ -103,18 +103,18 @@ Result<Admission> parse_admission(std::string_view text) {
 
 std::optional<std::string> problem_with_server_name(std::string_view name) {
   const auto letter = [](char c) { return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9'); };
-  if (name.empty() || name.size() > 40) return "has to have 1 to 40 characters";
+  if (name.empty() || name.size() > 40) return "must have 1 to 40 characters";
   if (!letter(name.front()) || !letter(name.back()) ||
       !std::ranges::all_of(name, [&](char c) { return letter(c) || c == '-'; }))
-    return "may have lower-case letters, digits and, inside, '-'";
+    return "may contain only lower-case letters, digits and '-' (not first or last)";
   return std::nullopt;
 }
 
 std::optional<std::string> problem_with_address(const std::string& address) {
   in_addr four{};
-  if (::inet_pton(AF_INET, address.c_str(), &four) != 1) return "is no IPv4 address";
+  if (::inet_pton(AF_INET, address.c_str(), &four) != 1) return "is not an IPv4 address";
   const uint32_t number = ntohl(four.s_addr);
-  if (number == 0 || (number >> 24) == 127) return "is one that no other server can reach";
+  if (number == 0 || (number >> 24) == 127) return "is not reachable from other servers";
   return std::nullopt;
 }
 
@@ -127,11 +127,11 @@ Task<Result<std::string>> fetch_authority(net::Loop& loop, Token token, BootTime
   auto answer = co_await exchange(loop, token.address, std::move(tls), std::move(request), deadline);
   if (!answer)
     co_return tl::unexpected(
-        std::move(answer.error()).context(fmt::format("{} does not let servers join", token.address)));
+        std::move(answer.error()).context(fmt::format("could not reach the join service at {}", token.address)));
   auto found = fingerprint(answer->body);
   if (!found || *found != token.fingerprint)
     co_return fail(Errc::denied,
-                   fmt::format("{} is not the server that made the token: its certificate authority is another one",
+                   fmt::format("{} is not the server that issued the token: its certificate authority does not match",
                                token.address));
   co_return std::move(answer->body);
 }

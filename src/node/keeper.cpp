@@ -56,7 +56,7 @@ class Keeper {
 
 Result<void> Keeper::note_token(const JoinRequest& request) const {
   auto lock = local::FileLock::take(node_.tokens() + ".lock", 0s);
-  if (!lock) return fail(Errc::unavailable, "another command is making a token; try again");
+  if (!lock) return fail(Errc::unavailable, "another command is creating a token; try again");
   auto text = local::read_file(node_.tokens());
   auto tokens = text ? parse_issued(*text) : Result<std::vector<IssuedToken>>{};
   if (!tokens) return tl::unexpected(tokens.error());
@@ -74,9 +74,11 @@ Task<Result<std::vector<Server>>> Keeper::enlist(Server& server) {
       co_return fail(Errc::denied, fmt::format("{} is the name of the server at {}: join with another --name",
                                                other.name, other.address));
     if (other.name != server.name && other.address == server.address)
-      co_return fail(Errc::denied,
-                     fmt::format("{} is the address of {}: if that is gone, pgdba node leave {} on another server",
-                                 other.address, other.name, other.name));
+      co_return fail(
+          Errc::denied,
+          fmt::format(
+              "{} is the address of {}: if that server no longer exists, run pgdba node leave {} on another server",
+              other.address, other.name, other.name));
   }
   std::erase_if(*servers, [&](const Server& other) { return other.name == server.name; });
   server.etcd = std::ranges::count_if(*servers, &Server::etcd) < static_cast<std::ptrdiff_t>(kMostEtcd);
@@ -91,7 +93,7 @@ Task<Result<std::vector<Server>>> Keeper::enlist(Server& server) {
 
 Task<Result<Admission>> Keeper::admit(JoinRequest request) {
   if (auto problem = problem_with_server_name(request.name))
-    co_return fail(Errc::invalid, "the name of a server " + *problem);
+    co_return fail(Errc::invalid, "the server name " + *problem);
   if (auto problem = problem_with_address(request.address)) co_return fail(Errc::invalid, "the address " + *problem);
   if (auto good = note_token(request); !good) co_return tl::unexpected(good.error());
   if (request.pg_major != node_.pg_major) {
@@ -102,7 +104,7 @@ Task<Result<Admission>> Keeper::admit(JoinRequest request) {
   // A server may be needed most while this one's PostgreSQL is down.
   auto locales = co_await locales_in_use(loop_, node_, loop_.after(3s));
   if (!locales) {
-    log::warning("keeper", "the locales of {} are not checked: {}", request.name, locales.error().text);
+    log::warning("keeper", "could not check the locales of {}: {}", request.name, locales.error().text);
   } else if (auto good = check_locales(*locales, request.locales); !good) {
     co_return tl::unexpected(good.error());
   }
@@ -128,8 +130,7 @@ Task<Result<Admission>> Keeper::admit(JoinRequest request) {
 
 Result<std::string> Keeper::renew(const net::Request& request, const net::PeerAddress& peer) const {
   if (!peer.certificate_verified)
-    return fail(Errc::denied,
-                "only a server of this cluster gets a certificate for nothing, and it shows the one that it has");
+    return fail(Errc::denied, "renewal requires the current certificate of a server in this cluster");
   auto asked = parse_request(request.body);
   if (!asked) return tl::unexpected(asked.error());
   const auto known = std::ranges::find(node_.servers, asked->name, &Server::name);
@@ -152,7 +153,7 @@ Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerA
   wire::JsonValue error;
   if (request.method == "POST" && request.path() == "/renew") {
     auto certificate = renew(request, peer);
-    log::info("keeper", "a server asks for a new certificate from={} answer={}", peer.ip,
+    log::info("keeper", "certificate renewal requested from={} answer={}", peer.ip,
               log::quoted(certificate ? "given" : certificate.error().text));
     co_return certificate
         ? answer_json(200, wire::format_json_value(wire::JsonValue().set("certificate", *certificate)))
@@ -160,10 +161,10 @@ Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerA
   }
   if (request.method != "POST" || request.path() != "/join")
     co_return answer_json(
-        404, wire::format_json_value(error.set("error", "nothing is here but what `pgdba node join` asks")));
+        404, wire::format_json_value(error.set("error", "not found; this service handles `pgdba node join` requests")));
   for (const BootTime give_up = loop_.after(20s); busy_ && loop_.now() < give_up;) co_await loop_.sleep_for(50ms);
   auto asked = parse_request(request.body);
-  Result<Admission> admission = fail(Errc::invalid, "that is no request of `pgdba node join`");
+  Result<Admission> admission = fail(Errc::invalid, "invalid `pgdba node join` request");
   if (busy_) {
     admission = fail(Errc::unavailable, "another server is joining; try again");
   } else if (asked) {
@@ -172,11 +173,11 @@ Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerA
     busy_ = false;
   }
   if (!admission) {
-    log::warning("keeper", "refused a server from={} name={} reason={}", peer.ip, log::quoted(asked ? asked->name : ""),
-                 log::quoted(admission.error().text));
+    log::warning("keeper", "join request rejected from={} name={} reason={}", peer.ip,
+                 log::quoted(asked ? asked->name : ""), log::quoted(admission.error().text));
     co_return answer_json(403, wire::format_json_value(error.set("error", admission.error().text)));
   }
-  log::info("keeper", "a server joins name={} address={} etcd={} authority={}", admission->self.name,
+  log::info("keeper", "join request accepted name={} address={} etcd={} authority={}", admission->self.name,
             admission->self.address, admission->self.etcd, admission->self.authority);
   co_return answer_json(200, format_admission(*admission));
 }
@@ -190,11 +191,12 @@ void Keeper::note_servers(std::vector<Server> servers) {
   auto secrets = ensure_secrets(node_);
   auto written = secrets ? write_settings(changed, *secrets, false) : Result<void>(tl::unexpected(secrets.error()));
   if (!written) {
-    log::error("keeper", "the servers have changed, but not this one's files: {}", written.error().text);
+    log::error("keeper", "could not update the configuration files after a membership change: {}",
+               written.error().text);
     return;
   }
   node_ = std::move(changed);
-  log::info("keeper", "the files of this server name {} servers now", node_.servers.size());
+  log::info("keeper", "configuration files updated for {} servers", node_.servers.size());
 }
 
 Task<void> Keeper::keep_files() {

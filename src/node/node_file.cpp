@@ -69,8 +69,8 @@ Result<NodeFile> parse_node_file(std::string_view text, const std::string& path)
   if (!value) return tl::unexpected(std::move(value.error()).context(path));
   if (value->integer("format", 1) > kFormat) {
     return fail(Errc::invalid,
-                fmt::format("{} has format {}, and this pgdba knows {}: use the newer pgdba that wrote it", path,
-                            value->integer("format"), kFormat));
+                fmt::format("{} has format {}, and this pgdba supports format {}: use the newer pgdba that wrote it",
+                            path, value->integer("format"), kFormat));
   }
   NodeFile out;
   out.cluster = value->text("cluster");
@@ -83,7 +83,7 @@ Result<NodeFile> parse_node_file(std::string_view text, const std::string& path)
   out.etcd_program = value->text("etcd_program");
   out.data_dir = value->text("data_dir");
   if (out.cluster.empty() || out.self.name.empty() || out.self.address.empty())
-    return fail(Errc::invalid, path + " names no cluster, server or address");
+    return fail(Errc::invalid, path + " is missing the cluster name, server name or address");
   return out;
 }
 

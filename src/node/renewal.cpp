@@ -46,7 +46,7 @@ std::optional<local::ProcessId> find_etcd(const NodeFile& node) {
 Task<Result<std::string>> new_certificate(net::Loop& loop, const NodeFile& node, std::string public_key) {
   if (auto authority = read_authority(node))
     co_return sign_server(*authority, public_key, node.self.name, node.self.address);
-  Error last{Errc::unavailable, "no server that has the authority's key is known"};
+  Error last{Errc::unavailable, "no known server has the CA key"};
   for (const Server& server : node.servers) {
     if (!server.authority || server.name == node.self.name) continue;
     auto certificate = co_await ask_to_renew(loop, node, server.address, public_key, loop.after(5s));
@@ -63,7 +63,7 @@ Result<void> tell_postgres(const NodeFile& node) {
   if (!postmaster) return {};
   const auto file = pg::read_postmaster_pid(layout);
   if (!file || (file->status != "ready" && file->status != "standby"))
-    return fail(Errc::unavailable, "PostgreSQL starts");
+    return fail(Errc::unavailable, "PostgreSQL is starting");
   ::kill(*postmaster, SIGHUP);
   return {};
 }
@@ -95,12 +95,11 @@ Task<Result<void>> Renewal::renew_own(const NodeFile& node) {
   if (!key) co_return tl::unexpected(key.error());
   auto certificate = co_await new_certificate(loop_, node, std::move(*key));
   if (!certificate)
-    co_return tl::unexpected(
-        std::move(certificate.error()).context("the certificate of this server cannot be renewed"));
+    co_return tl::unexpected(std::move(certificate.error()).context("could not renew the server certificate"));
   const auto ends = certificate_ends(*certificate);
   if (!ends) co_return tl::unexpected(ends.error());
   if (auto written = local::write_atomic(node.certificate(), *certificate, 0644); !written) co_return written;
-  log::info("keeper", "the certificate of this server is renewed until={}", format_utc(*ends));
+  log::info("keeper", "server certificate renewed until={}", format_utc(*ends));
   co_return Result<void>{};
 }
 
@@ -121,8 +120,7 @@ Task<Result<void>> Renewal::follow_authority(const NodeFile& node) {
     if (auto marked = node.self.etcd ? local::write_atomic(stale_mark(node), "") : Result<void>{}; !marked)
       co_return marked;
     if (auto written = local::write_atomic(node.authority_certificate(), fresh, 0644); !written) co_return written;
-    log::info("keeper", "this server has the renewed certificate of the authority until={}",
-              format_utc(*certificate_ends(fresh)));
+    log::info("keeper", "renewed CA certificate installed until={}", format_utc(*certificate_ends(fresh)));
     co_return Result<void>{};
   }
   auto authority = read_authority(node);
@@ -155,20 +153,21 @@ Task<Result<void>> Renewal::restart_alone(const NodeFile& node) {
   EtcdMembers members(loop_, node);
   for (const Server& server : node.servers) {
     if (server.etcd && !co_await members.healthy(server.address, loop_.after(3s)))
-      co_return fail(Errc::unavailable,
-                     fmt::format("etcd has to read the authority's new certificate, which waits for the member of {}",
-                                 server.name));
+      co_return fail(
+          Errc::unavailable,
+          fmt::format("cannot restart etcd to load the new CA certificate until the etcd member on {} is healthy",
+                      server.name));
   }
   const auto process = find_etcd(node);
-  if (!process) co_return fail(Errc::not_found, "no process of this server's etcd is found");
-  log::info("keeper", "restarting etcd, which reads the authority's new certificate");
+  if (!process) co_return fail(Errc::not_found, "could not find the etcd process on this server");
+  log::info("keeper", "restarting etcd to load the new CA certificate");
   local::send_signal(*process, SIGTERM);  // whoever has started it does so again
   for (const BootTime give_up = loop_.after(kRestartTakes - 10s); loop_.now() < give_up;) {
     co_await loop_.sleep_for(200ms);
     if (local::alive(*process) || !co_await members.healthy(node.self.address, loop_.after(2s))) continue;
     co_return local::remove_tree(stale_mark(node));
   }
-  co_return fail(Errc::timeout, "etcd has not come back after its restart");
+  co_return fail(Errc::timeout, "etcd did not become healthy after its restart");
 }
 
 Task<void> Renewal::look(NodeFile node) {

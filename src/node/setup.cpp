@@ -33,11 +33,12 @@ local::ClusterFile as_cluster(const NodeFile& node) {
 Result<void> give_folder(const std::string& path, mode_t mode, const local::Identity& identity) {
   std::error_code error;
   std::filesystem::create_directories(path.substr(0, path.rfind('/')), error);
-  if (error) return fail(Errc::denied, fmt::format("cannot make the folder of {}: {}", path, error.message()));
+  if (error)
+    return fail(Errc::denied, fmt::format("cannot create the parent directory of {}: {}", path, error.message()));
   if (::mkdir(path.c_str(), mode) != 0 && errno != EEXIST)
-    return tl::unexpected(local::errno_error("cannot make " + path));
+    return tl::unexpected(local::errno_error("cannot create " + path));
   if (::lchown(path.c_str(), identity.uid, identity.gid) != 0 || ::chmod(path.c_str(), mode) != 0)
-    return tl::unexpected(local::errno_error("cannot give away " + path));
+    return tl::unexpected(local::errno_error("cannot change the owner of " + path));
   return {};
 }
 
@@ -140,8 +141,7 @@ Result<void> write_certificates(const NodeFile& node, const std::string& authori
 Result<void> write_settings(const NodeFile& node, const local::Secrets& secrets, bool first) {
   const std::string own = node.in_folder("pooler.local.ini");
   if (!local::exists(own)) {
-    const std::string text =
-        "; Yours: pgdba has made this file and does not touch it again. What it says wins over pooler.ini.\n";
+    const std::string text = "; Your settings. They override pooler.ini, and pgdba never overwrites this file.\n";
     if (auto done = local::write_atomic(own, text, 0644); !done) return done;
   }
   for (const auto& [path, text] : {std::pair{node.yaml(), agent_text(node, secrets, first)},
@@ -189,7 +189,7 @@ Result<void> stop_services(const NodeFile& node, const std::vector<std::string>&
   if (auto id = supervised.running(local::Supervised::supervisor); id && !names_left()) {
     local::send_signal(*id, SIGTERM);
     if (!local::wait_gone({*id}, 5s))
-      return fail(Errc::timeout, fmt::format("the supervisor (process {}) does not end", id->pid));
+      return fail(Errc::timeout, fmt::format("the supervisor (process {}) did not exit", id->pid));
   }
   return {};
 }

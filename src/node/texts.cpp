@@ -140,11 +140,11 @@ std::string pooler_text(const NodeFile& node) {
   std::vector<std::string> etcd;
   for (const std::string& url : node.etcd_urls()) etcd.push_back(url.substr(url.find("://") + 3));
   return fmt::format(
-      R"(; {0} What you change or add belongs into {1}/pooler.local.ini.
+      R"(; {0} Put your changes in {1}/pooler.local.ini.
 [databases]
-; Any database, on the primary, whoever that is. While there is none, transactions wait.
+; Routes every database to the current primary. Transactions wait while there is no primary.
 * = role=primary
-; NAME_ro is NAME on a replica that is at most so far behind; if none is, on the primary.
+; NAME_ro routes to database NAME on a replica within max_lag, or on the primary if there is no such replica.
 *_ro = role=replica max_lag=16MB
 
 [pgbouncer]
@@ -158,7 +158,7 @@ max_prepared_statements = 200
 query_wait_timeout = 120
 ignore_startup_parameters = extra_float_digits
 
-; TLS is offered to clients; `require` instead of `prefer` refuses those without.
+; TLS is offered to clients; `require` instead of `prefer` rejects clients without TLS.
 client_tls_sslmode = prefer
 client_tls_cert_file = {1}/server.crt
 client_tls_key_file = {1}/server.key
@@ -173,7 +173,7 @@ auth_dbname = postgres
 auth_query = SELECT uname, phash FROM pgdba.user_lookup($1)
 admin_users = {5}
 
-; Who leads, by etcd: a planned switchover waits for this pooler's transactions.
+; Leader discovery through etcd. A planned switchover waits for this pooler's transactions.
 cluster_dcs = etcds://{6}
 cluster_scope = {7}
 cluster_dcs_ca_file = {1}/ca.crt
@@ -230,7 +230,7 @@ std::vector<Service> services(const NodeFile& node) {
   if (node.self.etcd) out.push_back({"etcd", "etcd", {node.etcd_program, "--config-file=" + node.etcd_yaml()}, false});
   out.push_back({"agent", "PostgreSQL and its HA agent", {"self", "agent", node.yaml()}, true, true});
   out.push_back({"pooler", "connection pooler", {"self", "pooler", node.pooler_ini()}});
-  out.push_back({"keeper", "lets servers join, keeps addresses", {"self", "keeper", node.cluster}});
+  out.push_back({"keeper", "join service and address updates", {"self", "keeper", node.cluster}});
   return out;
 }
 
@@ -280,7 +280,7 @@ ExecStart={5}
 {6}Restart=always
 RestartSec=1
 TimeoutStartSec=infinity
-# One backend that the kernel kills for its memory must not end the whole server.
+# An OOM kill of one backend must not stop the whole service.
 OOMPolicy=continue
 LimitNOFILE=65536
 UMask=0077

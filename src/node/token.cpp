@@ -48,11 +48,11 @@ std::string format_token(const Token& token) {
 Result<Token> parse_token(std::string_view text) {
   const auto parts = split(trim(text), '.');
   if (parts.size() != 4 || parts[0] != kVersion || parts[2].size() != 64 || parts[3].size() != 32)
-    return fail(Errc::invalid, "that is no whole token; it begins with pgdba1. and has three dots");
+    return fail(Errc::invalid, "incomplete token: a token begins with pgdba1. and has three dots");
   const auto where = from_hex(parts[1]);
   const auto fields = where ? split(*where, ' ') : std::vector<std::string>{};
   const auto ends = fields.size() == 3 ? parse_int(fields[2]) : std::nullopt;
-  if (!ends || !from_hex(parts[2])) return fail(Errc::invalid, "that token is damaged: copy the whole line again");
+  if (!ends || !from_hex(parts[2])) return fail(Errc::invalid, "the token is damaged: copy the whole line again");
   return Token{fields[0], fields[1], WallTime(std::chrono::seconds(*ends)), parts[2], Secret(parts[3])};
 }
 
@@ -92,12 +92,13 @@ Result<void> use_token(std::vector<IssuedToken>& tokens, const Secret& secret, c
                        const std::string& address, WallTime now) {
   const std::string hash = sha256_hex(secret.reveal());
   const auto found = std::ranges::find_if(tokens, [&](const IssuedToken& token) { return same(token.hash, hash); });
-  if (found == tokens.end()) return fail(Errc::denied, "this server has made no such token");
-  if (now >= found->ends) return fail(Errc::denied, "the token has ended at " + format_utc(found->ends));
+  if (found == tokens.end()) return fail(Errc::denied, "the token was not issued by this server");
+  if (now >= found->ends) return fail(Errc::denied, "the token expired at " + format_utc(found->ends));
   const std::string server = name + " " + address;
   if (std::ranges::find(found->used, server) != found->used.end()) return {};
   if (static_cast<int>(found->used.size()) >= found->servers)
-    return fail(Errc::denied, fmt::format("the token is used up, by {}", join(found->used, ", ")));
+    return fail(Errc::denied,
+                fmt::format("the token has reached its use limit; it was used by {}", join(found->used, ", ")));
   found->used.push_back(server);
   return {};
 }

@@ -1,4 +1,4 @@
-# promtool test rules: alarms whose fault nobody can make on purpose, and how long others wait. Their rules are deployments/monitoring/rules.yml.
+# promtool test rules: alerts whose faults cannot be injected, and the delays of others. The rules are in deployments/monitoring/rules.yml.
 rule_files: [../../deployments/monitoring/rules.yml]
 evaluation_interval: 5s
 
@@ -31,7 +31,7 @@ tests:
           - exp_labels: {cluster: prod, datname: app, severity: warning}
             exp_annotations: {summary: "app in prod has used 900M transaction ids since it was last frozen"}
 
-  - name: a failover is no alarm, its members need not be there, and another cluster is left alone
+  - name: a failover raises no alert, unreachable members do, and other clusters are unaffected
     interval: 5s
     input_series:
       - {series: 'pgdba_writable{cluster="prod", member="db1"}', values: "1x5 0 1x5"}
@@ -42,9 +42,9 @@ tests:
         alertname: PgdbaNoPrimary
         exp_alerts:
           - exp_labels: {cluster: gone, severity: critical}
-            exp_annotations: {summary: "gone takes no writes"}
+            exp_annotations: {summary: "gone is not accepting writes"}
 
-  - name: an exporter of a member that is down is no second alarm
+  - name: an exporter of a member that is down raises no second alert
     interval: 1m
     input_series:
       - {series: 'up{job="postgres", cluster="prod", member="db1"}', values: "0x4"}
@@ -56,7 +56,7 @@ tests:
         alertname: PgdbaExporterDown
         exp_alerts:
           - exp_labels: {job: postgres, cluster: prod, member: db2, severity: warning}
-            exp_annotations: {summary: "Nothing is measured inside of PostgreSQL of db2 in prod"}
+            exp_annotations: {summary: "No PostgreSQL metrics are being collected from db2 in prod"}
 
   - name: a lasting gap, a damaged backup and a failed restore test
     interval: 1m

@@ -1,4 +1,4 @@
-# For Grafana's folder provisioning/dashboards.
+# For Grafana's directory provisioning/dashboards.
 apiVersion: 1
 providers:
   - name: pgdba

@@ -1,4 +1,4 @@
-# For Grafana's folder provisioning/datasources.
+# For Grafana's directory provisioning/datasources.
 apiVersion: 1
 datasources:
   - name: Prometheus

@@ -20,7 +20,7 @@ namespace pgdba::agent::ui {
 struct Step {
   enum class What {
     suspects,     // `who` says that the leader is dead; text: the evidence
-    trusts,       // `who` suspects it no longer
+    trusts,       // `who` no longer suspects a leader failure
     drains,       // a planned change: the poolers hold new transactions; text: the candidate
     stopped,      // the old primary is stopped for it; text: why
     called_off,   // text: why
@@ -28,7 +28,7 @@ struct Step {
     lease_ended,  // nobody renewed it
     promises,     // `who` confirms no more writes for the old leader; text: how far its WAL goes
     takes_over,   // `who` has the lock
-    serves,       // its PostgreSQL lets clients in: writes go on
+    serves,       // its PostgreSQL accepts connections; writes resume
   };
   What what = What::suspects;
   WallTime at{};

@@ -24,7 +24,7 @@ Task<void> save_film(net::Loop& loop, std::string path, std::string text) {
     return written ? std::string() : written.error().text;
   };
   const std::string problem = co_await loop.offload(std::move(write));
-  if (!problem.empty()) log::warning("ui", "the record of the change of leader is not kept: {}", problem);
+  if (!problem.empty()) log::warning("ui", "could not save the failover timeline: {}", problem);
 }
 
 }  // namespace pgdba::agent::ui

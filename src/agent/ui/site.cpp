@@ -64,13 +64,13 @@ std::optional<net::Response> Site::refuse_early(const net::Request& head, const 
 Task<net::Response> Site::answer(const net::Request& request, const net::PeerAddress& peer) {
   const std::string_view path = request.path();
   if (request.method == "POST") co_return co_await change(request, peer);
-  if (request.method != "GET" && request.method != "HEAD") co_return plain(405, "this is for GET and POST");
+  if (request.method != "GET" && request.method != "HEAD") co_return plain(405, "method not allowed; use GET or POST");
   if (path == "/ui/film") co_return rest::json_response(film_json());
   if (path == "/ui/transactions") {
     const wire::JsonValue count = co_await live_.transactions();
     co_return rest::json_response(wire::format_json_value(count, JsonStyle::compact));
   }
-  if (path == "/ui/events") co_return plain(503, "too many pages are open at this member; another one has room");
+  if (path == "/ui/events") co_return plain(503, "too many pages are open on this member; try another member");
   if (path == "/ui/") {  // the page's links are relative, for proxies that put it elsewhere
     net::Response there = plain(308, "");
     there.reason = "Permanent Redirect";
@@ -93,7 +93,7 @@ Task<net::Response> Site::change(const net::Request& request, const net::PeerAdd
   const size_t slash = path.rfind('/');
   const std::string_view order = path.substr(slash);
   if (!path.starts_with(kMembers) || slash < kMembers.size() || (order != "/restart" && order != "/reinitialize"))
-    co_return plain(404, "there is no such order");
+    co_return plain(404, "there is no such action");
   const std::string name = net::percent_decode(path.substr(kMembers.size(), slash - kMembers.size()));
   net::Request passed;
   passed.method = "POST";
@@ -112,7 +112,7 @@ Task<net::Response> Site::change(const net::Request& request, const net::PeerAdd
   const Duration budget = order == "/restart" ? node_.dynamic().primary_start_timeout + 10s : kReinitBudget;
   std::string api_url = cluster->members.at(name).value.api_url;
   auto answer = co_await node_.pass_on(std::move(api_url), std::move(passed), node_.now() + budget);
-  if (!answer) co_return plain(504, fmt::format("{} did not answer: {}", name, answer.error().text));
+  if (!answer) co_return plain(504, fmt::format("{} did not respond: {}", name, answer.error().text));
   co_return plain(answer->status, std::move(answer->body));
 }
 
