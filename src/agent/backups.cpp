@@ -190,7 +190,7 @@ Task<void> Backups::watch_archiver() {
   if (std::exchange(queue_.next_wal, queue.oldest) != queue.oldest || queue.oldest.empty())
     queue_.next_wal_since = queue_.looked_at;
   if (queue.discarded.empty()) co_return;
-  discarded_.text = fmt::format("unarchived WAL exceeded its limit (--most-waiting), so {} to {} were discarded",
+  discarded_.text = fmt::format("unarchived WAL exceeded its limit (--max-unarchived-wal), so {} to {} were discarded",
                                 queue.discarded.front(), queue.discarded.back());
   discarded_.until = loop_.after(kSurveyEach);  // by then the survey reports the gap
   log::error("backup", "{}", discarded_.text);

@@ -73,7 +73,7 @@ Outcome<net::Response> ClusterAction::send(const std::string& endpoint, const st
 std::string gap_text(const WriteProbe* probe) {
   if (!probe || !probe->wait_acknowledged(3, 5s)) return {};
   auto gap = probe->longest_gap();
-  return gap ? fmt::format("; writes were away for {}", human_seconds(std::chrono::duration<double>(*gap).count()))
+  return gap ? fmt::format("; writes were unavailable for {}", human_seconds(std::chrono::duration<double>(*gap).count()))
              : std::string();
 }
 

@@ -42,7 +42,7 @@ class ClusterAction {
   ClusterAction(Context& c, Target t, std::optional<local::Identity> identity);
 };
 
-// 0.42 s in words for the end of a line: "; writes were away for 0.42 s". Empty when it is not known.
+// 0.42 s in words for the end of a line: "; writes were unavailable for 0.42 s". Empty when it is not known.
 std::string gap_text(const WriteProbe* probe);
 
 }  // namespace pgdba::cli

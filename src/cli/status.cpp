@@ -63,7 +63,7 @@ Done status(Context& context, const StatusOptions& options) {
   if (full.sight.answers > 0) return full.sight.leader ? Exit::done : Exit::failed;
   std::string next = target->managed ? "pgdba up --name " + target->name
                                      : "pgdba cluster status --patroni-url URL   with another address";
-  return give_up(Exit::unreachable, "no member answers", next);
+  return give_up(Exit::unreachable, "no member is reachable", next);
 }
 
 }  // namespace pgdba::cli

@@ -175,12 +175,6 @@ std::optional<JsonValue> pid_json(const std::optional<pid_t>& pid) {
 // Empty for a member that is silent or runs Patroni.
 std::string situation_of(const MemberSight& member) { return member.status && member.status->pgdba ? member.status->pgdba->situation : std::string(); }
 
-// The note of dcs::judge about an old etcd, which is left to `doctor` and JSON. Agents of every release send it as text,
-// so it is recognized by the fixed versions that it names.
-bool is_etcd_version_note(const std::string& text) {
-  return text.find("3.4.31") != std::string::npos && text.find("3.5.13") != std::string::npos;
-}
-
 JsonValue backups_of(const Sight& sight) {
   const MemberSight* leader = sight.leader_sight();
   const bool says = leader != nullptr && leader->status && leader->status->pgdba;
@@ -469,7 +463,7 @@ std::string status_text(const Terminal& terminal, const Target& target, const Fu
     if (pooler && pooler->restarts > 0)
       out += fmt::format("pooler: restarted {} times, last {}\n", pooler->restarts, pooler->last_exit);
     for (const std::string& note : full.machine->etcd_notes) {
-      if (!is_etcd_version_note(note)) out += terminal.tint(Tint::dim, note) + "\n";
+      if (!wire::is_etcd_version_note(note)) out += terminal.tint(Tint::dim, note) + "\n";
     }
     for (const auto& node : full.machine->nodes) {
       if (node.restarts > 0)
@@ -480,7 +474,7 @@ std::string status_text(const Terminal& terminal, const Target& target, const Fu
   if (!full.machine_unknown.empty()) out += fmt::format("could not inspect the containers: {}\n", full.machine_unknown);
   for (const std::string& problem : sight.problems) out += terminal.tint(Tint::warn, "! " + problem) + "\n";
   for (const std::string& warning : sight.warnings) {
-    if (!is_etcd_version_note(warning)) out += terminal.tint(Tint::warn, "! " + warning) + "\n";
+    if (!wire::is_etcd_version_note(warning)) out += terminal.tint(Tint::warn, "! " + warning) + "\n";
   }
   if (sight.scheduled_switchover && sight.scheduled_switchover->scheduled_at) {
     out += fmt::format("switchover scheduled at {}\n", format_utc(*sight.scheduled_switchover->scheduled_at));

@@ -223,7 +223,7 @@ void Action::watch_failover(const WriteProbe* probe) {
   std::string line = fmt::format("{} is now the leader", leader);
   if (probe && probe->wait_acknowledged(3, 5s)) {
     if (auto gap = probe->longest_gap())
-      line += fmt::format("; writes were away for {}", human_seconds(std::chrono::duration<double>(*gap).count()));
+      line += fmt::format("; writes were unavailable for {}", human_seconds(std::chrono::duration<double>(*gap).count()));
   }
   tell(line);
 }

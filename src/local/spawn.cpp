@@ -44,6 +44,7 @@ namespace {
   environment.push_back("HOME=" + identity.home);
   environment.push_back("USER=" + identity.user);
   environment.push_back("LANG=C.UTF-8");
+  if (const char* value = std::getenv("PGDBA_LOG_ACTIONS")) environment.push_back(std::string("PGDBA_LOG_ACTIONS=") + value);
   if (files) environment.push_back(node_marker(spec.folder));
   std::vector<char*> argv, envp;
   bool self = spec.argv.front() == "self";

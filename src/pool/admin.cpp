@@ -119,13 +119,13 @@ void Core::make_way(std::string_view server_database) {
     Pool& pool = *pools_[i];
     if (pool.database->server_name != server_database) continue;
     pool.times.makes_way_until = now_ + kPatience;
-    while (!pool.idle.empty()) close_server(pool.idle.front(), "the database is wanted for itself");
+    while (!pool.idle.empty()) close_server(pool.idle.front(), "a command needs exclusive access to the database");
     pool.failure.reset();
     if (pool.servers == 0) pool.welcome.known = false;
     for (ServerList* list : {&pool.busy, &pool.lent}) {
       for (Server& server : *list) {
         server.close_when_free = true;
-        server.close_reason = "the database is wanted for itself";
+        server.close_reason = "a command needs exclusive access to the database";
       }
     }
   }

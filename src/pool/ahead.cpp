@@ -38,7 +38,7 @@ bool asks_for_promotion(const Server& server) {
 // The route has another candidate than before, or none.
 void Core::expect_candidate(Pool& pool) {
   pool.to_trade = 0;
-  for (Server* server : servers_ahead(pool)) close_server(*server, "the switchover was called off");
+  for (Server* server : servers_ahead(pool)) close_server(*server, "the switchover was canceled");
   if (route(pool.database->route).candidate.empty()) return;
   while (!pool.idle.empty() && over(pool.idle.back().since, now_, kUnused))
     close_server(pool.idle.back(), "the primary is about to move");

@@ -461,7 +461,7 @@ void Core::chore_done(Server& server) {
 void Core::chore_failed(Server& server, std::string_view error_body) {
   const auto fields = wire::parse_error_response(error_body);
   const std::string said = fields ? ": " + std::string(fields->message) : std::string();
-  const std::string why = "housekeeping failed" + said;
+  const std::string why = "internal query failed" + said;
   if (server.login) {
     login_failed(server, {.text = why, .sqlstate = "08006", .at = now_});
     return;

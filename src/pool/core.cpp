@@ -260,7 +260,7 @@ Farewell Core::farewell_of(const Server& server) const {
     return {.sqlstate = "08006", .text = "server connection lost: the transaction was rolled back"};
   }
   if (server.term < route(server.pool->database->route).term) {
-    return {.sqlstate = "57P01", .text = "the primary has moved, which a session cannot: connect again"};
+    return {.sqlstate = "57P01", .text = "the primary has moved, and this session cannot follow it: connect again"};
   }
   return {.sqlstate = "08006", .text = "server conn crashed?"};
 }

@@ -94,7 +94,7 @@ std::string_view verify_question() {
 }
 
 std::string judge_server(const Server& server, const std::vector<std::optional<std::string>>& row, const Expected& expected, const Rules& rules) {
-  if (row.size() != 4 || !row[0] || !row[1]) return "the server did not say what it is";
+  if (row.size() != 4 || !row[0] || !row[1]) return "the server did not report its role";
   if (expected.system_identifier != 0 && *row[1] != std::to_string(expected.system_identifier)) return "the server belongs to another cluster";
   if (server.pool->database->route != Route::primary) return {};
   if (*row[0] != "f") return std::string(kNotYetPrimary);

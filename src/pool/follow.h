@@ -87,7 +87,7 @@ RouteState reader_route(const ClusterState& state);
 std::string_view verify_question();
 // A leader that is being promoted has these two answers. A connection that got in before its gate closed is kept, and lent only
 // when the server itself says that the gate is open (G4). It is asked again with a pause behind the question.
-inline constexpr std::string_view kNotYetPrimary = "the server is not (yet) primary", kNotYetOpen = "the server lets no clients in yet";
+inline constexpr std::string_view kNotYetPrimary = "the server is not (yet) primary", kNotYetOpen = "the server does not accept clients yet";
 inline constexpr std::string_view kAfterAPause = " FROM pg_catalog.pg_sleep(0.003)";
 inline constexpr Micros kPromotionTakes = 2s;  // at most, or the connection is given up for another one
 struct Expected {

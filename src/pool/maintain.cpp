@@ -52,7 +52,7 @@ void Core::tick_queues(Pool& pool) {
                                 : pool.database->query_wait_timeout.value_or(settings_.query_wait_timeout);
   const bool moves = pool.database->route != Route::fixed && held(pool);
   const RouteState& state = route(pool.database->route);
-  const std::string why = !moves ? "" : state.why.empty() ? "the cluster has not been heard of for too long" : state.why;
+  const std::string why = !moves ? "" : state.why.empty() ? "the cluster status is out of date" : state.why;
   // Both limits count while the primary moves; the one that ends first gives its name.
   const Micros hold = settings_.failover_hold_timeout;
   const bool hold_ends_first = moves && hold.count() > 0 && (wait_limit.count() == 0 || hold <= wait_limit);

@@ -81,7 +81,7 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
 [[gnu::always_inline]] inline Core::Response Core::take_ready(Server& server, Walk& walk) {
   Client& client = *server.client;
   Requests& requests = server.requests;
-  if (walk.size != 6 || !requests.ready()) return give_up(server, walk, "server was ready without having been asked");
+  if (walk.size != 6 || !requests.ready()) return give_up(server, walk, "server sent an unexpected ReadyForQuery");
   server.transaction.ready(walk.at[5]);
   server.copying = false;
   if (server.left.undone && session_settings_.restore_startup(server)) [[unlikely]] return Response::hidden;
@@ -209,7 +209,7 @@ size_t Core::forward_responses(Server& server, std::string_view in) {
   while (response != Response::last && walk.have() >= wire::kHeadSize) {
     const uint32_t length = wire::load_u32(walk.at + 1);
     if (length < wire::kMinLength || !wire::is_backend_type(*walk.at)) {
-      give_up(server, walk, "server sent something that is no message");
+      give_up(server, walk, "server sent an invalid message");
       return in.size();
     }
     walk.size = size_t{length} + 1;
@@ -249,7 +249,7 @@ size_t Core::end_transaction(Server& server, std::string_view rest) {
   Client& client = *server.client;
   if ((client.session.pins | tracker_.unknown_of(server)) != 0) [[unlikely]] {
     if (client.pass != 0 || !server.requests.certain()) {  // nothing can be asked there any more
-      close_client(client, {.sqlstate = "08006", .text = "what this session has set is not known any more"});
+      close_client(client, {.sqlstate = "08006", .text = "the state of this session could not be determined"});
       return rest.size();
     }
     tracker_.session_stays(server);
@@ -288,8 +288,9 @@ size_t Core::idle_responses(Server& server, std::string_view in) {
       if (type == wire::backend::error_response && in.size() - done >= size) {
         if (auto fields = wire::parse_error_response(in.substr(done + wire::kHeadSize, size - wire::kHeadSize))) {
           // Ended by an administrator, say: its last words.
-          host_.log(LogLevel::warning, &server, std::string(fields->severity) + ": " + std::string(fields->message));
-          why = "server conn crashed?";
+          const bool planned = fields->sqlstate == "57P01" && server.pool->database->route != Route::fixed && !route(Route::primary).open;
+          if (!planned) host_.log(LogLevel::warning, &server, std::string(fields->severity) + ": " + std::string(fields->message));
+          why = planned ? "the server was shut down for a change of primary" : "server conn crashed?";
           note_loss(*server.pool);
         }
       }
@@ -409,7 +410,7 @@ size_t Core::chore_responses(Server& server, std::string_view in) {
     const uint32_t length = wire::load_u32(in.data() + done + 1);
     const size_t size = size_t{length} + 1;
     if (length < wire::kMinLength) {
-      close_server(server, "server sent something that is no message");
+      close_server(server, "server sent an invalid message");
       return in.size();
     }
     if (in.size() - done < size) {
@@ -436,14 +437,14 @@ size_t Core::chore_responses(Server& server, std::string_view in) {
     if (type == wire::backend::ready_for_query) {
       server.transaction.ready(size == 6 ? body[0] : 'E');
       if (server.transaction.status() != 'I') {
-        close_server(server, "housekeeping left a transaction open");
+        close_server(server, "an internal query left a transaction open");
         return in.size();
       }
       // Nothing may follow: what comes next is the answer to what is sent from now on.
       if (done < in.size()) {
         done += idle_responses(server, in.substr(done));
         if (server.dead || done < in.size()) {
-          close_server(server, "server said more than it was asked");
+          close_server(server, "server sent an unexpected message");
           return in.size();
         }
       }

@@ -61,7 +61,7 @@ size_t Core::server_login_input(Server& server, std::string_view in) {
     const wire::Scan scan = wire::read_message(in.substr(done), message, wire::kMaxAuthMessage);
     if (scan == wire::Scan::incomplete) return done;
     if (scan == wire::Scan::invalid) {
-      login_failed(server, {.text = "server sent something that is no message", .sqlstate = "08P01", .at = now_});
+      login_failed(server, {.text = "server sent an invalid message", .sqlstate = "08P01", .at = now_});
       return in.size();
     }
     done += message.size();
@@ -140,7 +140,7 @@ void Core::on_authentication(Server& server, std::string_view body) {
     case wire::AuthKind::cleartext: {
       const Credentials shown = directory_.credentials(*server.pool);
       const std::string& secret = shown.secret.reveal();
-      if (secret.empty() || wire::is_md5_secret(secret)) return no_password(server, "password", "the server wants it in clear text, and none is known");
+      if (secret.empty() || wire::is_md5_secret(secret)) return no_password(server, "password", "the server requires a clear-text password, and none is known");
       wire::append_password(answer, secret);
       break;
     }

@@ -164,7 +164,7 @@ size_t SessionSettings::hidden_responses(Server& server, std::string_view in) {
     const wire::Scan scan = wire::read_message(in.substr(done), message);
     if (scan == wire::Scan::incomplete) return done;
     if (scan == wire::Scan::invalid) {
-      core_.close_server(server, "server sent something that is no message");
+      core_.close_server(server, "server sent an invalid message");
       return in.size();
     }
     if (server.ours.restoring && message.type == wire::backend::ready_for_query) {
@@ -181,7 +181,7 @@ size_t SessionSettings::hidden_responses(Server& server, std::string_view in) {
     if (message.type == wire::backend::parameter_status) core_.on_parameter(server, message.body);
     if (message.type == wire::backend::error_response && !server.ours.restoring) {
       const auto fields = wire::parse_error_response(message.body);
-      server.ours.refusal = fields ? fields->message : "an error without words";
+      server.ours.refusal = fields ? fields->message : "malformed error message";
     }
     if (message.type == wire::backend::ready_for_query && --server.ours.hidden == 0 && !preface_answered(server))
       return in.size();

@@ -328,7 +328,7 @@ void SessionTracker::pin(Client& client, uint32_t pins) {
   if (pins == 0) return;
   if (before == 0) {
     const bool allowed = !core_.settings_.refuse_pins && Core::pinned_servers(pool) <= most_pinned(pool);
-    core_.host_.log(allowed ? LogLevel::info : LogLevel::warning, &client, "keeps its server: " + pins_text(pins));
+    core_.host_.log(allowed ? LogLevel::info : LogLevel::warning, &client, "pinned to its server: " + pins_text(pins));
     core_.open_servers(pool);
   }
   core_.want_input(client, true);

@@ -82,4 +82,9 @@ const ClusterReport* best_report(const std::vector<MemberAnswers>& answers);
 // An answer counts for the member that names itself in it, else for the one that was asked.
 Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<MemberAnswers>& answers, WallTime now);
 
+// The note on an old etcd (dcs/health.cpp), which only doctor and JSON show. Its wording varies by release.
+inline bool is_etcd_version_note(const std::string& text) {
+  return text.find("3.4.31") != std::string::npos && text.find("3.5.13") != std::string::npos;
+}
+
 }  // namespace pgdba::wire

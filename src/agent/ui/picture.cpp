@@ -79,11 +79,6 @@ JsonValue etcd_of(std::vector<dcs::MemberHealth> members) {
   return out;
 }
 
-// Only `pgdba doctor` shows this note (dcs/health.cpp). Its wording varies by release, its version numbers do not.
-bool is_etcd_version_note(const std::string& warning) {
-  return warning.find("3.4.31") != std::string::npos && warning.find("3.5.13") != std::string::npos;
-}
-
 }  // namespace
 
 std::string upstream_of(const wire::Sight& sight, const std::string& member) {
@@ -121,7 +116,7 @@ std::string picture(const PictureInput& in) {
   std::vector<std::string> problems = sight.problems;
   if (in.stale) std::erase(problems, "no leader");  // beyond the partition there may be one
   std::vector<std::string> warnings = sight.warnings;
-  std::erase_if(warnings, is_etcd_version_note);
+  std::erase_if(warnings, wire::is_etcd_version_note);
   out.set("members", std::move(members)).set("problems", texts(problems)).set("warnings", texts(warnings));
   if (sight.scheduled_switchover && sight.scheduled_switchover->scheduled_at)
     out.set("scheduled_switchover", format_utc(*sight.scheduled_switchover->scheduled_at));
