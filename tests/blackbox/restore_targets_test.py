@@ -42,7 +42,7 @@ def test_drop_database_after_an_lsn_and_in_progress_at_a_time(make_cluster):
     stanza = listed(cluster)["stanza"]
     in_place = ("--stanza", stanza, "--in-place", "--confirm", cluster.name)
     assert "database shop is unusable" in cluster.run("restore", "--to", during, *in_place, seconds=300, code=6).err
-    assert "does not lead to" in cluster.run("restore", "--to", "1/00000000", *in_place, seconds=300, code=1).err
+    assert "does not reach" in cluster.run("restore", "--to", "1/00000000", *in_place, seconds=300, code=1).err
     cluster.run("restore", "--to", lsn, *in_place, seconds=300)
     assert ask(cluster.pooled("shop").conninfo(), "select current_database()", 30)[0] == "shop"
 

@@ -63,7 +63,7 @@ def test_a_replica_whose_wal_is_gone_says_so_and_is_cloned_anew(cluster):
     write_segments(leader, 12)
     leader.sql("checkpoint", 30)
     cluster.act("start", away.name)
-    said = wait_until("status says why", 60, lambda: (lambda text: text if "is gone from" in text else None)(warnings(cluster)))
+    said = wait_until("status says why", 60, lambda: (lambda text: text if "is no longer available on" in text else None)(warnings(cluster)))
     assert f"pgdba cluster reinit {away.name}" in said
     assert os.path.exists(marked)
     config(cluster, "member_slots_ttl=1800", "postgresql.clone_on_missing_wal=true")

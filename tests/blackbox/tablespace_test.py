@@ -45,7 +45,7 @@ def test_nobody_creates_a_tablespace_and_an_old_one_is_parted(fresh):
     shared = as_the_released_version_made_it(fresh)
     fresh.down()
     said = fresh.up().err
-    assert "cloned anew" in said, said
+    assert "cloned again" in said, said
     fresh.wait_healthy(seconds=60)
     places = {node.sql(LOCATION)[0] for node in fresh.nodes.values()}
     assert len({os.path.realpath(place) for place in places}) == 3, places

@@ -117,7 +117,7 @@ def test_the_page_follows_a_switchover_a_kill_and_a_lost_etcd(cluster, browser, 
     browser.click("#confirm-do")
     wait_until("the switchover has happened", 60, new.is_primary)
     scene = newest_scene(browser, old.name, new.name)
-    assert "prepares to hand over" in scene and "writes go on" in scene, scene
+    assert "prepares to hand over" in scene and "writes resume" in scene, scene
     cluster.wait_healthy()
     wait_until("page and status agree", 30, lambda: same_as_status(browser, cluster))
     assert "Successfully switched over" in browser.text("#answer")
@@ -134,7 +134,7 @@ def test_the_page_follows_a_switchover_a_kill_and_a_lost_etcd(cluster, browser, 
     cluster.act("kill", new.name)
     next_leader = cluster.primary(60)
     scene = newest_scene(browser, new.name, next_leader.name)
-    assert "promises to confirm nothing more" in scene, scene
+    assert "promises to acknowledge no more WAL" in scene, scene
     served = time.monotonic()
     wait_until("the client writes again", 30, lambda: acknowledged[-1] > served)
     waited = max(later - earlier for earlier, later in zip(acknowledged[before:], acknowledged[before + 1:]))
@@ -142,7 +142,7 @@ def test_the_page_follows_a_switchover_a_kill_and_a_lost_etcd(cluster, browser, 
     assert reported, scene
     record_time("ui.error_of_reported_client_wait", abs(float(reported[1]) - waited))
     wait_until("page and status agree", 30, lambda: same_as_status(browser, cluster))
-    assert browser.run("document.querySelector('#health').textContent") == "something is wrong"
+    assert browser.run("document.querySelector('#health').textContent") == "degraded"
     cluster.act("start", new.name)
     cluster.wait_healthy()
     wait_until("page and status agree", 30, lambda: same_as_status(browser, cluster))
@@ -156,12 +156,12 @@ def test_the_page_follows_a_switchover_a_kill_and_a_lost_etcd(cluster, browser, 
             photograph(browser, colours)
 
     cluster.act("kill", "etcd1")
-    browser.wait("document.querySelector('#etcd [data-member=etcd1]')?.textContent.includes('does not answer')")
+    browser.wait("document.querySelector('#etcd [data-member=etcd1]')?.textContent.includes('not responding')")
     cluster.act("kill", "etcd2")
-    says(browser, "#health", "etcd is not heard")
+    says(browser, "#health", "etcd is unreachable")
     wait_until("nobody is primary", 60, lambda: not cluster.primaries())
     assert "leader" not in [member["role"] for member in browser.run(SHOWN).values()]
-    says(browser, "#etcd [data-member=etcd2]", "does not answer")
+    says(browser, "#etcd [data-member=etcd2]", "not responding")
     cluster.run("start", "--name", cluster.name, "--no-wait")
     cluster.wait_healthy()
     wait_until("page and status agree", 30, lambda: same_as_status(browser, cluster))
@@ -182,12 +182,13 @@ def test_the_pages_on_both_sides_of_a_partition(servers, folder):
         db1.unplug()
         write(db2, 90)
         leader = {db2.address: "db2", db3.address: "db3"}[db2.psql("select host(inet_server_addr())").out.strip()]
-        says(most, "#since", f"{leader} leads")
-        assert "writes go on" in newest_scene(most, "db1", leader)
+        wait_until(f"#since names {leader} as the leader", 60,
+                   lambda: re.search(rf"{leader} (is|has been) the leader", most.text("#since") or ""), every=0.2)
+        assert "writes resume" in newest_scene(most, "db1", leader)
         says(most, "#members [data-member=db1]", "missing")
-        says(most, "#etcd [data-member=db1]", "does not answer")
-        says(alone, "#problems", "db1 does not hear etcd")
-        says(alone, "#since", "not known")
+        says(most, "#etcd [data-member=db1]", "not responding")
+        says(alone, "#problems", "db1 cannot reach etcd")
+        says(alone, "#since", "leader unknown")
         assert "leader" not in [member["role"] for member in alone.run(SHOWN).values()]
         assert "no leader" not in alone.text("#problems") and alone.text("#members [data-member=db2] [data-what=lag]") == "unknown"
         photograph(alone, "cut-off")
@@ -217,9 +218,9 @@ def test_transactions_and_a_queue_are_counted_only_while_somebody_looks(cluster,
             session = sessions.enter_context(contextlib.closing(Session(pooled, 10)))
             assert [session.query(sql, 10).outcome for sql in ("begin", "select 1")] == ["ok", "ok"]
         queued = [pool.submit(ask, pooled, "select 1", 90) for _ in range(2)]
-        says(browser, "#poolers", "clients: 22, in the queue: 2")
+        says(browser, "#poolers", "clients: 22, waiting: 2")
     assert [client.result() for client in queued] == [("1",)] * 2
-    says(browser, "#poolers", "clients: 0, in the queue: 0")
+    says(browser, "#poolers", "clients: 0, waiting: 0")
     assert browser.run("performance.getEntries().filter(it => it.encodedBodySize).reduce((sum, it) => sum + it.encodedBodySize, 0)") < 150_000
     assert leader.sql(connections)[0] == "1"
     browser.open("about:blank")
@@ -263,5 +264,5 @@ def test_backups_are_drawn_with_whatever_the_leader_tells(cluster, browser):
     assert drawn({}) == [["warn", "no backup is known"]]
     now = int(time.time())
     lines = drawn({"newest_backup": now, "newest_wal": now, "gaps": 2, "bytes": 2 ** 30, "drill": {"at": now, "ok": False}, "problem": "<b>full"})
-    assert [text.split(":")[0] for kind, text in lines if kind == "bad"] == ["<b>full", "gaps in the WAL", "a restore on trial failed"]
-    assert len(lines) == 6 and ["", "1.0 GB in all"] in lines
+    assert [text.split(":")[0] for kind, text in lines if kind == "bad"] == ["<b>full", "gaps in the WAL", "restore test failed"]
+    assert len(lines) == 6 and ["", "1.0 GB in total"] in lines

@@ -159,16 +159,17 @@ def test_env_and_the_printed_urls_work_when_pasted(cluster, folder):
     assert "PGPASSFILE" in script and "PGPASSWORD" not in script
     passfile = re.search(r"PGPASSFILE=(\S+)", script)[1].strip("'\"")
     assert stat.S_IMODE(os.stat(passfile).st_mode) == 0o600
-    uris = re.findall(r"(?<!jdbc:)\bpostgres(?:ql)?://[^\s'\"]+", text)
-    assert uris, f"no URI to copy:\n{text}"
-    for uri in uris:
+    printed, exported = (re.findall(r"(?<!jdbc:)\bpostgres(?:ql)?://[^\s'\"]+", output) for output in (text, script))
+    assert len(printed) == 1, f"expected one URI to copy:\n{text}"
+    assert len(exported) == 3, f"expected the pooler, read-only and direct URIs:\n{script}"
+    for uri in printed + exported:
         assert ":" not in uri.split("@")[0].split("//")[1] or "@" not in uri, f"a password in {uri}"
         done = subprocess.run(["sh", "-c", f"{script}\npsql -X -A -t -c 'select 1' '{uri}'"], capture_output=True, text=True, timeout=20,
                               env=cluster.environment(), **as_user(cluster.user))
         assert done.stdout.strip() == "1", (uri, done.stderr)
-    rest = re.findall(r"http://127\.0\.0\.1:\d+", text)
+    rest = re.findall(r"http://127\.0\.0\.1:\d+", script)
     assert rest and all(http(url + "/liveness")[0] == 200 for url in rest), rest
-    assert re.search(r"jdbc:postgresql://127\.0\.0\.1:\d+(,127\.0\.0\.1:\d+)+/\S*targetServerType=primary", text), text
+    assert re.search(r"jdbc:postgresql://127\.0\.0\.1:\d+(,127\.0\.0\.1:\d+)+/\S*targetServerType=primary", script), script
 
 
 def secrets_of(cluster):
