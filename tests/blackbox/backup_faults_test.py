@@ -44,7 +44,7 @@ def test_leader_is_lost_in_a_backup_in_archiving_and_in_a_drill(fresh):
         fresh.act("kill", leader.name)
         at_work.send(signal.SIGCONT)
         if command:
-            assert ("begins again" if caught == "backup" else "restores") in ends_well(running)
+            assert ("retrying there" if caught == "backup" else "passed the restore test") in ends_well(running)
         else:
             running.communicate(timeout=60)
         fresh.primary()
@@ -85,7 +85,7 @@ def test_repository_is_gone_then_full_then_broken(make_cluster, folder):
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=60m,mode=0777", "pgdba-test", folder], check=True)
     try:
         place = f"{folder}/repository"
-        enable(cluster, "--most-waiting", "64MB", repo=place)
+        enable(cluster, "--max-unarchived-wal", "64MB", repo=place)
         os.rename(place, f"{folder}/away")
         primary.sql(SWITCH)
         wait_status(cluster, "archive_command fails")
@@ -113,9 +113,9 @@ def test_repository_is_gone_then_full_then_broken(make_cluster, folder):
         with open(largest, "r+b") as file:
             file.seek(os.path.getsize(largest) // 2)
             file.write(b"broken" * 10)
-        assert "cannot be restored" in backup(cluster, "drill", code=1).err
+        assert "could not restore the backup" in backup(cluster, "drill", code=1).err
         wait_status(cluster, "drill: FAILED")
-        assert "the last drill" in cluster.run("doctor", code=None).out
+        assert "the last restore test" in cluster.run("doctor", code=None).out
         assert not glob.glob(f"{primary.data}.pgdba/backup.job.*/data")
     finally:
         subprocess.run(["umount", "-l", folder], check=True)
@@ -157,7 +157,7 @@ def test_s3_is_encrypted_and_its_silence_holds_up_no_failover(fresh, folder):
         os.kill(store.pid, signal.SIGSTOP)
         with Journal(fresh.pooled(), writers=1, pause=0.05, patience=30) as journal:
             leader.sql(SWITCH)
-            wait_status(fresh, "the repository does not take", 90)
+            wait_status(fresh, "to the repository, so no later WAL is archived", 90)
             fresh.act("kill", leader.name)
             ask(fresh.pooled().conninfo(), "insert into known values ('in the silence')", 90)
         # The failover has completed while the store is stopped. A single request to the store would have added its 10 s timeout.
@@ -171,9 +171,9 @@ def test_s3_is_encrypted_and_its_silence_holds_up_no_failover(fresh, folder):
 
         shown = [backup(fresh, "enable", "--keep", "2").err, fresh.run("logs", "-n", "9999").out, fresh.etcdctl("get", "--prefix", "/"), str(fresh.status())]
         assert not [text for text in shown if key in text or "S3RVER" in text]
-        assert "their key goes" in fresh.purge().err
+        assert "their encryption key is deleted" in fresh.purge().err
         for wrong in ({}, {"PGDBA_BACKUP_KEY": "not the key"}):
-            assert "PGDBA_BACKUP_KEY must hold" in backup(fresh, "list", *store.options, environment=fresh.environment(**store.KEYS, **wrong), code=3).err
+            assert "set PGDBA_BACKUP_KEY to" in backup(fresh, "list", *store.options, environment=fresh.environment(**store.KEYS, **wrong), code=3).err
         with Restored(fresh, *store.options, "--to", "latest", PGDBA_BACKUP_KEY=key, **store.KEYS) as restored:
             assert restored.sql("select count(*) from known")[0] == "2"
 
@@ -213,7 +213,7 @@ def test_a_pgbackrest_that_is_missing_or_too_old_is_one_line(lone):
     program.write_text(f'#!/bin/bash\nexec {shutil.which("pgbackrest")} "${{@/--pg1-path=*/--pg1-path={lone.folder}}}"\n')
     program.chmod(0o755)
     (line,) = by_url(lone, "enable", "--repo", place, "--yes", code=3).splitlines()
-    assert "does not know PostgreSQL" in line and not os.path.exists(place)
+    assert "does not support PostgreSQL" in line and not os.path.exists(place)
 
 
 @pytest.mark.timeout(1200)
@@ -240,7 +240,7 @@ def test_three_servers(servers, folder):
     for server in all_three:
         server.command("install", "-d", "-o", "postgres", "/var/lib/backup")
     refused = db2.pgdba("backup", "enable", "--repo", "/var/lib/backup", "--yes", code=3)
-    assert "is not the folder that the leader has" in refused.err and db1.command("ls", "/var/lib/backup").out == ""
+    assert "is not shared with the leader" in refused.err and db1.command("ls", "/var/lib/backup").out == ""
 
     shutil.chown(folder, "postgres")
     made = db2.pgdba("backup", "enable", "--repo", folder, "--yes", "-o", "json", seconds=200)

@@ -16,7 +16,7 @@ def test_limits_overrides_queue_and_damage(make_cluster):
     primary.sql("vacuum freeze t")
     primary.sql("alter role postgres set idle_session_timeout = '300ms'")
     primary.sql("alter role postgres set default_transaction_read_only = on")
-    first = enable(cluster, "--keep", "1", "--most-waiting", "64MB")["label"]
+    first = enable(cluster, "--keep", "1", "--max-unarchived-wal", "64MB")["label"]
 
     primary.sql("alter system set archive_command = '/bin/true'")
     primary.sql("select pg_reload_conf()")

@@ -35,7 +35,7 @@ def switch_over(cluster):
 def test_history_file_survives_an_outage_with_a_failover(make_cluster):
     cluster = make_cluster()
     cluster.up()
-    enable(cluster, "--most-waiting", "64MB")
+    enable(cluster, "--max-unarchived-wal", "64MB")
     leader = cluster.wait_healthy(120)
     leader.sql("create table t as select 0 as id", 30)
     archive_everything(cluster)

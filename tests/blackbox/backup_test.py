@@ -28,7 +28,7 @@ def single(make_cluster, **options):
 
 def from_backup(cluster, name):
     """The members that say so in their logs."""
-    return set(re.findall(r"^(\S+) +\| .*this replica was made from a backup", cluster.run("logs", "--name", name, "-n", "5000").out, re.M))
+    return set(re.findall(r"^(\S+) +\| .*this replica was created from a backup", cluster.run("logs", "--name", name, "-n", "5000").out, re.M))
 
 
 def test_refusals_change_nothing(cluster):
@@ -36,11 +36,11 @@ def test_refusals_change_nothing(cluster):
     before = cluster.run("cluster", "config", "show", "--name", cluster.name).out
     os.makedirs(f"{cluster.base}/wal-g/basebackups_005")
     for options, code, words in [(("--repo", f"{cluster.data_dir}/backups"), 3, "which `down --purge` deletes"),
-                                 (("--repo", cluster.base), 3, "has other files"),
+                                 (("--repo", cluster.base), 3, "contains other files"),
                                  (("--repo", f"{cluster.base}/wal-g"), 3, "wal-g backup-fetch"),
                                  (("--repo", "s3://bucket", "--endpoint", "127.0.0.1:1"), 2, "PGDBA_S3_SECRET"),
-                                 (("--repo", repository(cluster), "--every", "often"), 2, "--every takes"),
-                                 ((), 2, "--repo has to name")]:
+                                 (("--repo", repository(cluster), "--every", "often"), 2, "--every must be"),
+                                 ((), 2, "--repo must be")]:
         assert words in backup(cluster, "enable", *options, "--yes", code=code).err
     assert "pgdba backup enable" in backup(cluster, code=3).err
     cluster.run("restore", "--to", "2026-13-01 12:00", "--name", cluster.name, code=2)
@@ -67,7 +67,7 @@ def test_comes_back_as_it_was_between_two_writes_with_a_failover_in_between(clus
 
     with Restored(cluster, "--to", moment, TZ="Asia/Kathmandu") as restored:
         assert restored.sql(WORDS)[0] == "before the failover, wanted"
-        assert re.search(r"as it was at .* \+0545 .*its last transaction is of [^\n]* \+0545", restored.result.err, re.S)
+        assert re.search(r"as it was at .* \+0545 .*the last restored transaction completed at [^\n]* \+0545", restored.result.err, re.S)
         assert restored.sql("show archive_mode")[0] == "off"
         assert from_backup(cluster, restored.name) == {"pg-replica-1", "pg-replica-2"}
         assert not glob.glob(f"{restored.folder}/*/data.pgdba/backup.origin"), "the keys of the old repository do not stay"
@@ -102,7 +102,7 @@ def test_in_place_all_members_follow_also_one_that_was_away(cluster):
     cluster.run("restore", "--discard-old", "--yes", "--name", cluster.name)
     assert not glob.glob(kept)
 
-    wait_until("doctor advises a drill", 30, lambda: "whether the backups restore" in cluster.run("doctor", code=None).out)
+    wait_until("doctor advises a drill", 30, lambda: "no restore test has been run" in cluster.run("doctor", code=None).out)
     backup(cluster, "drill")
     wait_status(cluster, "drill: passed")
     metrics = dict(re.findall(r"^pgdba_backup_(\w+){.*} (\d+)$", cluster.primary().rest("/metrics")[1], re.M))
@@ -174,7 +174,7 @@ def test_a_repository_made_by_hand_is_taken_over(make_cluster):
     primary.sql("insert into known values ('by hand')")
     moment = now(cluster)
     primary.sql("delete from known")
-    assert "--stanza NAME takes" in backup(cluster, "enable", "--repo", repository(cluster), "--yes", code=3).err
+    assert "--stanza NAME adopts" in backup(cluster, "enable", "--repo", repository(cluster), "--yes", code=3).err
     backup(cluster, "enable", "--repo", repository(cluster), "--stanza", "mian", "--yes", code=3)
     assert enable(cluster, "--stanza", "main")["type"] == "incr"
     assert [len(span["backups"]) for span in listed(cluster)["restorable"]] == [2]

@@ -282,7 +282,7 @@ def test_etcd_quorum_lost_and_back(cluster):
         time.sleep(1.0)  # a time in which nothing may happen
         rows, = wait_until("the last primary serves reads", RECOVERY, lambda: old.sql("select count(*) from journal"))
         promise(int(rows) >= count, "the last primary does not show all that it has acknowledged")
-        assert f"{old.name}: etcd does not answer: reads only" in cluster.run("status", "--name", cluster.name, code=None).out
+        assert f"{old.name}: etcd is unreachable: serving reads only" in cluster.run("status", "--name", cluster.name, code=None).out
         promise(not journal.acknowledged_since(stepped_down), "a write was acknowledged without a leader lock")
         for name in ("etcd1", "etcd2"):
             cluster.act("start", name)

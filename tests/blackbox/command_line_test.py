@@ -215,7 +215,7 @@ def test_status_by_an_address_where_something_else_answers(cluster, program, fol
     for url in (etcd, f"http://127.0.0.1:{free}", f"127.0.0.1:{free}"):
         done = subprocess.run([program, "cluster", "status", "--patroni-url", url], capture_output=True, text=True, timeout=20,
                               env={"HOME": folder, "PATH": os.environ["PATH"]})
-        assert done.returncode == 5 and "answers" in done.stderr, (url, done)
+        assert done.returncode == 5 and "no member is reachable" in done.stderr, (url, done)
 
 
 def test_watch_goes_on_through_a_failure(cluster):

@@ -88,7 +88,7 @@ def test_doctor_without_credentials_says_which_checks_did_not_run(cluster):
         return report["complete"], [finding["urgency"] for finding in report["findings"] if finding["check"] in ("unchecked", "connect")]
     assert unchecked() == (False, ["advice"] * 3)
     text = cluster.run(*external, code=None).out
-    assert "could not run" in text and "nothing is wrong" not in text
+    assert "could not run" in text and "no problems found" not in text
     other_server = os.path.join(cluster.home, "other.pgpass")
     with open(os.open(other_server, os.O_CREAT | os.O_WRONLY, 0o600), "w") as file:
         file.write("127.0.0.1:1:*:app:secret\n")

@@ -138,7 +138,7 @@ class Cluster:
     # The command line.
     def environment(self, **more):
         kept = {key: value for key, value in os.environ.items() if key in ("PATH", "TERM", "ASAN_OPTIONS", "TSAN_OPTIONS")}
-        return {**kept, "HOME": self.home, "LANG": "C.UTF-8", **more}
+        return {**kept, "HOME": self.home, "LANG": "C.UTF-8", "PGDBA_LOG_ACTIONS": "1", **more}
 
     def popen(self, *arguments, **more):
         return subprocess.Popen([self.program, *map(str, arguments)], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,

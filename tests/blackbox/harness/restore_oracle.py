@@ -248,7 +248,7 @@ class History:
         if target.in_gap:
             plan = self.cluster.run("restore", *arguments, "--name", self.cluster.name, "--dry-run", code=None)
             if plan.code != 0:
-                assert plan.code == 3 and "no backup leads to" in plan.err, plan
+                assert plan.code == 3 and "no backup can be recovered to" in plan.err, plan
                 return
         with Restored(self.cluster, *arguments) as restored:
             assert read_contents(restored.sql) == target.contents, restored.result
@@ -256,4 +256,4 @@ class History:
             streaming = "select count(*) from pg_stat_replication where state = 'streaming' and application_name like 'pg-%'"
             assert int(restored.sql(streaming)[0]) == len(self.cluster.nodes) - 1, restored.result
             logs = self.cluster.run("logs", "--name", restored.name, "-n", "5000").out
-            assert logs.count("this replica was made from a backup") == len(self.cluster.nodes) - 1, logs
+            assert logs.count("this replica was created from a backup") == len(self.cluster.nodes) - 1, logs

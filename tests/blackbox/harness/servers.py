@@ -28,6 +28,8 @@ class Server:
         self.log = str(log)
         self.user = user
         self.environment = environment
+        if "agent" in self.arguments:  # tests match the agent's raw action lines
+            self.environment = {"PGDBA_LOG_ACTIONS": "1", **(os.environ if environment is None else environment)}
         self.child = None
 
     def start(self):
