@@ -35,7 +35,7 @@ def rows(cluster):
 def missing(cluster):
     """Whom status names as those without whom nobody can know who has the newest data."""
     for problem in cluster.status(code=None)["problems"]:
-        if found := re.search("not certain without (.*): start what is missing, or run pgdba cluster recover", problem):
+        if found := re.search("position is unknown without (.*): start the missing members, or run pgdba cluster recover", problem):
             return found[1]
     return ""
 
@@ -96,7 +96,7 @@ def test_a_primary_lost_with_one_of_two_replicas_wants_a_person(stopped):
 
     def plan():
         said = stopped.run("cluster", "recover", "--name", stopped.name, "--dry-run", code=None).out
-        return f"would make {last.name} the leader" in said and f"Writes that only {lost} has are lost" in said
+        return f"would make {last.name} the leader" in said and f"Writes stored only on {lost} will be lost" in said
     wait_until("the plan says what it may cost", 30, plan)
     assert stopped.primaries() == []
     stopped.run("cluster", "recover", "--name", stopped.name, "--yes")

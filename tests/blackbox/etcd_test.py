@@ -59,7 +59,7 @@ def test_a_full_etcd_stops_nobody(cluster):
             full = time.monotonic()
             wait_until("writes flow when the lease of before has ended", 60, lambda: journal.acknowledged_since(full + 2 * ttl))
             told = [text for text in cluster.status(code=None)["problems"] if "NOSPACE" in text]
-            assert told and "nobody can take over" in told[0] and "etcdctl alarm disarm" in told[0]
+            assert told and "failover is not possible" in told[0] and "etcdctl alarm disarm" in told[0]
         assert started(leader) == since
         journal.verify().check(at_least=20)
     finally:
@@ -73,4 +73,4 @@ def test_status_names_an_etcd_that_ends_renewed_leases(cluster):
     if tuple(int(part) for part in version.split("-")[0].split(".")) >= (3, 4, 31):
         pytest.skip(f"needs etcd older than 3.4.31; this is {version}")
     told = " ".join(cluster.status()["etcd_notes"])
-    assert f"etcd {version} (etcd1, etcd2, etcd3) can end leases that were renewed" in told
+    assert f"etcd {version} (etcd1, etcd2, etcd3) can revoke renewed leases" in told

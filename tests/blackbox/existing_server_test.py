@@ -199,7 +199,7 @@ def test_running_server_leads_without_a_restart(site):
     assert status["pending_restart"] and "guardian" in status["pending_restart_reason"], status
     wait_until("the rows are on node2", 20, lambda: site.sql("node2", "select count(*) from mine where a = 42")[0] == "1")
     assert site.sql("node2", "show autovacuum_naptime")[0] == "57s"
-    assert "max_connections is 57 here, and 100 in the cluster's settings" in site.agents["node1"].tail(400)
+    assert "max_connections is 57 on this server but 100 in the cluster configuration" in site.agents["node1"].tail(400)
 
     code, text = http(f"http://127.0.0.1:{site.agents['node1'].rest}/restart", "POST", "{}", seconds=60)
     assert code == 200, text
@@ -272,7 +272,7 @@ def test_data_of_a_standby_is_left_alone(site):
     signal = site.write(os.path.join(site.data("node1"), "standby.signal"), "")
     conf = open(os.path.join(site.data("node1"), "postgresql.conf")).read()
     agent = site.agent("node1")
-    site.said("node1", "remove the file standby.signal")
+    site.said("node1", "remove standby.signal from the data directory")
     assert open(os.path.join(site.data("node1"), "postgresql.conf")).read() == conf
     agent.stop()
     os.remove(signal)
@@ -286,7 +286,7 @@ def test_server_on_another_port_goes_on_and_the_settings_are_named(site):
     site.start("node1")
     before = site.postmaster("node1").pid
     agent = site.agent("node1", port=ports.free_ports(1)[0])
-    site.said("node1", f"PostgreSQL runs here on port {site.ports['node1']}")
+    site.said("node1", f"PostgreSQL is running on port {site.ports['node1']}")
     agent.stop()
     assert site.sql("node1", "select pg_is_in_recovery()")[0] == "f"
     assert not os.path.exists(os.path.join(site.data("node1"), "standby.signal")), "its next start would be read-only"

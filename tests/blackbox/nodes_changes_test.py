@@ -20,11 +20,11 @@ def log_of(server, name):
 def test_leave_and_replace(servers):
     token, db1, db2, db3 = three(servers)
     alive = db1.pgdba("node", "leave", "db3", "--yes", code=3)
-    assert "db3 is alive" in alive.err
+    assert "db3 is still running" in alive.err
     db3.power_off()
     # db1 would be alone with a dead one.
     refused = db2.pgdba("node", "leave", "--yes", code=3)
-    assert "without db2 etcd would have 2 voting members, of which 1 answers; it needs 2" in refused.err
+    assert "without db2 etcd would have 2 voting members, of which 1 responds; a quorum requires 2" in refused.err
     assert sorted(listed(db2)) == ["db1", "db2", "db3"] and db2.command("ls", FOLDER).out, "a refusal changes nothing"
 
     replaced = db1.pgdba("node", "replace", "db3", "--yes", seconds=90)
@@ -98,7 +98,7 @@ def test_five_servers_and_certificates_after_the_first_one_is_gone(servers):
                    > time.strftime("%Y"))
         writer.wait_for(21)
     assert writer.written > 20 and not writer.errors, writer.errors
-    assert re.search("a server asks for a new certificate from=10.77.0.[45] answer=given", log_of(db2, "keeper") + log_of(db3, "keeper"))
+    assert re.search("certificate renewal requested from=10.77.0.[45] answer=given", log_of(db2, "keeper") + log_of(db3, "keeper"))
 
 
 def test_the_authority_is_renewed_without_an_outage(servers):
@@ -172,7 +172,7 @@ def test_a_server_of_before_is_adopted_with_its_data(servers):
         psql -h {sockets} -U postgres -Xqc "set password_encryption = md5; create role old login password 'old'" \
             -c "create table kept as select 42 as answer" """)
     running = db1.pgdba("node", "create", "--cluster", "prod", "--data-dir", data, "--yes", code=3)
-    assert f"PostgreSQL runs in {data}" in running.err and db1.command("ls", "/etc/pgdba", code=None).code != 0
+    assert f"PostgreSQL is running in {data}" in running.err and db1.command("ls", "/etc/pgdba", code=None).code != 0
     db1.command("sh", "-ec", f"{run}/pg_ctl -D {data} -w -m fast stop")
     adopted = db1.pgdba("node", "create", "--cluster", "prod", "--data-dir", data, "--timeout", 60, "--yes", seconds=120)
     assert "set the passwords of old again" in adopted.err

@@ -117,7 +117,7 @@ def test_what_the_manual_says_of_looking_and_settings(db):
     assert typed(db[1], manual("sudo pgdba node list")).count("voter") == 3
     assert FOLDER in typed(db[1], manual("pgdba node status"))
     assert "starts member=" in typed(db[1], manual("journalctl -u 'pgdba-prod-*'"))
-    assert any("a server joins" in typed(server, manual("journalctl -u pgdba-prod-keeper")) for server in db)
+    assert any("join request accepted" in typed(server, manual("journalctl -u pgdba-prod-keeper")) for server in db)
     typed(db[1], manual("pgdba node start"))
     typed(db[1], manual("sudo pgdba cluster config set postgresql.parameters.work_mem=64MB") + " --yes")
     wait_until("the setting", 30, lambda: db[2].psql("show work_mem").out.strip() == "64MB")
@@ -206,15 +206,15 @@ def test_another_server_takes_the_place_of_a_dead_one(db, made, line):
 
 def test_two_servers_are_gone_for_good(db):
     *gone, last = db
-    assert "etcd has its majority" in last.pgdba("node", "recover", "--yes", code=3).err
+    assert "etcd has a quorum" in last.pgdba("node", "recover", "--yes", code=3).err
     last.pgdba("cluster", "config", "set", "postgresql.parameters.work_mem=9MB", "--yes")
     rows = last.psql("select count(*) from t").out
     for server in gone:
         server.command("systemctl", "stop", ETCD)
-    assert "is alive" in last.pgdba("node", "recover", "--yes", code=3).err
+    assert "is still running" in last.pgdba("node", "recover", "--yes", code=3).err
     for server in gone:
         server.unplug()
-    assert f"would go on with {last.name} alone" in typed(last, manual("sudo pgdba node recover --dry-run"))
+    assert f"would run with {last.name} as the only server" in typed(last, manual("sudo pgdba node recover --dry-run"))
     assert "--yes" in last.pgdba("node", "recover", code=3).err
 
     # An agent that had not reached etcd ended without the server of the one before it.

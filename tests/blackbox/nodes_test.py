@@ -35,7 +35,7 @@ def test_one_server_takes_acknowledged_writes_with_tls(servers):
     bare = db1.command("curl", "-sS", "--cacert", "/etc/pgdba/prod/ca.crt", "https://10.77.0.1:2379/version", code=None)
     assert bare.code != 0, bare
     again = db1.pgdba("node", "create", "--cluster", "prod", code=3)
-    assert "belongs to cluster prod already" in again.err
+    assert "already belongs to cluster prod" in again.err
 
     # A certificate that ends soon is renewed, and every program shows the new one, without a restart.
     first = db1.command("cat", "/etc/pgdba/prod/server.crt").out
@@ -83,7 +83,7 @@ def test_three_servers_and_any_one_can_be_lost(servers):
     assert "db1" in db3.pgdba("status").out, "without registration"
 
     refused = db2.pgdba("node", "join", token, code=3)
-    assert "belongs to cluster prod already" in refused.err
+    assert "already belongs to cluster prod" in refused.err
 
     # A planned switchover waits for the transactions of every pooler: they follow etcd, by their server's certificate.
     rows = "; ".join(["insert into t values (3)", "select pg_sleep(0.02)"] * 200)
@@ -118,16 +118,16 @@ def test_who_has_no_good_token_stays_outside(servers):
     assert "needs the locale xx_XX.UTF-8" in db2.pgdba("node", "join", token, code=None).err
     db1.psql("drop database local")
     wrong = token[:-32] + "x" * 32
-    assert "has made no such token" in db2.pgdba("node", "join", wrong, code=None).err
+    assert "the token was not issued by this server" in db2.pgdba("node", "join", wrong, code=None).err
     stranger = token.split(".")
     stranger[2] = "0" * 64
-    assert "is not the server that made the token" in db2.pgdba("node", "join", ".".join(stranger), code=None).err
-    assert "no whole token" in db2.pgdba("node", "join", "pgdba1.abc", code=2).err
+    assert "is not the server that issued the token" in db2.pgdba("node", "join", ".".join(stranger), code=None).err
+    assert "incomplete token" in db2.pgdba("node", "join", "pgdba1.abc", code=2).err
     assert db2.command("ls", "/etc/pgdba", code=None).code != 0, "a refusal changed nothing"
 
     one = db1.pgdba("node", "token").out.split()[-1]
     db2.pgdba("node", "join", one, "--timeout", 60, seconds=90)
-    assert "the token is used up, by db2 10.77.0.2" in db3.pgdba("node", "join", one, code=None).err
+    assert "the token has reached its use limit; it was used by db2 10.77.0.2" in db3.pgdba("node", "join", one, code=None).err
 
     # An hour later, by the clock of the server that made it.
     path = "/etc/pgdba/prod/tokens.json"
@@ -137,6 +137,6 @@ def test_who_has_no_good_token_stays_outside(servers):
     db1.command("sh", "-c", f"echo '{json.dumps(tokens)}' > {path}")
     # The token says so, too, and was refused without a line in any log.
     old = token.replace(token.split(".")[1], f"prod {db1.address} {tokens[0]['ends']}".encode().hex())
-    assert "the token has ended at" in db4.pgdba("node", "join", old, code=None).err
+    assert "the token expired at" in db4.pgdba("node", "join", old, code=None).err
     log = db1.command("cat", "/var/lib/pgdba/prod/log/keeper.log").out
-    assert log.count("refused a server") == 4 and token[-32:] not in log, log
+    assert log.count("join request rejected") == 4 and token[-32:] not in log, log

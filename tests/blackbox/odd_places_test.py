@@ -93,7 +93,7 @@ def test_file_in_place_of_the_folder_is_a_usage_error(make_cluster):
     cluster = make_cluster()
     with open(cluster.data_dir, "w"):
         pass
-    assert "not a folder" in cluster.up(code=2).err
+    assert "not a directory" in cluster.up(code=2).err
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to run the cluster as another user")

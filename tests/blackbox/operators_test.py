@@ -68,7 +68,7 @@ def test_an_ordinary_stop_is_no_cause_for_alarm(cluster):
     wait_until("the history has the stop", 20, lambda: last_reason(cluster) == f"switchover: the agent of {old.name} was stopped")
     cluster.down()
     cluster.up()
-    assert not re.findall(r".*(?:not proved|slowing down).*", log(cluster))
+    assert not re.findall(r".*(?:not confirmed|slowing down).*", log(cluster))
 
 
 def test_the_history_says_why_and_who(cluster):
@@ -115,7 +115,7 @@ def test_a_reinit_copies_the_data_once(cluster):
 
 def test_without_replicas_status_states_the_wait_and_then_the_leader_commits_alone(cluster):
     leader = cluster.primary()
-    rule = f"commits wait until one is back, or for ttl ({cluster.ttl:.0f} s)"
+    rule = f"commits wait until one reconnects, or until ttl ({cluster.ttl:.0f} s)"
     with away(cluster, cluster.replicas()):
         wait_until("status has the rule", 30, lambda: rule in pgdba(cluster, "status", code=None).out)
         leader.sql("create table alone ()", seconds=60)
@@ -166,7 +166,7 @@ def test_a_switchover_to_a_standby_that_cannot_catch_up_says_what_to_do(cluster)
     finally:
         with contextlib.suppress(ProcessLookupError):
             os.kill(receiver, signal.SIGCONT)
-    assert done.code != 0 and "ask again when it has, or with fewer writes" in done.err, done
+    assert done.code != 0 and "try again when it has caught up, or under a lower write load" in done.err, done
     assert cluster.primary() is leader
 
 
@@ -198,7 +198,7 @@ def test_the_pooler_reads_files_as_windows_saves_them_and_names_a_missing_map(cl
                                       f"pasted = host=127.0.0.1\u00a0port={cluster.primary().port} dbname=postgres\n", encoding="utf-16", newline="\r\n")
     cluster.act("start", "pooler", wait=True)
     wait_until("a login", 30, lambda: ask(cluster.pooled("pasted").conninfo(), "select current_database()", 5) == ("postgres",))
-    assert 'there is no ident map "staff"' in log(cluster, "pooler")
+    assert 'ident map "staff" does not exist' in log(cluster, "pooler")
     cluster.act("stop", "pooler", wait=True)
     (folder / "local.ini").write_bytes(original)
     cluster.act("start", "pooler", wait=True)

@@ -204,7 +204,7 @@ class SessionWriter(threading.Thread):
 
 
 # Both are 57P01, which psycopg does not keep when the connection ends with it: the server's own word, or the pooler's.
-ENDED = "terminating connection due to administrator command|the primary has moved, which a session cannot"
+ENDED = "terminating connection due to administrator command|the primary has moved, and this session cannot follow it"
 
 
 def test_a_switchover_does_not_wait_for_busy_sessions(cluster, folder):

@@ -409,7 +409,7 @@ def test_a_forced_user_stays(pooler, postgres):
     pooler.databases["new"] = f"host=127.0.0.1 port={postgres} dbname=other"
     pooler.write()
     reload(pooler)
-    pooler.wait_logged(r'WARNING the user= of database "postgres" cannot be taken away .*\(.*p\.ini:2\)')
+    pooler.wait_logged(r'WARNING the user= of database "postgres" cannot be removed .*\(.*p\.ini:2\)')
     wait_until("the rest of the file", 20, lambda: pooler.value(database="new") == 1)  # was refused with it
     old = pooler.connect()
     assert old.execute("select current_user").fetchone() == ("app",)
@@ -530,7 +530,7 @@ def test_names_of_databases_that_are_made_up_are_not_kept(pooler, postgres):
     assert "auto-database: by_a_stranger" not in pooler.logged()
     for number in range(1300):
         name("app", f"made_up_{number}")
-    pooler.wait_logged("auto-databases are unused", seconds=20)
+    pooler.wait_logged("too many unused auto-databases", seconds=20)
     with pooler.connect(dbname="pgbouncer") as console:
         kept = wait_until("a thousand of them", 20, lambda: (
             shown := [row[0] for row in console.execute("show databases").fetchall()]) and len(shown) <= 1002 and shown)

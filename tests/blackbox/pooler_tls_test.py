@@ -517,7 +517,7 @@ def test_a_certificate_for_another_host(pooler, certificates, postgres):
         pooler.target = {"host": "localhost", "port": middle.port}
         pooler.start(server_tls_sslmode="verify-full", server_tls_ca_file=certificates.cert("ca"), query_wait_timeout=3)
         pooler.error(connect_timeout=20)
-        pooler.wait_logged('not for host "localhost"')
+        pooler.wait_logged('does not match host "localhost"')
         pooler.stop()
         pooler.start(server_tls_sslmode="verify-ca", query_wait_timeout=60)
         assert pooler.server_version() is not None
