@@ -11,14 +11,14 @@ from stack import ROOT, WRITE, Stack, deployed, http, password
 RULES = {
     "POSTGRES_PASSWORD is not set": {"POSTGRES_PASSWORD": ""},
     "REPLICATION_PASSWORD is not set": {"REPLICATION_PASSWORD": ""},
-    "POSTGRES_PASSWORD is still the sample of .env.example": {"POSTGRES_PASSWORD": "your_strong_password_here"},
-    "REPLICATION_PASSWORD is still the sample of .env.example": {"REPLICATION_PASSWORD": "your_replication_password_here"},
+    "POSTGRES_PASSWORD still has the sample value from .env.example": {"POSTGRES_PASSWORD": "your_strong_password_here"},
+    "REPLICATION_PASSWORD still has the sample value from .env.example": {"REPLICATION_PASSWORD": "your_replication_password_here"},
     "POSTGRES_PASSWORD has fewer than 12 characters": {"POSTGRES_PASSWORD": "Abcdefgh123"},
     "REPLICATION_PASSWORD has fewer than 12 characters": {"REPLICATION_PASSWORD": "Aa1密码密"},  # six, in twelve bytes
     "POSTGRES_PASSWORD has no upper case letter": {"POSTGRES_PASSWORD": "abcdefgh1234"},
     "REPLICATION_PASSWORD has no lower case letter": {"REPLICATION_PASSWORD": "ABCDEFGH1234"},
     "POSTGRES_PASSWORD has no digit": {"POSTGRES_PASSWORD": "Abcdefghijkl"},
-    "belong together": {"RESTAPI_USERNAME": "admin"},
+    "must both be set or both be unset": {"RESTAPI_USERNAME": "admin"},
     "TTL is 'soon'": {"TTL": "soon"},
     "TTL is '08'": {"TTL": "08"},
     "SYNCHRONOUS_MODE is 'maybe'": {"SYNCHRONOUS_MODE": "maybe"},

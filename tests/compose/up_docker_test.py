@@ -116,9 +116,9 @@ def cluster(first):
 def test_up_makes_passwords_starts_everything_and_proves_a_write(first):
     stack, done, command_lines, mode, text = first
     assert re.search(r"\d\.\d\d s  .*a write through the pooler was acknowledged: ready", done.err), done.err
-    assert "pg-primary leads" in done.err and "2 nodes stream from it" in done.err
+    assert "pg-primary is the leader" in done.err and "2 nodes stream from it" in done.err
     assert "postgresql://postgres@127.0.0.1:6432/postgres" in done.out and "healthy" in done.out and "pgdba env" in done.out
-    assert f"made {stack.work}/.env with two random passwords" in done.err
+    assert f"created {stack.work}/.env with two random passwords" in done.err
     assert mode == 0o600 and "#SYNCHRONOUS_MODE=quorum" in text and "password_here" not in text
     secrets = [stack.settings[name] for name in ("POSTGRES_PASSWORD", "REPLICATION_PASSWORD")]
     assert len(set(secrets)) == 2 and all(len(secret) >= 12 for secret in secrets)
@@ -201,7 +201,7 @@ def test_logs_follow_what_is_written_from_now_on(cluster):
 def test_switchover_and_restart_wait_for_their_effect(cluster):
     before = cluster.leader()
     done = pgdba(cluster, "cluster switchover --yes")
-    assert re.search(r"leads; writes were away for [\d.]+ s", done.err), done
+    assert re.search(r"is the leader; writes were unavailable for [\d.]+ s", done.err), done
     assert cluster.leader() != before
     assert f"{before} restarted" in pgdba(cluster, f"cluster restart {before} --yes").err
 
@@ -227,10 +227,10 @@ def test_rest_credentials_of_env_are_used_and_up_applies_what_changed_there(clus
 def test_faults_by_name(cluster):
     before = cluster.leader()
     done = pgdba(cluster, "kill primary")
-    assert f"killed {before}: its container" in done.err and "leads now; writes were away for" in done.err
+    assert f"killed {before}: its container" in done.err and "is now the leader; writes were unavailable for" in done.err
     status = json.loads(pgdba(cluster, "status -o json").out)
     assert f"{before} is stopped" in status["problems"] and status["leader"] != before
-    assert f"{before} is back in: it streams" in pgdba(cluster, "start").err
+    assert f"{before} has rejoined: it streams" in pgdba(cluster, "start").err
     stopped = re.search(r"stopped (etcd\d)", pgdba(cluster, "stop etcd-leader").err)[1]
     assert f"{stopped} is stopped" in json.loads(pgdba(cluster, "status -o json").out)["problems"]
     pgdba(cluster, f"start {stopped}")
@@ -238,7 +238,7 @@ def test_faults_by_name(cluster):
     pgdba(cluster, f"freeze {replica}")
     assert f"{replica} is frozen" in json.loads(pgdba(cluster, "status -o json").out)["problems"]
     assert f"{replica} was frozen: thawed" in pgdba(cluster, "up").err
-    assert "everything runs already" in pgdba(cluster, "start").err
+    assert "everything is already running" in pgdba(cluster, "start").err
     assert pgdba(cluster, "stop pooler --dry-run").out == "would stop pgbouncer\n", "by what it is called among processes, too"
 
 
@@ -267,12 +267,12 @@ def test_down_keeps_data_and_purge_leaves_nothing(cluster):
     before = cluster.sql("select system_identifier from pg_control_system()")
     done = pgdba(cluster, "down")
     assert "its data is in Docker's volumes" in done.err and containers() == {}
-    assert "was down already" in pgdba(cluster, "down").err
-    assert "no member answers" in pgdba(cluster, "status", code=5).err
+    assert "is already down" in pgdba(cluster, "down").err
+    assert "no member is reachable" in pgdba(cluster, "status", code=5).err
     pgdba(cluster, "up")
     assert cluster.sql("select answer from kept") == ("42",) and cluster.sql("select system_identifier from pg_control_system()") == before
     assert "nothing was changed" in pgdba(cluster, "down --purge", code=3).err
-    assert "is gone" in pgdba(cluster, "down --purge --yes").err
+    assert "was removed" in pgdba(cluster, "down --purge --yes").err
     assert containers() == {}
     for kind in ("volume", "network"):
         assert docker(kind, "ls", "-q", "--filter", "label=com.docker.compose.project=pgdba") == ""
@@ -281,7 +281,7 @@ def test_down_keeps_data_and_purge_leaves_nothing(cluster):
     assert not (cluster.folder / "home" / ".pgdba" / "docker" / "local-ha").exists()
     (cluster.work / ".env").rename(cluster.work / "env")
     would = pgdba(cluster, "up --docker --dry-run").out
-    assert would.startswith("would make cluster local-ha in containers of ") and "a .env with two random passwords" in would
+    assert would.startswith("would create cluster local-ha in containers of ") and "a .env with two random passwords" in would
     assert containers() == {} and not (cluster.work / ".env").exists() and not (cluster.folder / "home" / ".pgdba" / "docker" / "local-ha").exists()
     (cluster.work / "env").rename(cluster.work / ".env")
     pgdba(cluster, "up --docker")
@@ -296,13 +296,13 @@ def test_what_cluster_connect_registered_is_taken_over(cluster):
     pgdba(cluster, "up --docker", environment=environment)
     assert json.loads(pgdba(cluster, "cluster list -o json", environment=environment).out)["clusters"][0]["kind"] == "docker"
     pgdba(cluster, "cluster connect --name elsewhere --patroni-url http://localhost:8008", environment=environment)
-    assert "several clusters are known" in pgdba(cluster, "status", code=2, environment=environment).err
+    assert "several clusters are registered" in pgdba(cluster, "status", code=2, environment=environment).err
 
 
 @pytest.mark.parametrize("entry, says", [
     ({"kind": "external", "scope": "s", "members": [{"name": "a", "endpoint": "http://192.0.2.1:8008"}]},
      "local-ha is the name of an external cluster"),
-    ({"kind": "managed", "data_dir": "/nonexistent"}, "local-ha is the name of a cluster of processes"),
+    ({"kind": "managed", "data_dir": "/nonexistent"}, "local-ha is the name of a non-Docker cluster"),
 ])
 def test_name_of_another_cluster_is_refused(cluster, entry, says):
     home = cluster.folder / "third-home"
@@ -315,12 +315,12 @@ def test_name_of_another_cluster_is_refused(cluster, entry, says):
 
 
 @pytest.mark.parametrize("arguments, says", [
-    ("up --docker --nodes 3", "--nodes is for clusters of processes"),
-    ("up --docker --data-dir /tmp/x --profile fast", "--data-dir, --profile are for clusters of processes"),
-    ("up --nodes 3", "--nodes is for clusters of processes"),
+    ("up --docker --nodes 3", "--nodes is not supported with containers"),
+    ("up --docker --data-dir /tmp/x --profile fast", "--data-dir, --profile are not supported with containers"),
+    ("up --nodes 3", "--nodes is not supported with containers"),
     ("up --docker --compose-dir /nonexistent", "there is no docker-compose.yml in /nonexistent"),
-    ("up --name fresh --compose-dir .", "--compose-dir goes with --docker"),
-    ("up --docker --name two", "are cluster local-ha already"),
+    ("up --name fresh --compose-dir .", "--compose-dir requires --docker"),
+    ("up --docker --name two", "are already registered as cluster local-ha"),
 ])
 def test_refused_options(cluster, arguments, says):
     before = containers()
@@ -330,11 +330,11 @@ def test_refused_options(cluster, arguments, says):
 
 
 @pytest.mark.parametrize("settings, says", [
-    ({"POSTGRES_PASSWORD": "your_strong_password_here"}, "POSTGRES_PASSWORD is still the sample of .env.example"),
+    ({"POSTGRES_PASSWORD": "your_strong_password_here"}, "POSTGRES_PASSWORD still has the sample value from .env.example"),
     ({"REPLICATION_PASSWORD": "Short1"}, "REPLICATION_PASSWORD has fewer than 12 characters"),
     ({"POSTGRES_PASSWORD": "nouppercase12345"}, "POSTGRES_PASSWORD has no upper case letter"),
     ({"POSTGRES_PASSWORD": ""}, "POSTGRES_PASSWORD is not set"),
-    ({"RESTAPI_USERNAME": "operator"}, "RESTAPI_USERNAME and RESTAPI_PASSWORD belong together"),
+    ({"RESTAPI_USERNAME": "operator"}, "RESTAPI_USERNAME and RESTAPI_PASSWORD must both be set or both be unset"),
 ])
 def test_broken_rule_of_env_is_one_line_before_anything_starts(copy, settings, says):
     stack = copy(settings=settings)
@@ -362,14 +362,14 @@ def test_password_that_the_database_does_not_have_is_refused_while_it_runs_and_n
         for variable, role in (("POSTGRES_PASSWORD", "postgres"), ("REPLICATION_PASSWORD", "replicator")):
             cluster.write_env(**{**own, variable: password()})
             done = pgdba(cluster, "up --docker", code=3)
-            assert f"{variable} of .env is not what role {role} has" in done.err, done
+            assert f"{variable} in .env does not match the password of role {role}" in done.err, done
             assert containers() == before
         cluster.passfile.write_text(f"*:*:*:*:{own['POSTGRES_PASSWORD']}\n")
         cluster.wait_healthy()
         pgdba(cluster, "down")
         cluster.write_env(**{**own, "POSTGRES_PASSWORD": password()})
         done = pgdba(cluster, "up --docker", code=1)
-        assert "does not take POSTGRES_PASSWORD of .env" in done.err, done
+        assert "rejected POSTGRES_PASSWORD from .env" in done.err, done
     finally:
         cluster.write_env(**own)
         pgdba(cluster, "down")
@@ -428,12 +428,12 @@ def test_moved_folder_keeps_its_cluster(cluster):
 def test_passwords_of_the_environment_beat_env_and_that_is_said(cluster, copy):
     own = {name: cluster.settings[name] for name in ("POSTGRES_PASSWORD", "REPLICATION_PASSWORD")}
     done = pgdba(cluster, "up --docker", environment={**cluster.environment(), **own})
-    assert "POSTGRES_PASSWORD, REPLICATION_PASSWORD of the environment counts, not that of .env" in done.err
+    assert "the environment overrides POSTGRES_PASSWORD, REPLICATION_PASSWORD in .env" in done.err
     # One of two would be a .env whose other password never counts.
     stack = copy()
     forget_env(stack)
     done = pgdba(stack, "up --docker", code=3, environment={**stack.environment(), "POSTGRES_PASSWORD": password()})
-    assert "the environment has POSTGRES_PASSWORD" in done.err and not (stack.work / ".env").exists(), done
+    assert "POSTGRES_PASSWORD is set in the environment" in done.err and not (stack.work / ".env").exists(), done
 
 
 def test_without_an_engine_it_says_what_docker_said(cluster):
@@ -442,11 +442,11 @@ def test_without_an_engine_it_says_what_docker_said(cluster):
     assert "Cannot connect to the Docker daemon at unix:///nonexistent" in done.err and "next:" in done.err
     # What does not need it works on; what does says so.
     status = pgdba(cluster, "status", environment=environment)
-    assert "the containers cannot be looked at" in status.out and "pg-primary" in status.out
+    assert "could not inspect the containers" in status.out and "pg-primary" in status.out
     assert pgdba(cluster, "psql -- -Atc 'select 1'", environment=environment).out == "1\n"
     pgdba(cluster, "down", code=5, environment=environment)
     done = cluster.sh("PATH=/nonexistent ../../bin/pgdba up --docker", check=False)
-    assert done.code == 1 and "no program `docker`" in done.err and "next: install Docker" in done.err, done
+    assert done.code == 1 and "could not find `docker`" in done.err and "next: install Docker" in done.err, done
     assert set(containers()) >= NAMES
 
 
