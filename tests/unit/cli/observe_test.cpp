@@ -140,7 +140,7 @@ TEST(Compose, a_leader_that_does_not_answer_is_no_healthy_cluster) {
   EXPECT_EQ(sight.leader, "a");
   EXPECT_FALSE(sight.leader_answers);
   EXPECT_FALSE(sight.healthy());
-  EXPECT_EQ(sight.problems.front(), "the leader a does not answer");
+  EXPECT_EQ(sight.problems.front(), "the leader a is not responding");
 }
 
 TEST(Compose, the_primary_with_the_lock_is_believed_before_a_member_that_is_behind) {

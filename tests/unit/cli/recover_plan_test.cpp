@@ -38,9 +38,9 @@ TEST(RecoverPlan, TheNewestDataLeadsAndWhatIsMissingIsNamed) {
   auto chosen = choose_leader(holders, "", "");
   ASSERT_TRUE(chosen);
   EXPECT_EQ((*chosen)->name, "b");
-  EXPECT_EQ(possible_cost(holders, **chosen), " Writes that only c or d has are lost.");
+  EXPECT_EQ(possible_cost(holders, **chosen), " Writes stored only on c or d will be lost.");
   EXPECT_EQ(possible_cost(holders, holders[0]),
-            " b has newer data, which is lost. Writes that only c or d has are lost.");
+            " b has newer data, which will be lost. Writes stored only on c or d will be lost.");
   EXPECT_FALSE(has(holders_table(holders).tsv(), "SYSTEM ID"));
   EXPECT_EQ(choose_leader(holders, "c", "").error().exit, Exit::usage);
 }
@@ -56,7 +56,8 @@ TEST(RecoverPlan, BetweenDatabasesAPersonChooses) {
             "pgdba cluster recover --name x --leader b   or   pgdba cluster recover --name x --leader stray");
   auto named = choose_leader(holders, "b", "");
   ASSERT_TRUE(named);
-  EXPECT_EQ(possible_cost(holders, **named), " stray has the data of another database and cannot follow.");
+  EXPECT_EQ(possible_cost(holders, **named),
+            " stray has data from a different database system and cannot follow the leader.");
 }
 
 TEST(WhyNoneLeads, IsSaidWhereNoMemberWillByItself) {

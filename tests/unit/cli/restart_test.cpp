@@ -135,7 +135,7 @@ TEST_F(Restart, WithoutALeaderItEndsHalfDone) {
   auto done = restart(context, options);
   ASSERT_FALSE(done);
   EXPECT_EQ(done.error().exit, Exit::partly);
-  EXPECT_EQ(done.error().text, "nobody leads now");
+  EXPECT_EQ(done.error().text, "the cluster has no leader");
   EXPECT_EQ(switchovers, 0);
 }
 

@@ -110,7 +110,7 @@ TEST(Effective, bounds) {
     EXPECT_EQ(!e.warnings.empty(), row.warns) << row.name << " = " << row.value;
   }
   EXPECT_EQ(effective({}, {{"max_wal_senders", "2"}}).warnings[0],
-            "postgresql.parameters.max_wal_senders: expected a whole number from 3 to 262143, got \"2\"; 10 is used");
+            "postgresql.parameters.max_wal_senders: expected an integer from 3 to 262143, got \"2\"; 10 is used");
 }
 
 TEST(Effective, wal_keep_by_version) {

@@ -100,7 +100,7 @@ TEST(FileText, patroni_yml_too) {
   }
   const auto none = yaml_to_json({"patroni.yml", "ttl:\u00A020\npause: false\n"});
   ASSERT_FALSE(none);
-  EXPECT_NE(none.error().text.find("line 1 holds a no-break space"), std::string::npos) << none.error().text;
+  EXPECT_NE(none.error().text.find("line 1 contains a no-break space"), std::string::npos) << none.error().text;
 }
 
 }  // namespace pgdba::conf

@@ -44,10 +44,10 @@ TEST(PatroniKeys, slips_of_the_keyboard_are_told) {
 
 TEST(PatroniKeys, what_has_no_effect_is_told_unless_it_is_off) {
   EXPECT_EQ(dynamic_key_without_effect("failsafe_mode", "true"),
-            "no effect: without etcd a primary stops at the end of its lease");
+            "no effect: without etcd a primary stops when its lease expires");
   EXPECT_EQ(dynamic_key_without_effect("failsafe_mode", "false"), "");
   EXPECT_EQ(dynamic_key_without_effect("postgresql.listen", "\"*:5432\""),
-            "no effect here: it belongs into the file of each member");
+            "no effect here: set it in each member's configuration file");
   EXPECT_EQ(dynamic_key_without_effect("postgresql.callbacks.on_start", "\"x\""), "no effect");
   EXPECT_EQ(dynamic_key_slip("postgresql.parameters.port"), "no effect: the agent sets it");
   for (const char* fine : {"ttl", "slots.a.type", "postgresql.parameters.Work_Mem",
@@ -68,7 +68,7 @@ TEST(PatroniKeys, the_table_is_true_of_the_file) {
       for (const std::string& line : list) said += line + "\n";
     }
     EXPECT_EQ(said.find(": unknown"), std::string::npos) << said;
-    const std::string idle = fmt::format("known to Patroni, not acted on yet: {}\n", key.path);
+    const std::string idle = fmt::format("ignoring Patroni settings that are not supported yet: {}\n", key.path);
     const bool has_none = key.in_file() && key.effect == PatroniKey::Effect::none && key.path != "bootstrap.users";
     EXPECT_EQ(said.find(idle) != std::string::npos, has_none) << key.path << "\n" << said;
     EXPECT_TRUE(key.in_file() || said.find("no effect here") != std::string::npos) << key.path << "\n" << said;

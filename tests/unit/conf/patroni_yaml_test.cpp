@@ -83,7 +83,7 @@ TEST(PatroniYaml, log_formats) {
   EXPECT_TRUE(format("{type: json, format: '%(message)s'}")->json);
   EXPECT_EQ(format("{format: '%(message)s'}")->parts.size(), 1u);
   EXPECT_EQ(format("{dateformat: '%H:%M'}")->parts.size(), 3u);
-  EXPECT_NE(warnings("{format: '%(lineno)d'}").find("log.format: these fields stay empty, since nothing here has them: lineno"), std::string::npos);
+  EXPECT_NE(warnings("{format: '%(lineno)d'}").find("log.format: these fields are not supported and will be empty: lineno"), std::string::npos);
   EXPECT_NE(warnings("{format: [message]}").find("log.format: ignored"), std::string::npos);
   EXPECT_NE(warnings("{type: json, format: [message, {asctime: [a]}, [b]]}").find("asctime was left out"), std::string::npos);
   EXPECT_NE(warnings("{dateformat: x, static_fields: {a: b}}").find("only for type: json"), std::string::npos);
@@ -169,7 +169,7 @@ tags: {nofailover: true, failover_priority: 0, clonefrom: false, zone: a, rack: 
   EXPECT_EQ(all(r.warnings),
             "patroni.yml:30: bootstrap.dcs: postgresql.parameters.ratio: PostgreSQL has no setting of this name\n"
             "patroni.yml:30: bootstrap.dcs: postgresql.parameters.note: PostgreSQL has no setting of this name\n"
-            "known to Patroni, not acted on yet: log.loggers\n");
+            "ignoring Patroni settings that are not supported yet: log.loggers\n");
   EXPECT_EQ(r.settings.postgresql.config_dir, "/conf");
   const AgentSettings& s = r.settings;
   EXPECT_EQ(s.name_space, "/db/");
@@ -257,28 +257,28 @@ log: {level: loud, mode: 9999}
   EXPECT_EQ(
       all(r.errors),
       "patroni.yml: scope: missing: the name of the cluster, the same on all its members\n"
-      "patroni.yml:1: name: expected a text, got a list\n"
+      "patroni.yml:1: name: expected a string, got a list\n"
       "patroni.yml:2: restapi: expected a map, got the number 8008\n"
-      "restapi.listen: missing: where the REST API answers, for example \"127.0.0.1:8008\"\n"
+      "restapi.listen: missing: the listen address of the REST API, for example \"127.0.0.1:8008\"\n"
       "patroni.yml:3: etcd3.hosts: \"a b:1\" is not \"host:port\" or a URL\n"
       "patroni.yml:14: bootstrap.dcs: expected a map of dynamic settings, got a list\n"
-      "patroni.yml:14: bootstrap.initdb: pgdata is not allowed for initdb: the agent decides it\n"
-      "patroni.yml:14: bootstrap.initdb: the value of encoding must be a text or a number, not a list\n"
+      "patroni.yml:14: bootstrap.initdb: pgdata is not allowed for initdb: the agent sets it\n"
+      "patroni.yml:14: bootstrap.initdb: the value of encoding must be a string or a number, not a list\n"
       "patroni.yml:14: bootstrap.initdb: \"D\" is not the long name of an option of initdb, like \"encoding\"\n"
       "patroni.yml:5: postgresql.listen: expected \"host:port\", got a list\n"
-      "patroni.yml:6: postgresql.data_dir: missing: the directory of the database, for example "
+      "patroni.yml:6: postgresql.data_dir: missing: the data directory, for example "
       "/var/lib/postgresql/15/main\n"
-      "patroni.yml:12: postgresql.authentication.superuser: expected a map, got a text\n"
-      "patroni.yml:13: postgresql.authentication.replication.username: expected a text (put it in quotes), got the "
+      "patroni.yml:12: postgresql.authentication.superuser: expected a map, got a string\n"
+      "patroni.yml:13: postgresql.authentication.replication.username: expected a string (put it in quotes), got the "
       "boolean on\n"
-      "patroni.yml:13: postgresql.authentication.replication.password: expected a text, got a list\n"
-      "patroni.yml:12: postgresql.authentication.replication.username: missing: the database user by which replicas "
-      "stream\n"
-      "patroni.yml:10: postgresql.parameters: the value of a must be a text, a number or a boolean, not a list\n"
-      "patroni.yml:9: postgresql.pg_hba: expected a list of lines of pg_hba.conf, got a text\n"
-      "patroni.yml:7: postgresql.use_pg_rewind: expected true or false, got a text\n"
-      "patroni.yml:8: postgresql.pg_ctl_timeout: expected a number of seconds, or a text like \"30s\" or \"5min\", got "
-      "a text\n"
+      "patroni.yml:13: postgresql.authentication.replication.password: expected a string, got a list\n"
+      "patroni.yml:12: postgresql.authentication.replication.username: missing: the database user for streaming "
+      "replication\n"
+      "patroni.yml:10: postgresql.parameters: the value of a must be a string, a number or a boolean, not a list\n"
+      "patroni.yml:9: postgresql.pg_hba: expected a list of lines of pg_hba.conf, got a string\n"
+      "patroni.yml:7: postgresql.use_pg_rewind: expected true or false, got a string\n"
+      "patroni.yml:8: postgresql.pg_ctl_timeout: expected a number of seconds, or a string like \"30s\" or \"5min\", got "
+      "a string\n"
       "patroni.yml:15: log.level: expected one of DEBUG, INFO, WARNING, ERROR, CRITICAL, WARN, FATAL, got \"loud\"\n"
       "patroni.yml:15: log.mode: expected permission bits like 0640, got the number 9999\n");
 }
@@ -296,11 +296,11 @@ zzz: 1
   EXPECT_EQ(
       all(r.warnings),
       "patroni.yml:12: postgresql.parmeters: unknown, ignored; did you mean parameters?\n"
-      "patroni.yml:16: ttl: no effect here: it belongs to the cluster; put it into bootstrap.dcs for a new one, or run "
+      "patroni.yml:16: ttl: no effect here: this is a cluster-wide setting; set it in bootstrap.dcs for a new cluster, or run "
       "`pgdba cluster config set ttl=…`\n"
       "patroni.yml:17: nam: unknown, ignored; did you mean name?\n"
       "patroni.yml:18: zzz: unknown, ignored\n"
-      "known to Patroni, not acted on yet: postgresql.callbacks, postgresql.wal_e, watchdog\n");
+      "ignoring Patroni settings that are not supported yet: postgresql.callbacks, postgresql.wal_e, watchdog\n");
 }
 
 TEST(PatroniYaml, a_watchdog_that_is_off_is_no_news) {
@@ -317,7 +317,7 @@ TEST(PatroniYaml, a_password_is_in_no_message) {
   }
   auto r = read_patroni(std::string(kSmall) + "ctl: {authentication: {username: a, password: true}}\n");
   EXPECT_EQ(all(r.errors),
-            "patroni.yml:12: ctl.authentication.password: expected a text, got a boolean (put it in quotes)\n");
+            "patroni.yml:12: ctl.authentication.password: expected a string, got a boolean (put it in quotes)\n");
 }
 
 TEST(PatroniYaml, addresses) {
@@ -468,7 +468,7 @@ TEST(PatroniYaml, environment_wins_over_the_file) {
   EXPECT_EQ(r.settings.log.mode, 0600);
   EXPECT_EQ(all(r.warnings),
             "PATRONI_POSTGRESQL_DATADIR: unknown, ignored; did you mean PATRONI_POSTGRESQL_DATA_DIR?\n"
-            "known to Patroni, not acted on yet: PATRONI_KUBERNETES_NAMESPACE\n");
+            "ignoring Patroni settings that are not supported yet: PATRONI_KUBERNETES_NAMESPACE\n");
   auto bad = read_patroni(kSmall, {{"PATRONI_POSTGRESQL_LISTEN", "nowhere:x"}, {"PATRONI_RESTAPI_ALLOWLIST", "[a"}});
   EXPECT_EQ(bad.errors.size(), 1u);  // a variable that is no YAML is told first
   EXPECT_TRUE(bad.errors[0].starts_with("PATRONI_RESTAPI_ALLOWLIST")) << bad.errors[0];

@@ -54,10 +54,10 @@ INSTANTIATE_TEST_SUITE_P(
             "the auth_dbname of database \"a\" is the console, which has no passwords", false},
         Row{"role", "[pgbouncer]\n[databases]\na = role=primary\nb = role=any\n", "database \"a\" has a role=", true},
         Row{"role_fine", "[pgbouncer]\ncluster_dcs = etcd://e\ncluster_scope = s\n[databases]\na = role=primary\n", "", true},
-        Row{"role_and_host", "[pgbouncer]\ncluster_dcs = etcd://e\ncluster_scope = s\n[databases]\na = role=primary host=h\n", "host= is not used", false},
+        Row{"role_and_host", "[pgbouncer]\ncluster_dcs = etcd://e\ncluster_scope = s\n[databases]\na = role=primary host=h\n", "host= is ignored", false},
         Row{"dcs_without_scope", "[pgbouncer]\ncluster_dcs = etcd://e\n", "cluster_dcs needs cluster_scope", true},
         Row{"scope_without_dcs", "[pgbouncer]\ncluster_scope = s\n", "cluster_scope has no effect", false},
-        Row{"negative_size", "[pgbouncer]\ndefault_pool_size = -5\n", "default_pool_size is negative and counts as 0", false},
+        Row{"negative_size", "[pgbouncer]\ndefault_pool_size = -5\n", "default_pool_size is negative and is treated as 0", false},
         Row{"client_tls", "[pgbouncer]\nclient_tls_sslmode = require\n", "needs client_tls_key_file", true}),
     [](const auto& one) { return std::string(one.param.name); });
 
@@ -69,7 +69,7 @@ TEST(PoolerReload, AForcedUserStaysAndTheRestHolds) {
   PoolerConfig fresh = read_checked("[pgbouncer]\n[databases]\na = host=other\nb = host=new\nc = host=h\n* = user=v\n").config;
   const std::vector<std::string> kept = settle_reload(running, fresh);
   ASSERT_EQ(kept.size(), 1u);
-  EXPECT_NE(kept[0].find("the user= of database \"a\" cannot be taken away"), std::string::npos) << kept[0];
+  EXPECT_NE(kept[0].find("the user= of database \"a\" cannot be removed"), std::string::npos) << kept[0];
   EXPECT_NE(kept[0].find("(p.ini:3)"), std::string::npos) << kept[0];
   const DatabaseEntry& a = *find_database(fresh, "a");
   EXPECT_EQ(a.user, "u");
@@ -85,7 +85,7 @@ TEST(PoolerReload, ARoleNeedsAProcessThatFollowsACluster) {
   PoolerConfig fresh = read_checked("[pgbouncer]\ncluster_api = http://h\n[databases]\na = role=primary\nb = role=any\nc = host=h\n").config;
   const std::vector<std::string> kept = settle_reload(running, fresh);
   ASSERT_EQ(kept.size(), 2u);
-  EXPECT_NE(kept[0].find("the entry stays as it was until it is started anew (p.ini:4)"), std::string::npos) << kept[0];
+  EXPECT_NE(kept[0].find("the entry remains unchanged until the pooler is restarted (p.ini:4)"), std::string::npos) << kept[0];
   EXPECT_EQ(*find_database(fresh, "a"), *find_database(running, "a"));
   EXPECT_EQ(find_database(fresh, "b"), nullptr);
   EXPECT_NE(find_database(fresh, "c"), nullptr);

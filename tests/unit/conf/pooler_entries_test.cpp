@@ -119,7 +119,7 @@ TEST(PoolerEntries, mistakes) {
             "invalid value \"70000\" for parameter port of database \"a\": expected a port"},
            {"two ports", "port=1,2", "invalid value \"1,2\" for parameter port of database \"a\": expected a port"},
            {"empty host", "host=a,,b",
-            "invalid value \"a,,b\" for parameter host of database \"a\": expected hosts with commas between them"},
+            "invalid value \"a,,b\" for parameter host of database \"a\": expected a comma-separated list of hosts"},
            {"number with more", "pool_size=5x",
             "invalid value \"5x\" for parameter pool_size of database \"a\": expected a number"},
            {"large number", "pool_size=4294967296",
@@ -136,15 +136,14 @@ TEST(PoolerEntries, mistakes) {
            {"role", "role=master",
             "invalid value \"master\" for parameter role of database \"a\": expected primary, replica or any"},
            {"lag", "max_lag=16mb",
-            "invalid value \"16mb\" for parameter max_lag of database \"a\": expected bytes, as 16MB"},
+            "invalid value \"16mb\" for parameter max_lag of database \"a\": expected a size, such as 16MB"},
            {"negative lag", "max_lag=-1",
-            "invalid value \"-1\" for parameter max_lag of database \"a\": expected bytes, as 16MB"},
+            "invalid value \"-1\" for parameter max_lag of database \"a\": expected a size, such as 16MB"},
            {"two at once", "port=x role=y",
             "invalid value \"x\" for parameter port of database \"a\": expected a port\n"
             "invalid value \"y\" for parameter role of database \"a\": expected primary, replica or any"},
            {"no password in a sentence", "password=hunter2 x",
-            "syntax error in connection string of database \"a\": expected key=value with a blank between two of them, and no "
-            "empty value"},
+            "syntax error in connection string of database \"a\": expected key=value pairs separated by spaces, with no empty values"},
        }) {
     EXPECT_EQ(join(parse_database_entry("a", row.text).errors, "\n"), row.errors) << row.name;
   }

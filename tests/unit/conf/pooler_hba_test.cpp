@@ -139,10 +139,10 @@ TEST(PoolerHba, lines_that_are_left_out) {
   for (const Row& row : std::vector<Row>{
            {"type", "hostgssenc all all all trust", "unknown type \"hostgssenc\""},
            {"quoted type", "\"local\" all all trust", "unknown type \"local\""},
-           {"only a type", "local", "the line ends too early"},
-           {"no user", "local all", "the line ends too early"},
+           {"only a type", "local", "unexpected end of line"},
+           {"no user", "local all", "unexpected end of line"},
            {"no method", "local all all", "the method is missing"},
-           {"comma at the end", "local all,", "the line ends too early"},
+           {"comma at the end", "local all,", "unexpected end of line"},
            {"two commas", "local a,,b all trust", "a name is missing at a comma"},
            {"no address", "host all all", "the address is missing"},
            {"name for an address", "host all all localhost trust", "\"localhost\" is not an address"},
@@ -162,8 +162,8 @@ TEST(PoolerHba, lines_that_are_left_out) {
            {"same role", "local samerole all trust", "samerole is not supported"},
            {"regular expression", "local /^a all trust", "regular expressions are not supported"},
            {"missing file", "local @no all trust", "could not read \"/etc/no\": No such file or directory"},
-           {"quote without an end", "local \"a all trust", "a quote without its end"},
-           {"zero byte", "local a\0b all trust"s, "a quote without its end"},
+           {"quote without an end", "local \"a all trust", "unterminated quoted string"},
+           {"zero byte", "local a\0b all trust"s, "unterminated quoted string"},
        }) {
     auto hba = parse("\n" + row.line + "\nlocal all all trust");
     EXPECT_EQ(join(hba.problems, "\n"), "hba: " + row.problem + " (/etc/hba:2)") << row.name;
@@ -181,12 +181,12 @@ TEST(PoolerHba, an_ldap_line_that_is_wrong_rejects) {
   rule = match_hba(hba, client("1.1.1.1", "d", "u"));
   ASSERT_NE(rule, nullptr);
   EXPECT_EQ(rule->method, HbaMethod::reject);
-  EXPECT_EQ(join(hba.problems, "\n"), "hba: ldap needs ldapbasedn, ldapprefix or ldapsuffix, so the line rejects (/etc/hba:2)");
+  EXPECT_EQ(join(hba.problems, "\n"), "hba: ldap needs ldapbasedn, ldapprefix or ldapsuffix, so the line rejects all matching connections (/etc/hba:2)");
 }
 
 TEST(PoolerHba, an_address_that_does_not_fit_its_mask_is_named) {
   EXPECT_EQ(join(parse("host all all 1.2.3.4/24 trust").problems, "\n"),
-            "hba: address \"1.2.3.4/24\" does not fit its mask, so the line matches nobody (/etc/hba:1)");
+            "hba: address \"1.2.3.4/24\" has bits set outside its mask, so the line never matches (/etc/hba:1)");
 }
 
 TEST(PoolerHba, lists_in_files) {
@@ -244,13 +244,13 @@ TEST(PoolerIdent, lines_that_are_left_out) {
     const char *name, *line, *problem;
   };
   for (const Row& row : std::vector<Row>{
-           {"too few", "m sys", "expected a map, an outside name and a database user"},
-           {"too many", "m sys db x", "expected a map, an outside name and a database user"},
+           {"too few", "m sys", "expected a map name, a system user name and a database user"},
+           {"too many", "m sys db x", "expected a map name, a system user name and a database user"},
            {"list", "m , db", "lists are not supported"},
            {"regular expression", "m /^(.*)$ \\1", "regular expressions are not supported"},
            {"group", "m sys +g", "groups are not supported"},
            {"empty name", "m \"\" db", "a name is empty"},
-           {"quote", "m \"sys db", "a quote without its end"},
+           {"quote", "m \"sys db", "unterminated quoted string"},
        }) {
     auto ident = parse_ident("i", std::string("\n") + row.line + "\nm a b");
     EXPECT_EQ(join(ident.problems, "\n"), fmt::format("ident: {} (i:2)", row.problem)) << row.name;
@@ -261,7 +261,7 @@ TEST(PoolerIdent, lines_that_are_left_out) {
 TEST(PoolerIdent, maps_that_are_missing) {
   auto hba = parse("local all all peer map=m\nlocal all all peer map=n\nlocal all all peer");
   EXPECT_EQ(join(missing_maps(hba, parse_ident("i", "m a b")), "\n"),
-            "hba line 2: there is no ident map \"n\", so nobody gets in by it");
+            "hba line 2: ident map \"n\" does not exist, so the line allows no logins");
 }
 
 }  // namespace

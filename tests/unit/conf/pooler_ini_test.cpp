@@ -30,7 +30,7 @@ std::string warnings(const PoolerReading& reading) {
 
 const std::string kSections = ": expected pgbouncer, databases, users or peers";
 const std::string kWanted =
-    ": expected key = value; a key with other characters than letters, digits, _ . - * stands in single quotes";
+    ": expected key = value; a key with characters other than letters, digits, _ . - * must be in single quotes";
 
 TEST(PoolerIni, a_usual_file) {
   auto r = read(
@@ -81,8 +81,8 @@ TEST(PoolerIni, lines_that_are_wrong) {
            {"unknown section once", "[pgbouncer]\n[cluster]\na = 1\nb = 2",
             "invalid section \"cluster\" in configuration (p.ini:2)" + kSections},
            {"section in another case", "[PgBouncer]", "invalid section \"PgBouncer\" in configuration (p.ini:1)" + kSections},
-           {"section without an end", "[pgbouncer\n", "syntax error in configuration (p.ini:1): a section's name ends with ]"},
-           {"no section yet", "a = 1\n[pgbouncer]", "parameter a stands before the first section (p.ini:1)"},
+           {"section without an end", "[pgbouncer\n", "syntax error in configuration (p.ini:1): a section name must end with ]"},
+           {"no section yet", "a = 1\n[pgbouncer]", "parameter a appears before the first section (p.ini:1)"},
            {"no main section", "[databases]\na = host=b", "section [pgbouncer] is missing in p.ini"},
            {"empty file", "", "section [pgbouncer] is missing in p.ini"},
            {"no equals sign", "[pgbouncer]\nlisten_port", "syntax error in configuration (p.ini:2)" + kWanted},
@@ -97,8 +97,7 @@ TEST(PoolerIni, lines_that_are_wrong) {
            {"reserved database", "[pgbouncer]\n[databases]\npgbouncer = host=a",
             "database name \"pgbouncer\" is reserved (p.ini:3)"},
            {"empty value", "[pgbouncer]\n[databases]\na = host='' port=1",
-            "syntax error in connection string of database \"a\": expected key=value with a blank between two of them, and no "
-            "empty value (p.ini:3)"},
+            "syntax error in connection string of database \"a\": expected key=value pairs separated by spaces, with no empty values (p.ini:3)"},
            {"number of a peer", "[pgbouncer]\n[peers]\n16384 = host=a",
             "peer \"16384\" must be a number from 1 to 16383 (p.ini:3)"},
            {"peer without a host", "[pgbouncer]\n[peers]\n1 = port=1",
@@ -118,7 +117,7 @@ TEST(PoolerIni, lines_that_are_wrong) {
 
 TEST(PoolerIni, zero_bytes_and_control_characters) {
   using namespace std::string_literals;
-  EXPECT_EQ(errors(read("[pgbouncer]\nuser = a\0b"s)), "syntax error in configuration (p.ini:2): a zero byte");
+  EXPECT_EQ(errors(read("[pgbouncer]\nuser = a\0b"s)), "syntax error in configuration (p.ini:2): the line contains a zero byte");
   EXPECT_EQ(errors(read("[pgbouncer]\n'a\x1b[2J' = 1")),
             "unknown parameter: pgbouncer/a?[2J in configuration (p.ini:2)");
 }
@@ -128,7 +127,7 @@ TEST(PoolerIni, a_flood_of_mistakes_ends) {
   for (int i = 0; i < 100000; ++i) text += "x = 1\n";
   auto r = read(text);
   EXPECT_EQ(r.errors.size(), 101u);
-  EXPECT_EQ(r.errors.back(), "more mistakes follow");
+  EXPECT_EQ(r.errors.back(), "further errors are not shown");
   std::string line;
   for (int i = 0; i < 1000; ++i) line += "[x]";
   EXPECT_EQ(read(line).errors.size(), 101u);
@@ -164,7 +163,7 @@ TEST(PoolerIni, settings_without_an_effect_are_named_once) {
       read("[pgbouncer]\njob_name = a\njob_name = b\nresolv_conf =\nsuspend_timeout = 10\ndns_zone_check_period = 1\n");
   ASSERT_TRUE(r.ok()) << errors(r);
   EXPECT_EQ(warnings(r),
-            "parameter dns_zone_check_period has no effect: zone serials are not polled; dns_max_ttl alone decides "
+            "parameter dns_zone_check_period has no effect: zone serials are not polled; only dns_max_ttl applies "
             "(p.ini:6)\n"
             "parameter job_name has no effect: the name is not used; see syslog_ident (p.ini:3)");
 }
@@ -177,8 +176,8 @@ TEST(PoolerIni, an_entry_given_twice) {
   ASSERT_EQ(r.config.peers.size(), 1u);
   EXPECT_EQ(r.config.peers[0].host, "b");
   EXPECT_EQ(warnings(r),
-            "\"a\" is given twice in [databases], the last one counts (p.ini:5)\n"
-            "\"1\" is given twice in [peers], the last one counts (p.ini:8)");
+            "\"a\" is given twice in [databases]; the last value is used (p.ini:5)\n"
+            "\"1\" is given twice in [peers]; the last value is used (p.ini:8)");
 }
 
 TEST(PoolerIni, includes) {
@@ -217,7 +216,7 @@ TEST(PoolerIni, includes_have_a_limit) {
 TEST(PoolerIni, max_lag_of_a_primary) {
   auto r = read("[pgbouncer]\ncluster_dcs = etcd://e\ncluster_scope = s\n[databases]\na = role=primary max_lag=1MB");
   ASSERT_TRUE(r.ok()) << errors(r);
-  EXPECT_EQ(warnings(r), "max_lag of database \"a\" has no effect: a primary is not behind");
+  EXPECT_EQ(warnings(r), "max_lag of database \"a\" has no effect: a primary has no replication lag");
 }
 
 }  // namespace

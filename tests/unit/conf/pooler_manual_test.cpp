@@ -42,7 +42,7 @@ std::string settings_markdown() {
 TEST(PoolerManual, has_a_row_of_seven_cells_for_each) {
   auto lines = split(settings_markdown(), '\n');
   EXPECT_EQ(lines.size(), setting_rows().size() + 1);  // the last one is empty
-  EXPECT_EQ(lines[0], "| `admin_users` | Users who may do everything on the console. | list | empty | yes | E |  |");
+  EXPECT_EQ(lines[0], "| `admin_users` | Users allowed to run all admin console commands. | list | empty | yes | E |  |");
   for (const std::string& line : lines) {
     if (!line.empty()) {
       EXPECT_EQ(std::ranges::count(line, '|'), 8) << line;

@@ -178,7 +178,7 @@ TEST(PoolerSettings, values) {
            {"protocols", "client_tls_protocols", "TLSv1.2 : tlsv1.3", "TLSv1.2 : tlsv1.3"},
            {"unknown protocol", "client_tls_protocols", "sslv3",
             "!expected secure, all, legacy, or tlsv1.0 to tlsv1.3"},
-           {"no protocol", "client_tls_protocols", "tlsv1.2,!tlsv1.2", "!no version is left"},
+           {"no protocol", "client_tls_protocols", "tlsv1.2,!tlsv1.2", "!no TLS version is enabled"},
            {"console as auth_dbname", "auth_dbname", "pgbouncer",
             "!cannot use the reserved \"pgbouncer\" database as an auth_dbname: that is the console, which has no passwords"},
            {"auth_dbname", "auth_dbname", "postgres", "postgres"},

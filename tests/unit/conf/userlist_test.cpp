@@ -38,7 +38,7 @@ TEST(Userlist, lines) {
            {"no secret", "\"a\"", "", "broken auth file (u:1): no secret in double quotes follows the name"},
            {"secret without an end", "\"a\" \"hunter2\n\"c\" \"d\"", "c=d;",
             "broken auth file (u:1): the secret has no closing quote"},
-           {"zero byte", "\"a\" \"b\0c\""s, "", "broken auth file (u:1): a zero byte"},
+           {"zero byte", "\"a\" \"b\0c\""s, "", "broken auth file (u:1): the line contains a zero byte"},
            {"longest name", "\"" + std::string(127, 'x') + "\" \"b\"", std::string(127, 'x') + "=b;", ""},
            {"name too long", "\"" + std::string(128, 'x') + "\" \"b\"", "",
             "broken auth file (u:1): the name is too long"},

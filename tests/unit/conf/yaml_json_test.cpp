@@ -79,15 +79,28 @@ TEST(YamlJson, structures) {
 
 TEST(YamlJson, errors_name_the_line) {
   EXPECT_EQ(json("a: 1\nb: [\n"), "error: f.yml:3: end of sequence flow not found");
-  EXPECT_EQ(json("a: 1\n? [x]\n: 2\n"), "error: f.yml:2: a key must be a plain word, not a list or a map");
+  EXPECT_EQ(json("a: 1\n? [x]\n: 2\n"), "error: f.yml:2: a key must be a scalar, not a list or a map");
   EXPECT_EQ(json("a: !!python/object:os.system x\n"),
-            "error: f.yml:1: the tag tag:yaml.org,2002:python/object:os.system is not known here");
-  EXPECT_EQ(json("a: 1\nb: \x01\n"), "error: f.yml:2: a control character");
-  EXPECT_EQ(json("a: \xff\n"), "error: f.yml:1: this is not UTF-8");
+            "error: f.yml:1: the tag tag:yaml.org,2002:python/object:os.system is not supported");
+  EXPECT_EQ(json("a: 1\nb: \x01\n"), "error: f.yml:2: the line contains a control character");
+  EXPECT_EQ(json("a: \xff\n"), "error: f.yml:1: the line is not valid UTF-8");
   EXPECT_EQ(json("a: 1\n---\nb: 2\n"),
             "error: f.yml: text after the end of the document, or more than one document (\"---\")");
   EXPECT_TRUE(json("a: *nope\n").starts_with("error: f.yml:1: ")) << json("a: *nope\n");
-  EXPECT_EQ(json("a: {<<: 5}\n"), "error: f.yml:1: \"<<\" wants a map or a list of maps");
+  EXPECT_EQ(json("a: {<<: 5}\n"), "error: f.yml:1: \"<<\" requires a map or a list of maps");
+}
+
+TEST(YamlJson, tab_indentation_is_reported) {
+  EXPECT_EQ(json("a:\n  b: 1\n\tc: 2\n"),
+            "error: f.yml:3: the line is indented with a tab, which YAML does not allow; use spaces");
+  EXPECT_EQ(json("a:\n\tb: 1\n"),
+            "error: f.yml:2: the line is indented with a tab, which YAML does not allow; use spaces");
+}
+
+TEST(YamlJson, tab_on_another_line_only_adds_a_hint) {
+  EXPECT_EQ(json("a: b: c\nd:\n\te: 1\n"),
+            "error: f.yml:1: illegal map value; line 3 is indented with a tab: YAML requires spaces");
+  EXPECT_EQ(json("a: b: c\n\t# comment\n\t\nd:\t1\n"), "error: f.yml:1: illegal map value");
 }
 
 TEST(YamlJson, hostile_input_ends_soon) {

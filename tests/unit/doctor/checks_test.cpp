@@ -112,7 +112,7 @@ const std::vector<Example> kExamples = {
      {{"members", "3"}, {"in_sync", "0"}, {"mode", "on"}},
      Urgency::now,
      {{"members", "3"}, {"in_sync", "1"}, {"mode", "on"}},
-     "no replica"},
+     "no synchronous standby"},
     {"lag",
      kMembers,
      {{"lag_bytes", "1073741824"}, {"lag_seconds", "600"}},
@@ -182,7 +182,7 @@ const std::vector<Example> kExamples = {
      {{"last_failed_wal", "000000010000000000000007"}, {"waiting", "4"}},
      Urgency::now,
      {},
-     "4 WAL files wait"},
+     "4 WAL files are queued"},
     {"slot",
      nullptr,
      {{"slot_name", "old"}, {"active", "f"}, {"wal_status", "extended"}, {"held", "2000000000"}},
@@ -194,14 +194,19 @@ const std::vector<Example> kExamples = {
      {{"slot_name", "c"}, {"reader", "c"}, {"active", "f"}, {"wal_status", "extended"}, {"held", "2000000000"}},
      Urgency::soon,
      {},
-     "for c, which is not there"},
+     "for c, which is not connected"},
     {"slot",
      nullptr,
      {{"slot_name", "cdc"}, {"active", "t"}, {"wal_status", "extended"}, {"held", "20000000000"}},
      Urgency::soon,
      {},
-     "reader of replication slot cdc is slow"},
-    {"slot", nullptr, {{"slot_name", "cdc"}, {"active", "f"}, {"wal_status", "lost"}}, Urgency::soon, {}, "begin anew"},
+     "consumer of replication slot cdc is lagging"},
+    {"slot",
+     nullptr,
+     {{"slot_name", "cdc"}, {"active", "f"}, {"wal_status", "lost"}},
+     Urgency::soon,
+     {},
+     "must be reinitialized"},
     {"checksums",
      nullptr,
      {{"data_checksums", "off"}},
@@ -239,7 +244,7 @@ const std::vector<Example> kExamples = {
      {{"whose", "server"}, {"days", "20"}},
      Urgency::soon,
      {{"whose", "server"}, {"days", "200"}},
-     "why not\npgdba logs b"},
+     "for the reason\npgdba logs b"},
     {"certificate",
      kCertificates,
      {{"whose", "authority"}, {"days", "100"}},
@@ -334,7 +339,7 @@ TEST(Judge, TellsTheMostUrgentFirstAndNothingTwice) {
   Facts facts;
   facts[kCluster] = {
       fact_of({{"members", "3"}, {"in_sync", "2"}, {"mode", "on"}, {"paused", "t"}, {"programs", "a 1, b 2"}})};
-  facts[kWarnings] = {fact_of({{"text", "replication slot old has no reader and holds 2.0 GB"}}),
+  facts[kWarnings] = {fact_of({{"text", "replication slot old is inactive and retains 2.0 GB"}}),
                       fact_of({{"text", "another thing"}})};
   facts[kDisks] = {fact_of({{"place", "/d"}, {"free", "1"}, {"total", "100000000000"}})};
   for (const Check& check : all_checks()) {

@@ -74,16 +74,16 @@ TEST(Compose, passwords_are_judged_in_the_words_of_the_entrypoint) {
   const PasswordRow rows[] = {
       {"Abcdefgh1234", "Stuvwxyz5678", nullptr},
       {"", "Stuvwxyz5678", "POSTGRES_PASSWORD is not set. Put it into .env"},
-      {"your_strong_password_here", "Stuvwxyz5678", "POSTGRES_PASSWORD is still the sample of .env.example. Put a password of your own into .env"},
+      {"your_strong_password_here", "Stuvwxyz5678", "POSTGRES_PASSWORD still has the sample value from .env.example. Set your own password in .env"},
       {"Abcdefgh1234", "your_replication_password_here",
-       "REPLICATION_PASSWORD is still the sample of .env.example. Put a password of your own into .env"},
+       "REPLICATION_PASSWORD still has the sample value from .env.example. Set your own password in .env"},
       {"Abcdefgh123", "Stuvwxyz5678", "POSTGRES_PASSWORD has fewer than 12 characters"},
       {"Aa1密码密", "Stuvwxyz5678", "POSTGRES_PASSWORD has fewer than 12 characters"},
       {"Aa1密码密码密码密码密", "Stuvwxyz5678", nullptr},
       {"abcdefgh1234", "Stuvwxyz5678", "POSTGRES_PASSWORD has no upper case letter"},
       {"ABCDEFGH1234", "Stuvwxyz5678", "POSTGRES_PASSWORD has no lower case letter"},
       {"Abcdefgh1234", "Stuvwxyzabcd", "REPLICATION_PASSWORD has no digit"},
-      {"Abcdefgh12\\\"4", "Stuvwxyz5678", "POSTGRES_PASSWORD has a quotation mark or a line break, which the pooler's userlist cannot hold"},
+      {"Abcdefgh12\\\"4", "Stuvwxyz5678", "POSTGRES_PASSWORD has a quotation mark or a line break, which is not allowed in the pooler's userlist"},
   };
   auto entrypoint = read_file(std::string(PGDBA_TESTS_DIR) + "/../deployments/docker/entrypoint.sh");
   ASSERT_TRUE(entrypoint);
@@ -228,7 +228,7 @@ TEST(Docker, what_it_says_is_kept_and_understood) {
        "permission denied while trying to connect to the Docker daemon socket at unix:///var/run/docker.sock: x"},
       {" Container etcd1  Creating\n Container etcd1  Created\nError response from daemon: it is broken\n", Errc::invalid,
        "Error response from daemon: it is broken"},
-      {"", Errc::invalid, "docker ps ended with 3"},
+      {"", Errc::invalid, "docker ps failed with exit code 3"},
   };
   for (const ErrorRow& row : rows) {
     DockerAnswer answer{3, "", row.complaint};

@@ -15,7 +15,7 @@ TEST(Programs, one_that_hangs_is_killed) {
   auto output = run_for_output({"sleep", "60"}, 100ms);
   ASSERT_FALSE(output);
   EXPECT_EQ(output.error().code, Errc::timeout);
-  EXPECT_EQ(output.error().text, "sleep did not end in time and was killed");
+  EXPECT_EQ(output.error().text, "sleep timed out and was killed");
 }
 
 TEST(Programs, output_and_failure_are_told) {

@@ -35,10 +35,10 @@ TEST(Token, LetsInAsManyAsItSays) {
   EXPECT_TRUE(use_token(tokens, Secret("right"), "db3", "10.0.0.3", kNow));
   const auto fourth = use_token(tokens, Secret("right"), "db4", "10.0.0.4", kNow);
   ASSERT_FALSE(fourth);
-  EXPECT_EQ(fourth.error().text, "the token is used up, by db2 10.0.0.2, db3 10.0.0.3");
+  EXPECT_EQ(fourth.error().text, "the token has reached its use limit; it was used by db2 10.0.0.2, db3 10.0.0.3");
   const auto late = use_token(tokens, Secret("right"), "db2", "10.0.0.2", kNow + 1h);
   ASSERT_FALSE(late);
-  EXPECT_NE(late.error().text.find("has ended"), std::string::npos);
+  EXPECT_NE(late.error().text.find("expired at"), std::string::npos);
   EXPECT_EQ(*parse_issued(format_issued(tokens)), tokens);
 }
 

@@ -655,7 +655,7 @@ TEST_F(PoolArrivals, a_closed_gate_is_a_warning_only_when_it_lasts) {
   };
   logged();
   fail_for(4000, reject);
-  EXPECT_EQ(logged(), std::vector<std::string>{"closing because: the server lets no clients in yet"});
+  EXPECT_EQ(logged(), std::vector<std::string>{"closing because: the server does not accept clients yet"});
   fail_for(2000, reject);
   EXPECT_EQ(logged().at(0), "server login failed: FATAL pg_hba.conf rejects connection");
 }

@@ -844,7 +844,7 @@ TEST_F(SessionInASwitchover, IsToldThatItEndsAndNothingOfItHasBegun) {
   EXPECT_EQ(take(*server).find("select"), std::string::npos);
   const Said said = last_error(take(*client));
   EXPECT_EQ(said.sqlstate, "57P01");
-  EXPECT_EQ(said.text, "the primary has moved, which a session cannot: connect again");
+  EXPECT_EQ(said.text, "the primary has moved, and this session cannot follow it: connect again");
 }
 
 TEST_F(SessionInASwitchover, IsToldWhyItWaitsAndNotForEver) {

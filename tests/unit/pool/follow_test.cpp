@@ -121,9 +121,9 @@ TEST(Follow, JudgesANewServerByItsOwnWord) {
   EXPECT_EQ(judged(Route::primary, Answer{"f", "12", "4", "f"}, {11, 9, 4, true}), "the server belongs to another cluster");
   EXPECT_EQ(judged(Route::primary, Answer{"f", "11", "3", "f"}, {11, 9, 4, true}), "the server serves another term");
   EXPECT_EQ(judged(Route::primary, Answer{"f", "11", "5", "f"}, {11, 10, 5, true}), "the primary has moved");
-  EXPECT_EQ(judged(Route::primary, Answer{"f", "11", "4", "t"}, {11, 9, 4, true}), "the server lets no clients in yet");
+  EXPECT_EQ(judged(Route::primary, Answer{"f", "11", "4", "t"}, {11, 9, 4, true}), "the server does not accept clients yet");
   EXPECT_EQ(judged(Route::primary, Answer{"f", "11", "3", "t"}, {11, 9, 4, false}), "") << "Patroni leads on files that were ours";
-  EXPECT_EQ(judged(Route::primary, Answer{"f"}, {11, 9, 4, true}), "the server did not say what it is");
+  EXPECT_EQ(judged(Route::primary, Answer{"f"}, {11, 9, 4, true}), "the server did not report its role");
   EXPECT_EQ(judged(Route::replica, Answer{"t", "11", std::nullopt, "f"}, {11, 9, 4, true}), "");
 }
 

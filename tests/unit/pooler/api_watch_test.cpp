@@ -84,9 +84,9 @@ TEST(ApiWatch, why_an_answer_counts_for_nothing_is_said) {
   EXPECT_FALSE(follower.follow("<html>").known);
   EXPECT_NE(follower.follow("<html>").trouble, "");
   EXPECT_EQ(follower.follow(answer("a", 5)).trouble, "");
-  EXPECT_EQ(follower.follow(answer("b", 4)).trouble, "b is said to lead on timeline 4, older than 5");
+  EXPECT_EQ(follower.follow(answer("b", 4)).trouble, "b is reported as leader on timeline 4, older than 5");
   EXPECT_EQ(follower.follow(answer("b", 5)).trouble, "");
-  EXPECT_EQ(follower.follow(answer("a", 5)).trouble, "a is said to lead on timeline 5, which b has led on");
+  EXPECT_EQ(follower.follow(answer("a", 5)).trouble, "a is reported as leader on timeline 5, on which b was already leader");
 }
 
 }  // namespace pgdba::pooler
