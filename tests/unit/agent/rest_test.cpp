@@ -66,7 +66,7 @@ struct FakeNode : Node {
   Task<std::vector<dcs::MemberHealth>> look_at_etcd() override { co_return std::vector<dcs::MemberHealth>(); }
   Task<Result<ha::Answer>> operate(ha::Request::Kind kind, bool, BootTime) override {
     operated.push_back(kind);
-    if (times_out) co_return fail(Errc::timeout, "no answer yet");
+    if (times_out) co_return fail(Errc::timeout, "no response yet");
     co_return answer_of_core;
   }
   bool restart_planned() const override { return planned.has_value(); }
@@ -303,7 +303,7 @@ TEST_F(Rest, restart_asks_the_core_only_when_the_conditions_hold) {
 
 TEST_F(Rest, a_restart_that_timed_out_says_what_becomes_of_it) {
   node.times_out = true;
-  EXPECT_EQ(call("POST", "/restart", "{}").body, "restart failed: it could not begin in time, and is not tried any more");
+  EXPECT_EQ(call("POST", "/restart", "{}").body, "restart failed: it could not start in time and will not be retried");
   node.own.state = model::PgState::stopping;
   EXPECT_EQ(call("POST", "/restart", "{}").body, "postgres is still starting");
 }

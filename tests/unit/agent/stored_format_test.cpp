@@ -22,7 +22,7 @@ struct FakeStore : dcs::Store {
   int writes = 0;
 
   Task<Result<dcs::Range>> range_prefix(std::string, dcs::Read, BootTime) override {
-    if (foreign != 0) co_return fail(Errc::conflict, "the endpoints belong to another etcd cluster than before");
+    if (foreign != 0) co_return fail(Errc::conflict, "the endpoints now belong to a different etcd cluster");
     if (fails.empty()) co_return now;
     Error next = std::move(fails.front());
     fails.pop_front();

@@ -165,7 +165,7 @@ TEST(EtcdHealth, names_what_an_operator_should_know) {
       std::string::npos)
       << full.problems[0];
   ASSERT_EQ(full.notes.size(), 1u);
-  EXPECT_TRUE(full.notes[0].starts_with("etcd 3.5.9 (etcd1) can end leases")) << full.notes[0];
+  EXPECT_TRUE(full.notes[0].starts_with("etcd 3.5.9 (etcd1) can revoke renewed leases")) << full.notes[0];
 }
 
 }  // namespace

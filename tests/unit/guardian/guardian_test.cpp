@@ -175,7 +175,7 @@ TEST_F(Guardian, ASecondOneIsRefused) {
   auto other = client("other-page");
   ASSERT_TRUE(other->launch(launch()));
   ASSERT_TRUE(wait_until(20s, [&] { return other->status().state == State::refused; }));
-  EXPECT_EQ(other->status().problem, "another guardian has the lock of " + data_);
+  EXPECT_EQ(other->status().problem, "another guardian holds the lock on " + data_);
   EXPECT_EQ(psql("select 1").status, 0);
   guard->kill();
   expect_all_dead(*guard);

@@ -11,11 +11,11 @@ TEST(Failover, a_crashed_primary_hands_over) {
   Rig a("a");
   expect_story(a, R"(
     a: postgres killed
-    > writes switchover stopped: postgres died at 0/1040; b has it all
+    > writes switchover stopped: PostgreSQL exited at 0/1040; b has all of its WAL
     b: leads
     > configures streams from b, no clients: following b of term 2
     > start_pg as standby: following b
-    > configures clients: streams on the leader's timeline: clients may read
+    > configures clients: streaming on the leader's timeline
   )");
 }
 
@@ -28,7 +28,7 @@ TEST(Failover, a_crashed_primary_waits_for_no_position_that_stands) {
   });
   expect_story(a, R"(
     a: dies with a record that nobody has
-    > writes suspect a: the voters may elect
+    > writes suspect a: allowing the voters to elect a new leader
   )");
 }
 
@@ -42,12 +42,12 @@ TEST(Failover, frozen_voters_elect_a_primary) {
     > writes suspect a: a of term 1: replication ended, the address is unreachable
     c: suspects the leader
     > write_freeze_record: enough voters suspect a
-    > configures nothing streams in: frozen: nothing can stream in
+    > configures nothing streams in: frozen: WAL streaming is disabled
     > writes promise active: frozen at 0/1000 on timeline 1
     c: promises
     > writes promise consumed, leader b, sync a,c quorum 1: 2 promises of 2 needed, none ahead of 0/1000, term 2
-    > clear_freeze_record: this member leads now
-    > configures no upstream, no clients: before promotion: nobody may acknowledge yet
+    > clear_freeze_record: this member is now the leader
+    > configures no upstream, no clients: preparing for promotion: commits cannot be acknowledged yet
     > promote: leader of term 2
     > configures 1 of c confirms commits, clients: synchronous_standby_names
     > checkpoint: after promotion, so that pg_rewind sees the new timeline
@@ -63,7 +63,7 @@ TEST(Failover, a_switchover_waits_for_the_pooler) {
   expect_story(a, R"(
     p: is there
     b: asked to lead
-    > checkpoint: before the switchover, while traffic flows
+    > checkpoint: before the switchover, while clients are still served
     > writes switchover draining: switchover to b
     p: holds
     p: has drained
@@ -72,7 +72,7 @@ TEST(Failover, a_switchover_waits_for_the_pooler) {
     b: leads
     > configures streams from b, no clients: following b of term 2
     > start_pg as standby: following b
-    > configures clients: streams on the leader's timeline: clients may read
+    > configures clients: streaming on the leader's timeline
   )");
 }
 
@@ -83,10 +83,10 @@ TEST(Failover, a_standby_fills_no_wal_file_while_clients_wait_for_it) {
   c.run("a: lost");
   expect_story(c, R"(
     b: is promoted
-    > writes no suspect: the leader is not suspected any more
+    > writes no suspect: the leader is no longer suspected
     > configures streams from b, WAL files unfilled: following b of term 2
     b: lets clients in
-    > configures WAL files filled: streams on the leader's timeline: clients may read
+    > configures WAL files filled: streaming on the leader's timeline
   )");
 }
 
@@ -99,7 +99,7 @@ TEST(Failover, the_old_primary_keeps_still_while_clients_wait_for_the_new_one) {
     b: lets clients in
     > configures streams from b, no clients: following b of term 2
     > start_pg as standby: following b
-    > configures clients: streams on the leader's timeline: clients may read
+    > configures clients: streaming on the leader's timeline
   )");
 }
 
@@ -117,11 +117,11 @@ TEST(Failover, the_old_primary_rewinds_and_follows) {
     b: leads
     > stop_pg immediate: b owns the leader lock
     a: dropped from the sync set
-    > mark_novote: our WAL ends at 0/1090 on timeline 1, past the fork at 0/1040
-    > rewind from b: our WAL ends at 0/1090 on timeline 1, past the fork at 0/1040
+    > mark_novote: local WAL ends at 0/1090 on timeline 1, past the fork at 0/1040
+    > rewind from b: local WAL ends at 0/1090 on timeline 1, past the fork at 0/1040
     > configures streams from b, no clients: following b of term 2
     > start_pg as standby: following b
-    > configures clients: streams on the leader's timeline: clients may read
+    > configures clients: streaming on the leader's timeline
     wait 2s
     a: listed again
     > clear_novote: confirmed by the leader
@@ -146,7 +146,7 @@ TEST(Failover, a_primary_has_the_history_of_every_timeline) {
     a: has led through two timelines
     c: is back from timeline 1
     wait 1s
-    > skip_timelines: standbys ask for the history of each timeline before ours
+    > skip_timelines: standbys request the history file of every earlier timeline
   )");
 }
 
@@ -156,12 +156,12 @@ TEST(Failover, an_etcd_that_was_wiped_is_written_again_by_the_last_primary) {
   Rig a("a");
   expect_story(a, R"(
     etcd: wiped
-    > stop_pg immediate: a primary without the leader lock
+    > stop_pg immediate: running as a primary without the leader lock
     wait 3s
     b: knows no newer term
-    > writes initialize 7, config, leader a, sync b,c quorum 1: the last leader writes the keys again, term 2
-    > configures commits wait, no clients: before promotion: nobody may acknowledge yet
-    > start_pg as standby: to be promoted
+    > writes initialize 7, config, leader a, sync b,c quorum 1: the last leader is recreating the cluster's keys, term 2
+    > configures commits wait, no clients: preparing for promotion: commits cannot be acknowledged yet
+    > start_pg as standby: preparing for promotion
     > promote: leader of term 2
     > configures 1 of b confirms commits, clients: synchronous_standby_names
     > checkpoint: after promotion, so that pg_rewind sees the new timeline
@@ -177,9 +177,9 @@ TEST(Failover, an_etcd_that_was_wiped_in_pause_stops_nobody) {
     operator: pause
     etcd: wiped
     b: knows no newer term
-    > writes initialize 7, config, leader a, sync b,c quorum 1: the last leader writes the keys again, term 1
+    > writes initialize 7, config, leader a, sync b,c quorum 1: the last leader is recreating the cluster's keys, term 1
     > checkpoint: after promotion, so that pg_rewind sees the new timeline
-    > writes sync b,c quorum 1: writes without an answer must not land any more
+    > writes sync b,c quorum 1: invalidating unacknowledged etcd writes
     > configures commits wait: synchronous_standby_names
     > configures 1 of b confirms commits: synchronous_standby_names
     > writes sync b quorum 0: sync: {b,c} quorum 1 -> {b} quorum 0
@@ -198,7 +198,7 @@ TEST(Failover, an_etcd_that_was_wiped_is_written_again_for_data_with_more_timeli
     rig.view.pg.answers->timeline = rig.view.pg.control->timeline = 5;
   });
   const std::string told = a.run("a: came with timeline 5\noperator: pause\netcd: wiped\nb: knows no newer term");
-  EXPECT_NE(told.find("the last leader writes the keys again, term 1"), std::string::npos) << told;
+  EXPECT_NE(told.find("the last leader is recreating the cluster's keys, term 1"), std::string::npos) << told;
 }
 
 // An operator works on the server: whatever dies stays as it is until the pause is over.
@@ -209,7 +209,7 @@ TEST(Failover, in_pause_nothing_is_started_or_handed_over) {
     a: postgres killed
     wait 9s
     operator: resume
-    > writes switchover stopped: postgres died at 0/1040; b has it all
+    > writes switchover stopped: PostgreSQL exited at 0/1040; b has all of its WAL
   )");
 }
 

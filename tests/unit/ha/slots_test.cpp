@@ -157,7 +157,7 @@ TEST(Slots, of_others_are_left_alone) {
   EXPECT_TRUE(Slots::warnings(a.in()).empty());
   a.pg.replay_lsn = Lsn{2000 * kMb};
   ASSERT_EQ(Slots::warnings(a.in()).size(), 2u);
-  EXPECT_NE(Slots::warnings(a.in())[0].find("slot barman has no reader and holds 1.5 GB"), std::string::npos)
+  EXPECT_NE(Slots::warnings(a.in())[0].find("slot barman is inactive and retains 1.5 GB"), std::string::npos)
       << Slots::warnings(a.in())[0];
 }
 

@@ -11,7 +11,7 @@ TEST(Switchover, goes_on_without_a_pooler_that_says_nothing) {
   expect_story(a, R"(
     p: is there
     b: asked to lead
-    > checkpoint: before the switchover, while traffic flows
+    > checkpoint: before the switchover, while clients are still served
     > writes switchover draining: switchover to b
     wait 2s
     > stop_pg fast: switchover to b
@@ -29,7 +29,7 @@ TEST(Switchover, goes_to_a_standby_that_keeps_up_under_load) {
     p: is there
     a: is busy
     b: asked to lead
-    > checkpoint: before the switchover, while traffic flows
+    > checkpoint: before the switchover, while clients are still served
     > writes switchover draining: switchover to b
     a: writes no more
     p: has drained
@@ -47,9 +47,9 @@ TEST(Switchover, is_refused_when_the_standby_would_not_catch_up) {
   a.run("wait 3s");
   ASSERT_TRUE(a.etcd.switchover);
   EXPECT_TRUE(a.etcd.switchover->value.refused);
-  EXPECT_NE(
-      a.etcd.switchover->value.reason.find("has not caught up in 3 s: ask again when it has, or with fewer writes"),
-      std::string::npos)
+  EXPECT_NE(a.etcd.switchover->value.reason.find(
+                "has not caught up in 3 s: try again when it has caught up, or under a lower write load"),
+            std::string::npos)
       << a.etcd.switchover->value.reason;
 }
 
@@ -59,12 +59,12 @@ TEST(Switchover, is_called_off_when_transactions_last_too_long) {
   expect_story(a, R"(
     p: is there
     b: asked to lead
-    > checkpoint: before the switchover, while traffic flows
+    > checkpoint: before the switchover, while clients are still served
     > writes switchover draining: switchover to b
     p: holds
     wait 2s
-    > writes switchover aborted: transactions were still open after the grace, through pooler p
-    > checkpoint: before the switchover, while traffic flows
+    > writes switchover aborted: transactions were still open after the grace period, through pooler p
+    > checkpoint: before the switchover, while clients are still served
     > writes switchover draining: switchover to b
   )");
 }
@@ -113,7 +113,7 @@ TEST(Switchover, waits_for_transactions_as_long_as_the_poolers_want) {
   expect_story(a, R"(
     p: is there
     b: asked to lead
-    > checkpoint: before the switchover, while traffic flows
+    > checkpoint: before the switchover, while clients are still served
     > writes switchover draining: switchover to b
     p: holds
     wait 3s
@@ -160,7 +160,7 @@ TEST(Switchover, of_an_agent_that_ends_does_not_wait_so_long) {
   expect_story(a, R"(
     p: is there
     a: told to stop
-    > checkpoint: before handing over, while traffic flows
+    > checkpoint: before handing over, while clients are still served
     > writes switchover draining: switchover to b
     p: holds
     wait 2s
@@ -183,7 +183,7 @@ TEST(Switchover, is_known_to_the_leader_that_has_published_it) {
   });
   expect_story(a, R"(
     b: asked to lead, and the watch lags
-    > checkpoint: before the switchover, while traffic flows
+    > checkpoint: before the switchover, while clients are still served
     > writes switchover draining: switchover to b
   )");
 }
@@ -194,16 +194,16 @@ TEST(Switchover, offers_no_position_after_a_panic) {
   a.panics = true;
   expect_story(a, R"(
     b: asked to lead
-    > checkpoint: before the switchover, while traffic flows
+    > checkpoint: before the switchover, while clients are still served
     > writes switchover draining: switchover to b
     > stop_pg fast: switchover to b
-    > mark_novote: postgres ended with a PANIC on its WAL
+    > mark_novote: PostgreSQL exited with a WAL-related PANIC
     > writes switchover aborted: the candidate did not take over
-    > writes suspect a: the voters may elect
+    > writes suspect a: allowing the voters to elect a new leader
     wait 4s
-    > writes no leader: postgres ended with a PANIC on its WAL: letting the lock go
-    > configures commits wait, no clients: our WAL may be incomplete: the voters decide
-    > start_pg as standby: our WAL may be incomplete: the voters decide
+    > writes no leader: PostgreSQL exited with a WAL-related PANIC: releasing the leader lock
+    > configures commits wait, no clients: local WAL may be incomplete: an election is required
+    > start_pg as standby: local WAL may be incomplete: an election is required
   )");
 }
 
@@ -213,15 +213,15 @@ TEST(Switchover, to_itself_is_a_restart) {
   expect_story(a, R"(
     p: is there
     a: restart asked
-    > checkpoint: before the restart, while traffic flows
+    > checkpoint: before the restart, while clients are still served
     > writes switchover draining: switchover to a
     p: has drained
     > stop_pg fast: restart requested
     > configures commits wait, no clients: restart requested
     > start_pg as primary: restart requested
-    > answer 1 restarted successfully: postgres was stopped and started
+    > answer 1 restarted successfully: PostgreSQL was restarted
     > configures 1 of b,c confirms commits, clients: synchronous_standby_names
-    > writes switchover aborted: the restart is over
+    > writes switchover aborted: the restart has finished
   )");
   EXPECT_EQ(a.etcd.switchover->value.notice_ms, 0) << "it would be taken from the time that transactions have";
 }

@@ -11,9 +11,9 @@ TEST(Trouble, an_owner_whose_disk_is_gone_lets_the_lock_go) {
     a: disk is gone
     a: postgres killed
     wait 9s
-    > writes suspect a: the voters may elect
+    > writes suspect a: allowing the voters to elect a new leader
     wait 3s
-    > writes no leader: this member cannot serve: letting the lock go
+    > writes no leader: this member cannot serve as the primary: releasing the leader lock
   )");
 
   Rig after_panic("a");
@@ -29,8 +29,8 @@ TEST(Trouble, an_owner_whose_disk_hangs_lets_the_lock_go) {
     a: disk hangs
     wait 8s
     wait 3s
-    > writes no leader: the disk of this member takes no writes: letting the lock go
-    > stop_pg immediate: a primary without the leader lock
+    > writes no leader: the disk of this member does not accept writes: releasing the leader lock
+    > stop_pg immediate: running as a primary without the leader lock
   )");
   EXPECT_EQ(a.given["write_wal"], before + 1);  // each of these sessions hangs, too
   EXPECT_LT(a.at_once, 50) << "the agent spins";
@@ -82,7 +82,7 @@ TEST(Trouble, without_voters_a_primary_whose_disk_hangs_is_ended_first) {
   });
   a.run("config: mode is asynchronous\nwait 5s");
   const std::string told = a.run("a: disk hangs\nwait 12s");
-  EXPECT_NE(told.find("stop_pg immediate: its disk takes no writes"), std::string::npos) << told;
+  EXPECT_NE(told.find("stop_pg immediate: the disk does not accept writes"), std::string::npos) << told;
 }
 
 // It waits for the others to lead, so they must not wait for it.
@@ -97,7 +97,7 @@ TEST(Trouble, without_voters_nobody_waits_for_a_member_that_is_ahead_after_a_pan
   EXPECT_FALSE(b.etcd.leader) << "c is ahead";
   b.in_doubt = {"c"};
   const std::string told = b.run("wait 1s");
-  EXPECT_NE(told.find("writes leader b: the healthiest member that answers"), std::string::npos) << told;
+  EXPECT_NE(told.find("writes leader b: this is the healthiest reachable member"), std::string::npos) << told;
 }
 
 TEST(Trouble, the_lock_is_not_offered_to_a_member_that_had_a_panic) {
@@ -105,7 +105,7 @@ TEST(Trouble, the_lock_is_not_offered_to_a_member_that_had_a_panic) {
   a.in_doubt = {"b"};
   expect_story(a, R"(
     a: postgres killed
-    > writes switchover stopped: postgres died at 0/1040; c has it all
+    > writes switchover stopped: PostgreSQL exited at 0/1040; c has all of its WAL
   )");
 }
 
@@ -116,7 +116,7 @@ TEST(Trouble, a_dead_primary_whose_wal_cannot_be_read_asks_the_voters) {
     a: disk is gone
     a: postgres killed
     wait 2s
-    > writes suspect a: the voters may elect
+    > writes suspect a: allowing the voters to elect a new leader
   )");
 }
 
@@ -139,8 +139,8 @@ TEST(Trouble, a_long_recovery_keeps_the_lock) {
     wait 200s
     a: postgres is up and answers nothing
     wait 14s
-    > writes no leader: this member cannot serve: letting the lock go
-    > stop_pg immediate: a primary without the leader lock
+    > writes no leader: this member cannot serve as the primary: releasing the leader lock
+    > stop_pg immediate: running as a primary without the leader lock
   )");
 }
 
@@ -150,12 +150,12 @@ TEST(Trouble, a_panic_is_written_down_before_anything_starts) {
   expect_story(b, R"(
     b: disk is gone
     b: postgres panics
-    > mark_novote: postgres ended with a PANIC on its WAL
+    > mark_novote: PostgreSQL exited with a WAL-related PANIC
     wait 5s
-    > mark_novote: postgres ended with a PANIC on its WAL
+    > mark_novote: PostgreSQL exited with a WAL-related PANIC
     b: disk is back
     wait 2s
-    > mark_novote: postgres ended with a PANIC on its WAL
+    > mark_novote: PostgreSQL exited with a WAL-related PANIC
     > start_pg as standby: following a
     > clear_novote: confirmed by the leader
   )");
@@ -166,7 +166,7 @@ TEST(Trouble, a_panic_is_written_down_in_pause_as_well) {
   expect_story(a, R"(
     operator: pause
     a: postgres panics
-    > mark_novote: postgres ended with a PANIC on its WAL
+    > mark_novote: PostgreSQL exited with a WAL-related PANIC
   )");
 }
 
@@ -190,7 +190,7 @@ TEST(Trouble, files_of_somebody_else_release_no_commit) {
   EXPECT_EQ(told.find("nobody confirms commits"), std::string::npos) << told;
   expect_story(a, R"(
     a: somebody replaces the configuration
-    > configures no upstream, 1 of b,c confirms commits, clients: clients may come in
+    > configures no upstream, 1 of b,c confirms commits, clients: ready for clients
   )");
 }
 
@@ -243,8 +243,8 @@ TEST(Trouble, a_bootstrap_that_failed_leaves_nothing_in_etcd) {
   expect_story(a, R"(
     a: post_bootstrap fails
     > stop_pg immediate: the bootstrap failed
-    > writes no initialize, no sync, no leader, no config: nothing is left of a cluster whose bootstrap failed
-    > exit: the bootstrap failed and is given up: post_bootstrap exited with code 3
+    > writes no initialize, no sync, no leader, no config: removing the cluster's keys after a failed bootstrap
+    > exit: the bootstrap failed and was abandoned: post_bootstrap exited with code 3
   )");
 }
 
@@ -257,7 +257,7 @@ TEST(Trouble, a_bootstrap_that_failed_takes_no_keys_of_others) {
   });
   expect_story(b, R"(
     b: post_bootstrap failed
-    > exit: the bootstrap failed and is given up: post_bootstrap exited with code 3
+    > exit: the bootstrap failed and was abandoned: post_bootstrap exited with code 3
   )");
 }
 
@@ -275,7 +275,7 @@ TEST(Trouble, a_copy_that_was_not_confirmed_may_vote) {
     a: dies while b is a fresh copy
     > clear_novote: confirmed by the last leader
     > write_freeze_record: no member owns the leader lock
-    > configures nothing streams in: frozen: nothing can stream in
+    > configures nothing streams in: frozen: WAL streaming is disabled
     > writes promise active: frozen at 0/1000 on timeline 1
   )");
 

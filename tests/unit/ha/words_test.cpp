@@ -37,7 +37,8 @@ TEST(Words, without_standbys_commits_wait_for_the_lease_time_and_a_warning_says_
   Rig a("a");
   a.run("wait 2s\nb: lost\nc: lost\nwait 1s");
   ASSERT_EQ(a.warnings.size(), 1U);
-  EXPECT_TRUE(a.warnings.front().starts_with("no standby streams: commits wait until one is back, or for ttl (3 s)"))
+  EXPECT_TRUE(
+      a.warnings.front().starts_with("no standby is streaming: commits wait until one reconnects, or until ttl (3 s)"))
       << a.warnings.front();
   a.run("wait 1s");
   EXPECT_FALSE(a.etcd.sync->value.standbys.empty());

@@ -20,10 +20,10 @@ TEST(Accident, an_agent_that_restarts_before_its_promotion_goes_on_with_it) {
     c: agent is killed when elected
     a: postmaster killed
     until settled
-    > a: writes switchover: postgres died at LSN; c has it all
+    > a: writes switchover: PostgreSQL exited at LSN; c has all of its WAL
     > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
     > a: start_pg as standby: waiting for c to become the primary of term 4
-    > c: writes leader, sync: the former leader with its own data, term 5
+    > c: writes leader, sync: the former leader is resuming with its own data, term 5
     > c: promote: leader of term 5
   )");
 }
@@ -36,16 +36,16 @@ TEST(Accident, a_member_that_was_elected_and_never_promoted_is_replaced) {
     c: loses its power when elected
     a: postmaster killed
     wait 20s
-    > a: writes switchover: postgres died at LSN; c has it all
+    > a: writes switchover: PostgreSQL exited at LSN; c has all of its WAL
     > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
     > a: write_freeze_record: enough voters suspect c
     > a: writes promise: frozen at LSN on timeline 3
     > b: write_freeze_record: enough voters suspect c
     > b: writes promise: frozen at LSN on timeline 3
     > a: writes promise, leader, sync: 2 promises of 2 needed, none ahead of LSN, term 5
-    > a: clear_freeze_record: this member leads now
+    > a: clear_freeze_record: this member is now the leader
     > b: clear_freeze_record: the promise was consumed
-    > a: start_pg as standby: to be promoted
+    > a: start_pg as standby: preparing for promotion
     > a: promote: leader of term 5
     > a: writes sync: sync: {b,c} quorum 1 -> {b} quorum 0
     c: power back
@@ -68,19 +68,19 @@ TEST(Accident, no_data_is_given_up_for_a_leader_that_has_lost_its_disk) {
     > b: writes promise: frozen at LSN on timeline 3
     > c: writes promise: frozen at LSN on timeline 3
     > b: writes promise, leader, sync: 2 promises of 2 needed, none ahead of LSN, term 4
-    > b: clear_freeze_record: this member leads now
+    > b: clear_freeze_record: this member is now the leader
     > c: clear_freeze_record: the promise was consumed
     > b: promote: leader of term 4
     > b: writes sync: sync: {a,c} quorum 1 -> {c} quorum 0
-    > a: clone from b: an empty data directory
-    > b: writes sync: no member streams: only this leader may lead from now on
+    > a: clone from b: the data directory is empty
+    > b: writes sync: no standby is streaming: no other member can take over from now on
     > c: stop_pg fast: reinitialize requested
     > c: mark_novote: reinitialize requested
     > c: clone from b: reinitialize requested
     > a: start_pg as standby: following b
     > b: writes sync: sync: leader only -> {a} quorum 0
     > a: clear_novote: confirmed by the leader
-    > c: answer 1 reinitialized: clone ended
+    > c: answer 1 reinitialized: clone finished
     > c: start_pg as standby: following b
     > b: writes sync: sync: {a} quorum 0 -> {a,c} quorum 1
   )");
@@ -94,7 +94,7 @@ TEST(Accident, without_standbys_commits_wait_for_ttl) {
     c: power lost
     wait 2s
     wait 2s
-    > a: writes sync: no member streams: only this leader may lead from now on
+    > a: writes sync: no standby is streaming: no other member can take over from now on
   )");
 }
 
@@ -109,8 +109,8 @@ TEST(Accident, the_only_voter_of_a_strict_cluster_loses_its_disk) {
     b: data lost
     b: power back
     until settled
-    > a: writes sync: the last voters ask to be dropped: their data is to be replaced
-    > b: clone from a: an empty data directory
+    > a: writes sync: the last voters requested removal because their data will be replaced
+    > b: clone from a: the data directory is empty
     > b: start_pg as standby: following a
     > a: writes sync: sync: leader only -> {b} quorum 0
   )");
@@ -131,20 +131,20 @@ TEST(Accident, all_standbys_of_a_strict_cluster_need_a_clone) {
     > a: writes switchover: switchover to a
     > a: stop_pg fast: restart requested
     > a: start_pg as primary: restart requested
-    > a: answer 1 restarted successfully: postgres was stopped and started
+    > a: answer 1 restarted successfully: PostgreSQL was restarted
     a: is closed
     b: has another timeline of that number
     c: has another timeline of that number
     b: power back
     c: power back
     until settled
-    > a: writes sync: the last voters ask to be dropped: their data is to be replaced
-    > b: mark_novote: our timeline 3 is not the one that etcd knows by this number
-    > b: clone from a: our timeline 3 is not the one that etcd knows by this number
+    > a: writes sync: the last voters requested removal because their data will be replaced
+    > b: mark_novote: local timeline 3 does not match the record in etcd
+    > b: clone from a: local timeline 3 does not match the record in etcd
     > b: start_pg as standby: following a
-    > a: writes switchover: the restart is over
-    > c: mark_novote: our timeline 3 is not the one that etcd knows by this number
-    > c: clone from a: our timeline 3 is not the one that etcd knows by this number
+    > a: writes switchover: the restart has finished
+    > c: mark_novote: local timeline 3 does not match the record in etcd
+    > c: clone from a: local timeline 3 does not match the record in etcd
     > a: writes sync: sync: leader only -> {b} quorum 0
     > b: clear_novote: confirmed by the leader
     > c: start_pg as standby: following a
@@ -177,16 +177,16 @@ TEST(Accident, a_former_leader_with_nosync_has_a_vote) {
     b: loses its power when elected
     a: postmaster killed
     wait 20s
-    > a: writes switchover: postgres died at LSN; b has it all
+    > a: writes switchover: PostgreSQL exited at LSN; b has all of its WAL
     > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
     > c: write_freeze_record: enough voters suspect b
     > a: write_freeze_record: enough voters suspect b
     > a: writes promise: frozen at LSN on timeline 3
     > c: writes promise: frozen at LSN on timeline 3
     > a: writes promise, leader, sync: 2 promises of 2 needed, none ahead of LSN, term 5
-    > a: clear_freeze_record: this member leads now
+    > a: clear_freeze_record: this member is now the leader
     > c: clear_freeze_record: the promise was consumed
-    > a: start_pg as standby: to be promoted
+    > a: start_pg as standby: preparing for promotion
     > a: promote: leader of term 5
     > a: writes sync: sync: {b,c} quorum 1 -> {c} quorum 0
   )");

@@ -32,17 +32,17 @@ TEST(Beginning, TheRolesAreMadeThoughAnotherTermHasBegun) {
     wait 5s
     a: power back
     until a leads
-    > a: writes leader: the former leader with its own data, term 2
-    > a: start_pg as primary: the former leader returns
-    > a: writes sync: synchronous mode begins with the leader only
+    > a: writes leader: the former leader is resuming with its own data, term 2
+    > a: start_pg as primary: the former leader is resuming with its own data
+    > a: writes sync: synchronous mode starts in the leader-only state
     b: power back
     c: power back
     until settled
     wait 1s
-    > b: clone from a: an empty data directory
+    > b: clone from a: the data directory is empty
     > b: start_pg as standby: following a
     > b: clear_novote: confirmed by the leader
-    > c: clone from a: an empty data directory
+    > c: clone from a: the data directory is empty
     > c: start_pg as standby: following a
     > c: clear_novote: confirmed by the leader
     > a: writes sync: sync: leader only -> {b} quorum 0
@@ -54,7 +54,7 @@ TEST(Beginning, ABootstrapThatFailsLeavesRoomForTheNextOne) {
   Story story = from_nothing([](Plan& plan) { plan.failing_bootstraps = 3; });
   const std::string told = story.run("until settled");
   EXPECT_EQ(told.find('!'), std::string::npos) << told;
-  EXPECT_NE(told.find("nothing is left of a cluster whose bootstrap failed"), std::string::npos) << told;
+  EXPECT_NE(told.find("removing the cluster's keys after a failed bootstrap"), std::string::npos) << told;
   EXPECT_EQ(story.world().plan.failing_bootstraps, 0);
 }
 

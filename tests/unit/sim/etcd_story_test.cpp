@@ -13,8 +13,8 @@ TEST(Story, the_leader_key_vanishes) {
     a: all leases end
     wait 2s
     > b: write_freeze_record: no member owns the leader lock
-    > a: writes leader: the leader key has vanished, and nobody else has led since term 3
-    > b: clear_freeze_record: the reason to freeze is gone
+    > a: writes leader: the leader key has disappeared, and there has been no other leader since term 3
+    > b: clear_freeze_record: an election is no longer needed
     > a: writes sync: sync: {b,c} quorum 1 -> {b} quorum 0
     > a: writes sync: sync: {b} quorum 0 -> {b,c} quorum 1
   )");
@@ -46,13 +46,13 @@ TEST(Story, without_etcd_the_last_primary_serves_reads) {
   expect_story(story, R"(
     cluster: etcd is away
     wait 20s
-    > a: stop_pg immediate: the leader lock could not be proved in time
-    > a: start_pg as standby: etcd does not answer: starting for reads only
+    > a: stop_pg immediate: the leader lock could not be confirmed in time
+    > a: start_pg as standby: etcd is unreachable: starting in read-only mode
     a: serves reads
     cluster: etcd is back
     until settled
-    > a: stop_pg immediate: etcd answers again: ending the server that was for reads only
-    > a: writes switchover: postgres died at LSN; b has it all
+    > a: stop_pg immediate: etcd is reachable again: stopping the read-only server
+    > a: writes switchover: PostgreSQL exited at LSN; b has all of its WAL
     > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
     > b: promote: leader of term 4
     > a: start_pg as standby: following b
@@ -83,8 +83,8 @@ TEST(Story, without_etcd_nobody_reads_what_no_other_member_has) {
     a: cut off
     cluster: etcd is away
     wait 20s
-    > a: stop_pg immediate: the leader lock could not be proved in time
-    > a: start_pg as standby: etcd does not answer: starting for reads only
+    > a: stop_pg immediate: the leader lock could not be confirmed in time
+    > a: start_pg as standby: etcd is unreachable: starting in read-only mode
     a: refuses clients
     a: reachable again
     wait 10s

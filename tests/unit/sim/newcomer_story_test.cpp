@@ -73,7 +73,7 @@ TEST(Newcomer, OneThatOutlivedItsWatchIsStoppedByTheNextAgent) {
   Story story = with_a_server();
   tell(story);
   const std::string told = story.run(kOutlivesItsWatch);
-  EXPECT_NE(told.find("> a: stop_pg immediate: no guardian watches this PostgreSQL"), std::string::npos) << told;
+  EXPECT_NE(told.find("> a: stop_pg immediate: PostgreSQL is running without a guardian"), std::string::npos) << told;
   EXPECT_EQ(told.find('!'), std::string::npos) << told;
 }
 

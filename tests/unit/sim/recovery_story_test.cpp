@@ -21,12 +21,12 @@ TEST(RecoveryStory, who_has_the_newest_data_leads_when_all_have_told) {
     c: power back
     a: power back
     wait 20s
-    > c: start_pg as standby: no leader: the data can be read
-    > a: start_pg as standby: no leader: the data can be read
+    > c: start_pg as standby: no leader: serving reads only
+    > a: start_pg as standby: no leader: serving reads only
     b: power back
     until settled
-    > b: start_pg as standby: no leader: the data can be read
-    > a: writes initialize, leader, sync: every member has told how far its data goes, and none has more, term 4
+    > b: start_pg as standby: no leader: serving reads only
+    > a: writes initialize, leader, sync: all members have reported their positions, and none is ahead, term 4
     > a: promote: leader of term 4
     > a: writes sync: sync: leader only -> {b,c} quorum 1
   )");
@@ -43,15 +43,15 @@ TEST(RecoveryStory, an_empty_member_makes_no_database_beside_data) {
     a: power back
     b: power back
     wait 30s
-    > a: start_pg as standby: no leader: the data can be read
-    > b: start_pg as standby: no leader: the data can be read
+    > a: start_pg as standby: no leader: serving reads only
+    > b: start_pg as standby: no leader: serving reads only
     b: told to lead
     until settled
     wait 1s
-    > b: writes initialize, leader, sync: ordered by a person, term 4
-    > b: answer 1 b leads now: the lock is taken
+    > b: writes initialize, leader, sync: requested by the operator, term 4
+    > b: answer 1 b is now the leader: the leader lock was acquired
     > b: promote: leader of term 4
-    > c: clone from b: an empty data directory
+    > c: clone from b: the data directory is empty
     > c: start_pg as standby: following b
     > b: writes sync: sync: leader only -> {a} quorum 0
     > c: clear_novote: confirmed by the leader
@@ -72,7 +72,7 @@ TEST(RecoveryStory, a_standby_cluster_is_led_by_nobody) {
     wait 10s
     > a: stop_pg fast: the configuration names a remote primary
     > a: writes no leader: the configuration names a remote primary
-    > a: start_pg as standby: a standby cluster: nobody here becomes a primary
+    > a: start_pg as standby: members of a standby cluster are not promoted
   )");
 }
 

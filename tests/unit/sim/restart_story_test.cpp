@@ -11,9 +11,9 @@ TEST(Restarts, standbys_that_their_primary_has_outgrown_take_turns) {
     b: settings outgrown
     c: settings outgrown
     wait 10s
-    > b: stop_pg fast: the replay is paused until a restart: the primary has greater settings
+    > b: stop_pg fast: WAL replay is paused until a restart: the primary has higher parameter values
     > b: start_pg as standby: following a
-    > c: stop_pg fast: the replay is paused until a restart: the primary has greater settings
+    > c: stop_pg fast: WAL replay is paused until a restart: the primary has higher parameter values
     > c: start_pg as standby: following a
   )");
 }
@@ -26,8 +26,8 @@ TEST(Restarts, a_primary_restarts_in_place) {
     > a: writes switchover: switchover to a
     > a: stop_pg fast: restart requested
     > a: start_pg as primary: restart requested
-    > a: answer 1 restarted successfully: postgres was stopped and started
-    > a: writes switchover: the restart is over
+    > a: answer 1 restarted successfully: PostgreSQL was restarted
+    > a: writes switchover: the restart has finished
     until settled
   )");
 }

@@ -26,7 +26,7 @@ TEST(Returning, whose_wal_is_gone_is_cloned_anew) {
   });
   const std::string told = story.run(kAway);
   EXPECT_EQ(told.find('!'), std::string::npos) << told;
-  EXPECT_NE(told.find("> c: clone from a: WAL from LSN on is gone from a"), std::string::npos) << told;
+  EXPECT_NE(told.find("> c: clone from a: WAL starting at LSN is no longer available on a"), std::string::npos) << told;
 }
 
 }  // namespace

@@ -44,7 +44,7 @@ TEST(StopsStory, an_agent_ends_in_pause) {
     wait 1s
     a: agent stopped
     wait 1s
-    > a: exit: paused: postgres and the lock stay as they are
+    > a: exit: paused: leaving PostgreSQL and the leader lock unchanged
   )");
 }
 
@@ -82,7 +82,7 @@ TEST(StopsStory, a_member_that_is_needed_does_not_archive_first) {
     > a: writes switchover: stopped at LSN; b may take the lock
     > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
     > b: promote: leader of term 4
-    > a: stop_pg immediate: writes on b wait for this member; the agent archives the rest
+    > a: stop_pg immediate: writes on b are waiting for this member; the agent will archive the remaining WAL
     > a: start_pg as standby: following b
     until settled
   )");

@@ -9,7 +9,7 @@ TEST(Story, the_leaders_postgres_dies) {
   expect_story(story, R"(
     a: postmaster killed
     until settled
-    > a: writes switchover: postgres died at LSN; c has it all
+    > a: writes switchover: PostgreSQL exited at LSN; c has all of its WAL
     > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
     > c: promote: leader of term 4
     > a: start_pg as standby: following c
@@ -28,7 +28,7 @@ TEST(Story, the_leader_is_gone_and_returns) {
     > b: writes promise: frozen at LSN on timeline 3
     > c: writes promise: frozen at LSN on timeline 3
     > b: writes promise, leader, sync: 2 promises of 2 needed, none ahead of LSN, term 4
-    > b: clear_freeze_record: this member leads now
+    > b: clear_freeze_record: this member is now the leader
     > c: clear_freeze_record: the promise was consumed
     > b: promote: leader of term 4
     > b: writes sync: sync: {a,c} quorum 1 -> {c} quorum 0

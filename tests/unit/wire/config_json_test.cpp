@@ -82,10 +82,10 @@ TEST(ConfigJson, bad_values_keep_what_was_in_force_and_are_told) {
   EXPECT_EQ(r.config.postgresql.pg_hba, std::vector<std::string>{"x"});
   EXPECT_EQ(r.warnings.size(), 9u);
   EXPECT_EQ(r.warnings[0],
-            "ttl: expected a number of seconds, or a text like \"30s\" or \"5min\", got \"soon\"; the value in force "
-            "before stays");
+            "ttl: expected a number of seconds, or a string like \"30s\" or \"5min\", got \"soon\"; the previous value "
+            "remains in effect");
   EXPECT_EQ(r.warnings.back(),
-            "postgresql.pg_hba: expected a list of lines, got \"all\"; the value in force before stays");
+            "postgresql.pg_hba: expected a list of lines, got \"all\"; the previous value remains in effect");
   // A key that is simply gone has its default again.
   EXPECT_EQ(read("{}", base).config, DynamicConfig{});
   for (const char* none : {"", "[]", "null", "{", "5", "\"x\""})
@@ -116,10 +116,10 @@ TEST(ConfigJson, adjusted_times) {
   };
   EXPECT_EQ(said(30s, true), "");
   EXPECT_EQ(said(3s, false), "");
-  EXPECT_EQ(said(1s, false), "ttl: members use 2 s, the least that is safe\n");
+  EXPECT_EQ(said(1s, false), "ttl: members use 2 s, the minimum safe value\n");
   const std::string others = "ttl: members use loop_wait = 1 s and retry_timeout = 9 s, so that loop_wait + 2 * retry_timeout is not more than ttl = 20 s\n";
   EXPECT_EQ(said(20s, false), others);
-  EXPECT_EQ(said(5s, true), "ttl: members use 20 s, the least that is safe while one of them runs Patroni\n" + others);
+  EXPECT_EQ(said(5s, true), "ttl: members use 20 s, the minimum safe value while one of them runs Patroni\n" + others);
 }
 
 TEST(ConfigJson, patch) {

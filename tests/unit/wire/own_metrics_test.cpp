@@ -70,7 +70,7 @@ TEST(OwnMetrics, values_with_other_labels_share_one_head) {
                                            .own = {valued(own_metric("pgdba_slot_active"), "1", "b"),
                                                    valued(own_metric("pgdba_slot_active"), "0", "c\"d\\e\nf")}});
   const std::string expected =
-      "# HELP pgdba_slot_active 1 if somebody reads from the replication slot\n"
+      "# HELP pgdba_slot_active 1 if the replication slot is in use\n"
       "# TYPE pgdba_slot_active gauge\n"
       "pgdba_slot_active{scope=\"demo\",name=\"a\",slot=\"b\"} 1\n"
       "pgdba_slot_active{scope=\"demo\",name=\"a\",slot=\"c\\\"d\\\\e\\nf\"} 0\n";
