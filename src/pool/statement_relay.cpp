@@ -265,6 +265,7 @@ bool StatementRelay::hand_over_statements(Client& client, const Traces& traces) 
     client.session.prepared_traces->add(statement->traces);
     server.left.traces.kinds |= trace::prepared;
     core_.flush_to_server(server);
+    hand_over_statements(client, statement->traces);  // it can be an EXECUTE itself
     sent = true;
   }
   return sent;
@@ -275,13 +276,18 @@ bool StatementRelay::hand_over_statements(Client& client, const Traces& traces) 
 Step StatementRelay::query_names_statements(Client& client, const Traces& traces) {
   Server& server = *client.server;
   if (core_.names_in_doubt(server) && core_.waits_for_names(client)) return Step::incomplete;
-  server.naming.query_waits = false;
+  const bool waited = std::exchange(server.naming.query_waits, false);
   if (std::exchange(server.naming.query_failed, false)) {
     core_.batch_.own(std::string_view("S\0\0\0\4", 5));
     server.requests.push(Request::sync);
     return Step::taken;
   }
   if (!hand_over_statements(client, traces)) {
+    // From version 18 on, an internal Execute opens an implicit transaction block, which a Query would leave open.
+    if (waited && server.naming.hidden_rows && server.requests.empty() && !server.requests.skipping()) {
+      core_.batch_.own(std::string_view("S\0\0\0\4", 5));
+      ++server.ours.hidden;
+    }
     server.naming.forgets = server.naming.forgets || (traces.kinds & trace::releases) != 0;
     return Step::passed;
   }

@@ -103,6 +103,17 @@ def test_sql_can_name_a_statement_that_the_driver_prepared(same, sql, results):
 
 # A used server connection behaves like a new one.
 
+def test_execute_under_other_settings_commits(same):
+    """On PostgreSQL 18 the transaction stayed open."""
+    def scenario(at):
+        client = at.connect()
+        client.rows(parse("s", "insert into orders (v) values ('1')"), SYNC)
+        client.sql("set time zone 'Asia/Tokyo'")
+        client.sql("execute s")
+        return at.administer("select v from orders")
+    same(scenario, [(1,)])
+
+
 def test_bind_fails_if_sql_has_named_a_statement_whose_columns_changed(same):
     """The driver would decode the new type as the old one."""
     def scenario(at):
