@@ -342,9 +342,12 @@ TEST(PoolStatements, follow_their_client) {
        1: 1 Z(I)
        > a: 1 Z(I)
        a: P(,DISCARD ALL) B(,) E P(s2,two) S
-       > 1: P(,DISCARD ALL) B(,) E P($2,two) S
-       1: 1 2 C(DISCARD ALL) 1 Z(I)
-       > a: 1 2 C(DISCARD ALL) 1 Z(I)
+       > 1: P(,DISCARD ALL) B(,) E H
+       1: 1 2 C(DISCARD ALL)
+       > 1: P($2,two) S
+       > a: 1 2 C(DISCARD ALL)
+       1: 1 Z(I)
+       > a: 1 Z(I)
        a: B(,s2) S
        > 1: B(,$2) S
        1: 2 Z(I)
