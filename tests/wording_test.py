@@ -127,6 +127,7 @@ def test_help_uses_standard_terms(help_texts):
 
 def test_help_shows_no_parser_internals(help_texts):
     for command, text in help_texts.items():
+        text = text.replace("\n  INT ", "\n  SIGINT ")  # in the pooler's list of signals
         assert not re.findall(r"\b(?:FLOAT|U?INT|TEXT|REQUIRED)\b|\{false\}|Excludes:|Needs:", text), command
 
 
