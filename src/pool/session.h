@@ -41,6 +41,7 @@ struct Session {
   // Settings (session_settings.h).
   Parameters parameters;
   Parameters startup;              // of the startup packet; RESET returns to these
+  Parameters before_call;          // before the first statement of the transaction that may have reset them
   uint32_t unlisted = 0;           // counts the transactions that may have set custom parameters of unknown names
   bool sets_temp_buffers = false;  // in its next message
 

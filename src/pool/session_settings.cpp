@@ -131,17 +131,20 @@ bool SessionSettings::restore_startup(Server& server) {
   const std::vector<std::string> names = std::exchange(server.left.traces.reset_names, {});
   if (!client.session.startup) return false;
   const auto named = [&](std::string_view name) {
-    return std::ranges::any_of(names,
-                               [&](const std::string& each) {
-                                 return each == "all" || iequals(each, name) ||
-                                        (each == "session_authorization" && name == "role");
-                               }) ||
-           may_be_reset_unseen(server, name);
+    return std::ranges::any_of(names, [&](const std::string& each) {
+      return each == "all" || iequals(each, name) || (each == "session_authorization" && name == "role");
+    });
   };
   ParameterSet wishes = *client.session.startup;
-  std::erase_if(wishes.own, [&](const Setting& setting) { return !named(setting.name); });
+  std::erase_if(wishes.own, [&](const Setting& setting) {
+    return !named(setting.name) && !may_be_reset_unseen(server, setting.name);
+  });
   for (size_t i = 0; i < core_.parameters_.names().size(); ++i) {
-    if (!named(core_.parameters_.names()[i])) wishes.values[i].reset();
+    // The client may have chosen the server's default, which then looks like the result of a RESET.
+    const Parameters& before = client.session.before_call;
+    const bool unchanged = before && before->values[i] == client.session.parameters->values[i];
+    const std::string& name = core_.parameters_.names()[i];
+    if (!named(name) && (unchanged || !may_be_reset_unseen(server, name))) wishes.values[i].reset();
   }
   const std::string sql =
       core_.parameters_.restore_query(wishes, *client.session.parameters, server.pool->access.setting_functions);

@@ -74,6 +74,7 @@ void SessionTracker::suspect(Client& client, Traces traces) {
   }
   // A function can run RESET too. Only pg_show_all_settings() tells that from a SET.
   const bool may_reset = (traces.kinds & trace::function) != 0 && client.pool->access.setting_functions;
+  if (!server.left.undone) client.session.before_call = client.session.parameters;
   if (may_reset || !traces.reset_names.empty() || !traces.resets.empty()) server.left.undone = true;
   if (!core_.settings_.give_way) traces.databases.clear();
   for (const std::string& database : traces.databases) {

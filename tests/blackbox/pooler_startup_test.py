@@ -83,6 +83,16 @@ def test_function_call_restores_only_what_it_has_reset(same):
     same(scenario, ["none", "", "7MB"])
 
 
+def test_function_call_keeps_a_setting_that_equals_the_servers_default(same):
+    def scenario(at):
+        client = at.connect(DateStyle="German")
+        client.sql("set DateStyle = 'ISO, MDY'")
+        at.occupy_server()
+        client.sql("select run('select 1')")
+        return outcome(client, "show DateStyle")
+    same(scenario, "ISO, MDY")
+
+
 def test_revoked_startup_role_is_refused(same):
     def scenario(at):
         before = login_outcome(at, role="reader")

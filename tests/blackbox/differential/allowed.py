@@ -23,7 +23,7 @@ ALLOWED = {
         "name appears in no SQL text, value or function definition can be lost between transactions.",
     "function-reset":
         "A function that resets a startup parameter selects the server's default until the transaction ends, or permanently for a custom "
-        "parameter. If it sets the role to `none`, the startup role returns after the transaction.",
+        "parameter or one that already had that value. If it sets the role to `none`, the startup role returns after the transaction.",
     "sequence-values":
         "`lastval()` and `currval()` can fail after the client has changed server connections. The first calls in a pool can return another "
         "client's value where PostgreSQL would report an error or an older value.",
