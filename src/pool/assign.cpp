@@ -50,6 +50,7 @@ void Core::set_route(Route which, RouteState state) {
       pool.failure.reset();  // what failed with the old leader says nothing about the new one
       pool.logged_failures.clear();
       pool.gated_since.clear();
+      pool.times.tcp_until = 0;
       keep_servers_ahead(pool);
       std::vector<Server*> old;
       for (ServerList* list : {&pool.idle, &pool.lent, &pool.busy, &pool.arriving}) {
