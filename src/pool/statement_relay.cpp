@@ -265,7 +265,10 @@ bool StatementRelay::hand_over_statements(Client& client, const Traces& traces) 
     client.session.prepared_traces->add(statement->traces);
     server.left.traces.kinds |= trace::prepared;
     core_.flush_to_server(server);
-    hand_over_statements(client, statement->traces);  // it can be an EXECUTE itself
+    // It can be an EXECUTE itself, also of a statement that is prepared later.
+    Traces nested = statement->traces;
+    nested.kinds |= trace::prepared;
+    hand_over_statements(client, nested);
     sent = true;
   }
   return sent;
