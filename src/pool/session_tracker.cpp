@@ -72,6 +72,8 @@ void SessionTracker::suspect(Client& client, Traces traces) {
     server.left.temp_buffers = size != nullptr ? *size : "";
     client.pool->has_used_temp_tables = true;
   }
+  // PostgreSQL resolves names again when a session creates its temporary schema, which a used server may already have.
+  if ((traces.pins & ~client.session.pins & trace::temporary) != 0) server.statements.invalidate();
   // A function can run RESET too. Only pg_show_all_settings() tells that from a SET.
   const bool may_reset = (traces.kinds & trace::function) != 0 && client.pool->access.setting_functions;
   if (!server.left.undone) client.session.before_call = client.session.parameters;

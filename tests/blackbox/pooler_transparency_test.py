@@ -114,6 +114,16 @@ def test_execute_under_other_settings_commits(same):
     same(scenario, [(1,)])
 
 
+def test_statement_sees_a_temporary_table_on_a_used_server(same):
+    def scenario(at):
+        at.connect().sql("create temp table earlier on commit drop as select 1")
+        client = at.connect()
+        client.rows(parse("s", "select v from orders"), SYNC)
+        client.sql("create temp table orders as select 7 as v")
+        return outcome(client, run("s"))
+    same(scenario, "7", default_pool_size=1)
+
+
 def test_bind_fails_if_sql_has_named_a_statement_whose_columns_changed(same):
     """The driver would decode the new type as the old one."""
     def scenario(at):

@@ -15,7 +15,8 @@ ALLOWED = {
         "pooler tries again after `server_login_retry`. A client whose current role has been dropped or revoked can be disconnected.",
     "login-warnings":
         "Clients receive no warnings about invalid role defaults. The startup parameters `transaction_isolation`, `transaction_read_only` and "
-        "`transaction_deferrable`, which have no lasting effect, are not validated.",
+        "`transaction_deferrable`, which have no lasting effect, are not validated. The others are applied by `SET`, so they do not affect which"
+        " libraries are preloaded, and a missing tablespace is an error.",
     "role-defaults":
         "`ALTER ROLE` and `ALTER DATABASE` also change the default settings of clients that are already connected.",
     "custom-parameters":
@@ -29,8 +30,8 @@ ALLOWED = {
         "client's value where PostgreSQL would report an error or an older value.",
     "reparse":
         "PostgreSQL parses a prepared statement again after events such as DDL, under the settings of that time. If the client has changed a "
-        "setting such as `DateStyle` since its Parse, the statement's constants can follow either value. Once SQL has named a driver's "
-        "statement, `EXECUTE` can return changed columns instead of error 0A000.",
+        "setting such as `DateStyle` since its Parse, the statement's constants can follow either value. A statement can see a new temporary "
+        "table sooner. Once SQL has named a driver's statement, `EXECUTE` can return changed columns instead of error 0A000.",
     "extra-errors":
         "An unnamed statement that was bound together with its Parse does not exist in the next transaction. In a failed transaction, any use of"
         " a prepared statement can return 25P02. A Bind with the wrong number of parameters can return another error. Whether `SET temp_buffers`"

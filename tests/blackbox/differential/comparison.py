@@ -3,7 +3,7 @@ import dataclasses
 import itertools
 import re
 
-from .program import Send, abbreviated
+from .program import Connect, Send, abbreviated
 from .session import CLOSED, TIMEOUT
 
 NO_ANSWER, NOT_RELEASED = "no answer", "different resources after a disconnection"
@@ -35,6 +35,11 @@ def ends_comparison(steps, direct, pooled):
     named_by_sql = any(re.search("execute|prepare|deallocate", str(each)) for each in steps if each.client == step.client)
     if named_by_sql and errors(direct, "cached plan must not change") != errors(pooled, "cached plan must not change"):
         return True  # reparse
+    if ("row", "temporary") in pooled.events and ("row", "temporary") not in direct.events and any(
+            "temp table origin" in str(each) for each in steps if each.client == step.client):
+        return True  # reparse
+    if isinstance(step, Connect) and errors(pooled, "^tablespace .* does not exist|^could not access file"):
+        return bool(re.search("(?i)tablespace|libraries", str(step)))  # login-warnings
     if direct.events[-2:] == [("NoData",), ("ReadyForQuery", "E")] and errors(pooled, "current transaction is aborted"):
         return True  # extra-errors
     if errors(direct, "bind message supplies") and [event[0] for event in direct.events] == [event[0] for event in pooled.events]:
