@@ -51,7 +51,7 @@ bool Core::names_in_doubt(const Server& server) const {
 // True: what is under way has to be answered first.
 bool Core::waits_for_names(Client& client) {
   Server& server = *client.server;
-  if (server.naming.forgets && !server.naming.looks && server.requests.needs_flush()) internal_.append_flush();
+  if (server.naming.forgets && !server.naming.looks && !server.naming.stalled && server.requests.needs_flush()) internal_.append_flush();
   flush_to_server(server);
   emit_fakes(client);  // these are answered
   server.naming.stalled = names_in_doubt(server);
@@ -272,11 +272,11 @@ Step Core::rewrite_named(Client& client, Walk& walk) {
   const std::string_view message = walk.seen();
   const char type = *walk.at;
   pass_before(walk);
+  // It is read again when they are known.
+  if (names_in_doubt(server) && (server.naming.looks || names_statement(type, message)) && waits_for_names(client)) return Step::incomplete;
   server.naming.stalled = false;
   Step step = Step::incomplete;
-  if (names_in_doubt(server) && (server.naming.looks || names_statement(type, message)) && waits_for_names(client)) {
-    // It is read again when they are known.
-  } else if (type == wire::frontend::bind) {
+  if (type == wire::frontend::bind) {
     step = statement_relay_.rewrite_bind(client, message, walk.size);
   } else if (type == wire::frontend::parse) {
     const bool unnamed = message.size() > wire::kHeadSize && message[wire::kHeadSize] == 0;
