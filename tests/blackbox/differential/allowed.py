@@ -31,7 +31,8 @@ ALLOWED = {
     "reparse":
         "PostgreSQL parses a prepared statement again after events such as DDL, under the settings of that time. If the client has changed a "
         "setting such as `DateStyle` since its Parse, the statement's constants can follow either value. A statement can see a new temporary "
-        "table sooner. Once SQL has named a driver's statement, `EXECUTE` can return changed columns instead of error 0A000.",
+        "table sooner. Once SQL has named a driver's statement, `EXECUTE` can return changed columns instead of error 0A000. If its table no "
+        "longer exists, the error comes as soon as SQL names it.",
     "extra-errors":
         "An unnamed statement that was bound together with its Parse does not exist in the next transaction. In a failed transaction, any use of"
         " a prepared statement can return 25P02. A Bind with the wrong number of parameters can return another error. Whether `SET temp_buffers`"
