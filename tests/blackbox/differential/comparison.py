@@ -35,7 +35,7 @@ def ends_comparison(steps, direct, pooled):
     named_by_sql = any(re.search("execute|prepare|deallocate", str(each)) for each in steps if each.client == step.client)
     if named_by_sql and errors(direct, "cached plan must not change") != errors(pooled, "cached plan must not change"):
         return True  # reparse
-    if re.search("execute|prepare|deallocate", str(step)) and errors(pooled, "^relation .* not exist"):
+    if re.search("execute|prepare|deallocate", str(step)) and errors(pooled, "^relation .* not exist") and direct.events[-2:] == pooled.events[-2:]:
         return True  # reparse
     if ("row", "temporary") in pooled.events and ("row", "temporary") not in direct.events and any(
             "temp table origin" in str(each) for each in steps if each.client == step.client):
