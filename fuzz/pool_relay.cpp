@@ -208,7 +208,7 @@ struct RelayWorld {
       const std::string& due = side.shadow.out();
       // A statement that the pooler refuses has run on the shadow, so the two differ from there on.
       const bool limited = settings.refuse_pins || settings.max_pinned_servers == 1;
-      if (limited && side.peer->conn != nullptr && heard.find("a server of its own") != std::string::npos) {
+      if (limited && side.peer->conn != nullptr && heard.find("a dedicated server connection") != std::string::npos) {
         core->client_gone(static_cast<Client&>(*side.peer->conn));
         side.over = true;
       }

@@ -10,7 +10,7 @@ refuse() { printf 'pgdba: %s\n' "$*" >&2; exit 78; }
 password() {
   local name=$1 value=${!1-}
   local length=${#value} LC_ALL=C  # characters; below, letters are A to Z whatever the locale
-  [ -n "$value" ] || refuse "$name is not set. Put it into .env, then: docker compose up -d"
+  [ -n "$value" ] || refuse "$name is not set. Set it in .env, then: docker compose up -d"
   [ "$value" != "$2" ] || refuse "$name still has the sample value from .env.example. Set your own password in .env"
   [ $length -ge 12 ] || refuse "$name has fewer than 12 characters"
   [[ $value == *[A-Z]* ]] || refuse "$name has no upper case letter"
@@ -23,7 +23,7 @@ password() {
 number='0|[1-9][0-9]{0,8}'
 
 # matches NAME PATTERN WORDS
-matches() { [[ ${!1-} =~ ^($2)$ ]] || refuse "$1 is '${!1-}', but it has to be $3"; }
+matches() { [[ ${!1-} =~ ^($2)$ ]] || refuse "$1 is '${!1-}', but it must be $3"; }
 
 passwords() {
   password POSTGRES_PASSWORD your_strong_password_here
@@ -39,7 +39,7 @@ yaml_list() { local IFS=,; printf '"%s", ' $1 | sed 's/, $//'; }
 check_node() {
   passwords
   matches TTL "$number" "a number of seconds"
-  [ "$TTL" -ge 2 ] || refuse "TTL is $TTL, but it has to be at least 2 seconds"
+  [ "$TTL" -ge 2 ] || refuse "TTL is $TTL, but it must be at least 2 seconds"
   matches SYNCHRONOUS_MODE 'quorum|on|off' "quorum, on or off"
   matches MAX_CONNECTIONS "$number" "a number"
   matches SHARED_BUFFERS '[0-9]+(kB|MB|GB)' "a size, such as 128MB"

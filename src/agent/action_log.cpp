@@ -74,6 +74,7 @@ std::string summarize(const ha::Body& body) {
   static const std::map<std::string_view, std::string> kByName = {
       {"promote", "promoting PostgreSQL"},
       {"init_db", "initializing the data directory"},
+      {"create_users", "creating database roles"},
       {"write_freeze_record", "joining the election"},
       {"clear_freeze_record", "leaving the election"},
       {"mark_novote", "excluding this member from elections"},

@@ -177,9 +177,9 @@ std::string LoginChecks::password_problem(const std::string& role) const {
   if (!password.refused) return {};
   const std::string advice = source_.advice(password.purpose, role, local_.settings().cluster_name);
   if (password.stored.empty())
-    return fmt::format("role {0} has no password: set one with \\password {0} in psql, and give it to pgdba: {1}", role,
-                       advice);
-  return fmt::format("the password of role {} was changed in PostgreSQL; give pgdba the new one: {}", role, advice);
+    return fmt::format("role {0} has no password: set one with \\password {0} in psql, and store it in pgdba: {1}",
+                       role, advice);
+  return fmt::format("the password of role {} was changed in PostgreSQL; update the stored password: {}", role, advice);
 }
 
 std::string LoginChecks::describe(const Test& test, const Failure& failure) const {
@@ -192,7 +192,7 @@ std::string LoginChecks::describe(const Test& test, const Failure& failure) cons
           : fmt::format("role {} cannot {} {}: {}", role,
                         purpose == RolePurpose::pooler ? "look up passwords on" : "log in to", member, message);
   if (message.find("password authentication failed") != std::string_view::npos)
-    return text + "; give pgdba the current password: " + source_.advice(purpose, role, local_.settings().cluster_name);
+    return text + "; update the stored password: " + source_.advice(purpose, role, local_.settings().cluster_name);
   if (message.find("pg_hba.conf") != std::string_view::npos)
     return fmt::format("{}; correct postgresql.pg_hba of {}, then pgdba cluster reload", text, member);
   return text;

@@ -200,7 +200,7 @@ std::string doctor_text(const Terminal& terminal, const Target& target, const Ex
   }
   const bool no_problem = !doctor::something_is_wrong(findings) && seen.full.sight.answers > 0;
   if (no_problem && !seen.unknown.empty()) {
-    out += "no problem was found, but some checks could not run:\n";
+    out += "the completed checks passed, but some checks could not run:\n";
   } else if (no_problem) {
     out += fmt::format("{}  no problems found in {}\n", terminal.tint(Tint::good, "fine  "),
                        target.name.empty() ? seen.full.sight.scope : target.name);

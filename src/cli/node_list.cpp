@@ -45,7 +45,9 @@ Done node_list(Context& context, const NodeOptions& options) {
   const Target target = node_target(*node);
   Rest rest(context.loop, target.credentials, target.tls);
   const Sight sight = observe(rest, target, 2s);
-  Table table({"server", "address", "postgresql", "etcd", "lets join", "certificate until"});
+  const bool human = context.terminal.table();  // scripts depend on the TSV headers
+  Table table({"server", "address", "postgresql", "etcd", human ? "issues tokens" : "lets join",
+               human ? "certificate expires" : "certificate until"});
   wire::JsonValue list = wire::JsonValue::list();
   for (const node::Server& server : node->servers) {
     const MemberSight* seen = sight.find(server.name);
@@ -72,7 +74,7 @@ Done node_list(Context& context, const NodeOptions& options) {
     wire::JsonValue out;
     context.terminal.show(out.set("cluster", node->cluster).set("servers", std::move(list)));
   } else {
-    context.terminal.data(context.terminal.table() ? table.render(context.terminal) : table.tsv());
+    context.terminal.data(human ? table.render(context.terminal) : table.tsv());
   }
   return Exit::done;
 }

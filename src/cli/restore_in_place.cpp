@@ -160,7 +160,7 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
   first.target = options.target;
   auto made = backup_now(context, first);
   if (!made)
-    return give_up(Exit::partly, "the cluster is restored, but has no backup of its own yet: " + made.error().text,
+    return give_up(Exit::partly, "the cluster is restored, but has no new backup yet: " + made.error().text,
                    "pgdba backup" + site->flag());
   return result ? made : result;
 }

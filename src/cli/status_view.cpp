@@ -187,7 +187,7 @@ std::string backups_line(const JsonValue& figures) {
     return at.as_integer() ? human_seconds(static_cast<double>(std::max<int64_t>(0, now - *at.as_integer()))) + " ago" : "none";
   };
   const JsonValue& drill = figures["drill"];
-  return fmt::format("backup: {}   archived WAL: {}   gaps: {}   stored: {}   drill: {}{}\n", age(figures["newest_backup"]), age(figures["newest_wal"]),
+  return fmt::format("backup: {}   archived WAL: {}   gaps: {}   stored: {}   restore test: {}{}\n", age(figures["newest_backup"]), age(figures["newest_wal"]),
                      figures.integer("gaps"), human_bytes(static_cast<uint64_t>(figures.integer("bytes"))),
                      drill.is_null() ? "" : drill.boolean("ok") ? "passed " : "FAILED ", age(drill["at"]));
 }

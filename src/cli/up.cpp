@@ -158,7 +158,7 @@ Done start_cluster(Context& context, const UpOptions& options, const UpPlan& pla
   if (!plan.is_new && started->empty() && had_supervisor && waiting.full().sight.healthy()) {
     if (auto wrote = waiting.write(); !wrote) return tl::unexpected(wrote.error());
     if (auto wrote = waiting.pooler(); !wrote) return tl::unexpected(wrote.error());
-    terminal.say(fmt::format("{} is up and healthy already; nothing was changed", cluster.name));
+    terminal.say(fmt::format("{} is already running and healthy; nothing was changed", cluster.name));
     print_ready(context, target, waiting.full());
     return Exit::done;
   }

@@ -173,7 +173,7 @@ Done start_project(Context& context, const UpOptions& options, const DockerPlan&
     if (waiting.full().sight.healthy()) {
       if (auto wrote = waiting.write(); !wrote) return tl::unexpected(wrote.error());
       if (auto wrote = waiting.pooler(); !wrote) return tl::unexpected(wrote.error());
-      terminal.say(fmt::format("{} is up and healthy already; nothing was changed", options.name));
+      terminal.say(fmt::format("{} is already running and healthy; nothing was changed", options.name));
       print_ready(context, target, waiting.full());
       return Exit::done;
     }

@@ -91,7 +91,7 @@ Outcome<DockerPlan> plan_up_docker(const std::string& folder) {
   for (const Container& container : *containers) {
     // Of a folder that has moved: these containers are this one's now.
     if (container.folder.empty() || is_gone(container.folder) || local::real_path(container.folder) == folder) continue;
-    return give_up(Exit::refused, fmt::format("project {} runs from {} already, not from {}", project->name, container.folder, folder),
+    return give_up(Exit::refused, fmt::format("project {} is already running from {}, not from {}", project->name, container.folder, folder),
                    fmt::format("pgdba up --docker --compose-dir {0}   or   (cd {0} && docker compose down)", container.folder));
   }
   plan.project = std::move(*project);

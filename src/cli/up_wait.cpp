@@ -37,7 +37,7 @@ Waiting::Waiting(Context& context, const Target& target, std::function<std::opti
 Outcome<void> Waiting::peer(const local::ClusterFile::Etcd& member) {
   Rest plain(context_.loop, {}, {});  // no business of etcd's who we are to the agents
   std::string url = fmt::format("http://127.0.0.1:{}/members", member.peer_port);
-  return until(member.name + " to answer its peers", [&] {
+  return until(member.name + " to respond to its peers", [&] {
     auto answer = plain.call({.url = url}, 300ms);
     return answer && answer->status == 200;
   });

@@ -174,7 +174,7 @@ class Reader {
     // A URL with a login in it is refused, and not repeated.
     bool login = value.find("://") != std::string_view::npos && value.find('@') != std::string_view::npos;
     if (value.find(" ;") != std::string_view::npos || value.find(" #") != std::string_view::npos)
-      *problem += std::string(problem->empty() ? "" : "; ") + "a comment needs a line of its own";
+      *problem += std::string(problem->empty() ? "" : "; ") + "a comment must be on a separate line";
     error(fmt::format("invalid value \"{}\" for parameter {} in configuration", login ? "***" : shown(value), name),
           *problem);
   }

@@ -447,7 +447,7 @@ void Core::Impl::shut_down() {
     return;
   }
   if (stopped()) {
-    if (local_ready() && lane_idle(Lane::dcs)) return leave("postgres is stopped");
+    if (local_ready() && lane_idle(Lane::dcs)) return leave("PostgreSQL has stopped");
     if (under_way<Clone>() || under_way<Rewind>() || under_way<InitDb>()) emit(CancelJob{}, "the agent is shutting down");
     return;
   }

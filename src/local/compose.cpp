@@ -56,7 +56,7 @@ std::optional<std::string> problem_with_password(const char* name, const std::st
   auto characters = std::ranges::count_if(value, [](char c) { return (c & 0xC0) != 0x80; });
   std::string what;
   if (value.empty())
-    what = "is not set. Put it into .env";
+    what = "is not set. Set it in .env";
   else if (value == sample)
     what = "still has the sample value from .env.example. Set your own password in .env";
   else if (characters < 12)
@@ -133,7 +133,7 @@ Result<ComposeProject> read_compose_project(const std::string& folder) {
     auto at = answer->complaint.find(before);
     if (at == std::string::npos) return tl::unexpected(docker_error(call, *answer));
     auto words = split(std::string_view(answer->complaint).substr(at + before.size()), ' ');
-    return fail(Errc::invalid, words.front() + " is not set. Put it into .env");
+    return fail(Errc::invalid, words.front() + " is not set. Set it in .env");
   }
   return parse_compose_config(answer->output, folder);
 }

@@ -299,17 +299,18 @@ bool SessionTracker::refuses(Client& client, const Traces& traces) const {
   }
   if (traces.pins == 0 || client.session.pins != 0 || server.transaction.failed()) return false;
   if (core_.settings_.refuse_pins) {
-    server.naming.refusal = {.severity = "ERROR",
-                             .sqlstate = "0A000",
-                             .message = "this session would need a server of its own, which session_pinning forbids",
-                             .hint = "Use a database entry with pool_mode=session."};
+    server.naming.refusal = {
+        .severity = "ERROR",
+        .sqlstate = "0A000",
+        .message = "this session would need a dedicated server connection, which session_pinning forbids",
+        .hint = "Use a database entry with pool_mode=session."};
     return true;
   }
   if (Core::pinned_servers(*client.pool) < most_pinned(*client.pool)) return false;
   server.naming.refusal = {
       .severity = "ERROR",
       .sqlstate = "53300",
-      .message = "this session needs a server of its own, and the pool has reached max_pinned_servers",
+      .message = "this session needs a dedicated server connection, and the pool has reached max_pinned_servers",
       .hint = "SHOW PINS on the pooler's console lists the pinned clients."};
   return true;
 }

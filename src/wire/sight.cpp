@@ -135,7 +135,7 @@ void find_problems(Sight& sight) {
     if (member.status && runs_as_primary(*member.status)) {
       sight.problems.push_back(fmt::format("{} runs as primary without the leader lock", member.name));
     } else if (member.status && member.state == "running") {
-      sight.problems.push_back(fmt::format("{} runs but does not stream", member.name));
+      sight.problems.push_back(fmt::format("{} is running but not streaming", member.name));
     } else if (!streams) {
       sight.problems.push_back(fmt::format("{} is {}{}", member.name, member.state, outage_details(member)));
     } else if (timeline && member.timeline && *member.timeline != *timeline) {

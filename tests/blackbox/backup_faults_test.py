@@ -114,7 +114,7 @@ def test_repository_is_gone_then_full_then_broken(make_cluster, folder):
             file.seek(os.path.getsize(largest) // 2)
             file.write(b"broken" * 10)
         assert "could not restore the backup" in backup(cluster, "drill", code=1).err
-        wait_status(cluster, "drill: FAILED")
+        wait_status(cluster, "restore test: FAILED")
         assert "the last restore test" in cluster.run("doctor", code=None).out
         assert not glob.glob(f"{primary.data}.pgdba/backup.job.*/data")
     finally:

@@ -104,7 +104,7 @@ def test_in_place_all_members_follow_also_one_that_was_away(cluster):
 
     wait_until("doctor advises a drill", 30, lambda: "no restore test has been run" in cluster.run("doctor", code=None).out)
     backup(cluster, "drill")
-    wait_status(cluster, "drill: passed")
+    wait_status(cluster, "restore test: passed")
     metrics = dict(re.findall(r"^pgdba_backup_(\w+){.*} (\d+)$", cluster.primary().rest("/metrics")[1], re.M))
     assert metrics["gaps"] == "0" and metrics["drill_ok"] == "1" and int(metrics["stored_bytes"]) > 1_000_000
     assert int(metrics["end_time"]) <= int(metrics["wal_time"]) <= int(metrics["drill_time"])

@@ -324,7 +324,7 @@ def test_a_port_that_is_taken(reader, who):
 
 def test_a_password_changed_in_env_only(reader):
     """The nodes' logs report that the passwords differ, and the old password fixes it."""
-    said = "give pgdba the new one"
+    said = "update the stored password"
     assert all(said in path.read_text() for path in DOCS.values())
     stack = reader.stack
     stack.write_env()

@@ -349,7 +349,7 @@ def test_rule_that_only_the_containers_check_is_told_too(cluster):
     try:
         cluster.write_env(TTL="1")
         done = pgdba(cluster, "up --docker", code=3)
-        assert "TTL is 1, but it has to be at least 2 seconds" in done.err, done
+        assert "TTL is 1, but it must be at least 2 seconds" in done.err, done
     finally:
         del cluster.settings["TTL"]
         cluster.write_env()
@@ -379,7 +379,7 @@ def test_data_without_its_env_and_another_folder_are_refused(cluster, copy):
     other = copy()
     before = containers()
     done = pgdba(other, "up --docker", code=3)
-    assert f"runs from {cluster.work} already" in done.err, done
+    assert f"is already running from {cluster.work}" in done.err, done
     forget_env(other)
     done = pgdba(other, "up --docker", code=3)
     assert "data of an earlier cluster" in done.err and not (other.work / ".env").exists(), done

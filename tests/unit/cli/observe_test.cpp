@@ -192,7 +192,7 @@ TEST(Compose, an_old_patroni_streams_when_its_leader_says_so) {
   b.replication_state = c.replication_state = "";
   Sight sight = sight_of({answer(a, "a"), answer(b, "a"), answer(c, "a")});
   EXPECT_EQ(sight.find("b")->state, "streaming");
-  EXPECT_EQ(sight.problems, std::vector<std::string>{"c runs but does not stream"});
+  EXPECT_EQ(sight.problems, std::vector<std::string>{"c is running but not streaming"});
 }
 
 TEST(MemberName, of_a_patroni_that_does_not_say_it) {

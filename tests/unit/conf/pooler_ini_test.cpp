@@ -75,7 +75,7 @@ TEST(PoolerIni, lines_that_are_wrong) {
            {"bad value with a hint", "[pgbouncer]\nlog_stats=yes",
             "invalid value \"yes\" for parameter log_stats in configuration (p.ini:2): expected 0 or 1"},
            {"trailing comments are values", "[pgbouncer]\nlisten_port = 6432 ; port",
-            "invalid value \"6432 ; port\" for parameter listen_port in configuration (p.ini:2): a comment needs a line of its own"},
+            "invalid value \"6432 ; port\" for parameter listen_port in configuration (p.ini:2): a comment must be on a separate line"},
            {"unknown parameter", "[pgbouncer]\nmax_clients_conn = 1",
             "unknown parameter: pgbouncer/max_clients_conn in configuration (p.ini:2): did you mean max_client_conn?"},
            {"unknown section once", "[pgbouncer]\n[cluster]\na = 1\nb = 2",

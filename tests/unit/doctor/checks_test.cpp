@@ -103,7 +103,7 @@ const std::vector<Example> kExamples = {
     {"coming", kProblems, {{"text", "b is starting"}, {"state", "starting"}}, Urgency::soon, {}, "cannot take over"},
     {"status",
      kProblems,
-     {{"text", "b runs but does not stream"}, {"state", "running"}},
+     {{"text", "b is running but not streaming"}, {"state", "running"}},
      Urgency::now,
      {},
      "pgdba logs b"},

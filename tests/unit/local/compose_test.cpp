@@ -73,7 +73,7 @@ struct PasswordRow {
 TEST(Compose, passwords_are_judged_in_the_words_of_the_entrypoint) {
   const PasswordRow rows[] = {
       {"Abcdefgh1234", "Stuvwxyz5678", nullptr},
-      {"", "Stuvwxyz5678", "POSTGRES_PASSWORD is not set. Put it into .env"},
+      {"", "Stuvwxyz5678", "POSTGRES_PASSWORD is not set. Set it in .env"},
       {"your_strong_password_here", "Stuvwxyz5678", "POSTGRES_PASSWORD still has the sample value from .env.example. Set your own password in .env"},
       {"Abcdefgh1234", "your_replication_password_here",
        "REPLICATION_PASSWORD still has the sample value from .env.example. Set your own password in .env"},

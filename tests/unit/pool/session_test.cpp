@@ -190,7 +190,7 @@ TEST(PoolSession, is_the_clients_own) {
        a: Q(listen x)
        > 1: Q(statement refused by the pooler)
        1: E(42601,syntax error) Z(I)
-       > a: E(0A000,this session would need a server of its own, which session_pinning forbids) Z(I)
+       > a: E(0A000,this session would need a dedicated server connection, which session_pinning forbids) Z(I)
        a: Q(select take(7))
        > 1: Q(select take(7))
        1: D(a1) C(SELECT 1) Z(I)

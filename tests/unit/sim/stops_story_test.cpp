@@ -15,7 +15,7 @@ TEST(StopsStory, a_leaders_agent_that_ends_hands_over_like_a_switchover) {
     > a: writes switchover: stopped at LSN; b may take the lock
     > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
     > b: promote: leader of term 4
-    > a: exit: postgres is stopped
+    > a: exit: PostgreSQL has stopped
     > b: writes sync: sync: {a,c} quorum 1 -> {c} quorum 0
     a: agent started
     until settled
