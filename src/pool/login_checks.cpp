@@ -53,7 +53,8 @@ std::string startup_sql(const Server& server, const std::vector<Setting>& packet
   }
   const bool default_role =
       server.start->role != "none" && std::ranges::none_of(server.start->parameters.own, is_identity, &Setting::name);
-  return (default_role ? "SET ROLE NONE;" + settings + "RESET ROLE;" : settings) + identity + last;
+  const std::string sql = (default_role ? "SET ROLE NONE;" + settings + "RESET ROLE;" : settings) + identity + last;
+  return sql.empty() ? sql : "SET LOCAL exit_on_error=off;" + sql;  // it can also be a default of the role
 }
 
 }  // namespace

@@ -3,6 +3,9 @@
 // A server connection has never seen that packet, so the pooler sets the parameters again. Invariant: it does so
 // directly behind the command and in the same transaction, so no statement of the client sees the server's defaults.
 // The client receives no result of the inserted statements.
+//
+// This requires a text that can be split into statements unambiguously, is complete and signals no client, and a
+// statement whose name the pooler manages. Otherwise SessionSettings restores the parameters after the query.
 #pragma once
 
 #include <map>

@@ -140,3 +140,10 @@ def test_server_that_logs_in_during_alter_role_is_not_kept(postgres, program):
         administrator.sql("commit")
         early.result()
         assert outcome(at.connect(), "show work_mem") == "7MB"
+
+
+def test_invalid_startup_parameter_is_refused_if_the_role_exits_on_errors(same):
+    def scenario(at):
+        at.administer("alter role shop set exit_on_error = on")
+        return login_outcome(at, client_encoding="bogus"), outcome(at.connect(work_mem="9MB"), "show exit_on_error")
+    same(scenario, ("error 22023", "on"))
