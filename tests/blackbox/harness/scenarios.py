@@ -1,11 +1,14 @@
 """Runs a scenario on direct connections and through the pooler. PGDBA_POSTGRES_BIN selects the PostgreSQL version."""
 import contextlib
+import struct
 
 import pytest
 
+from differential.program import Bind
+
 from .pooler import CHOSEN_BIN, Pooler, open_folder, running_postgres
 from .waiting import wait_until
-from .wire import Failed, Wire, query
+from .wire import SYNC, Failed, Wire, execute, query
 
 MAX_CONNECTIONS = 30
 TENANTS = [f"tenant{number}" for number in range(5)]
@@ -101,3 +104,13 @@ def login_outcome(at, user="shop", **parameters):
     except Failed as error:
         return f"error {error.sqlstate}"
     return "logged in"
+
+
+def run(name, *values):
+    return Bind(name, values).encode("utf-8") + execute() + SYNC
+
+
+def notifications(client):
+    """The senders of the notifications that arrive before the answer to one more query."""
+    client.send(query("select 1"))
+    return [struct.unpack_from("!i", body)[0] for kind, body in client.finish() if kind == "A"]
