@@ -143,6 +143,11 @@ int which_command(const CLI::App& app, const CLI::App* group, const std::vector<
   }
   auto guess = nearest(extras.front(), names);
   std::string text = fmt::format("unknown command {}", extras.front());
+  for (const CLI::App* inner : group->get_subcommands([](const CLI::App*) { return true; })) {
+    if (std::ranges::count(names_of(*inner), extras.front()) == 0) continue;
+    guess = inner->get_name() + " " + extras.front();
+    if (inner->get_name() == "cluster") break;
+  }
   if (guess)
     return usage_error(text + fmt::format("; did you mean {} {}?", path, *guess), fmt::format("{} {}", path, *guess));
   return usage_error(fmt::format("{}; {} accepts: {}", text, path, join(names, ", ")), path + " --help");

@@ -7,8 +7,8 @@ namespace pgdba::cli {
 
 namespace {
 
-Table table_of(const std::vector<backup::Backup>& backups) {
-  Table out({"BACKUP", "TYPE", "MADE", "SIZE", "STORED"});
+Table table_of(const std::vector<backup::Backup>& backups, bool tsv) {
+  Table out({"BACKUP", "TYPE", tsv ? "MADE" : "COMPLETED", "SIZE", "STORED"});
   for (const backup::Backup& backup : backups) {
     out.row({{backup.label, backup.damaged ? Tint::bad : Tint::none},
              {backup.type + (backup.damaged ? " (damaged)" : "") + (backup.abandoned ? " (abandoned timeline)" : "")},
@@ -41,7 +41,7 @@ Done backup_list(Context& context, const BackupOptions& options) {
     terminal.show(json_of(catalog).set("schema_version", 1).set("cluster", origin->name).set("repository", repo));
     return Exit::done;
   }
-  const Table table = table_of(catalog.stanza.backups);
+  const Table table = table_of(catalog.stanza.backups, !context.terminal.table());
   if (!terminal.table()) {
     terminal.data(table.tsv());
     return Exit::done;

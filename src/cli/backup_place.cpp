@@ -39,7 +39,7 @@ Outcome<std::string> tidy_place(std::string repo, const Target* target) {
     return repo;
   }
   if (repo.empty() || repo.find("://") != std::string::npos)
-    return give_up(Exit::usage, "--repo must be a directory or s3://bucket/prefix",
+    return give_up(Exit::usage, "--repo must be set to a directory or to s3://bucket/prefix",
                    "pgdba backup enable --repo /backup");
   const bool here = target == nullptr || (target->local && !target->in_containers());
   if (!here && !repo.starts_with('/'))

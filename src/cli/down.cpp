@@ -91,7 +91,7 @@ Outcome<void> end_in_order(Context& context, const DownOptions& options, const T
     auto done = end_all(machine, names, !options.purge, from_seconds(options.timeout_s));
     if (!done) return tl::unexpected(done.error());
     killed.insert(killed.end(), done->begin(), done->end());
-    if (ran) terminal.phase(fmt::format("{} {}", options.purge ? "ended" : "stopped", join(names, ", ")));
+    if (ran) terminal.phase("stopped " + join(names, ", "));
   }
   if (auto done = machine.stop_supervisor(); !done) return tl::unexpected(as_failure(done.error()));
   for (const std::string& name : killed)

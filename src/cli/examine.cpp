@@ -202,8 +202,9 @@ std::string doctor_text(const Terminal& terminal, const Target& target, const Ex
   if (no_problem && !seen.unknown.empty()) {
     out += "the completed checks passed, but some checks could not run:\n";
   } else if (no_problem) {
-    out += fmt::format("{}  no problems found in {}\n", terminal.tint(Tint::good, "fine  "),
-                       target.name.empty() ? seen.full.sight.scope : target.name);
+    out += fmt::format("{}  no problems found in {}{}\n", terminal.tint(Tint::good, "fine  "),
+                       target.name.empty() ? seen.full.sight.scope : target.name,
+                       findings.empty() ? "" : ", apart from the recommendations above");
   }
   for (const Unknown& item : seen.unknown) {
     out += terminal.tint(Tint::dim,

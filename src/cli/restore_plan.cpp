@@ -59,6 +59,7 @@ Outcome<UpOptions> new_cluster(const Context& context, const RestoreOptions& opt
   if (origin.target && origin.target->local) {
     out.nodes = static_cast<int>(origin.target->local->nodes.size());
     out.pg_bin_dir = origin.target->local->bin_dir;
+    if (!origin.target->in_containers()) out.profile = local::to_string(origin.target->local->profile);
   }
   if (const std::string debian = fmt::format("/usr/lib/postgresql/{}/bin", origin.catalog.stanza.postgres);
       out.pg_bin_dir.empty() && local::is_folder(debian))

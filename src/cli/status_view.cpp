@@ -444,7 +444,7 @@ std::string status_text(const Terminal& terminal, const Target& target, const Fu
   }
   if (sight.pause) out += "   " + terminal.tint(Tint::warn, "paused: no automatic failover");
   if (sight.answers > 0)
-    out += terminal.tint(Tint::dim, fmt::format("   data {} ms old", to_ms(now - sight.measured_at)));
+    out += terminal.tint(Tint::dim, fmt::format("   checked {} ms ago", to_ms(now - sight.measured_at)));
   out += "\n" + status_table(sight).render(terminal);
   for (const MemberSight& member : sight.members) {
     const std::string situation = situation_of(member);

@@ -110,7 +110,12 @@ Outcome<void> check_safe(const ClusterAction& action, const MoveOptions& options
 // The member's message is quoted only if it reports a failure: it can report success as soon as the lock has moved,
 // before the promotion has finished.
 Failure move_failure(ClusterAction& action, const MoveOptions& options, const Outcome<net::Response>& answer, Exit exit) {
-  if (!answer) return {exit, answer.error().text, action.status_command()};
+  if (!answer) {
+    return {exit,
+            fmt::format("timed out after {:g} s; the {} may still complete, so check the status before you repeat it", options.timeout_s,
+                        options.failover ? "failover" : "switchover"),
+            action.status_command()};
+  }
   if (answer->status >= 400) {
     const std::string message = message_of(*answer);
     const bool blocked = message.find("transactions were still open") != std::string::npos;

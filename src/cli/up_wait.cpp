@@ -184,7 +184,7 @@ Outcome<void> wait_serving(Terminal& terminal, Waiting& waiting, const local::Cl
   terminal.phase(fmt::format("{} is the leader", *waiting.full().sight.leader));
   if (auto done = waiting.replicas(); !done) return done;
   size_t others = cluster.nodes.size() - 1;
-  if (others > 0) terminal.phase(fmt::format("{} node{} from it", others, others == 1 ? " streams" : "s stream"));
+  if (others > 0) terminal.phase(fmt::format("{} replica{} streaming", others, others == 1 ? " is" : "s are"));
   if (auto done = waiting.synchronous(); !done) return done;
   // Docker asks its members only each two seconds.
   if (cluster.compose) {

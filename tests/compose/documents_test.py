@@ -239,7 +239,7 @@ def test_syntax(language):
 
 def test_comparing_finds_what_is_not_there():
     """The comparison itself, on a status as it is printed."""
-    printed = ("local-ha  healthy   leader pg-replica-2 since 2026-11-28T05:16:07Z   data 9 ms old\n"
+    printed = ("local-ha  healthy   leader pg-replica-2 since 2026-11-28T05:16:07Z   checked 9 ms ago\n"
                "pg-primary    pg-primary:5432    quorum_standby  streaming   2  0/401F130  416 B  0  quorum\n"
                "pg-replica-2  pg-replica-2:5432  leader          running     2  0/401F2D0\n")
     shown = "pg-primary pg-primary:5432 quorum_standby streaming 7 0/1 0 0 quorum\npg-replica-1 pg-replica-1:5432 leader running 3 0/2\n"

@@ -116,7 +116,7 @@ def cluster(first):
 def test_up_makes_passwords_starts_everything_and_proves_a_write(first):
     stack, done, command_lines, mode, text = first
     assert re.search(r"\d\.\d\d s  .*a write through the pooler was acknowledged: ready", done.err), done.err
-    assert "pg-primary is the leader" in done.err and "2 nodes stream from it" in done.err
+    assert "pg-primary is the leader" in done.err and "2 replicas are streaming" in done.err
     assert "postgresql://postgres@127.0.0.1:6432/postgres" in done.out and "healthy" in done.out and "pgdba env" in done.out
     assert f"created {stack.work}/.env with two random passwords" in done.err
     assert mode == 0o600 and "#SYNCHRONOUS_MODE=quorum" in text and "password_here" not in text
