@@ -30,15 +30,16 @@ SETTINGS = ("usual", "idle", "busy-disk", "5-nodes", "1ms", "20ms")
 GOALS = {"postmaster": 0.5, "node": 0.7, "switchover": 0.4}  # seconds, of 95 in 100 rounds
 # What happens one after the other, by the first line of any member's log that says so. The raw action lines are those of older releases.
 PHASES = (
-    ("noticed", r"ha: (postgres ended unexpectedly|.*replication ended|txn .*put suspect|.*switchover to \S+: draining|txn .*switchover to "
+    ("noticed", r"ha: (postgres ended unexpectedly|.*replication (ended|disconnected)|txn .*put suspect|.*switchover to \S+: draining|txn .*switchover to "
                 r"|PostgreSQL exited unexpectedly|reporting a suspected leader failure|updating the handover state: switchover to )"),
     ("held", r"holding new transactions"),
     ("decided", r"ha: txn .*put switchover: (postgres died|stopped at)|ha: write_freeze_record"
                 r"|ha: updating the handover state: (PostgreSQL exited at|stopped at)|ha: joining the election"),
-    ("frozen", r"ha: txn .*put promise|ha: updating the election promise"),
+    ("frozen", r"ha: txn .*put promise|ha: updating the (election promise|LSN report)"),
     ("lock", r"ha: becoming the primary of term"),
     ("promoted", r"LOG:  archive recovery complete"),
-    ("gate open", r"ha: apply_config upstream=none .*gate=open|ha: configuring PostgreSQL to accept client connections"),
+    ("gate open", r"ha: apply_config upstream=none .*gate=open|ha: configuring PostgreSQL to accept client connections"
+                  r"|ha: updating synchronous_standby_names .*are accepted"),
 )
 SEEN = ("first commit", "all served")  # by the clients: one has had an answer of the new primary, and the one that waited longest
 Round = dict[str, typing.Any]  # wait, errors, acknowledged, lost, phases, what the command line said, and the log of a slow one

@@ -45,9 +45,9 @@ std::string summarize_txn(const ha::Txn& txn) {
     if (key.kind == KeyKind::leader) return "releasing the leader lock";
   }
   if (writes(KeyKind::switchover)) return "updating the handover state";
-  if (writes(KeyKind::promise)) return "updating the election promise";
+  if (writes(KeyKind::promise)) return "updating the LSN report for the election";
   if (writes(KeyKind::suspect)) return "reporting a suspected leader failure";
-  if (writes(KeyKind::sync)) return "updating the sync set";
+  if (writes(KeyKind::sync)) return "updating the synchronous standbys";
   return "updating etcd";
 }
 
@@ -78,7 +78,7 @@ std::string summarize(const ha::Body& body) {
       {"write_freeze_record", "joining the election"},
       {"clear_freeze_record", "leaving the election"},
       {"mark_novote", "excluding this member from elections"},
-      {"clear_novote", "clearing this member's exclusion from elections"},
+      {"clear_novote", "this member can now take part in elections"},
       {"ensure_pooler_auth", "setting up pooler authentication"},
       {"sync_slots", "creating replication slots"},
       {"copy_slots", "copying replication slots"},
@@ -155,7 +155,11 @@ void ActionLog::decided(const ha::Decision& decision, BootTime now) {
       continue;
     }
     if (const std::string summary = summarize(action.body); !summary.empty()) {
-      log::info(kHaLog, "{}: {}{}", summary, action.reason, again > 0 ? fmt::format(" (repeated {} times)", again) : "");
+      std::string text = summary + ": " + action.reason;
+      if (const auto* apply = std::get_if<ha::ApplyConfig>(&action.body); apply != nullptr && action.reason == "synchronous_standby_names") {
+        text = fmt::format("updating {} (client connections are {})", action.reason, apply->config.gate_closed ? "blocked" : "accepted");
+      }
+      log::info(kHaLog, "{}{}", text, again > 0 ? fmt::format(" (repeated {} times)", again) : "");
     }
     if (again > 0) {
       log::at(action_line_level(), kHaLog, "{} id={} repeated={}", line, action.id, again);
@@ -186,6 +190,9 @@ void ActionLog::ended(const ha::Completion& completion, BootTime now) {
   std::erase_if(same, [](char c) { return c >= '0' && c <= '9'; });
   if (!worth_saying(same, now, again)) {
     log::debug(kHaLog, "{} id={}", line, completion.id);
+  } else if (constexpr std::string_view kFetch = "fetch_history "; again == 0 && what.starts_with(kFetch)) {
+    // Expected while the leader changes. A failure that keeps repeating is a warning.
+    log::info(kHaLog, "could not read the timeline history from {}: {}", what.substr(kFetch.size(), what.find(':') - kFetch.size()), completion.text);
   } else if (again > 0) {
     log::warning(kHaLog, "{} id={} took_ms={} repeated={}", line, completion.id, took, again);
   } else {

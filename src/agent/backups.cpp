@@ -73,6 +73,20 @@ net::ProcessSpec command_of(const conf::ReplicaMethod& method, const pg::Setting
   return spec;
 }
 
+std::string backup_job_summary(std::string_view job) {
+  if (job == "examine") return "checking access to the backup repository";
+  if (job == "mark") return "checking that all members share the backup repository";
+  if (job == "create") return "initializing the backup repository";
+  if (job == "settle") return "applying the backup configuration";
+  if (job == "survey") return "reading the backup status";
+  if (job == "flush") return "archiving pending WAL";
+  if (job == "drill") return "running a restore test";
+  if (job == "drilled") return "recording the result of the restore test";
+  if (job == "movable") return "checking that the data directory can be replaced";
+  if (job == "stage") return "restoring a backup into a staging directory";
+  return fmt::format("running backup job {}", log::quoted(job));
+}
+
 }  // namespace
 
 Backups::Backups(net::Loop& loop, rest::Node& node, LocalPg& local)
@@ -272,7 +286,7 @@ Task<net::Response> Backups::answer(const net::Request& request, const net::Peer
   if (request.method == "POST") {
     auto order = wire::parse_json_value(request.body);
     if (!order) co_return rest::json_response(R"({"message": "the order is not JSON"})", 400);
-    log::info("rest", "backup job {} from {}", log::quoted(order->text("job")), peer.ip);
+    log::info("rest", "{}, requested from {}", backup_job_summary(order->text("job")), peer.ip);
     // refuse() has verified what the settings require.
     const conf::RestapiSettings& rest = node_.settings().restapi;
     order->set("authenticated",

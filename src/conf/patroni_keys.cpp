@@ -215,7 +215,7 @@ bool is_dynamic_section(std::string_view path) {
 std::string dynamic_key_slip(std::string_view path) {
   if (path.starts_with(kParameters)) return parameter_problem(path.substr(kParameters.size()));
   const bool known = std::ranges::any_of(kKeys, [&](const PatroniKey& key) { return covers(key.path, path); });
-  return known ? "" : fmt::format("unknown, no effect{}", meant(path));
+  return known ? "" : fmt::format("unknown setting, ignored{}", meant(path));
 }
 
 std::string stored_setting_problem(std::string_view path, std::string_view value, bool patroni_members) {

@@ -264,7 +264,7 @@ void Core::Impl::withdraw_stray_promise() {
   if (!dcs_ready() || v->freeze_record || freeze) return;
   const auto mine = c().promises.find(self.name);
   if (mine == c().promises.end() || mine->second.value.state != model::Promise::State::active) return;
-  withdraw("this member has an active promise but is not frozen");
+  withdraw("this member has an active LSN report but is not in an election");
 }
 
 // What a PANIC leaves on the disk may lack what was acknowledged (H4). The mark is written before anything starts this

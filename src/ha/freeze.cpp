@@ -43,7 +43,7 @@ void Core::Impl::watch_leader() {
       } else if (leader_check.failed == 0 || p.asked_at >= leader_check.last_failed + b.suspect_gap) {
         ++leader_check.failed;
         leader_check.last_failed = p.asked_at;
-        leader_check.evidence = refused ? "replication ended, both ports refuse" : "replication ended, the address is unreachable";
+        leader_check.evidence = refused ? "replication disconnected; PostgreSQL and the REST API refuse connections" : "replication disconnected; the address is unreachable";
       }
     }
     probe(leader, b.suspect_gap);
@@ -101,7 +101,7 @@ bool Core::Impl::election_wanted(std::string& why) const {
   auto vain = votes.in_vain.find(term);
   if (rules.w12_suspect_before_freeze && vain != votes.in_vain.end() && now < vain->second + b.ttl) return false;
   if (!suspected_enough()) return false;
-  why = fmt::format("enough voters suspect {}", c().leader->value);
+  why = fmt::format("a quorum of replicas cannot reach {}", c().leader->value);
   return true;
 }
 
@@ -134,14 +134,14 @@ void Core::Impl::frozen() {
   }
   if (exists && freeze && freeze->promised_at != BootTime{}) {
     // It was active and is not any more: counted by a take-over, or withdrawn by us.
-    return unfreeze(mine->second.value.state == Promise::State::consumed ? "the promise was consumed" : "the promise is withdrawn");
+    return unfreeze(mine->second.value.state == Promise::State::consumed ? "the election has finished" : "the LSN report was withdrawn");
   }
-  if (exists && votes.withdrawn_mod != 0 && mine->second.mod == votes.withdrawn_mod) return unfreeze("the promise is withdrawn");
+  if (exists && votes.withdrawn_mod != 0 && mine->second.mod == votes.withdrawn_mod) return unfreeze("the LSN report was withdrawn");
   if (freeze && !freeze->uncertain) return freezing();
   // A record from before this agent's time, or a promise without an answer: it may still land. Writing `withdrawn` over
   // the revision that it compares settles it, whichever comes first (W2).
-  if (rules.w2_withdraw_by_cas) return withdraw(freeze ? "etcd did not acknowledge the promise" : "the freeze predates the start of this agent");
-  unfreeze("no promise was recorded");
+  if (rules.w2_withdraw_by_cas) return withdraw(freeze ? "etcd did not acknowledge the LSN report" : "this member joined the election before the agent started");
+  unfreeze("no LSN report was recorded");
 }
 
 void Core::Impl::freezing() {
@@ -157,7 +157,7 @@ void Core::Impl::freezing() {
   PgConfig want = standby_config(PgConfig::Upstream::frozen);
   want.freeze_nonce = freeze->nonce;
   std::optional<model::Position> position;
-  if (!configured(want, "frozen: WAL streaming is disabled")) {
+  if (!configured(want, "an election is in progress")) {
     if (!rules.w3_freeze_proof && freeze->early) position = freeze->early;  // the mutation believes the reload
     if (!position) return;
   } else if (pg().process == model::PgProcess::stopped) {
@@ -165,7 +165,7 @@ void Core::Impl::freezing() {
     position = own_position();
     if (!position) {
       if (!pg().wal_end && local_ready()) measure("position of a stopped voter");
-      if (pg().wal_end) d.state = "frozen without a position: the local timeline does not match the record in etcd";
+      if (pg().wal_end) d.state = "cannot report an LSN for the election: the local timeline does not match the record in etcd";
       return;
     }
   } else {
@@ -193,7 +193,7 @@ void Core::Impl::freezing() {
             Compare{Key{KeyKind::leader, {}}, Compare::What::mod, c().leader ? c().leader->mod : 0}},
            {Write{Key{KeyKind::promise, self.name}, promise, 0}},
            {}},
-       fmt::format("frozen at {} on timeline {}", format_lsn(position->lsn), position->timeline), TxnFor::promise);
+       fmt::format("streaming stopped at {} on timeline {}", format_lsn(position->lsn), position->timeline), TxnFor::promise);
 }
 
 void Core::Impl::promised(const model::Keyed<Promise>& mine) {
@@ -206,7 +206,7 @@ void Core::Impl::promised(const model::Keyed<Promise>& mine) {
   }
   if (freeze->promised_at == BootTime{}) freeze->promised_at = now;
   freeze->uncertain = false;
-  d.state = fmt::format("frozen: promised {} to the next leader", format_lsn(mine.value.position.lsn));
+  d.state = fmt::format("streaming stopped for the election; reporting last LSN {}", format_lsn(mine.value.position.lsn));
 
   bool newer = c().term && c().term->value.term > mine.value.term;
   if (newer) return withdraw(fmt::format("term {} already has a leader", c().term->value.term));
@@ -239,7 +239,7 @@ void Core::Impl::start_frozen() {
   if (!stopped() || !present() || !local_ready() || (!pg().all_dead && rules.g1_all_dead) || !may_start()) return;
   PgConfig want = standby_config(PgConfig::Upstream::frozen);
   want.freeze_nonce = freeze->nonce;
-  if (configured(want, "frozen")) emit(StartPg{false}, "frozen voters exchange their WAL");
+  if (configured(want, "frozen")) emit(StartPg{false}, "replicas exchange WAL during the election");
 }
 
 void Core::Impl::withdraw(const std::string& why) {

@@ -62,7 +62,7 @@ std::span<const Core::Impl::Row> Core::Impl::situations(Rows rows) {
       {S::ordered_to_lead, [](Impl& m) { return m.orders.recovery.request && !m.c().leader; }, &Impl::lead_by_order,
        "forced to become the leader with the local data"},
       {S::frozen, [](Impl& m) { return m.v->freeze_record || m.freeze; }, &Impl::frozen,
-       "frozen: this member does not acknowledge writes"},
+       "election in progress: this member does not acknowledge writes"},
       {S::etcd_replaced, [](Impl& m) { return m.etcd.reset_at && (!m.c().leader || m.leader_name() == m.self.name); },
        &Impl::restore_cluster,
        "etcd was wiped or restored: waiting for the last leader to recreate the cluster's keys"},

@@ -312,7 +312,7 @@ void Core::Impl::begin_switchover(const std::string& candidate, bool by_failover
   if (by_failover_key) {
     if (draining.first.first != c().failover->mod) draining.first = {c().failover->mod, now};
     const std::string& who = c().failover->value.asked_by;
-    s.reason = fmt::format("switchover from {}, as {} asked", self.name, who.empty() ? "an operator" : who);
+    s.reason = fmt::format("switchover from {}, requested by {}", self.name, who.empty() ? "an operator" : who);
   }
   draining.grace = std::max(v->drain_timeout.value_or(b.switchover_grace), waits::kPoolersHold);
   if (candidate != self.name) s.notice_ms = to_ms(waits::kPoolersPrepare);  // no connection outlives a restart

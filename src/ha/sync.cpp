@@ -25,8 +25,8 @@ std::string text(const SyncNames& names) {
 }
 
 std::string text(const SyncState& sync) {
-  if (sync.standbys.empty()) return "leader only";
-  return fmt::format("{{{}}} quorum {}", fmt::join(sync.standbys, ","), sync.quorum);
+  if (sync.standbys.empty()) return "no standby";
+  return fmt::format("{} of ({})", static_cast<int>(sync.standbys.size()) - sync.quorum, fmt::join(sync.standbys, ","));
 }
 
 // How many of sync_standby ∪ S there are.
@@ -171,7 +171,7 @@ SyncStep SyncDuty::next(const SyncInput& in) {
   }
   if (sync.leader != in.self && rules_.w6_takeover_writes_sync) {  // an acquisition writes it; after synchronous mode was switched on it is absent
     if (in.loaded.kind == SyncNames::Kind::none || only_placeholder(in.loaded)) {
-      return {SyncStep::What::write_sync, {}, SyncState{named, 0, {}}, "synchronous mode starts in the leader-only state"};
+      return {SyncStep::What::write_sync, {}, SyncState{named, 0, {}}, "no synchronous standby yet"};
     }
     return {SyncStep::What::wait, {}, {}, "sync names another leader"};
   }
@@ -263,7 +263,7 @@ SyncStep SyncDuty::towards(const SyncInput& in, const SyncState& target, const S
     if (sync != target) return {What::write_sync, {}, target, "unordered"};
   }
   if (sync != target && may_write && may_become(sync, target, in.loaded) && (in.loaded == names || may_set(target, in.loaded, names))) {
-    return {What::write_sync, {}, target, fmt::format("sync: {} -> {}", text(sync), text(target))};
+    return {What::write_sync, {}, target, fmt::format("commits wait for {} -> {}", text(sync), text(target))};
   }
   if (in.loaded != names && may_set(sync, in.loaded, names)) {
     return {What::set_names, names, {}, fmt::format("synchronous_standby_names: {} -> {}", text(in.loaded), text(names))};
@@ -298,7 +298,7 @@ SyncStep SyncDuty::by_a_detour(const SyncInput& in, const SyncState& target, con
     }
     if (between.quorum >= static_cast<int>(voters.size()) || between == sync) continue;  // Y5: it would elect nobody
     if (may_become(sync, between, in.loaded)) {
-      return {What::write_sync, {}, between, fmt::format("sync: {} -> {} on the way to {}", text(sync), text(between), text(target))};
+      return {What::write_sync, {}, between, fmt::format("commits wait for {} -> {} on the way to {}", text(sync), text(between), text(target))};
     }
   }
   // Or commits confirmed by those voters alone who stay, which lets the others go next.

@@ -116,7 +116,7 @@ void Core::Impl::fetch_missing_wal(const std::string& ahead, const model::Keyed<
     want.upstream_member = ahead;
     want.upstream_conn_url = member->second.value.conn_url;
   }
-  if (!configured(want, "fetching WAL from a frozen voter that cannot be promoted") || !reached) return;
+  if (!configured(want, "fetching WAL from a replica that cannot be promoted") || !reached) return;
   auto position = own_position();
   if (pg().answers->frozen_nonce != want.freeze_nonce || !position || !dcs_ready()) return;
   Promise renewed = mine.value;
@@ -130,7 +130,7 @@ void Core::Impl::fetch_missing_wal(const std::string& ahead, const model::Keyed<
 std::string Core::Impl::why_leader_is_gone() const {
   const std::string leader = c().term ? c().term->value.leader : "";
   const model::Term term = current_term();
-  if (c().released && c().term && c().released->mod > c().term->mod) return leader + " let the lock go";
+  if (c().released && c().term && c().released->mod > c().term->mod) return leader + " released the leader lock";
   if (!c().leader) return fmt::format("the lease of {} ended", leader);
   const auto own = c().suspects.find(leader);
   if (own != c().suspects.end() && own->second.value.term == term) return fmt::format("PostgreSQL of {} ended unexpectedly", leader);
@@ -156,7 +156,7 @@ void Core::Impl::try_takeover(const model::Keyed<Promise>& mine) {
   int needed = s.quorum + 1;
   if (!rules.w5_quorum_from_key) needed = static_cast<int>(s.standbys.size()) - std::max(1, config().synchronous_node_count) + 1;
   if (static_cast<int>(counted.size()) < needed) {
-    d.state += fmt::format("; {} of {} promises", counted.size(), needed);
+    d.state += fmt::format("; {} of {} required replicas reported their LSN", counted.size(), needed);
     return;
   }
 
@@ -198,7 +198,7 @@ void Core::Impl::try_takeover(const model::Keyed<Promise>& mine) {
   }
   acquisition.last_leader = why_leader_is_gone();
   take_lock(std::move(txn), "failover", next_timeline(), sync_after(s.leader),
-            fmt::format("{} promises of {} needed, none ahead of {}", counted.size(), needed, format_lsn(mine.value.position.lsn)));
+            fmt::format("{} of {} required replicas reported their LSN; none is ahead of {}", counted.size(), needed, format_lsn(mine.value.position.lsn)));
 }
 
 // What a member has said since our PostgreSQL stopped.

@@ -94,8 +94,8 @@ void Core::tick_queues(Pool& pool) {
         const auto most = std::chrono::duration_cast<std::chrono::seconds>(hold_ends_first ? hold : wait_limit).count();
         const std::string what = why == kSwitchover ? "the primary is being moved (" : "no primary is available (";
         send_error(client, "NOTICE", "00000",
-                   what + why + "): the statement waits for it" +
-                       (most == 0 ? std::string() : ", at most " + std::to_string(most) + " s"));
+                   what + why + "): the statement is queued" +
+                       (most == 0 ? std::string() : " for at most " + std::to_string(most) + " s"));
       } else {
         send_error(client, "NOTICE", "00000", "No server connection available in postgres backend, client being queued");
       }

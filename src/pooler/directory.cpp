@@ -426,7 +426,7 @@ void ClientDirectory::tick(pool::Moment now) {
     const pool::Moment longest = follows_server(question.user) ? kListedSecretAfter : kKnownSecretAfter;
     if (now - question.asked_at > longest && was_answered_before(question)) late.push_back(own);
   }
-  for (pool::Client* own : late) answered(*own, false, std::nullopt, "no result yet; using the cached result");
+  for (pool::Client* own : late) answered(*own, false, std::nullopt, "the server has not answered; using cached credentials");
 }
 
 pool::Credentials ClientDirectory::credentials(const pool::Pool& pool) {
@@ -448,7 +448,9 @@ pool::Credentials ClientDirectory::credentials(const pool::Pool& pool) {
 }
 
 std::string ClientDirectory::may_use_console(const pool::Client& client, bool) {
-  return console_rights(client) == ConsoleRights::none ? "not allowed" : "";
+  if (console_rights(client) != ConsoleRights::none) return "";
+  worker_->log(pool::LogLevel::info, &client, "console login refused: the user is not in admin_users or stats_users");
+  return "not allowed";
 }
 
 // Over the unix socket, as the user of this process.

@@ -21,7 +21,7 @@ struct BerValue {
   char* data;
 };
 }
-constexpr int kVersion = 0x11, kAnswerTimeout = 0x5002, kConnectTimeout = 0x5005;
+constexpr int kLdapProtocolVersion = 0x11, kAnswerTimeout = 0x5002, kConnectTimeout = 0x5005;
 constexpr char kNoAttributes[] = "1.1";
 
 struct Ldap {
@@ -74,7 +74,7 @@ class LdapSession {
       return failed("initialization failed", code);
     constexpr int version = 3;
     const std::pair<int, const void*> settings[] = {
-        {kVersion, &version}, {kAnswerTimeout, &kLdapPatience}, {kConnectTimeout, &kLdapPatience}};
+        {kLdapProtocolVersion, &version}, {kAnswerTimeout, &kLdapPatience}, {kConnectTimeout, &kLdapPatience}};
     for (const auto& [option, value] : settings) {
       if (int code = ldap_.set_option(handle_, option, value); code != 0)
         return failed("could not set an option", code);

@@ -266,7 +266,7 @@ def test_the_shorter_limit_ends_the_wait_for_a_leader(cluster, folder, hold, wai
                 process.send(signal.SIGCONT)
         assert re.search(text, str(told.value)) and known.broken, told.value  # the SQLSTATE, which psycopg loses: unit_pool
         assert waited >= 4, waited
-        assert len(notices) == 1 and "no primary is available (" in notices[0] and "waits for it, at most 4 s" in notices[0], notices
+        assert len(notices) == 1 and "no primary is available (" in notices[0] and "is queued for at most 4 s" in notices[0], notices
         early.close()
     cluster.wait_healthy()
 

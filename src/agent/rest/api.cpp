@@ -70,7 +70,7 @@ Task<net::Response> Api::answer(const net::Request& request, const net::PeerAddr
 
   if (auto refusal = refuse(request, peer, node_.settings().restapi, node_.cluster())) co_return std::move(*refusal);
   const std::string& user = node_.settings().restapi.username;
-  call.caller = (user.empty() ? std::string("an operator") : user) + " at " + peer.ip;
+  call.caller = (user.empty() ? std::string("an operator") : user) + " from " + peer.ip;
   std::string json_body;
   RestAnswer answer = co_await change(call, route, json_body);
   log::info("rest", "{} {} from {}: {} {}", request.method, call.target.path, peer.ip, answer.code, log::quoted(answer.text));

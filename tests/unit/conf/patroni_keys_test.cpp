@@ -30,16 +30,16 @@ std::string patroni_keys_markdown() {
 
 // All of these were written without a word.
 TEST(PatroniKeys, slips_of_the_keyboard_are_told) {
-  EXPECT_EQ(dynamic_key_slip("synchronous_mod"), "unknown, no effect; did you mean synchronous_mode?");
+  EXPECT_EQ(dynamic_key_slip("synchronous_mod"), "unknown setting, ignored; did you mean synchronous_mode?");
   EXPECT_EQ(dynamic_key_slip("postgresql.parameter.work_mem"),
-            "unknown, no effect; did you mean postgresql.parameters.work_mem?");
+            "unknown setting, ignored; did you mean postgresql.parameters.work_mem?");
   EXPECT_EQ(dynamic_key_slip("postgresql.parameters.max_conections"),
             "PostgreSQL has no setting of this name; did you mean max_connections?");
   EXPECT_EQ(dynamic_key_slip("max_connections"),
-            "unknown, no effect; did you mean postgresql.parameters.max_connections?");
+            "unknown setting, ignored; did you mean postgresql.parameters.max_connections?");
   EXPECT_EQ(dynamic_key_slip("postgresql.work_mem"),
-            "unknown, no effect; did you mean postgresql.parameters.work_mem?");
-  EXPECT_EQ(dynamic_key_slip("our_own_note"), "unknown, no effect");
+            "unknown setting, ignored; did you mean postgresql.parameters.work_mem?");
+  EXPECT_EQ(dynamic_key_slip("our_own_note"), "unknown setting, ignored");
 }
 
 TEST(PatroniKeys, what_has_no_effect_is_told_unless_it_is_off) {

@@ -39,19 +39,19 @@ TEST(Failover, frozen_voters_elect_a_primary) {
   Rig b("b");
   expect_story(b, R"(
     a: lost
-    > writes suspect a: a of term 1: replication ended, the address is unreachable
+    > writes suspect a: a of term 1: replication disconnected; the address is unreachable
     c: suspects the leader
-    > write_freeze_record: enough voters suspect a
-    > configures nothing streams in: frozen: WAL streaming is disabled
-    > writes promise active: frozen at 0/1000 on timeline 1
+    > write_freeze_record: a quorum of replicas cannot reach a
+    > configures nothing streams in: an election is in progress
+    > writes promise active: streaming stopped at 0/1000 on timeline 1
     c: promises
-    > writes promise consumed, leader b, sync a,c quorum 1: 2 promises of 2 needed, none ahead of 0/1000, term 2
+    > writes promise consumed, leader b, sync a,c quorum 1: 2 of 2 required replicas reported their LSN; none is ahead of 0/1000, term 2
     > clear_freeze_record: this member is now the leader
     > configures no upstream, no clients: preparing for promotion: commits cannot be acknowledged yet
     > promote: leader of term 2
     > configures 1 of c confirms commits, clients: synchronous_standby_names
     > checkpoint: after promotion, so that pg_rewind sees the new timeline
-    > writes sync c quorum 0: sync: {a,c} quorum 1 -> {c} quorum 0
+    > writes sync c quorum 0: commits wait for 1 of (a,c) -> 1 of (c)
     wait 2s
   )");
 }
@@ -165,7 +165,7 @@ TEST(Failover, an_etcd_that_was_wiped_is_written_again_by_the_last_primary) {
     > promote: leader of term 2
     > configures 1 of b confirms commits, clients: synchronous_standby_names
     > checkpoint: after promotion, so that pg_rewind sees the new timeline
-    > writes sync b quorum 0: sync: {b,c} quorum 1 -> {b} quorum 0
+    > writes sync b quorum 0: commits wait for 1 of (b,c) -> 1 of (b)
     wait 1s
   )");
 }
@@ -182,7 +182,7 @@ TEST(Failover, an_etcd_that_was_wiped_in_pause_stops_nobody) {
     > writes sync b,c quorum 1: invalidating unacknowledged etcd writes
     > configures commits wait: synchronous_standby_names
     > configures 1 of b confirms commits: synchronous_standby_names
-    > writes sync b quorum 0: sync: {b,c} quorum 1 -> {b} quorum 0
+    > writes sync b quorum 0: commits wait for 1 of (b,c) -> 1 of (b)
   )");
   EXPECT_EQ(a.etcd.term->value.term, 1);
 }
@@ -227,7 +227,7 @@ TEST(Failover, a_stopped_voter_starts_to_tell_its_position) {
   expect_story(b, R"(
     a: has the lock and is no primary yet
     b: postgres killed
-    > writes suspect a: a of term 1: replication ended, the address is unreachable
+    > writes suspect a: a of term 1: replication disconnected; the address is unreachable
     wait 2s
     > configures no upstream: waiting for a to become the primary of term 1
     > start_pg as standby: waiting for a to become the primary of term 1

@@ -224,10 +224,10 @@ TEST(Trouble, without_slots_one_confirmation_is_waited_for) {
   expect_story(a, R"(
     config: two confirmations
     > configures 2 of b,c confirm commits: synchronous_standby_names
-    > writes sync b,c quorum 0: sync: {b,c} quorum 1 -> {b,c} quorum 0
+    > writes sync b,c quorum 0: commits wait for 1 of (b,c) -> 2 of (b,c)
     wait 1s
     config: no slots
-    > writes sync b,c quorum 1: sync: {b,c} quorum 0 -> {b,c} quorum 1
+    > writes sync b,c quorum 1: commits wait for 2 of (b,c) -> 1 of (b,c)
     > configures 1 of b,c confirms commits: synchronous_standby_names
     wait 1s
   )");
@@ -275,8 +275,8 @@ TEST(Trouble, a_copy_that_was_not_confirmed_may_vote) {
     a: dies while b is a fresh copy
     > clear_novote: confirmed by the last leader
     > write_freeze_record: no member owns the leader lock
-    > configures nothing streams in: frozen: WAL streaming is disabled
-    > writes promise active: frozen at 0/1000 on timeline 1
+    > configures nothing streams in: an election is in progress
+    > writes promise active: streaming stopped at 0/1000 on timeline 1
   )");
 
   Rig wreck("b");

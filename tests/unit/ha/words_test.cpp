@@ -8,7 +8,8 @@ namespace {
 TEST(Words, a_member_that_may_not_lead_says_so_while_nobody_leads) {
   Rig c("c", [](Self& self) { self.tags.nofailover = true; });
   c.run("a: lost\na: lease ends\nwait 1s");
-  EXPECT_TRUE(c.state.starts_with("following a different leader because I am not allowed to promote; frozen: "))
+  EXPECT_TRUE(c.state.starts_with("following a different leader because I am not allowed to promote; ") &&
+              c.state.find("election") != std::string::npos)
       << c.state;
   c.run("b: leads\nwait 1s");
   EXPECT_EQ(c.state, "no action. I am (c), a secondary, and following a leader (b)");
@@ -72,7 +73,8 @@ TEST(Words, the_history_says_why_the_leader_changed) {
   b.view.pg.timeline_starts[1] = {};
   b.run("a: lost\nc: suspects the leader\nc: promises\nwait 2s");
   ASSERT_TRUE(b.etcd.history);
-  EXPECT_EQ(b.etcd.history->value.back().reason, "failover: a was lost: replication ended, the address is unreachable");
+  EXPECT_EQ(b.etcd.history->value.back().reason,
+            "failover: a was lost: replication disconnected; the address is unreachable");
 
   Rig old("a");
   old.run("b: asked to lead\nwait 1s");
@@ -87,7 +89,7 @@ TEST(Words, the_history_says_why_the_leader_changed) {
   });
   next.run("a: has stopped\nwait 2s");
   ASSERT_TRUE(next.etcd.history);
-  EXPECT_EQ(next.etcd.history->value.back().reason, "switchover from a, as an operator asked");
+  EXPECT_EQ(next.etcd.history->value.back().reason, "switchover from a, requested by an operator");
   EXPECT_EQ(next.etcd.history->value.back().new_leader, "b");
 }
 

@@ -732,7 +732,7 @@ TEST_F(Features, HeldClientsAreTold) {
   const std::string notice = take(client);
   EXPECT_EQ(types(notice), "N");
   EXPECT_EQ(last_error(notice, 'N').text,
-            "no primary is available (no leader): the statement waits for it, at most 20 s");
+            "no primary is available (no leader): the statement is queued for at most 20 s");
   pass(12s);
   EXPECT_FALSE(client.dead);
   pass(2s);
@@ -747,10 +747,10 @@ TEST_F(Features, TheShorterOfTheTwoLimitsEndsTheHold) {
     std::string_view notice, sqlstate, text;  // no text: it goes on waiting
   };
   const Row rows[] = {
-      {8s, 20s, ", at most 8 s", "08006", "no primary is available: no leader (failover_hold_timeout)"},
-      {8s, 0s, ", at most 8 s", "08006", "no primary is available: no leader (failover_hold_timeout)"},
-      {20s, 8s, ", at most 8 s", "08P01", "query_wait_timeout"},
-      {0s, 8s, ", at most 8 s", "08P01", "query_wait_timeout"},
+      {8s, 20s, " for at most 8 s", "08006", "no primary is available: no leader (failover_hold_timeout)"},
+      {8s, 0s, " for at most 8 s", "08006", "no primary is available: no leader (failover_hold_timeout)"},
+      {20s, 8s, " for at most 8 s", "08P01", "query_wait_timeout"},
+      {0s, 8s, " for at most 8 s", "08P01", "query_wait_timeout"},
       {0s, 0s, "", "", ""},
   };
   settings.pool_mode = PoolMode::transaction;
@@ -769,7 +769,7 @@ TEST_F(Features, TheShorterOfTheTwoLimitsEndsTheHold) {
     const std::string notice = take(client);
     EXPECT_EQ(types(notice), "N");
     EXPECT_EQ(last_error(notice, 'N').text,
-              "no primary is available (no leader): the statement waits for it" + std::string(row.notice));
+              "no primary is available (no leader): the statement is queued" + std::string(row.notice));
     pass(1s);
     EXPECT_EQ(take(client), "") << "told once";
     pass(2s);
@@ -852,7 +852,7 @@ TEST_F(SessionInASwitchover, IsToldWhyItWaitsAndNotForEver) {
   begin();
   core().client_input(*client, query("select 1"));
   pass(6s);
-  EXPECT_EQ(last_error(take(*client), 'N').text, "the primary is being moved (a switchover): the statement waits for it, at most 20 s");
+  EXPECT_EQ(last_error(take(*client), 'N').text, "the primary is being moved (a switchover): the statement is queued for at most 20 s");
   pass(13s);
   EXPECT_EQ(take(*client), "");
   pass(2s);

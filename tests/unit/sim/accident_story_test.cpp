@@ -38,20 +38,20 @@ TEST(Accident, a_member_that_was_elected_and_never_promoted_is_replaced) {
     wait 20s
     > a: writes switchover: PostgreSQL exited at LSN; c has all of its WAL
     > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > a: write_freeze_record: enough voters suspect c
-    > a: writes promise: frozen at LSN on timeline 3
-    > b: write_freeze_record: enough voters suspect c
-    > b: writes promise: frozen at LSN on timeline 3
-    > a: writes promise, leader, sync: 2 promises of 2 needed, none ahead of LSN, term 5
+    > a: write_freeze_record: a quorum of replicas cannot reach c
+    > a: writes promise: streaming stopped at LSN on timeline 3
+    > b: write_freeze_record: a quorum of replicas cannot reach c
+    > b: writes promise: streaming stopped at LSN on timeline 3
+    > a: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 5
     > a: clear_freeze_record: this member is now the leader
-    > b: clear_freeze_record: the promise was consumed
+    > b: clear_freeze_record: the election has finished
     > a: start_pg as standby: preparing for promotion
     > a: promote: leader of term 5
-    > a: writes sync: sync: {b,c} quorum 1 -> {b} quorum 0
+    > a: writes sync: commits wait for 1 of (b,c) -> 1 of (b)
     c: power back
     until settled
     > c: start_pg as standby: following a
-    > a: writes sync: sync: {b} quorum 0 -> {b,c} quorum 1
+    > a: writes sync: commits wait for 1 of (b) -> 1 of (b,c)
   )");
 }
 
@@ -65,24 +65,24 @@ TEST(Accident, no_data_is_given_up_for_a_leader_that_has_lost_its_disk) {
     until settled
     > b: write_freeze_record: no member owns the leader lock
     > c: write_freeze_record: no member owns the leader lock
-    > b: writes promise: frozen at LSN on timeline 3
-    > c: writes promise: frozen at LSN on timeline 3
-    > b: writes promise, leader, sync: 2 promises of 2 needed, none ahead of LSN, term 4
+    > b: writes promise: streaming stopped at LSN on timeline 3
+    > c: writes promise: streaming stopped at LSN on timeline 3
+    > b: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 4
     > b: clear_freeze_record: this member is now the leader
-    > c: clear_freeze_record: the promise was consumed
+    > c: clear_freeze_record: the election has finished
     > b: promote: leader of term 4
-    > b: writes sync: sync: {a,c} quorum 1 -> {c} quorum 0
+    > b: writes sync: commits wait for 1 of (a,c) -> 1 of (c)
     > a: clone from b: the data directory is empty
     > b: writes sync: no standby is streaming: no other member can take over from now on
     > c: stop_pg fast: reinitialize requested
     > c: mark_novote: reinitialize requested
     > c: clone from b: reinitialize requested
     > a: start_pg as standby: following b
-    > b: writes sync: sync: leader only -> {a} quorum 0
+    > b: writes sync: commits wait for no standby -> 1 of (a)
     > a: clear_novote: confirmed by the leader
     > c: answer 1 reinitialized: clone finished
     > c: start_pg as standby: following b
-    > b: writes sync: sync: {a} quorum 0 -> {a,c} quorum 1
+    > b: writes sync: commits wait for 1 of (a) -> 1 of (a,c)
   )");
 }
 
@@ -112,7 +112,7 @@ TEST(Accident, the_only_voter_of_a_strict_cluster_loses_its_disk) {
     > a: writes sync: the last voters requested removal because their data will be replaced
     > b: clone from a: the data directory is empty
     > b: start_pg as standby: following a
-    > a: writes sync: sync: leader only -> {b} quorum 0
+    > a: writes sync: commits wait for no standby -> 1 of (b)
   )");
 }
 
@@ -145,10 +145,10 @@ TEST(Accident, all_standbys_of_a_strict_cluster_need_a_clone) {
     > a: writes switchover: the restart has finished
     > c: mark_novote: local timeline 3 does not match the record in etcd
     > c: clone from a: local timeline 3 does not match the record in etcd
-    > a: writes sync: sync: leader only -> {b} quorum 0
+    > a: writes sync: commits wait for no standby -> 1 of (b)
     > b: clear_novote: confirmed by the leader
     > c: start_pg as standby: following a
-    > a: writes sync: sync: {b} quorum 0 -> {b,c} quorum 1
+    > a: writes sync: commits wait for 1 of (b) -> 1 of (b,c)
     > c: clear_novote: confirmed by the leader
   )");
 }
@@ -179,16 +179,16 @@ TEST(Accident, a_former_leader_with_nosync_has_a_vote) {
     wait 20s
     > a: writes switchover: PostgreSQL exited at LSN; b has all of its WAL
     > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > c: write_freeze_record: enough voters suspect b
-    > a: write_freeze_record: enough voters suspect b
-    > a: writes promise: frozen at LSN on timeline 3
-    > c: writes promise: frozen at LSN on timeline 3
-    > a: writes promise, leader, sync: 2 promises of 2 needed, none ahead of LSN, term 5
+    > c: write_freeze_record: a quorum of replicas cannot reach b
+    > a: write_freeze_record: a quorum of replicas cannot reach b
+    > a: writes promise: streaming stopped at LSN on timeline 3
+    > c: writes promise: streaming stopped at LSN on timeline 3
+    > a: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 5
     > a: clear_freeze_record: this member is now the leader
-    > c: clear_freeze_record: the promise was consumed
+    > c: clear_freeze_record: the election has finished
     > a: start_pg as standby: preparing for promotion
     > a: promote: leader of term 5
-    > a: writes sync: sync: {b,c} quorum 1 -> {c} quorum 0
+    > a: writes sync: commits wait for 1 of (b,c) -> 1 of (c)
   )");
   EXPECT_GE(story.world().leader(), 0);
 }

@@ -34,7 +34,7 @@ TEST(Beginning, TheRolesAreMadeThoughAnotherTermHasBegun) {
     until a leads
     > a: writes leader: the former leader is resuming with its own data, term 2
     > a: start_pg as primary: the former leader is resuming with its own data
-    > a: writes sync: synchronous mode starts in the leader-only state
+    > a: writes sync: no synchronous standby yet
     b: power back
     c: power back
     until settled
@@ -45,8 +45,8 @@ TEST(Beginning, TheRolesAreMadeThoughAnotherTermHasBegun) {
     > c: clone from a: the data directory is empty
     > c: start_pg as standby: following a
     > c: clear_novote: confirmed by the leader
-    > a: writes sync: sync: leader only -> {b} quorum 0
-    > a: writes sync: sync: {b} quorum 0 -> {b,c} quorum 1
+    > a: writes sync: commits wait for no standby -> 1 of (b)
+    > a: writes sync: commits wait for 1 of (b) -> 1 of (b,c)
   )");
 }
 

@@ -15,8 +15,8 @@ TEST(Story, the_leader_key_vanishes) {
     > b: write_freeze_record: no member owns the leader lock
     > a: writes leader: the leader key has disappeared, and there has been no other leader since term 3
     > b: clear_freeze_record: an election is no longer needed
-    > a: writes sync: sync: {b,c} quorum 1 -> {b} quorum 0
-    > a: writes sync: sync: {b} quorum 0 -> {b,c} quorum 1
+    > a: writes sync: commits wait for 1 of (b,c) -> 1 of (b)
+    > a: writes sync: commits wait for 1 of (b) -> 1 of (b,c)
   )");
 }
 
@@ -56,8 +56,8 @@ TEST(Story, without_etcd_the_last_primary_serves_reads) {
     > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
     > b: promote: leader of term 4
     > a: start_pg as standby: following b
-    > b: writes sync: sync: {a,c} quorum 1 -> {c} quorum 0
-    > b: writes sync: sync: {c} quorum 0 -> {a,c} quorum 1
+    > b: writes sync: commits wait for 1 of (a,c) -> 1 of (c)
+    > b: writes sync: commits wait for 1 of (c) -> 1 of (a,c)
   )");
 }
 

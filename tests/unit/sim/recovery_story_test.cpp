@@ -28,7 +28,7 @@ TEST(RecoveryStory, who_has_the_newest_data_leads_when_all_have_told) {
     > b: start_pg as standby: no leader: serving reads only
     > a: writes initialize, leader, sync: all members have reported their positions, and none is ahead, term 4
     > a: promote: leader of term 4
-    > a: writes sync: sync: leader only -> {b,c} quorum 1
+    > a: writes sync: commits wait for no standby -> 1 of (b,c)
   )");
 }
 
@@ -53,9 +53,9 @@ TEST(RecoveryStory, an_empty_member_makes_no_database_beside_data) {
     > b: promote: leader of term 4
     > c: clone from b: the data directory is empty
     > c: start_pg as standby: following b
-    > b: writes sync: sync: leader only -> {a} quorum 0
+    > b: writes sync: commits wait for no standby -> 1 of (a)
     > c: clear_novote: confirmed by the leader
-    > b: writes sync: sync: {a} quorum 0 -> {a,c} quorum 1
+    > b: writes sync: commits wait for 1 of (a) -> 1 of (a,c)
   )");
 }
 

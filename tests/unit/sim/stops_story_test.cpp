@@ -16,11 +16,11 @@ TEST(StopsStory, a_leaders_agent_that_ends_hands_over_like_a_switchover) {
     > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
     > b: promote: leader of term 4
     > a: exit: PostgreSQL has stopped
-    > b: writes sync: sync: {a,c} quorum 1 -> {c} quorum 0
+    > b: writes sync: commits wait for 1 of (a,c) -> 1 of (c)
     a: agent started
     until settled
     > a: start_pg as standby: following b
-    > b: writes sync: sync: {c} quorum 0 -> {a,c} quorum 1
+    > b: writes sync: commits wait for 1 of (c) -> 1 of (a,c)
   )");
 }
 
@@ -60,10 +60,10 @@ TEST(StopsStory, a_former_primary_archives_before_it_follows) {
     > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
     > b: promote: leader of term 4
     wait 1s
-    > b: writes sync: sync: {a,c} quorum 1 -> {c} quorum 0
+    > b: writes sync: commits wait for 1 of (a,c) -> 1 of (c)
     until settled
     > a: start_pg as standby: following b
-    > b: writes sync: sync: {c} quorum 0 -> {a,c} quorum 1
+    > b: writes sync: commits wait for 1 of (c) -> 1 of (a,c)
   )");
 }
 

@@ -13,8 +13,8 @@ TEST(Story, the_leaders_postgres_dies) {
     > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
     > c: promote: leader of term 4
     > a: start_pg as standby: following c
-    > c: writes sync: sync: {a,b} quorum 1 -> {b} quorum 0
-    > c: writes sync: sync: {b} quorum 0 -> {a,b} quorum 1
+    > c: writes sync: commits wait for 1 of (a,b) -> 1 of (b)
+    > c: writes sync: commits wait for 1 of (b) -> 1 of (a,b)
   )");
 }
 
@@ -23,19 +23,19 @@ TEST(Story, the_leader_is_gone_and_returns) {
   expect_story(story, R"(
     a: power lost
     until b leads
-    > c: write_freeze_record: enough voters suspect a
-    > b: write_freeze_record: enough voters suspect a
-    > b: writes promise: frozen at LSN on timeline 3
-    > c: writes promise: frozen at LSN on timeline 3
-    > b: writes promise, leader, sync: 2 promises of 2 needed, none ahead of LSN, term 4
+    > c: write_freeze_record: a quorum of replicas cannot reach a
+    > b: write_freeze_record: a quorum of replicas cannot reach a
+    > b: writes promise: streaming stopped at LSN on timeline 3
+    > c: writes promise: streaming stopped at LSN on timeline 3
+    > b: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 4
     > b: clear_freeze_record: this member is now the leader
-    > c: clear_freeze_record: the promise was consumed
+    > c: clear_freeze_record: the election has finished
     > b: promote: leader of term 4
-    > b: writes sync: sync: {a,c} quorum 1 -> {c} quorum 0
+    > b: writes sync: commits wait for 1 of (a,c) -> 1 of (c)
     a: power back
     until settled
     > a: start_pg as standby: following b
-    > b: writes sync: sync: {c} quorum 0 -> {a,c} quorum 1
+    > b: writes sync: commits wait for 1 of (c) -> 1 of (a,c)
   )");
 }
 
@@ -51,8 +51,8 @@ TEST(Story, a_planned_switchover) {
     > b: promote: leader of term 4
     until settled
     > a: start_pg as standby: following b
-    > b: writes sync: sync: {a,c} quorum 1 -> {c} quorum 0
-    > b: writes sync: sync: {c} quorum 0 -> {a,c} quorum 1
+    > b: writes sync: commits wait for 1 of (a,c) -> 1 of (c)
+    > b: writes sync: commits wait for 1 of (c) -> 1 of (a,c)
   )");
 }
 
