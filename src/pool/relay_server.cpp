@@ -110,7 +110,10 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
     return Response::shown;
   }
   if (!lent_by_transaction || (!requests.empty() && settings_.rules.owes_nothing)) return Response::shown;
-  if (client.session.pins != 0 && tracker_.unknown_of(server) == 0) [[unlikely]] return Response::shown;  // it keeps its server
+  if (client.session.pins != 0 && tracker_.unknown_of(server) == 0) [[unlikely]] {
+    if (requests.empty()) server.left.traces = {};  // they describe only the running transaction
+    return Response::shown;                         // it keeps its server
+  }
   // It waits for the rest of a message, or may have more to say: it is of no use to anybody else.
   if (settings_.rules.owes_nothing && (client.pass != 0 || !requests.certain())) server.close_when_free = true;
   return Response::last;

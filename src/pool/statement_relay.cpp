@@ -312,11 +312,12 @@ Step StatementRelay::rewrite_parse(Client& client, std::string_view message, siz
       statements_.intern(message.substr(wire::kHeadSize + parsed->name.size() + 1), scope_of(client),
                          core_.parameters_.parser_settings(*client.session.parameters));
   if (client.session.tracking != Tracking::off) core_.sequences_.discard_before(server, statement->traces);
-  hand_over_statements(client, statement->traces);
-  if (client.session.statements->find(parsed->name) == nullptr)
-    prepare_for(client, std::string(parsed->name), statement);
-  else
+  const bool duplicate = client.session.statements->find(parsed->name) != nullptr;
+  hand_over_statements(client, statement->traces);  // which can include the statement of that name
+  if (duplicate)
     prepare_duplicate(server, std::string(parsed->name), statement);
+  else
+    prepare_for(client, std::string(parsed->name), statement);
   return Step::taken;
 }
 

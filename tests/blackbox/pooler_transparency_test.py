@@ -13,7 +13,7 @@ from harness import scenarios
 from harness.pooler import CHOSEN_BIN, running_postgres
 from harness.scenarios import MAX_CONNECTIONS, TENANTS, login_outcome, notifications, outcome, run, running_pooler, site
 from harness.waiting import stays, wait_until
-from harness.wire import SYNC, Failed, bind, execute, parse, query
+from harness.wire import SYNC, Failed, bind, execute, message, parse, query
 
 postgres, same = scenarios.postgres, scenarios.same  # fixtures
 
@@ -98,6 +98,23 @@ def test_execute_of_a_drivers_statement_that_executes_another_one(same):
         at.occupy_server()
         return outcome(client, "execute second"), outcome(client, "select v from orders")
     same(scenario, (None, "7"))
+
+
+def test_duplicate_name_is_refused_if_the_new_statement_names_it(same):
+    def scenario(at):
+        client = at.connect()
+        client.rows(parse("s", "select 1") + SYNC)
+        return outcome(client, parse("s", "deallocate s") + SYNC), outcome(client, run("s"))
+    same(scenario, ("error 42P05", "1"))
+
+
+def test_pinned_client_runs_a_nontransactional_command_after_changing_its_encoding(same):
+    def scenario(at):
+        client = at.connect()
+        for sql in ("create table t (v text)", "prepare p as select 1", "set client_encoding = 'GBK'"):
+            client.sql(sql)
+        return outcome(client, parse("", r"create index concurrently on t (v) where v <> e'\n'") + message(b"D", b"S\0") + run(""))
+    same(scenario, None)
 
 
 # A used server connection behaves like a new one.
