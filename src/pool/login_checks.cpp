@@ -49,7 +49,7 @@ std::string startup_sql(const Server& server, const std::vector<Setting>& packet
     if (name == "application_name") each.value = clean_application_name(server, each.value);
     // exit_on_error would turn the error about a later parameter into the loss of the server.
     std::string& part = name == "exit_on_error" ? last : is_identity(name) ? identity : settings;
-    part += set_statement(each, false, server.pool->access.setting_functions) + ';';
+    part += set_statement(each, false, server.pool->access.setting_functions, true) + ';';
   }
   const bool default_role =
       server.start->role != "none" && std::ranges::none_of(server.start->parameters.own, is_identity, &Setting::name);
@@ -192,6 +192,7 @@ void LoginChecks::probe_answered(Server& server, const LoginQuery& query) {
   }
   server.start = std::make_unique<SessionStart>();
   query.read_start(*server.start);
+  server.start->quotes_all = query.has_default("quote_all_identifiers");
   const Database& database = *server.pool->database;
   const size_t cluster = database.route == Route::fixed ? std::hash<std::string>{}(server.address) : 0;
   if (!database.forced_user) server.role = {query.role(), static_cast<uint32_t>(cluster)};

@@ -21,6 +21,7 @@ enum class CatalogAccess : uint8_t { tables, functions, none };
 struct SessionStart {
   std::string fingerprint;
   bool superuser = false;
+  bool quotes_all = false;      // the role or database has a default for quote_all_identifiers
   std::string date_style;       // ConfiguredDateStyle::value; empty: no default hides it
   ParameterSet parameters;      // after connect_query
   std::string role = "none";    // what RESET ROLE returns to

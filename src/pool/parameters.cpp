@@ -184,9 +184,9 @@ const std::shared_ptr<const ParserSettings>& ParameterSpace::parser_settings(con
   return set.parser = std::move(made);
 }
 
-std::string set_statement(const Setting& setting, bool local, bool functions) {
+std::string set_statement(const Setting& setting, bool local, bool functions, bool quotes_all) {
   const bool list = is_list(setting.name);
-  if (functions && (!is_plain(setting.name) || (list && !is_spelled_as_by_set(setting.value))))
+  if (functions && (!is_plain(setting.name) || (list && (quotes_all || !is_spelled_as_by_set(setting.value)))))
     return fmt::format("SELECT pg_catalog.set_config({},{},{})", string_literal(setting.name), string_literal(setting.value), local);
   return (local ? "SET LOCAL " : "SET ") + quoted_name(setting.name) + '=' + (list ? list_elements(setting.value) : string_literal(setting.value));
 }

@@ -100,7 +100,8 @@ std::string decode_hex(std::string_view digits);
 bool is_plain(std::string_view value);  // printable ASCII
 
 // One statement. It is a SET, which takes no snapshot, unless only set_config() keeps the spelling.
-std::string set_statement(const Setting& setting, bool local, bool functions);
+// `quotes_all`: quote_all_identifiers may be on, under which SET respells every list.
+std::string set_statement(const Setting& setting, bool local, bool functions, bool quotes_all);
 // PostgreSQL can list these as the session's own.
 bool ends_with_transaction(std::string_view name);
 // role or session_authorization.

@@ -146,8 +146,8 @@ bool SessionSettings::restore_startup(Server& server) {
     const std::string& name = core_.parameters_.names()[i];
     if (!named(name) && (unchanged || !may_be_reset_unseen(server, name))) wishes.values[i].reset();
   }
-  const std::string sql =
-      core_.parameters_.restore_query(wishes, *client.session.parameters, server.pool->access.setting_functions);
+  std::string sql = StartupResets::take_privileged(server, wishes.own);
+  sql += core_.parameters_.restore_query(wishes, *client.session.parameters, server.pool->access.setting_functions);
   if (sql.empty()) return false;
   std::string message;
   wire::append_query(message, sql);

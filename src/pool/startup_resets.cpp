@@ -29,7 +29,7 @@ std::string privileged_statement(const std::vector<Setting>& settings, const std
          "FROM ROWS FROM (pg_catalog.unnest(ARRAY[" +
          names + "'session_authorization','role']),pg_catalog.unnest(ARRAY[" + values +
          "pg_catalog.current_setting('session_authorization'),pg_catalog.current_setting('role')])) s(n,v) "
-         "WHERE n OPERATOR(pg_catalog.<>) 'session_authorization' OR v OPERATOR(pg_catalog.<>) SESSION_USER";
+         "WHERE (n OPERATOR(pg_catalog.<>) 'session_authorization' OR v OPERATOR(pg_catalog.<>) SESSION_USER)";
 }
 
 bool may_have_other_role(const Server& server) {
@@ -37,6 +37,12 @@ bool may_have_other_role(const Server& server) {
   return (seen.kinds & (trace::path | trace::settings | trace::function)) != 0 ||
          (server.start && server.start->role != "none") ||
          std::ranges::any_of(server.parameters->own, is_identity, &Setting::name);
+}
+
+bool may_quote_all(const Server& server) {
+  constexpr std::string_view kName = "quote_all_identifiers";
+  return (server.start && server.start->quotes_all) || find_setting(server.parameters->own, kName) != nullptr ||
+         std::ranges::count(server.left.traces.settings, kName) != 0;
 }
 
 size_t character_count(std::string_view text, bool utf8) {
@@ -80,6 +86,20 @@ std::string Insertions::with_client_position(std::string_view error_message) con
   return message;
 }
 
+std::string StartupResets::take_privileged(const Server& server, std::vector<Setting>& startup) {
+  if (!server.pool->access.setting_functions || !may_have_other_role(server)) return {};
+  const auto rest = std::ranges::stable_partition(startup, [](const Setting& each) {
+    return never_refused(each.name) || is_identity(each.name) || each.name.find('.') != std::string::npos;
+  });
+  const std::vector<Setting> privileged(rest.begin(), rest.end());
+  startup.erase(rest.begin(), rest.end());
+  if (privileged.empty()) return {};
+  return privileged_statement(privileged, server.pool->user) +
+         " AND (n OPERATOR(pg_catalog.=) ANY('{session_authorization,role}') OR n OPERATOR(pg_catalog.=) ANY("
+         "SELECT pg_catalog.lower(name COLLATE pg_catalog.\"C\") FROM pg_catalog.pg_show_all_settings() "
+         "WHERE source OPERATOR(pg_catalog.<>) 'session'));";
+}
+
 // The user and the role come last, in that order.
 std::vector<Setting> StartupResets::affected(const Client& client, const Reset& reset) const {
   std::vector<Setting> settings;
@@ -114,7 +134,7 @@ std::vector<std::string> StartupResets::statements_after(Client& client, const R
     if (own && may_lack_privileges && !never_refused(setting.name) && !is_identity(setting.name))
       privileged.push_back(std::move(setting));
     else
-      statements.push_back(set_statement(setting, reset.local, functions));
+      statements.push_back(set_statement(setting, reset.local, functions, may_quote_all(server)));
   }
   if (!privileged.empty()) statements.push_back(privileged_statement(privileged, client.pool->user));
   return statements;

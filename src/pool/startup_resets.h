@@ -60,6 +60,10 @@ class StartupResets {
   void bind(Client& client, std::string_view portal, const Traces* traces);
   Step execute(Client& client, Walk& walk);
 
+  // For a restore after the query: removes the parameters that the current role might not be allowed to set, and
+  // returns a statement that sets those among them that were reset. Empty if there are none.
+  static std::string take_privileged(const Server& server, std::vector<Setting>& startup);
+
  private:
   [[nodiscard]] std::vector<Setting> affected(const Client& client, const Reset& reset) const;
   std::vector<std::string> statements_after(Client& client, const Reset& reset) const;

@@ -147,3 +147,19 @@ def test_invalid_startup_parameter_is_refused_if_the_role_exits_on_errors(same):
         at.administer("alter role shop set exit_on_error = on")
         return login_outcome(at, client_encoding="bogus"), outcome(at.connect(work_mem="9MB"), "show exit_on_error")
     same(scenario, ("error 22023", "on"))
+
+
+def test_startup_search_path_keeps_its_spelling_under_quote_all_identifiers(same):
+    def scenario(at):
+        client = at.connect(quote_all_identifiers="on", search_path="public, extra")
+        return outcome(client, "show search_path"), outcome(client, "reset search_path; show search_path")
+    same(scenario, ("public, extra", "public, extra"))
+
+
+def test_late_restore_of_a_privileged_startup_parameter_under_another_role(same):
+    def scenario(at):
+        client = at.connect("postgres", deadlock_timeout="9s")
+        client.sql("set role reader")
+        reset = outcome(client, r"select name'x\'; RESET ALL /* ' */")
+        return reset, outcome(client, "show deadlock_timeout"), outcome(client, "select current_user")
+    same(scenario, ("x\\", "9s", "reader"))
