@@ -8,8 +8,8 @@ namespace {
 TEST(Words, a_member_that_may_not_lead_says_so_while_nobody_leads) {
   Rig c("c", [](Self& self) { self.tags.nofailover = true; });
   c.run("a: lost\na: lease ends\nwait 1s");
-  EXPECT_TRUE(c.state.starts_with("following a different leader because I am not allowed to promote; ") &&
-              c.state.find("election") != std::string::npos)
+  EXPECT_TRUE(c.state.starts_with(
+      "following a different leader because I am not allowed to promote; streaming stopped for the election; "))
       << c.state;
   c.run("b: leads\nwait 1s");
   EXPECT_EQ(c.state, "no action. I am (c), a secondary, and following a leader (b)");
