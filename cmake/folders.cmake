@@ -1,6 +1,6 @@
 set(PGDBA_PURE base model wire conf ha pool doctor)
 # These folders spend their time waiting for other programs. Without the full optimizer they compile in two thirds of the time.
-set(PGDBA_WAITING agent backup cli conf dcs doctor local net node pg)
+set(PGDBA_WAITING agent backup cli conf dcs doctor local net node os pg)
 
 # pgdba_folder(NAME [MAY folder...] [USES library...]): src/NAME as the static library pgdba_NAME,
 # which links the folders it may include and the libraries it uses, and nothing else.
@@ -16,7 +16,7 @@ function(pgdba_folder name)
     if(name IN_LIST PGDBA_WAITING AND CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_BUILD_TYPE STREQUAL "RelWithDebInfo")
       target_compile_options(${target} PRIVATE -Og)
     endif()
-    if(name IN_LIST PGDBA_PURE OR name STREQUAL "guardian")
+    if(name IN_LIST PGDBA_PURE OR name MATCHES "^(guardian|os)$")
       pgdba_precompiled(${target} pure)
     else()
       pgdba_precompiled(${target} awaits)

@@ -3,7 +3,7 @@ find_package(GTest REQUIRED)
 include(GoogleTest)
 set(PGDBA_TEST_DATA ${CMAKE_CURRENT_SOURCE_DIR})
 
-foreach(folder base model wire conf ha pool doctor guardian net dcs pg agent pooler local node backup cli sim)
+foreach(folder base model wire conf ha pool doctor guardian os net dcs pg agent pooler local node backup cli sim)
   file(GLOB sources CONFIGURE_DEPENDS unit/${folder}/*.cpp)
   if(sources AND TARGET pgdba_${folder})
     add_executable(unit_${folder} ${sources})
@@ -14,7 +14,7 @@ foreach(folder base model wire conf ha pool doctor guardian net dcs pg agent poo
     if(folder STREQUAL "sim")  # optimized: the simulator would otherwise be linked with the tests' slow template instances
       pgdba_precompiled(unit_${folder} pure)
       pgdba_together(unit_${folder} 8)
-    elseif(folder IN_LIST PGDBA_PURE OR folder STREQUAL "guardian")
+    elseif(folder IN_LIST PGDBA_PURE OR folder MATCHES "^(guardian|os)$")
       pgdba_precompiled(unit_${folder} pure_test)
     else()
       pgdba_precompiled(unit_${folder} awaits_test)

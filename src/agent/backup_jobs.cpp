@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include "base/text.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 
 namespace pgdba::agent {
 
@@ -48,7 +48,7 @@ net::ProcessSpec BackupJobs::command(const wire::JsonValue& order, const wire::J
   member.set("data_dir", settings.layout.data_dir)
       .set("state_dir", settings.layout.state_dir)
       .set("run_dir", settings.layout.run_dir);
-  member.set("bin_dir", pg::folder_of(local_.install().program("postgres"))).set("postgres", local_.install().major());
+  member.set("bin_dir", os::folder_of(local_.install().program("postgres"))).set("postgres", local_.install().major());
   member.set("host", node_.settings().postgresql.connect_address.host)
       .set("socket", server.host)
       .set("port", int{server.port});

@@ -11,9 +11,9 @@
 #include "agent/rest/api.h"
 #include "base/text.h"
 #include "net/log.h"
+#include "os/durable.h"
 #include "pg/archive_queue.h"
 #include "pg/conninfo.h"
-#include "pg/durable.h"
 #include "pg/replacement.h"
 #include "wire/archive_settings.h"
 
@@ -93,7 +93,7 @@ Backups::Backups(net::Loop& loop, rest::Node& node, LocalPg& local)
     : loop_(loop), node_(node), local_(local), jobs_(loop, node, local), changed_(loop) {
   local_.replica_methods = [this](const std::string& conn_url) {
     std::vector<net::ProcessSpec> out;
-    if (pg::exists(pg::restored_origin(local_.settings().layout)))
+    if (os::target_exists(pg::restored_origin(local_.settings().layout)))
       out.push_back(jobs_.command(JsonValue().set("job", "clone_origin").set("conn_url", conn_url), JsonValue()));
     for (const conf::ReplicaMethod& method : node_.settings().postgresql.replica_methods)
       out.push_back(command_of(method, local_.settings(), conn_url, local_.install().major()));
@@ -243,7 +243,7 @@ Task<void> Backups::note_behind() {
   const bool behind = loop_.now() > behind_.fed_at + kUnfed;
   if (behind_.marked == behind) co_return;
   std::function<Result<void>()> note = [behind, path = local_.settings().layout.in_state("backup/behind")] {
-    return behind ? pg::write_durably(path, "") : pg::remove_durably(path);
+    return behind ? os::write_durably(path, "") : os::remove_durably(path);
   };
   if (co_await loop_.offload(note)) behind_.marked = behind;
 }

@@ -1,6 +1,6 @@
 #include "agent/cluster_record.h"
 
-#include "pg/durable.h"
+#include "os/durable.h"
 #include "wire/record_json.h"
 
 namespace pgdba::agent {
@@ -14,7 +14,7 @@ std::string path_of(const pg::Layout& layout) {
 }  // namespace
 
 Result<std::optional<model::ClusterRecord>> read_cluster_record(const pg::Layout& layout) {
-  auto text = pg::read_file(path_of(layout));
+  auto text = os::read_data_file(path_of(layout));
   if (!text && text.error().code == Errc::not_found) return std::nullopt;
   if (!text) return tl::unexpected(std::move(text.error()));
   auto record = wire::parse_cluster_record(*text);
@@ -23,7 +23,7 @@ Result<std::optional<model::ClusterRecord>> read_cluster_record(const pg::Layout
 }
 
 Result<void> write_cluster_record(const pg::Layout& layout, const model::ClusterRecord& record) {
-  return pg::write_durably(path_of(layout), wire::format_cluster_record(record) + "\n");
+  return os::write_durably(path_of(layout), wire::format_cluster_record(record) + "\n");
 }
 
 }  // namespace pgdba::agent

@@ -8,8 +8,8 @@
 #include "conf/effective.h"
 #include "conf/patroni_keys.h"
 #include "net/log.h"
+#include "os/durable.h"
 #include "pg/config_files.h"
-#include "pg/durable.h"
 #include "pg/own_settings.h"
 #include "wire/archive_settings.h"
 #include "wire/config_json.h"
@@ -68,7 +68,7 @@ pg::FileInputs Dynamic::current_inputs(std::vector<std::string>& warnings) const
 void Dynamic::load() {
   const std::string path = local_.settings().layout.in_data(kCopy);
   std::string json = settings_.bootstrap.dcs_json;
-  if (auto copy = pg::read_file(path)) {
+  if (auto copy = os::read_data_file(path)) {
     json = *copy;
     copied_ = *copy;
   }
@@ -189,7 +189,7 @@ Task<void> Dynamic::keep_copy() {
   // Not into a directory that a clone or initdb wants empty.
   if (local_.reading().data != model::DataDir::present || json_.empty() || json_ == copied_) co_return;
   const std::string path = local_.settings().layout.in_data(kCopy);
-  std::function<Result<void>()> write = [path, json = json_] { return pg::write_durably(path, json); };
+  std::function<Result<void>()> write = [path, json = json_] { return os::write_durably(path, json); };
   const std::string writing = json_;
   auto written = co_await loop_.offload<Result<void>>(std::move(write));
   if (written) copied_ = writing;

@@ -7,7 +7,7 @@
 #include "base/text.h"
 #include "net/log.h"
 #include "net/process.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 #include "pg/failed_bootstrap.h"
 #include "pg/marks.h"
 #include "pg/newcomer.h"
@@ -84,8 +84,8 @@ LocalPg::LocalPg(net::Loop& loop, pg::Settings settings, std::vector<std::string
 
 Result<void> LocalPg::prepare() {
   // Other data lay here before. Its configuration, rendered again, would make the newcomer a member without a cluster.
-  if (const pg::Layout& here = settings().layout; pg::data_dir_major(here.data_dir) != 0 && !pg::has_record(here) && !pg::exists(here.postmaster_pid())) {
-    if (auto removed = pg::remove_durably(here.ha_conf()); !removed) return removed;
+  if (const pg::Layout& here = settings().layout; pg::data_dir_major(here.data_dir) != 0 && !pg::has_record(here) && !os::target_exists(here.postmaster_pid())) {
+    if (auto removed = os::remove_durably(here.ha_conf()); !removed) return removed;
   }
   if (auto prepared = server_.prepare(); !prepared) return prepared;
   auto adopted = client_.adopt();
@@ -325,11 +325,11 @@ Task<Result<bool>> LocalPg::init_db() {
   std::function<Result<void>()> finish = [layout = server_.settings().layout, lines = bootstrap_hba_]() -> Result<void> {
     // pg/ keeps what initdb wrote there only when no pg_hba is configured, which is Patroni's condition for these lines.
     const std::string base = layout.in_data("pg_hba.base.conf");
-    if (!lines.empty() && pg::exists(base)) {
-      auto text = pg::read_file(base);
+    if (!lines.empty() && os::target_exists(base)) {
+      auto text = os::read_data_file(base);
       if (!text) return tl::unexpected(std::move(text.error()));
       for (const std::string& line : lines) *text += line + "\n";
-      if (auto written = pg::write_durably(base, *text); !written) return written;
+      if (auto written = os::write_durably(base, *text); !written) return written;
     }
     return pg::mark_first_data(layout, true);
   };

@@ -6,14 +6,14 @@
 #include <cstdlib>
 #include <filesystem>
 
-#include "pg/durable.h"
+#include "os/durable.h"
 
 namespace pgdba::agent {
 
 PasswordSource::PasswordSource(const std::string& settings_file) {
   std::error_code ignored;
   const std::filesystem::path directory = std::filesystem::absolute(settings_file, ignored).parent_path();
-  const std::string text = pg::read_file(settings_file).value_or("");
+  const std::string text = os::read_data_file(settings_file).value_or("");
   const char* deployment = std::getenv("PGDBA_DEPLOYMENT");
   if (text.starts_with("# Written by `pgdba up`")) kind_ = Kind::up;
   if (text.starts_with("# Written by `pgdba node`")) kind_ = Kind::node;
@@ -23,7 +23,7 @@ PasswordSource::PasswordSource(const std::string& settings_file) {
 }
 
 Secret PasswordSource::pooler_password() const {
-  std::string text = pooler_file_.empty() ? "" : pg::read_file(pooler_file_).value_or("");
+  std::string text = pooler_file_.empty() ? "" : os::read_data_file(pooler_file_).value_or("");
   if (text.ends_with('\n')) text.pop_back();
   return Secret(std::move(text));
 }

@@ -8,7 +8,7 @@
 
 #include "agent/cluster_record.h"
 #include "net/log.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 #include "pg/processes.h"
 #include "pg/replacement.h"
 #include "wire/config_json.h"
@@ -106,7 +106,7 @@ Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout,
                                      dcs::KeyValue before) {
   const model::ClusterView* cluster = node.cluster();
   const std::string id = wanted.text("id");
-  if (id.find('/') != std::string::npos || !pg::exists(pg::staged_data(layout, id)))
+  if (id.find('/') != std::string::npos || !os::target_exists(pg::staged_data(layout, id)))
     co_return fail(Errc::denied, "the restored data no longer exists on this member");
   if (cluster == nullptr || !cluster->config) co_return fail(Errc::unavailable, "there is no configuration in etcd");
   if (!node.settings().tags.may_lead())

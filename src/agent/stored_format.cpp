@@ -8,7 +8,7 @@
 
 #include "base/format.h"
 #include "net/log.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 
 namespace pgdba::agent {
 
@@ -38,7 +38,7 @@ Result<void> check_data_format(const pg::Layout& layout) {
 
 void note_data_format(const pg::Layout& layout) {
   const std::string path = layout.in_state(kFile);
-  if (!pg::exists(path)) (void)pg::write_durably(path, fmt::format("{}\n", kFormat));
+  if (!os::target_exists(path)) (void)os::write_durably(path, fmt::format("{}\n", kFormat));
 }
 
 Task<Result<void>> settle_etcd_format(net::Loop& loop, dcs::Store& store, std::string prefix, const bool& stopping) {

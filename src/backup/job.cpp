@@ -42,9 +42,9 @@ Answer keys_job(Job& job) {
 // A job that was killed leaves its folder, perhaps with a whole database in it.
 void remove_orphans(const pg::Layout& layout) {
   constexpr std::string_view kPrefix = "backup.job.";
-  for (const std::string& name : local::list_folder(layout.state_dir)) {
-    if (name.starts_with(kPrefix) && !local::exists("/proc/" + name.substr(kPrefix.size())))
-      (void)local::remove_tree(layout.in_state(name));
+  for (const std::string& name : os::list_folder(layout.state_dir)) {
+    if (name.starts_with(kPrefix) && !os::exists("/proc/" + name.substr(kPrefix.size())))
+      (void)os::remove_tree(layout.in_state(name));
   }
 }
 
@@ -76,7 +76,7 @@ Job::Job(net::Loop& loop, const wire::JsonValue& given)
     : order(given["order"]),
       member(given["member"]),
       layout{member.text("data_dir"), member.text("state_dir"), member.text("run_dir")},
-      runner(loop, local::current_identity()),
+      runner(loop, os::current_identity()),
       scratch(layout.in_state(fmt::format("backup.job.{}", ::getpid()))) {
   runner.set_postgres_major(static_cast<int>(member.integer("postgres")));
 }
@@ -113,10 +113,10 @@ Result<Repository> Job::repository() {
   return out;
 }
 
-Result<local::FileLock> Job::turn(const std::string& name, Duration patience) const {
-  if (auto made = local::make_private_folder(work()); !made) return tl::unexpected(made.error());
-  auto lock = local::FileLock::take(fmt::format("{}/{}.lock", work(), name), patience,
-                                    [&](pid_t) { say("waiting for another " + name); });
+Result<os::FileLock> Job::turn(const std::string& name, Duration patience) const {
+  if (auto made = os::make_private_folder(work()); !made) return tl::unexpected(made.error());
+  auto lock = os::FileLock::take(fmt::format("{}/{}.lock", work(), name), patience,
+                                 [&](pid_t) { say("waiting for another " + name); });
   if (!lock) return fail(Errc::denied, fmt::format("another {} is in progress", name));
   return lock;
 }

@@ -11,7 +11,7 @@
 
 #include "backup/catalog.h"
 #include "backup/repository.h"
-#include "local/files.h"
+#include "os/files.h"
 #include "pg/conninfo.h"
 #include "pg/layout.h"
 
@@ -33,7 +33,7 @@ struct Job {
   // With its settings written: into work() for the cluster's own, else into the scratch folder.
   Result<Repository> repository();
   // One job of this name at a time.
-  [[nodiscard]] Result<local::FileLock> turn(const std::string& name, Duration patience) const;
+  [[nodiscard]] Result<os::FileLock> turn(const std::string& name, Duration patience) const;
   [[nodiscard]] Result<void> check_room(uint64_t bytes) const;
   [[nodiscard]] Result<void> check_no_own_archive() const;  // such a setting would win over the cluster's
 };

@@ -31,7 +31,7 @@ std::string archive_directory(const Stanza& stanza) {
 }
 
 bool is_queued(const Job& job, const std::string& name) {
-  return local::exists(job.layout.in_data(fmt::format("pg_wal/archive_status/{}.ready", name)));
+  return os::exists(job.layout.in_data(fmt::format("pg_wal/archive_status/{}.ready", name)));
 }
 
 Result<bool> repository_has_segment(Job& job, const Repository& repository, const Stanza& stanza,

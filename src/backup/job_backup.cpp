@@ -33,12 +33,12 @@ Result<Arguments> certify(const Job& job, const Keys& keys, const std::string& n
   auto certificate =
       node::sign_server({keys.authority_key, keys.authority}, pair->public_key, name, is_address ? name : "127.0.0.1");
   if (!certificate) return tl::unexpected(certificate.error());
-  if (auto made = local::make_private_folder(job.scratch.path); !made) return tl::unexpected(made.error());
+  if (auto made = os::make_private_folder(job.scratch.path); !made) return tl::unexpected(made.error());
   Arguments out;
   for (const auto& [kind, text] :
        {std::pair{"ca", keys.authority}, {"cert", *certificate}, {"key", pair->private_key.reveal()}}) {
     const std::string file = fmt::format("{}/{}.pem", job.scratch.path, kind);
-    if (auto written = local::write_atomic(file, text); !written) return tl::unexpected(written.error());
+    if (auto written = os::write_atomic(file, text); !written) return tl::unexpected(written.error());
     out.push_back(fmt::format("{}-{}-file={}", prefix, kind, file));
   }
   return out;
@@ -47,8 +47,8 @@ Result<Arguments> certify(const Job& job, const Keys& keys, const std::string& n
 Result<void> write_passfile(const Job& job, const Repository& repository) {
   const std::string line = pg::passfile_line({"any", 1}, job.login("superuser"));
   // For every host and port, since pgBackRest connects to a replica's socket as well.
-  return local::write_atomic(repository.passfile(),
-                             line.empty() ? "" : "*:*" + line.substr(line.find(':', line.find(':') + 1)));
+  return os::write_atomic(repository.passfile(),
+                          line.empty() ? "" : "*:*" + line.substr(line.find(':', line.find(':') + 1)));
 }
 
 Arguments server_options(const Job& job, int number, std::string_view data_dir, const pg::HostPort& socket) {
@@ -149,7 +149,7 @@ std::string damage_file(const Job& job, const std::string& stanza) {
 wire::JsonValue latest_damage(const Job& job, const Stanza& stanza) {
   if (stanza.backups.empty()) return {};
   const Backup& newest = stanza.backups.back();
-  const auto noted = local::read_file(damage_file(job, stanza.name)).and_then(wire::parse_json_value);
+  const auto noted = os::read_file(damage_file(job, stanza.name)).and_then(wire::parse_json_value);
   const bool current = noted && noted->text("newest") == newest.label;
   if (!newest.damaged) return current ? (*noted)["damage"] : wire::JsonValue();
   return wire::JsonValue().set("label", newest.label).set("member", current ? noted->text("source") : "");
@@ -175,7 +175,7 @@ Answer backup_job(Job& job) {
   if (done && !run.damage.is_null()) {
     wire::JsonValue note;
     note.set("newest", run.catalog.stanza.backups.back().label).set("source", run.source).set("damage", run.damage);
-    done = local::write_atomic(damage_file(job, repository->plan.stanza), wire::format_json_value(note));
+    done = os::write_atomic(damage_file(job, repository->plan.stanza), wire::format_json_value(note));
   }
   if (done) done = expire_backups(job, *repository, run.catalog);
   if (!done) return tl::unexpected(done.error());
@@ -214,7 +214,7 @@ Answer survey_job(Job& job) {
       .set("bytes", catalog->stored);
   if (!catalog->spans.empty() && !catalog->spans.back().missing.empty())
     out.set("missing", catalog->spans.back().missing);
-  const auto drill = local::read_file(job.work() + "/drill." + catalog->stanza.name).and_then(wire::parse_json_value);
+  const auto drill = os::read_file(job.work() + "/drill." + catalog->stanza.name).and_then(wire::parse_json_value);
   if (drill) out.set("drill", *drill);
   return out;
 }

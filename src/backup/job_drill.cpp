@@ -45,7 +45,7 @@ class ContentChecks {
   }
 
   Result<void> check_indexes() {
-    if (!local::exists(server_.program("pg_amcheck"))) {
+    if (!os::exists(server_.program("pg_amcheck"))) {
       say("indexes are not checked: this PostgreSQL has no pg_amcheck");
       return {};
     }
@@ -192,7 +192,7 @@ Answer drilled_job(Job& job) {
   wire::JsonValue result;
   result.set("at", wire::epoch_seconds(job.runner.loop().wall_now())).set("ok", job.order.boolean("ok"));
   return answer_of(
-      local::write_atomic(job.work() + "/drill." + job.member["plan"].text("stanza"), wire::format_json_value(result)));
+      os::write_atomic(job.work() + "/drill." + job.member["plan"].text("stanza"), wire::format_json_value(result)));
 }
 
 }  // namespace pgdba::backup

@@ -12,7 +12,7 @@
 #include "backup/private_server.h"
 #include "backup/restore.h"
 #include "base/lsn.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 #include "pg/history.h"
 #include "pg/replacement.h"
 
@@ -77,12 +77,12 @@ Result<void> catch_up(Job& job, const Repository& repository, const RestoredLead
                       const std::string& data_dir) {
   const pg::Login replication = job.login("replication");
   const std::string passfile = job.scratch.path + "/replication.pass";
-  auto written = local::write_atomic(passfile, pg::passfile_line(leader.address, replication));
+  auto written = os::write_atomic(passfile, pg::passfile_line(leader.address, replication));
   if (written)
-    written = local::write_atomic(fmt::format("{}/pg_wal/{}.history", data_dir, leader.timeline), leader.history);
+    written = os::write_atomic(fmt::format("{}/pg_wal/{}.history", data_dir, leader.timeline), leader.history);
   if (written) written = pg::write_history_stubs(pg::Layout::beside(data_dir), timelines_without_history(leader));
-  if (written) written = local::write_atomic(data_dir + "/standby.signal", "");
-  if (written) written = local::remove_tree(data_dir + "/recovery.signal");
+  if (written) written = os::write_atomic(data_dir + "/standby.signal", "");
+  if (written) written = os::remove_tree(data_dir + "/recovery.signal");
   if (!written) return written;
   const std::string before_fork =
       fmt::format(R"(f=%f; test ${{#f}} = 24 && test "${{f#????????}}" \< {} && )"
@@ -94,7 +94,7 @@ Result<void> catch_up(Job& job, const Repository& repository, const RestoredLead
   std::set<std::string> seen;
   BootTime deadline = job.runner.loop().after(kCatchUpStall);
   const auto stalled = [&] {
-    for (std::string& name : local::list_folder(data_dir + "/pg_wal")) {
+    for (std::string& name : os::list_folder(data_dir + "/pg_wal")) {
       if (seen.insert(std::move(name)).second) deadline = job.runner.loop().after(kCatchUpStall);
     }
     return job.runner.loop().now() >= deadline;
@@ -117,15 +117,15 @@ Result<void> clone_origin(Job& job, const pg::HostPort& address) {
   // Beside the data directory: the agent stops a server there that it has not started (G7).
   const RestoreOrder order{job.order.text("label"), {}, job.scratch.path + "/data"};
   auto done = restore_files(job.runner, *repository, order, {});
-  if (done && !local::list_folder(order.data_dir + "/pg_tblspc").empty())
+  if (done && !os::list_folder(order.data_dir + "/pg_tblspc").empty())
     return fail(Errc::denied, "the backup has tablespaces");
   if (done) done = catch_up(job, *repository, *leader, order.data_dir);
   if (done) done = pg::remove_history_stubs(pg::Layout::beside(order.data_dir));
-  if (done) done = local::write_atomic(pg::Layout::beside(order.data_dir).auto_conf(), leader->altered);
+  if (done) done = os::write_atomic(pg::Layout::beside(order.data_dir).auto_conf(), leader->altered);
   if (done) done = make_ownerless(order.data_dir);
   if (done) done = note_restored_from(order.data_dir, repository->plan.stanza);
-  if (done && !leader->rules.empty()) done = local::write_atomic(order.data_dir + "/pg_hba.base.conf", leader->rules);
-  return done ? pg::rename_durably(order.data_dir, job.layout.data_dir) : done;
+  if (done && !leader->rules.empty()) done = os::write_atomic(order.data_dir + "/pg_hba.base.conf", leader->rules);
+  return done ? os::rename_durably(order.data_dir, job.layout.data_dir) : done;
 }
 
 }  // namespace
@@ -138,13 +138,13 @@ Answer origin_job(Job& job) {
 Answer clone_origin_job(Job& job) {
   const auto address = pg::parse_conn_url(job.order.text("conn_url"));
   if (!address) return tl::unexpected(address.error());
-  const auto done = local::read_file(pg::restored_origin(job.layout))
+  const auto done = os::read_file(pg::restored_origin(job.layout))
                         .and_then(wire::parse_json_value)
                         .and_then([&](wire::JsonValue origin) {
                           job.order = std::move(origin);
                           return clone_origin(job, *address);
                         });
-  (void)local::remove_tree(pg::restored_origin(job.layout));
+  (void)os::remove_tree(pg::restored_origin(job.layout));
   return answer_of(done);
 }
 

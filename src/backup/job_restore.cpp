@@ -7,7 +7,7 @@
 #include "backup/job.h"
 #include "backup/restore.h"
 #include "base/text.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 #include "pg/elsewhere.h"
 #include "pg/replacement.h"
 
@@ -68,7 +68,7 @@ Answer movable_job(Job& job) {
   struct statx data {};
   const bool known = ::statx(AT_FDCWD, layout.data_dir.c_str(), AT_SYMLINK_NOFOLLOW, STATX_TYPE, &data) == 0;
   const bool fixed = known && (S_ISLNK(data.stx_mode) || (data.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0);
-  if (fixed || ::access(pg::folder_of(layout.data_dir).c_str(), W_OK) != 0)
+  if (fixed || ::access(os::folder_of(layout.data_dir).c_str(), W_OK) != 0)
     return fail(
         Errc::denied,
         layout.data_dir +
@@ -95,14 +95,14 @@ Answer stage_job(Job& job) {
                      job.layout.postgresql_conf()};
   const auto restored = restore_server(job.runner, *repository, order, home, say);
   if (!restored) return tl::unexpected(restored.error());
-  if (!local::list_folder(order.data_dir + "/pg_tblspc").empty())
+  if (!os::list_folder(order.data_dir + "/pg_tblspc").empty())
     return fail(Errc::denied, "the backup has tablespaces, for which an in-place restore has no directories");
   auto done = make_new_stanza(job, order.data_dir);
   // A member without pg_hba in its settings goes by this file.
-  if (auto rules = local::read_file(job.layout.in_data("pg_hba.base.conf")); done && rules)
-    done = local::write_atomic(order.data_dir + "/pg_hba.conf", *rules);
+  if (auto rules = os::read_file(job.layout.in_data("pg_hba.base.conf")); done && rules)
+    done = os::write_atomic(order.data_dir + "/pg_hba.conf", *rules);
   const std::string id = random_word();
-  if (done) done = pg::rename_durably(order.data_dir, pg::staged_data(job.layout, id));
+  if (done) done = os::rename_durably(order.data_dir, pg::staged_data(job.layout, id));
   if (!done) return tl::unexpected(done.error());
   wire::JsonValue out;
   if (restored->last_transaction) out.set("last_transaction", format_utc(*restored->last_transaction));
@@ -113,8 +113,8 @@ Answer stage_job(Job& job) {
 
 Answer discard_job(Job& job) {
   auto done = pg::discard_staged(job.layout);
-  if (done) done = local::remove_tree(pg::restored_origin(job.layout));
-  if (done && job.order.boolean("kept")) done = local::remove_tree(pg::kept_data(job.layout));
+  if (done) done = os::remove_tree(pg::restored_origin(job.layout));
+  if (done && job.order.boolean("kept")) done = os::remove_tree(pg::kept_data(job.layout));
   return answer_of(done);
 }
 

@@ -35,11 +35,11 @@ Result<void> check_version(Job& job) {
 Result<void> check_folder(const Job& job, const std::string& folder) {
   const auto refuse = [&](const std::string& why) { return fail(Errc::denied, fmt::format("{} {}", folder, why)); };
   for (const std::string& own : {job.layout.data_dir, job.layout.state_dir}) {
-    if ((local::real_path(folder) + "/").starts_with(local::real_path(own) + "/"))
+    if ((os::real_path(folder) + "/").starts_with(os::real_path(own) + "/"))
       return refuse("is inside one of the database's own directories");
   }
-  if (local::exists(folder) && !local::is_folder(folder)) return refuse("is not a directory");
-  for (const std::string& name : local::list_folder(folder)) {
+  if (os::exists(folder) && !os::is_folder(folder)) return refuse("is not a directory");
+  for (const std::string& name : os::list_folder(folder)) {
     if (name != "archive" && name != "backup" && name != "lost+found" && !name.starts_with(kMark))
       return refuse("contains other files, such as " + name);
   }
@@ -53,7 +53,7 @@ Result<Keys> find_keys(Job& job, const std::string& name) {
   if (!is_word(name))
     return fail(Errc::invalid,
                 "pgdba_backup.keys in the configuration is damaged; rewrite it with: pgdba backup enable --repo …");
-  auto text = local::read_file(keys_file(job.work(), name));
+  auto text = os::read_file(keys_file(job.work(), name));
   const std::string sql = fmt::format("SELECT pg_read_file(current_setting('data_directory') || '{}') AS keys",
                                       keys_file(".pgdba/backup", name));
   for (const wire::JsonValue& other : *job.member["others"].as_list()) {
@@ -74,14 +74,14 @@ Result<void> keep_repository(const Repository& repository) {
   if (!is_word(repository.plan.keys)) return fail(Errc::denied, "the backup configuration specifies no keys");
   const auto kept = read_repository(repository.work);
   // Another version of pgdba may have written other settings for the same plan.
-  const std::string settings = local::read_file(repository.settings_file()).value_or("");
+  const std::string settings = os::read_file(repository.settings_file()).value_or("");
   if (kept && kept->plan == repository.plan && !settings.empty() && settings == settings_text(repository).value_or(""))
     return {};
   auto done = write_settings(repository);
   if (done)
-    done = local::write_atomic(keys_file(repository.work, repository.plan.keys),
-                               wire::format_json_value(json_of(repository.keys)));
-  if (done) done = local::write_atomic(plan_file(repository.work), wire::format_json_value(json_of(repository.plan)));
+    done = os::write_atomic(keys_file(repository.work, repository.plan.keys),
+                            wire::format_json_value(json_of(repository.keys)));
+  if (done) done = os::write_atomic(plan_file(repository.work), wire::format_json_value(json_of(repository.plan)));
   return done;
 }
 
@@ -99,7 +99,7 @@ Answer examine_job(Job& job) {
         fmt::format("this cluster was restored from {}, so it must not archive there; omit --stanza", plan.stanza));
   auto good = job.check_no_own_archive();
   if (good) good = check_version(job);
-  if (good && (plan.in_s3() || !local::list_folder(plan.repo).empty())) good = check_not_wal_g(job.runner, *repository);
+  if (good && (plan.in_s3() || !os::list_folder(plan.repo).empty())) good = check_not_wal_g(job.runner, *repository);
   if (good && !plan.in_s3()) good = check_folder(job, plan.repo);
   return answer_of(good);
 }
@@ -117,15 +117,15 @@ Answer mark_job(Job& job) {
   if (!is_word(word) || !folder.starts_with('/'))
     return fail(Errc::denied, "a marker file requires an absolute directory path and an identifier");
   const std::string mark = fmt::format("{}/{}{}", folder, kMark, word);
-  if (step == "remove") return answer_of(local::remove_tree(mark));
-  if (step == "find" && !local::exists(mark)) {
+  if (step == "remove") return answer_of(os::remove_tree(mark));
+  if (step == "find" && !os::exists(mark)) {
     return fail(Errc::denied, fmt::format("directory {} is not shared with the leader, so the archive would break at "
                                           "the first failover. Mount the same directory on all members, or use s3://",
                                           folder));
   }
   std::error_code shown_below;
   std::filesystem::create_directories(folder, shown_below);
-  if (auto written = local::write_atomic(mark, ""); !written) {
+  if (auto written = os::write_atomic(mark, ""); !written) {
     return fail(Errc::denied, fmt::format("{0} cannot write to {1} ({2}): sudo install -d -o {0} -m 700 {1}",
                                           job.runner.identity().user, folder, written.error().text));
   }

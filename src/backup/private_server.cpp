@@ -7,7 +7,7 @@
 
 #include "backup/backup_settings.h"
 #include "base/text.h"
-#include "local/files.h"
+#include "os/files.h"
 #include "pg/conninfo.h"
 #include "pg/install.h"
 #include "pg/layout.h"
@@ -62,7 +62,7 @@ PrivateServer::PrivateServer(Runner& runner, std::string bin_dir, std::string da
 
 PrivateServer::~PrivateServer() {
   if (process_) (void)stop();
-  (void)local::remove_tree(socket_dir_);
+  (void)os::remove_tree(socket_dir_);
 }
 
 std::vector<std::string> PrivateServer::command(const Settings& more) const {
@@ -104,17 +104,17 @@ std::vector<std::string> PrivateServer::command(const Settings& more) const {
 }
 
 Result<void> PrivateServer::launch(const Settings& more) {
-  if (auto made = local::make_private_folder(socket_dir_); !made) return made;
-  if (auto written = local::write_atomic(socket_dir_ + "/hba", "local all all trust\n"); !written) return written;
-  if (auto written = local::write_atomic(socket_dir_ + "/ident", ""); !written) return written;
+  if (auto made = os::make_private_folder(socket_dir_); !made) return made;
+  if (auto written = os::write_atomic(socket_dir_ + "/hba", "local all all trust\n"); !written) return written;
+  if (auto written = os::write_atomic(socket_dir_ + "/ident", ""); !written) return written;
   const auto control = runner_.run({program("pg_controldata"), data_dir_}, kQuestion, {{"LANGUAGE", ""}});
   if (!control) return tl::unexpected(control.error());
   const pg::Layout layout = pg::Layout::beside(data_dir_);
   const std::string configuration =
-      pg::with_includes(layout.postgresql_conf()).value_or(local::read_file(layout.postgresql_conf()).value_or(""));
+      pg::with_includes(layout.postgresql_conf()).value_or(os::read_file(layout.postgresql_conf()).value_or(""));
   const Preloaded preloaded =
-      preloaded_libraries(configuration + "\n" + local::read_file(layout.auto_conf()).value_or(""), more_libraries_);
-  if (auto written = local::write_atomic(socket_dir_ + "/conf", preloaded.settings); !written) return written;
+      preloaded_libraries(configuration + "\n" + os::read_file(layout.auto_conf()).value_or(""), more_libraries_);
+  if (auto written = os::write_atomic(socket_dir_ + "/conf", preloaded.settings); !written) return written;
   Settings settings = control_file_settings(*control);
   settings.insert(settings.end(), more.begin(), more.end());
   // A hot standby needs as many worker slots as its primary had, so the libraries' workers could not be kept out.
@@ -138,7 +138,7 @@ Result<void> PrivateServer::spawn(const Settings& settings) {
   spec.parent_death_signal = SIGQUIT;  // an immediate shutdown: the directory is thrown away or recovered again
   spec.umask = 077;
   {
-    const local::ActAsCaller caller;
+    const os::ActAsCaller caller;
     if (runner_.identity().dropped) {
       auto user = net::find_user(runner_.identity().user);
       if (!user) return tl::unexpected(user.error());
@@ -151,7 +151,7 @@ Result<void> PrivateServer::spawn(const Settings& settings) {
   // The postmaster loads its libraries and allocates shared memory before it creates the socket.
   net::Loop& loop = runner_.loop();
   const std::string socket = fmt::format("{}/.s.PGSQL.{}", socket_dir_, kPort);
-  for (const BootTime deadline = loop.after(kQuestion); !local::exists(socket);) {
+  for (const BootTime deadline = loop.after(kQuestion); !os::exists(socket);) {
     if (net::run_blocking(loop, wait_for(*process_, loop.after(10ms)), loop.after(2s))) {
       // A short recovery may have ended, and removed the socket, between two polls.
       if (process_->output().find("listening on Unix socket") != std::string::npos) break;
@@ -220,14 +220,14 @@ Result<net::Rows> PrivateServer::ask(const std::string& sql, Duration patience) 
 Result<void> PrivateServer::stop() {
   if (!process_) return {};
   {
-    const local::ActAsCaller caller;
+    const os::ActAsCaller caller;
     (void)process_->signal(SIGINT);
   }
   const BootTime deadline = runner_.loop().after(5min);
   auto ended = net::run_blocking(runner_.loop(), wait_for(*process_, deadline), deadline + 1s);
   const std::string log = process_->output();
   {
-    const local::ActAsCaller caller;  // what does not end is killed
+    const os::ActAsCaller caller;  // what does not end is killed
     process_.reset();
   }
   if (!ended) return tl::unexpected(std::move(ended.error()).context("while stopping PostgreSQL"));
@@ -250,13 +250,13 @@ Result<void> make_ownerless(const std::string& data_dir) {
   for (const std::string& path :
        {layout.standby_signal(), layout.novote_mark(), layout.initdb_mark(), layout.timelines_file(),
         layout.in_data("patroni.dynamic.json"), layout.hba_conf(), layout.in_data("pg_hba.base.conf")}) {
-    if (auto removed = local::remove_tree(path); !removed) return removed;
+    if (auto removed = os::remove_tree(path); !removed) return removed;
   }
-  if (auto base = local::read_file(layout.base_conf())) {
-    if (auto written = local::write_atomic(layout.postgresql_conf(), *base); !written) return written;
-    if (auto removed = local::remove_tree(layout.base_conf()); !removed) return removed;
+  if (auto base = os::read_file(layout.base_conf())) {
+    if (auto written = os::write_atomic(layout.postgresql_conf(), *base); !written) return written;
+    if (auto removed = os::remove_tree(layout.base_conf()); !removed) return removed;
   }
-  auto text = local::read_file(layout.auto_conf());
+  auto text = os::read_file(layout.auto_conf());
   if (!text) return tl::unexpected(text.error());
   std::string kept;
   for (const std::string& line : split(*text, '\n')) {
@@ -265,7 +265,7 @@ Result<void> make_ownerless(const std::string& data_dir) {
                              name == "restore_command" || line.find("pgBackRest") != std::string::npos;
     if (!line.empty() && !of_recovery) kept += line + "\n";
   }
-  return local::write_atomic(layout.auto_conf(), kept);
+  return os::write_atomic(layout.auto_conf(), kept);
 }
 
 }  // namespace pgdba::backup

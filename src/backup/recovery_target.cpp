@@ -7,7 +7,7 @@
 
 #include "backup/catalog.h"
 #include "backup/stop_search.h"
-#include "local/files.h"
+#include "os/files.h"
 #include "pg/wal_reader.h"
 
 namespace pgdba::backup {
@@ -34,7 +34,7 @@ Result<StopSearch> search_archive(Runner& runner, const Repository& repository, 
     }
     return fetch_segment(runner, repository, order.data_dir, name, path).map([&] { return std::string(path); });
   });
-  if (auto removed = local::remove_tree(path); !removed) return tl::unexpected(removed.error());
+  if (auto removed = os::remove_tree(path); !removed) return tl::unexpected(removed.error());
   return found;
 }
 
@@ -47,7 +47,7 @@ Result<void> provide_fork_segment(Runner& runner, const Repository& repository, 
   const std::string needed = pg::wal_file_name(route.timeline_of(last.start), segment, route.segment_size);
   if (archived == needed) return {};
   return fetch_segment(runner, repository, data_dir, archived, data_dir + "/pg_wal/" + needed).and_then([&] {
-    return local::write_atomic(fmt::format("{}/pg_wal/archive_status/{}.done", data_dir, needed), "");
+    return os::write_atomic(fmt::format("{}/pg_wal/archive_status/{}.done", data_dir, needed), "");
   });
 }
 
@@ -61,13 +61,13 @@ Result<void> provide_history(const std::string& data_dir, const WalRoute& route,
       text += fmt::format("{}\t{}\tno recovery target specified\n", fork.timeline, format_lsn(Lsn{fork.end}));
   }
   if (text.empty()) return {};
-  return local::write_atomic(fmt::format("{}/pg_wal/{:08X}.history", data_dir, timeline), text);
+  return os::write_atomic(fmt::format("{}/pg_wal/{:08X}.history", data_dir, timeline), text);
 }
 
 Result<void> append_settings(const std::string& data_dir, const std::string& settings) {
   const std::string path = data_dir + "/postgresql.auto.conf";
-  return local::read_file(path).and_then(
-      [&](const std::string& text) { return local::write_atomic(path, text + "\n" + settings); });
+  return os::read_file(path).and_then(
+      [&](const std::string& text) { return os::write_atomic(path, text + "\n" + settings); });
 }
 
 // For a search that reached the end of the route without passing the target. The result is a warning, or empty.

@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <random>
 
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::backup {
 
@@ -72,11 +72,11 @@ Keys keys_of(const wire::JsonValue& json) {
 }
 
 Result<Repository> read_repository(const std::string& work) {
-  auto copy = local::read_file(plan_file(work)).and_then(wire::parse_json_value);
+  auto copy = os::read_file(plan_file(work)).and_then(wire::parse_json_value);
   if (!copy) return tl::unexpected(copy.error());
   const auto plan = wire::parse_backup_plan(*copy);
   if (!plan) return fail(Errc::invalid, plan_file(work) + " does not specify a repository");
-  auto keys = local::read_file(keys_file(work, plan->keys)).and_then(wire::parse_json_value);
+  auto keys = os::read_file(keys_file(work, plan->keys)).and_then(wire::parse_json_value);
   if (!keys) return tl::unexpected(keys.error());
   return Repository{*plan, keys_of(*keys), work};
 }
@@ -111,14 +111,14 @@ Result<std::string> settings_text(const Repository& repository) {
 }
 
 Result<void> write_settings(const Repository& repository) {
-  if (auto made = local::make_private_folder(repository.work); !made) return made;
+  if (auto made = os::make_private_folder(repository.work); !made) return made;
   auto text = settings_text(repository);
   if (!text) return tl::unexpected(text.error());
   if (!repository.keys.store_ca.empty()) {
-    if (auto written = local::write_atomic(repository.work + "/store.crt", repository.keys.store_ca); !written)
+    if (auto written = os::write_atomic(repository.work + "/store.crt", repository.keys.store_ca); !written)
       return written;
   }
-  return local::write_atomic(repository.settings_file(), *text);
+  return os::write_atomic(repository.settings_file(), *text);
 }
 
 Result<void> detect_uri_style(Runner& runner, Repository& repository) {
@@ -188,10 +188,10 @@ Result<void> create_stanza(Runner& runner, const Repository& repository, const s
 }
 
 ScratchFolder::ScratchFolder(std::string folder) : path(std::move(folder)) {
-  (void)local::remove_tree(path);
+  (void)os::remove_tree(path);
 }
 ScratchFolder::~ScratchFolder() {
-  (void)local::remove_tree(path);
+  (void)os::remove_tree(path);
 }
 
 }  // namespace pgdba::backup

@@ -8,9 +8,9 @@
 #include "backup/recovery_target.h"
 #include "backup/tablespace_guard.h"
 #include "base/text.h"
-#include "local/files.h"
 #include "net/password.h"
-#include "pg/durable.h"
+#include "os/durable.h"
+#include "os/files.h"
 #include "pg/own_files.h"
 #include "pg/replacement.h"
 #include "pg/trial_start.h"
@@ -57,7 +57,7 @@ Result<void> set_passwords(PrivateServer& server, const std::vector<pg::Login>& 
 
 wire::JsonValue settings_in(const std::string& data_dir) {
   wire::JsonValue out = wire::JsonValue::object();
-  auto text = local::read_file(data_dir + "/patroni.dynamic.json");
+  auto text = os::read_file(data_dir + "/patroni.dynamic.json");
   auto json = text ? wire::parse_json_value(*text) : fail(Errc::not_found, "");
   const auto* parameters = json ? (*json)["postgresql"]["parameters"].as_object() : nullptr;
   if (parameters == nullptr) return out;
@@ -85,11 +85,11 @@ Result<void> reset_unusable_settings(Runner& runner, const std::string& data_dir
       if (fault.text.empty() || home.configuration.empty()) return {};
       return fail(Errc::denied, "with the restored data, " + fault.text);
     }
-    const auto text = local::read_file(layout.auto_conf());
+    const auto text = os::read_file(layout.auto_conf());
     if (!text) return tl::unexpected(text.error());
     std::vector<std::string> lines = split(*text, '\n');
     std::erase_if(lines, [&](const std::string& line) { return pg::setting_in(line, fault.setting).has_value(); });
-    if (auto written = local::write_atomic(layout.auto_conf(), join(lines, "\n")); !written) return written;
+    if (auto written = os::write_atomic(layout.auto_conf(), join(lines, "\n")); !written) return written;
     warnings.push_back(fmt::format("ALTER SYSTEM SET {} was not restored: {}", fault.setting, fault.text));
   }
 }
@@ -161,7 +161,7 @@ std::vector<std::string> restore_arguments(const RestoreOrder& order) {
 
 Result<void> restore_files(Runner& runner, const Repository& repository, const RestoreOrder& order,
                            const Runner::Progress& progress) {
-  if (auto made = local::make_private_folder(order.data_dir); !made) return made;
+  if (auto made = os::make_private_folder(order.data_dir); !made) return made;
   auto done = pgbackrest(runner, repository, restore_arguments(order), kLongWork, progress);
   if (!done) return tl::unexpected(done.error());
   return {};
@@ -172,7 +172,7 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
   if (auto done = restore_files(runner, repository, order, say_percent(say, "restored")); !done)
     return tl::unexpected(done.error());
   say(fmt::format("{} is restored; replaying WAL", order.label));
-  const pg::FileSystem disk(order.data_dir);
+  const os::FileSystem disk(order.data_dir);
   const auto stop = prepare_recovery(runner, repository, order, say);
   if (!stop) return tl::unexpected(stop.error());
   PrivateServer server(runner, home.bin_dir, order.data_dir, home.socket_dir, home.roles.front().user);
@@ -201,17 +201,17 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
 }
 
 bool was_restored_from(const std::string& data_dir, const std::string& stanza) {
-  return std::ranges::count(split(local::read_file(data_dir + kOrigins).value_or(""), '\n'), stanza) > 0;
+  return std::ranges::count(split(os::read_file(data_dir + kOrigins).value_or(""), '\n'), stanza) > 0;
 }
 
 Result<void> note_restored_from(const std::string& data_dir, const std::string& stanza) {
   const std::string origins = data_dir + kOrigins;
-  return local::write_atomic(origins, local::read_file(origins).value_or("") + stanza + "\n");
+  return os::write_atomic(origins, os::read_file(origins).value_or("") + stanza + "\n");
 }
 
 Result<void> keep_origin(const pg::Layout& layout, const wire::JsonValue& order) {
-  if (auto made = local::make_private_folder(layout.state_dir); !made) return made;
-  return local::write_atomic(pg::restored_origin(layout), wire::format_json_value(order));
+  if (auto made = os::make_private_folder(layout.state_dir); !made) return made;
+  return os::write_atomic(pg::restored_origin(layout), wire::format_json_value(order));
 }
 
 int percent_in(std::string_view output) {

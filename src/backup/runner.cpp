@@ -70,7 +70,7 @@ Result<std::string> Runner::run(std::vector<std::string> argv, Duration patience
   spec.capture_bytes = size_t{256} << 20;  // the list of two million WAL files
   spec.parent_death_signal = SIGTERM;
   spec.umask = 077;
-  const local::ActAsCaller caller;  // only the caller can become the cluster's user for good
+  const os::ActAsCaller caller;  // only the caller can become the cluster's user for good
   if (identity_.dropped) {
     auto user = net::find_user(identity_.user);
     if (!user) return tl::unexpected(user.error());

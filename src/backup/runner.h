@@ -7,9 +7,9 @@
 #include <vector>
 
 #include "base/error.h"
-#include "local/identity.h"
 #include "net/loop.h"
 #include "net/pq.h"
+#include "os/identity.h"
 
 namespace pgdba::backup {
 
@@ -18,7 +18,7 @@ inline constexpr Duration kLongWork = 7 * 24h;  // what reads or writes the whol
 
 class Runner {
  public:
-  Runner(net::Loop& loop, local::Identity identity) : loop_(loop), identity_(std::move(identity)) {}
+  Runner(net::Loop& loop, os::Identity identity) : loop_(loop), identity_(std::move(identity)) {}
 
   // Everything that it printed; invalid with what it said if it failed. `progress` gets the output so far, twice a
   // second and after a failure. A PGOPTIONS in `environment` is appended to the default one.
@@ -33,11 +33,11 @@ class Runner {
   void set_postgres_major(int major) { postgres_major_ = major; }
 
   [[nodiscard]] net::Loop& loop() const { return loop_; }
-  [[nodiscard]] const local::Identity& identity() const { return identity_; }
+  [[nodiscard]] const os::Identity& identity() const { return identity_; }
 
  private:
   net::Loop& loop_;
-  local::Identity identity_;
+  os::Identity identity_;
   int postgres_major_ = 0;
 };
 

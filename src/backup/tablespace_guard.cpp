@@ -6,17 +6,17 @@
 #include <set>
 
 #include "base/text.h"
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::backup {
 
 std::vector<std::string> later_tablespaces(const std::string& restored, const std::vector<std::string>& neighbors) {
   std::set<std::string> locations;
   for (const std::string& neighbor : neighbors) {
-    for (const std::string& oid : local::list_folder(neighbor + "/pg_tblspc")) {
+    for (const std::string& oid : os::list_folder(neighbor + "/pg_tblspc")) {
       std::error_code not_a_link;
       const auto location = std::filesystem::read_symlink(fmt::format("{}/pg_tblspc/{}", neighbor, oid), not_a_link);
-      if (!not_a_link && !local::exists(fmt::format("{}/pg_tblspc/{}", restored, oid))) locations.insert(location);
+      if (!not_a_link && !os::exists(fmt::format("{}/pg_tblspc/{}", restored, oid))) locations.insert(location);
     }
   }
   return {locations.begin(), locations.end()};

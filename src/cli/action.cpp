@@ -8,7 +8,7 @@
 
 namespace pgdba::cli {
 
-ClusterAction::ClusterAction(Context& c, Target t, std::optional<local::Identity> identity)
+ClusterAction::ClusterAction(Context& c, Target t, std::optional<os::Identity> identity)
     : context(c), target(std::move(t)), rest(c.loop, target.credentials, target.tls) {
   if (identity) act.emplace(*identity);
 }
@@ -16,7 +16,7 @@ ClusterAction::ClusterAction(Context& c, Target t, std::optional<local::Identity
 Outcome<std::unique_ptr<ClusterAction>> ClusterAction::begin(Context& context, const TargetOptions& options) {
   auto target = find_target(context, options);
   if (!target) return tl::unexpected(target.error());
-  std::optional<local::Identity> identity;
+  std::optional<os::Identity> identity;
   if (target->managed) {
     auto chosen = identity_of(*target);
     if (!chosen) return tl::unexpected(chosen.error());

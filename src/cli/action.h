@@ -9,7 +9,7 @@
 #include "cli/commands.h"
 #include "cli/status_view.h"
 #include "cli/write_probe.h"
-#include "local/identity.h"
+#include "os/identity.h"
 
 namespace pgdba::cli {
 
@@ -20,7 +20,7 @@ class ClusterAction {
 
   Context& context;
   Target target;
-  std::optional<local::ActAs> act;
+  std::optional<os::ActAs> act;
   Rest rest;
   Sight before;
 
@@ -39,7 +39,7 @@ class ClusterAction {
     return "pgdba cluster status" + (target.name.empty() ? std::string() : " --name " + target.name);
   }
 
-  ClusterAction(Context& c, Target t, std::optional<local::Identity> identity);
+  ClusterAction(Context& c, Target t, std::optional<os::Identity> identity);
 };
 
 // 0.42 s in words for the end of a line: "; writes were unavailable for 0.42 s". Empty when it is not known.

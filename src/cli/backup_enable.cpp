@@ -10,9 +10,9 @@
 #include "cli/backup_parts.h"
 #include "cli/backup_place.h"
 #include "cli/up_plan.h"
-#include "local/files.h"
 #include "local/secrets.h"
 #include "node/certificates.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -123,9 +123,9 @@ Outcome<void> keep_what_is_there(const BackupSite& site, backup::Repository& rep
 
 // Members with a folder of their own each would leave a part of the archive on each leader.
 Outcome<void> check_one_folder(const BackupSite& site, const std::string& folder) {
-  if (const Target& target = site.action->target; target.local && !target.in_containers() && !local::exists(folder)) {
+  if (const Target& target = site.action->target; target.local && !target.in_containers() && !os::exists(folder)) {
     auto made =
-        identity_of(target).and_then([&](const local::Identity& identity) { return prepare_root(folder, identity); });
+        identity_of(target).and_then([&](const os::Identity& identity) { return prepare_root(folder, identity); });
     if (!made) return made;
   }
   wire::JsonValue mark = job("mark").set("folder", folder).set("word", backup::random_word());

@@ -6,8 +6,8 @@
 
 #include "base/text.h"
 #include "cli/backup_place.h"
-#include "local/files.h"
 #include "node/node_file.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -28,7 +28,7 @@ Outcome<void> choose_reader(Origin& origin) {
   const bool processes = origin.target && origin.target->local;
   auto identity = processes ? identity_of(*origin.target)
                             : identity_at(origin.repository.plan.in_s3() ? "" : origin.repository.plan.repo);
-  return identity.map([&](const local::Identity& chosen) { origin.identity = chosen; });
+  return identity.map([&](const os::Identity& chosen) { origin.identity = chosen; });
 }
 
 // 0: unknown.
@@ -41,10 +41,10 @@ uint32_t leader_timeline(const Sight& sight) {
 
 Outcome<Origin> ask_here(Context& context, Origin origin) {
   wire::BackupPlan& plan = origin.repository.plan;
-  if (!plan.in_s3() && !local::is_folder(plan.repo))
+  if (!plan.in_s3() && !os::is_folder(plan.repo))
     return give_up(Exit::usage, plan.repo + " is not a directory", "ls -ld " + plan.repo);
   if (auto chosen = choose_reader(origin); !chosen) return tl::unexpected(chosen.error());
-  const local::ActAs act(origin.identity);
+  const os::ActAs act(origin.identity);
   const backup::ScratchFolder scratch("/tmp/pgdba-backup-" + backup::random_word());
   origin.repository.work = scratch.path;
   backup::Runner runner(context.loop, origin.identity);
@@ -118,8 +118,8 @@ Outcome<Origin> find_origin(Context& context, const TargetOptions& target, const
   Origin out;
   out.name = target.name;
   const auto site = BackupSite::find(context, target);
-  const bool elsewhere = !place.repo.empty() &&
-                         !(site && site->plan && local::real_path(site->plan->repo) == local::real_path(place.repo));
+  const bool elsewhere =
+      !place.repo.empty() && !(site && site->plan && os::real_path(site->plan->repo) == os::real_path(place.repo));
   if (site && !elsewhere) return origin_for(*site, place, flush);
   std::optional<backup::Repository> known;
   if (!elsewhere) {

@@ -13,7 +13,7 @@ namespace pgdba::cli {
 struct Origin {
   std::string name;              // of the cluster that they were made of
   std::optional<Target> target;  // if it is known here
-  local::Identity identity;      // who reads them on this machine
+  os::Identity identity;         // who reads them on this machine
   backup::Repository repository;
   backup::Catalog catalog;
   bool grows = false;     // the cluster has just archived all that it has

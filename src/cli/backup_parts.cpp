@@ -7,8 +7,8 @@
 
 #include "backup/key_access.h"
 #include "base/text.h"
-#include "local/files.h"
 #include "local/secrets.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -41,7 +41,7 @@ Outcome<wire::JsonValue> call_jobs(ClusterAction& action, const MemberSight& mem
 Secret stored_superuser_password(const Target& target) {
   if (!target.local) return {};
   const std::string user = fmt::format(":*:{}:", local::kSuperuser);
-  for (const std::string& line : split(local::read_file(target.local->passfile()).value_or(""), '\n')) {
+  for (const std::string& line : split(os::read_file(target.local->passfile()).value_or(""), '\n')) {
     const size_t at = line.find(user);
     if (at == std::string::npos) continue;
     std::string password;

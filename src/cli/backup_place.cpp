@@ -7,8 +7,8 @@
 #include "backup/moment.h"
 #include "base/text.h"
 #include "local/compose.h"
-#include "local/files.h"
 #include "local/supervised.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -44,7 +44,7 @@ Outcome<std::string> tidy_place(std::string repo, const Target* target) {
   const bool here = target == nullptr || (target->local && !target->in_containers());
   if (!here && !repo.starts_with('/'))
     return give_up(Exit::usage, "--repo must be an absolute path, because it refers to a directory on the members");
-  repo = here ? local::real_path(repo) : local::absolute(repo);
+  repo = here ? os::real_path(repo) : os::absolute(repo);
   if (auto problem = local::problem_with_root(repo))
     return give_up(Exit::refused, fmt::format("{} {}", repo, *problem), "another --repo DIR");
   return repo;
@@ -67,7 +67,7 @@ Outcome<void> name_store(const RepositoryOptions& options, const Target* target,
   out.plan.endpoint = endpoint;
   out.plan.region = first_of({options.region, variable(target, "PGDBA_S3_REGION"), out.plan.region});
   if (!options.store_ca.empty()) {
-    auto text = local::read_file(options.store_ca, size_t{64} << 10);
+    auto text = os::read_file(options.store_ca, size_t{64} << 10);
     if (!text) return give_up(Exit::usage, "--store-ca: " + text.error().text);
     out.keys.store_ca = std::move(*text);
   }

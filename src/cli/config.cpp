@@ -12,8 +12,8 @@
 #include "conf/effective.h"
 #include "conf/patroni_keys.h"
 #include "conf/patroni_yaml.h"
-#include "local/files.h"
 #include "model/postgres_settings.h"
+#include "os/files.h"
 #include "wire/archive_settings.h"
 #include "wire/config_json.h"
 
@@ -35,8 +35,8 @@ Outcome<std::string> read_document(const std::string& file) {
   if (file == "-") {
     text.assign(std::istreambuf_iterator<char>(std::cin), {});
   } else {
-    local::ActAsCaller caller;
-    auto read = local::read_file(file);
+    os::ActAsCaller caller;
+    auto read = os::read_file(file);
     if (!read) return tl::unexpected(as_failure(read.error()));
     text = std::move(*read);
   }

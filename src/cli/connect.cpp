@@ -13,7 +13,7 @@
 #include "cli/commands.h"
 #include "cli/observe.h"
 #include "local/cluster_file.h"
-#include "local/files.h"
+#include "os/files.h"
 #include "wire/patroni_rest.h"
 
 namespace pgdba::cli {
@@ -166,7 +166,7 @@ Done connect(Context& context, const ConnectOptions& options) {
   auto origins = parse_endpoints(options.patroni_url);
   if (!origins) return tl::unexpected(origins.error());
   std::string problem;
-  std::string cacert = options.cacert.empty() ? "" : local::absolute(options.cacert);
+  std::string cacert = options.cacert.empty() ? "" : os::absolute(options.cacert);
   auto tls = tls_for(*origins, cacert, problem);
   if (!problem.empty()) return give_up(Exit::usage, problem);
   auto credentials = context.registry.credentials(options.name);

@@ -7,7 +7,7 @@ namespace pgdba::cli {
 Done doctor(Context& context, const DoctorOptions& options) {
   auto target = find_target(context, options.target);
   if (!target) return tl::unexpected(target.error());
-  std::optional<local::ActAs> act;
+  std::optional<os::ActAs> act;
   if (target->managed) {
     auto identity = identity_of(*target);
     if (!identity) return tl::unexpected(identity.error());

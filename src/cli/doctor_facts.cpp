@@ -11,9 +11,9 @@
 #include "cli/doctor_remedies.h"
 #include "doctor/checks.h"
 #include "doctor/tables.h"
-#include "local/files.h"
 #include "node/certificates.h"
 #include "node/setup.h"
+#include "os/files.h"
 #include "wire/backup_plan.h"
 #include "wire/config_json.h"
 
@@ -135,7 +135,7 @@ void backup_facts(const Sight& sight, const std::string& config, const Commands&
     fact.set("completed", !surveyed ? "unknown" : (*figures)["newest_backup"].is_null() ? "f" : "t");
   if (surveyed && !fact.is("completed", "f")) {
     const int64_t newest = figures->integer("newest_backup");
-    fact.set("age", static_cast<double>(wire::epoch_seconds(net::wall_now()) - newest))
+    fact.set("age", static_cast<double>(wire::epoch_seconds(os::wall_now()) - newest))
         .set("drilled", (*figures)["drill"].is_null() ? "f" : "t");
     fact.set("too_old", 2 * static_cast<double>(std::max<std::chrono::seconds>(plan->every, 24h).count()));
   }
@@ -278,7 +278,7 @@ void certificate_facts(const node::NodeFile& node, WallTime now, const Commands&
     facts[doctor::kCertificates].push_back(commands.row(member).set("whose", whose).set("days", days));
   };
   auto ends_of = [](const std::string& path) {
-    auto text = local::read_file(path);
+    auto text = os::read_file(path);
     auto ends = text ? node::certificate_ends(*text) : tl::unexpected(text.error());
     return ends ? std::optional(*ends) : std::nullopt;
   };

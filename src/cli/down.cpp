@@ -10,10 +10,10 @@
 #include "cli/commands.h"
 #include "cli/status_view.h"
 #include "cli/up_plan.h"
-#include "local/files.h"
 #include "local/machine.h"
 #include "local/monitoring.h"
 #include "local/tablespaces.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -40,7 +40,7 @@ Outcome<std::vector<std::string>> end_all(const Machine& machine, const std::vec
 
 // No folder, or what an `up` leaves in it that died before it wrote cluster.json.
 bool nothing_made(const std::string& root) {
-  return !local::exists(root) || (local::is_folder(root) && folder_is_free(root));
+  return !os::exists(root) || (os::is_folder(root) && folder_is_free(root));
 }
 
 // A registered cluster whose folder is gone, or was never filled, has nothing to stop.
@@ -56,7 +56,7 @@ Done forget_unmade(Context& context, const DownOptions& options, const Failure& 
     terminal.data(fmt::format("would remove {} from the cluster list\n", name));
     return Exit::done;
   }
-  if (auto done = local::remove_tree(gone->root); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = os::remove_tree(gone->root); !done) return tl::unexpected(as_failure(done.error()));
   if (auto done = context.registry.remove(name); !done) return tl::unexpected(done.error());
   terminal.say(fmt::format("{} has no files left; removed it from the cluster list", name));
   return Exit::done;
@@ -147,8 +147,8 @@ Done down(Context& context, const DownOptions& options) {
         fmt::format("This stops cluster {} and deletes all its data in {}. Continue?", cluster.name, cluster.root));
     if (!sure) return tl::unexpected(sure.error());
   }
-  local::ActAs act(*identity);
-  auto lock = local::FileLock::take(cluster.root + "/lock", 120s, [&](pid_t pid) {
+  os::ActAs act(*identity);
+  auto lock = os::FileLock::take(cluster.root + "/lock", 120s, [&](pid_t pid) {
     terminal.say(fmt::format("waiting for another pgdba command (process {})", pid));
   });
   if (!lock) return tl::unexpected(as_failure(lock.error()));

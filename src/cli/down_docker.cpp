@@ -9,8 +9,8 @@
 #include "cli/commands.h"
 #include "cli/containers.h"
 #include "cli/status_view.h"
-#include "local/files.h"
-#include "local/ports.h"
+#include "os/files.h"
+#include "os/ports.h"
 
 namespace pgdba::cli {
 
@@ -81,7 +81,7 @@ Done down_docker(Context& context, const DownOptions& options, const Target& tar
         fmt::format("This stops cluster {} and deletes all its data in Docker's volumes, including backups stored there. Continue?", cluster.name));
     if (!sure) return tl::unexpected(sure.error());
   }
-  auto lock = local::FileLock::take(cluster.root + "/lock", 120s, [&](pid_t pid) {
+  auto lock = os::FileLock::take(cluster.root + "/lock", 120s, [&](pid_t pid) {
     terminal.say(fmt::format("waiting for another pgdba command (process {})", pid));
   });
   if (!lock) return tl::unexpected(as_failure(lock.error()));
@@ -107,7 +107,7 @@ Done down_docker(Context& context, const DownOptions& options, const Target& tar
   if (!left) return tl::unexpected(left.error());
   // Containers of another engine than the one that was asked (DOCKER_HOST) hold them still.
   for (uint16_t port : cluster.ports()) {
-    if ((options.purge || !ran) && !local::port_is_free(port)) left->push_back(local::describe_holder(local::find_holder(port)));
+    if ((options.purge || !ran) && !os::port_is_free(port)) left->push_back(os::describe_holder(os::find_holder(port)));
   }
   if (!left->empty()) {
     return give_up(Exit::partly, "could not remove everything: " + join(*left, "; "),
@@ -118,11 +118,11 @@ Done down_docker(Context& context, const DownOptions& options, const Target& tar
                      : fmt::format("{} is already down", cluster.name));
     return Exit::done;
   }
-  if (auto done = local::remove_tree(cluster.root); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = os::remove_tree(cluster.root); !done) return tl::unexpected(as_failure(done.error()));
   if (auto done = context.registry.remove(cluster.name); !done) return tl::unexpected(done.error());
   std::string env = local::env_file_path(folder);
   terminal.say(fmt::format("{} was removed: no containers, networks, volumes or open ports ({} checked) remain{}", cluster.name,
-                           cluster.ports().size(), local::exists(env) ? "; " + env + " was kept" : ""));
+                           cluster.ports().size(), os::exists(env) ? "; " + env + " was kept" : ""));
   return Exit::done;
 }
 

@@ -5,7 +5,7 @@
 
 #include "base/text.h"
 #include "cli/commands.h"
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -69,7 +69,7 @@ Done forget(Context& context, const std::string& name) {
         "pgdba cluster list");
   }
   // Forgetting a cluster of this machine would leave processes and data that no command finds any more.
-  if (entry->managed && local::exists(entry->root + "/cluster.json")) {
+  if (entry->managed && os::exists(entry->root + "/cluster.json")) {
     return give_up(Exit::refused,
                    fmt::format("{} was created on this machine by `pgdba up` and its data is in {}", name,
                                entry->compose.empty() ? entry->root : "the volumes of " + entry->compose),

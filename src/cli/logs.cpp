@@ -40,7 +40,7 @@ Done logs(Context& context, const LogsOptions& options) {
   if (target->in_containers()) return logs_docker(context, options, *target);
   auto identity = identity_of(*target);
   if (!identity) return tl::unexpected(identity.error());
-  local::ActAs act(*identity);
+  os::ActAs act(*identity);
   auto sources = chosen(*target->local, options.sources);
   if (!sources) return tl::unexpected(sources.error());
   local::LogReader reader(*target->local, *sources, options.lines);

@@ -9,8 +9,8 @@
 
 #include "base/text.h"
 #include "cli/arguments.h"
-#include "local/files.h"
 #include "net/process.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -84,7 +84,7 @@ Outcome<ManualCommand> describe_program(net::Loop& loop, const std::string& name
 Outcome<void> write_text(const std::string& path, const std::string& text) {
   std::error_code error;
   std::filesystem::create_directories(std::filesystem::path(path).parent_path(), error);
-  if (auto done = local::write_atomic(path, text, 0644, false); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = os::write_atomic(path, text, 0644, false); !done) return tl::unexpected(as_failure(done.error()));
   return {};
 }
 

@@ -11,11 +11,11 @@
 #include "base/text.h"
 #include "cli/node_common.h"
 #include "dcs/health.h"
-#include "local/files.h"
-#include "local/ports.h"
 #include "local/programs.h"
 #include "node/adopt.h"
 #include "node/locales.h"
+#include "os/files.h"
+#include "os/ports.h"
 
 namespace pgdba::cli {
 
@@ -26,13 +26,13 @@ constexpr uint16_t kPorts[] = {node::kPostgresPort, node::kRestPort,     node::k
                                node::kEtcdPort,     node::kEtcdPeerPort, node::kJoinPort};
 
 bool can_listen(const std::string& address, uint16_t port) {
-  const local::Fd fd(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  const os::Fd fd(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
   const int on = 1;
   sockaddr_in where{};
   where.sin_family = AF_INET;
   where.sin_port = htons(port);
   ::inet_pton(AF_INET, address.c_str(), &where.sin_addr);
-  return fd.open() && ::setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 &&
+  return fd && ::setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 &&
          ::bind(fd.get(), reinterpret_cast<const sockaddr*>(&where), sizeof where) == 0;
 }
 
@@ -99,18 +99,18 @@ std::optional<std::string> firewall_hint() {
 
 Outcome<void> check_server(const node::NodeFile& node) {
   std::vector<std::string> problems;
-  if (local::exists(node.in_folder("node.json"))) {
+  if (os::exists(node.in_folder("node.json"))) {
     return give_up(Exit::refused, fmt::format("this server already belongs to cluster {}", node.cluster),
                    "pgdba status   or   pgdba node --help");
   }
   for (const std::string& folder : {node.folder(), node.state()}) {
-    if (!local::list_folder(folder).empty()) problems.push_back(folder + " contains unrelated files");
+    if (!os::list_folder(folder).empty()) problems.push_back(folder + " contains unrelated files");
   }
   if (auto problem = node.data_dir.empty() ? std::nullopt : node::problem_with_data(node.data_dir))
     problems.push_back(*problem);
   for (uint16_t port : kPorts) {
     if (can_listen(node.self.address, port) && can_listen("127.0.0.1", port)) continue;
-    std::string text = local::describe_holder(local::find_holder(port));
+    std::string text = os::describe_holder(os::find_holder(port));
     if (port == node::kPostgresPort) text += " (Debian's own server: sudo systemctl disable --now postgresql)";
     if (port == node::kEtcdPort) text += " (Debian's own etcd: sudo systemctl disable --now etcd)";
     problems.push_back(std::move(text));

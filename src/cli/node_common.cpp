@@ -15,11 +15,11 @@
 #include "cli/observe.h"
 #include "cli/pooler_login.h"
 #include "cli/write_probe.h"
-#include "local/files.h"
 #include "local/programs.h"
 #include "node/adopt.h"
 #include "node/join.h"
 #include "node/servers.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -79,7 +79,7 @@ Target node_target(const node::NodeFile& node) {
     out.members.push_back({server.name, node::https(server.address, node::kRestPort)});
   out.cacert = node.authority_certificate();
   // Only root and the cluster's user may read it; everybody else may look, and change nothing.
-  if (auto password = local::read_file(node.folder() + "/secrets/rest", 4096))
+  if (auto password = os::read_file(node.folder() + "/secrets/rest", 4096))
     out.credentials = {local::kRestUser, Secret(std::string(trim(*password)))};
   std::string problem;
   out.tls = tls_for(out.endpoints(), out.cacert, problem);
@@ -109,7 +109,7 @@ Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string&
   std::string bin_dir = options.pg_bin_dir;
   const auto major = options.data_dir.empty() ? std::nullopt : node::data_major(options.data_dir);
   if (!options.data_dir.empty()) {
-    node.data_dir = local::absolute(options.data_dir);
+    node.data_dir = os::absolute(options.data_dir);
     if (!major)
       return give_up(Exit::usage, options.data_dir + " is not a PostgreSQL data directory",
                      "show data_directory   in psql prints the path");
@@ -139,14 +139,13 @@ std::vector<node::Server> newest_servers(Context& context, const node::NodeFile&
 }
 
 bool half_made(const node::NodeFile& node) {
-  return local::exists(node.in_folder("unfinished"));
+  return os::exists(node.in_folder("unfinished"));
 }
 
 Result<void> mark_half_made(const node::NodeFile& node, bool half) {
   const std::string path = node.in_folder("unfinished");
-  return half ? local::write_atomic(path,
-                                    "`pgdba node create` or `join` has not finished; rerun the command to resume.\n")
-              : local::remove_tree(path);
+  return half ? os::write_atomic(path, "`pgdba node create` or `join` has not finished; rerun the command to resume.\n")
+              : os::remove_tree(path);
 }
 
 Outcome<void> wait_until(Context& context, const node::NodeFile& node, BootTime deadline, const std::string& what,
@@ -204,10 +203,10 @@ Outcome<void> wait_write(Context& context, const node::NodeFile& as_known, BootT
 }
 
 Outcome<std::string> join_line(const Context& context, const node::NodeFile& node, int servers) {
-  auto lock = local::FileLock::take(node.tokens() + ".lock", 5s);
+  auto lock = os::FileLock::take(node.tokens() + ".lock", 5s);
   if (!lock) return tl::unexpected(as_failure(lock.error()));
   std::vector<node::IssuedToken> tokens;
-  if (auto text = local::read_file(node.tokens())) {
+  if (auto text = os::read_file(node.tokens())) {
     auto read = node::parse_issued(*text);
     if (!read) return tl::unexpected(as_failure(read.error()));
     tokens = std::move(*read);
@@ -216,14 +215,14 @@ Outcome<std::string> join_line(const Context& context, const node::NodeFile& nod
   const WallTime now = context.loop.wall_now();
   std::erase_if(tokens, [&](const node::IssuedToken& token) { return token.ends + std::chrono::hours(24) < now; });
   auto secret = local::generate_secret();
-  auto certificate = local::read_file(node.authority_certificate());
+  auto certificate = os::read_file(node.authority_certificate());
   if (!secret) return tl::unexpected(as_failure(secret.error()));
   if (!certificate) return tl::unexpected(as_failure(certificate.error()));
   auto print = node::fingerprint(*certificate);
   if (!print) return tl::unexpected(as_failure(print.error()));
   const WallTime ends = std::chrono::floor<std::chrono::seconds>(now + node::kTokenLives);
   tokens.push_back({node::sha256_hex(secret->reveal()), ends, servers, {}});
-  if (auto done = local::write_atomic(node.tokens(), node::format_issued(tokens)); !done)
+  if (auto done = os::write_atomic(node.tokens(), node::format_issued(tokens)); !done)
     return tl::unexpected(as_failure(done.error()));
   return "sudo pgdba node join " + node::format_token({node.cluster, node.self.address, ends, *print, *secret});
 }

@@ -6,10 +6,10 @@
 #include <string>
 
 #include "cli/node_commands.h"
-#include "local/identity.h"
 #include "node/node_file.h"
 #include "node/servers.h"
 #include "node/setup.h"
+#include "os/identity.h"
 
 namespace pgdba::cli {
 

@@ -4,8 +4,8 @@
 
 #include "base/text.h"
 #include "cli/node_common.h"
-#include "local/files.h"
 #include "node/adopt.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -18,7 +18,7 @@ std::string first_member(const NodeFile& node) {
 }
 
 // Everything that would be written, with *** for what is secret.
-void print_plan(const Context& context, const NodeFile& node, const local::Identity& identity) {
+void print_plan(const Context& context, const NodeFile& node, const os::Identity& identity) {
   local::Secrets hidden;
   for (Secret* secret : {&hidden.superuser, &hidden.replication, &hidden.rewind, &hidden.rest, &hidden.pooler})
     *secret = Secret("***");
@@ -58,8 +58,8 @@ Result<void> write_files(const NodeFile& node) {
   if (!authority && authority.error().code == Errc::not_found) {
     authority = node::make_authority(node.cluster);
     if (!authority) return tl::unexpected(authority.error());
-    if (auto done = local::write_atomic(node.authority_certificate(), authority->certificate, 0644); !done) return done;
-    if (auto done = local::write_atomic(node.authority_key(), authority->key.reveal()); !done) return done;
+    if (auto done = os::write_atomic(node.authority_certificate(), authority->certificate, 0644); !done) return done;
+    if (auto done = os::write_atomic(node.authority_key(), authority->key.reveal()); !done) return done;
   }
   if (!authority) return tl::unexpected(authority.error());
   auto pair = node::make_key_pair();
@@ -68,15 +68,15 @@ Result<void> write_files(const NodeFile& node) {
   if (!certificate) return tl::unexpected(certificate.error());
   if (auto done = node::write_certificates(node, authority->certificate, *certificate, pair->private_key); !done)
     return done;
-  if (auto done = local::write_atomic(node.etcd_yaml(), node::etcd_text(node, {first_member(node), false})); !done)
+  if (auto done = os::write_atomic(node.etcd_yaml(), node::etcd_text(node, {first_member(node), false})); !done)
     return done;
   return node::write_settings(node, *secrets, true);
 }
 
 // A server that was there before: its roles for the cluster get their passwords, while nothing else runs on its data.
-Outcome<void> adopt(Context& context, const NodeFile& node, const local::Identity& identity) {
+Outcome<void> adopt(Context& context, const NodeFile& node, const os::Identity& identity) {
   auto secrets = [&] {
-    const local::ActAs act(identity);
+    const os::ActAs act(identity);
     return node::ensure_secrets(node);
   }();
   if (!secrets) return tl::unexpected(as_failure(secrets.error()));
@@ -92,7 +92,7 @@ Outcome<void> adopt(Context& context, const NodeFile& node, const local::Identit
 }
 
 Outcome<void> finish(Context& context, NodeFile& node, BootTime deadline) {
-  auto certificate = local::read_file(node.certificate());
+  auto certificate = os::read_file(node.certificate());
   const auto ends = certificate ? node::certificate_ends(*certificate) : tl::unexpected(certificate.error());
   if (!ends) return tl::unexpected(as_failure(ends.error()));
   node.self.certificate_ends = format_utc(*ends);
@@ -125,7 +125,7 @@ Done node_create(Context& context, const NodeOptions& options) {
     if (auto good = check_server(*node); !good) return tl::unexpected(good.error());
     warn_about_server(context, *node);
   }
-  auto identity = local::choose_identity(node->data());  // its owner, if it is there
+  auto identity = os::choose_identity(node->data());  // its owner, if it is there
   if (!identity) return tl::unexpected(as_failure(identity.error()));
   if (!node->data_dir.empty()) {
     auto settings = node::settings_of_data(*node);
@@ -146,7 +146,7 @@ Done node_create(Context& context, const NodeOptions& options) {
   const BootTime deadline = context.loop.after(patience);
   if (auto made = node::make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
   {
-    const local::ActAs act(*identity);
+    const os::ActAs act(*identity);
     if (auto done = write_files(*node); !done) return tl::unexpected(as_failure(done.error()));
   }
   context.terminal.phase(fmt::format("{}: files in {}, data in {}", node->cluster, node->folder(), node->state()));
@@ -155,7 +155,7 @@ Done node_create(Context& context, const NodeOptions& options) {
   }
   if (auto done = node::start_services(*node, node::kAllServices, *identity); !done)
     return tl::unexpected(as_failure(done.error()));
-  const local::ActAs act(*identity);
+  const os::ActAs act(*identity);
   if (auto done = finish(context, *node, deadline); !done) return tl::unexpected(done.error());
   auto line = join_line(context, *node, 2);
   if (!line) return tl::unexpected(line.error());
@@ -177,9 +177,9 @@ Done node_token(Context& context, const NodeOptions& options) {
     return give_up(Exit::refused, "this server does not have the CA key",
                    fmt::format("sudo pgdba node token   on {}", join(able, " or ")));
   }
-  auto identity = local::choose_identity(node->state());
+  auto identity = os::choose_identity(node->state());
   if (!identity) return tl::unexpected(as_failure(identity.error()));
-  const local::ActAs act(*identity);
+  const os::ActAs act(*identity);
   auto line = join_line(context, *node, options.servers);
   if (!line) return tl::unexpected(line.error());
   context.terminal.say(fmt::format("On {}, within an hour:", options.servers == 1

@@ -8,10 +8,10 @@
 
 #include "cli/node_common.h"
 #include "cli/observe.h"
-#include "local/files.h"
 #include "node/etcd_members.h"
 #include "node/join.h"
 #include "node/locales.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -40,8 +40,8 @@ Outcome<node::Token> read_token(const Context& context, const std::string& text)
 class Temporary {
  public:
   explicit Temporary(const std::string& text) {
-    const local::Fd fd(::mkstemp(path_.data()));
-    good_ = fd.open() && ::write(fd.get(), text.data(), text.size()) == static_cast<ssize_t>(text.size());
+    const os::Fd fd(::mkstemp(path_.data()));
+    good_ = fd && ::write(fd.get(), text.data(), text.size()) == static_cast<ssize_t>(text.size());
   }
   ~Temporary() { ::unlink(path_.c_str()); }
   Temporary(const Temporary&) = delete;
@@ -85,7 +85,7 @@ Result<void> write_files(const NodeFile& node, const Admitted& admitted) {
       !done)
     return done;
   if (!admitted.admission.authority_key.empty()) {
-    if (auto done = local::write_atomic(node.authority_key(), admitted.admission.authority_key.reveal()); !done)
+    if (auto done = os::write_atomic(node.authority_key(), admitted.admission.authority_key.reveal()); !done)
       return done;
   }
   if (auto done = node::write_secrets(node, admitted.admission.secrets); !done) return done;
@@ -104,7 +104,7 @@ std::string initial_members(const std::vector<node::EtcdMember>& members, const 
 // One step at a time, each seen before the next: who else joins at this moment finds its own turn.
 class EtcdEntry {
  public:
-  EtcdEntry(Context& context, const NodeFile& node, const local::Identity& identity)
+  EtcdEntry(Context& context, const NodeFile& node, const os::Identity& identity)
       : context_(context), node_(node), identity_(identity), members_(context.loop, node) {}
 
   // True: this member is there and has the place that it should have now.
@@ -121,9 +121,9 @@ class EtcdEntry {
       return ended(net::run_blocking(context_.loop, members_.promote(step.member, deadline), deadline));
     }
     if (!started_) {
-      const local::ActAs act(identity_);
+      const os::ActAs act(identity_);
       if (auto done =
-              local::write_atomic(node_.etcd_yaml(), node::etcd_text(node_, {initial_members(*members, node_), true}));
+              os::write_atomic(node_.etcd_yaml(), node::etcd_text(node_, {initial_members(*members, node_), true}));
           !done)
         return ended(done);
     }
@@ -143,7 +143,7 @@ class EtcdEntry {
 
   Context& context_;
   const NodeFile& node_;
-  const local::Identity& identity_;
+  const os::Identity& identity_;
   node::EtcdMembers members_;
   bool started_ = false;
 };
@@ -172,7 +172,7 @@ Done node_join(Context& context, const NodeOptions& options) {
     if (auto good = check_server(*node); !good) return tl::unexpected(good.error());
     warn_about_server(context, *node);
   }
-  auto identity = local::choose_identity(node->state());
+  auto identity = os::choose_identity(node->state());
   if (!identity) return tl::unexpected(as_failure(identity.error()));
   if (context.terminal.options().dry_run) {
     context.terminal.data(fmt::format("would join cluster {} at {} as {} with the address {}\n", token->cluster,
@@ -193,7 +193,7 @@ Done node_join(Context& context, const NodeOptions& options) {
 
   if (auto made = node::make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
   {
-    const local::ActAs act(*identity);
+    const os::ActAs act(*identity);
     if (auto done = write_files(*node, *admitted); !done) return tl::unexpected(as_failure(done.error()));
   }
   if (auto done = node::start_services(*node, {"agent", "pooler", "keeper"}, *identity); !done)
@@ -208,7 +208,7 @@ Done node_join(Context& context, const NodeOptions& options) {
     if (!in) return tl::unexpected(in.error());
     context.terminal.phase("this server is an etcd member");
   }
-  const local::ActAs act(*identity);
+  const os::ActAs act(*identity);
   if (auto follows = wait_counted_on(context, *node, deadline); !follows) return tl::unexpected(follows.error());
   context.terminal.phase("PostgreSQL follows the primary as a synchronous standby");
   if (auto wrote = wait_write(context, *node, deadline); !wrote) return tl::unexpected(wrote.error());

@@ -120,7 +120,7 @@ bool only_looks(const Context& context, const Server& leaving, const NodeFile& n
   return true;
 }
 
-Outcome<void> leave_here(Context& context, const NodeFile& node, const local::Identity& identity, const Server& self,
+Outcome<void> leave_here(Context& context, const NodeFile& node, const os::Identity& identity, const Server& self,
                          Duration patience) {
   node::EtcdMembers etcd(context.loop, node);
   auto store = node::open_store(context.loop, node);
@@ -174,7 +174,7 @@ Done node_leave(Context& context, const NodeOptions& options) {
   if (auto root = need_root("leave"); !root) return tl::unexpected(root.error());
   auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
-  auto identity = local::choose_identity(node->state());
+  auto identity = os::choose_identity(node->state());
   auto store = node::open_store(context.loop, *node);
   if (!identity) return tl::unexpected(as_failure(identity.error()));
   if (!store) return tl::unexpected(as_failure(store.error()));

@@ -6,8 +6,8 @@
 #include "base/text.h"
 #include "cli/node_common.h"
 #include "cli/observe.h"
-#include "local/files.h"
 #include "node/etcd_members.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -83,7 +83,7 @@ Done node_status(Context& context, const NodeOptions& options) {
   auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
   const auto until = [](const std::string& path) {
-    auto text = local::read_file(path);
+    auto text = os::read_file(path);
     auto ends = text ? node::certificate_ends(*text) : tl::unexpected(text.error());
     return ends ? std::optional(format_utc(*ends)) : std::nullopt;
   };

@@ -10,10 +10,10 @@
 #include "base/text.h"
 #include "cli/node_common.h"
 #include "cli/observe.h"
-#include "local/files.h"
 #include "net/http_client.h"
 #include "node/adopt.h"
 #include "node/servers.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -46,7 +46,7 @@ bool has_majority(Context& context, const NodeFile& node) {
 
 // The names of those that are given up.
 Outcome<std::vector<std::string>> check_alone(Context& context, const NodeFile& node) {
-  if (!local::exists(recovery_mark(node)) && has_majority(context, node))
+  if (!os::exists(recovery_mark(node)) && has_majority(context, node))
     return give_up(Exit::refused, "etcd has a quorum; nothing was changed",
                    "sudo pgdba node replace SERVER   to replace a failed server");
   if (!node::data_major(node.data()))
@@ -66,24 +66,24 @@ Outcome<std::vector<std::string>> check_alone(Context& context, const NodeFile& 
 }
 
 Result<void> write_files_of_one(const NodeFile& node, WallTime now) {
-  if (auto done = local::write_atomic(recovery_mark(node), "`pgdba node recover` has not finished; run it again.\n");
+  if (auto done = os::write_atomic(recovery_mark(node), "`pgdba node recover` has not finished; run it again.\n");
       !done)
     return done;
   const std::string data = node.in_state("etcd"), moment = format_utc(now), aside = data + ".before-" + moment;
-  if (local::exists(data) && std::rename(data.c_str(), aside.c_str()) != 0)
-    return tl::unexpected(local::errno_error("cannot move " + data));
+  if (os::exists(data) && std::rename(data.c_str(), aside.c_str()) != 0)
+    return tl::unexpected(os::errno_error("cannot move " + data));
   const std::string member = fmt::format("{}={}", node.self.name, node::https(node.self.address, node::kEtcdPeerPort));
-  if (auto done = local::write_atomic(node.etcd_yaml(), node::etcd_text(node, {member, false, moment})); !done)
+  if (auto done = os::write_atomic(node.etcd_yaml(), node::etcd_text(node, {member, false, moment})); !done)
     return done;
   auto secrets = node::ensure_secrets(node);
   if (!secrets) return tl::unexpected(secrets.error());
   return node::write_settings(node, *secrets, false);
 }
 
-Result<void> restart_alone(const NodeFile& node, const local::Identity& identity, WallTime now) {
+Result<void> restart_alone(const NodeFile& node, const os::Identity& identity, WallTime now) {
   if (auto done = node::stop_services(node, node::kAllServices, identity, 30s); !done) return done;
   {
-    const local::ActAs act(identity);
+    const os::ActAs act(identity);
     if (auto done = write_files_of_one(node, now); !done) return done;
   }
   return node::start_services(node, node::kAllServices, identity);
@@ -110,7 +110,7 @@ Done node_recover(Context& context, const NodeOptions& options) {
   if (auto root = need_root("recover"); !root) return tl::unexpected(root.error());
   auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
-  auto identity = local::choose_identity(node->state());
+  auto identity = os::choose_identity(node->state());
   if (!identity) return tl::unexpected(as_failure(identity.error()));
   auto gone = check_alone(context, *node);
   if (!gone) return tl::unexpected(gone.error());
@@ -133,10 +133,10 @@ Done node_recover(Context& context, const NodeOptions& options) {
   node->servers = {node->self};
   if (auto done = restart_alone(*node, *identity, context.loop.wall_now()); !done)
     return tl::unexpected(as_failure(done.error()));
-  const local::ActAs act(*identity);
+  const os::ActAs act(*identity);
   if (auto leads = lead_alone(context, *node, context.loop.after(from_seconds(options.timeout_s))); !leads)
     return tl::unexpected(leads.error());
-  if (auto done = local::remove_tree(recovery_mark(*node)); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = os::remove_tree(recovery_mark(*node)); !done) return tl::unexpected(as_failure(done.error()));
   context.terminal.phase("a write through the pooler was acknowledged by this server only");
   if (!node->self.authority) return Exit::done;
   auto line = join_line(context, *node, 2);

@@ -10,11 +10,11 @@ Done node_start(Context& context, const NodeOptions& options) {
   if (auto root = need_root("start"); !root) return tl::unexpected(root.error());
   auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
-  auto identity = local::choose_identity(node->state());
+  auto identity = os::choose_identity(node->state());
   if (!identity) return tl::unexpected(as_failure(identity.error()));
   if (auto done = node::start_services(*node, node::kAllServices, *identity); !done)
     return tl::unexpected(as_failure(done.error()));
-  const local::ActAs act(*identity);
+  const os::ActAs act(*identity);
   const auto patience = std::chrono::duration_cast<Duration>(std::chrono::duration<double>(options.timeout_s));
   if (auto wrote = wait_write(context, *node, context.loop.after(patience)); !wrote)
     return tl::unexpected(wrote.error());

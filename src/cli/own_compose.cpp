@@ -4,24 +4,24 @@
 
 #include <filesystem>
 
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
 namespace files = std::filesystem;
 
 std::string installed_compose_folder() {
-  std::string program = local::real_path("/proc/self/exe");
-  return local::absolute(program.substr(0, program.rfind('/')) + "/../share/pgdba/deployments/docker");
+  std::string program = os::real_path("/proc/self/exe");
+  return os::absolute(program.substr(0, program.rfind('/')) + "/../share/pgdba/deployments/docker");
 }
 
 Outcome<std::string> own_compose_folder(const Registry& registry, const std::string& folder, bool look_only) {
   const std::string installed = installed_compose_folder(), root = registry.compose_folder(),
                     own = root + "/deployments/docker";
-  if (!local::exists(installed) || (folder != installed && folder != own)) return folder;
-  if (look_only) return local::exists(own) ? own : folder;
+  if (!os::exists(installed) || (folder != installed && folder != own)) return folder;
+  if (look_only) return os::exists(own) ? own : folder;
   for (const std::string& part : {root.substr(0, root.rfind('/')), root}) {
-    if (auto made = local::make_private_folder(part); !made) return tl::unexpected(as_failure(made.error()));
+    if (auto made = os::make_private_folder(part); !made) return tl::unexpected(as_failure(made.error()));
   }
   std::error_code error;
   files::create_directories(own, error);

@@ -10,7 +10,7 @@
 #include "base/text.h"
 #include "cli/commands.h"
 #include "cli/write_probe.h"
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 

@@ -8,8 +8,8 @@
 
 #include "base/format.h"
 #include "base/text.h"
-#include "local/files.h"
-#include "local/identity.h"
+#include "os/files.h"
+#include "os/identity.h"
 #include "wire/json_value.h"
 
 namespace pgdba::cli {
@@ -74,12 +74,12 @@ std::vector<std::string> split_escaped(std::string_view line) {
 }  // namespace
 
 Registry Registry::of_caller() {
-  return Registry(local::current_identity().home + "/.pgdba");
+  return Registry(os::current_identity().home + "/.pgdba");
 }
 
 Outcome<std::vector<Registered>> Registry::read() const {
-  local::ActAsCaller caller;
-  auto text = local::read_file(file());
+  os::ActAsCaller caller;
+  auto text = os::read_file(file());
   if (!text) {
     if (text.error().code == Errc::not_found) return std::vector<Registered>{};
     return tl::unexpected(as_failure(text.error()));
@@ -100,10 +100,10 @@ Outcome<std::vector<Registered>> Registry::read() const {
 }
 
 Outcome<void> Registry::change(const std::function<Outcome<void>(std::vector<Registered>&)>& change) const {
-  local::ActAsCaller caller;
-  if (auto done = local::make_private_folder(folder_); !done)
+  os::ActAsCaller caller;
+  if (auto done = os::make_private_folder(folder_); !done)
     return tl::unexpected(as_failure(done.error(), "set HOME to a directory that this user can write to"));
-  auto lock = local::FileLock::take(folder_ + "/clusters.lock", 10s);
+  auto lock = os::FileLock::take(folder_ + "/clusters.lock", 10s);
   if (!lock) return tl::unexpected(as_failure(lock.error()));
   auto entries = read();
   if (!entries) return tl::unexpected(entries.error());
@@ -114,7 +114,7 @@ Outcome<void> Registry::change(const std::function<Outcome<void>(std::vector<Reg
   JsonValue json, clusters = JsonValue::list();
   for (const Registered& entry : *entries) clusters.add(to_json(entry));
   json.set("schema_version", kFormat).set("clusters", std::move(clusters));
-  auto done = local::write_atomic(file(), wire::format_json_value(json) + "\n");
+  auto done = os::write_atomic(file(), wire::format_json_value(json) + "\n");
   if (!done) return tl::unexpected(as_failure(done.error()));
   return {};
 }
@@ -141,8 +141,8 @@ Outcome<Credentials> Registry::credentials(const std::string& cluster) const {
   const char* user = std::getenv("PGDBA_REST_USER");
   const char* password = std::getenv("PGDBA_REST_PASSWORD");
   if (user && *user) return Credentials{user, Secret(password ? password : "")};
-  local::ActAsCaller caller;
-  auto text = local::read_file(credentials_file());
+  os::ActAsCaller caller;
+  auto text = os::read_file(credentials_file());
   if (!text) {
     if (text.error().code == Errc::not_found) return Credentials{};
     return tl::unexpected(as_failure(text.error()));

@@ -6,8 +6,8 @@
 
 #include "cli/commands.h"
 #include "cli/report_parts.h"
-#include "local/files.h"
 #include "net/process.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -24,7 +24,7 @@ class ScratchFolder {
     made_ = ::mkdtemp(path_.data()) != nullptr;
   }
   ~ScratchFolder() {
-    if (made_) (void)local::remove_tree(path_);
+    if (made_) (void)os::remove_tree(path_);
   }
   ScratchFolder(const ScratchFolder&) = delete;
   ScratchFolder& operator=(const ScratchFolder&) = delete;
@@ -39,12 +39,12 @@ class ScratchFolder {
 Result<std::string> pack(Context& context, const std::string& name, const std::vector<Part>& parts,
                          const doctor::Redactor& redactor) {
   const ScratchFolder scratch;
-  if (!scratch.made()) return tl::unexpected(local::errno_error(scratch.path()));
+  if (!scratch.made()) return tl::unexpected(os::errno_error(scratch.path()));
   for (const Part& part : parts) {
     const std::string path = scratch.path() + "/" + name + "/" + part.path;
-    if (auto made = local::make_private_folder(path.substr(0, path.rfind('/'))); !made)
+    if (auto made = os::make_private_folder(path.substr(0, path.rfind('/'))); !made)
       return tl::unexpected(made.error());
-    if (auto written = local::write_atomic(path, redacted(redactor, part), 0600, false); !written)
+    if (auto written = os::write_atomic(path, redacted(redactor, part), 0600, false); !written)
       return tl::unexpected(written.error());
   }
   const std::string archive = scratch.path() + "/report.tar.gz";
@@ -54,7 +54,7 @@ Result<std::string> pack(Context& context, const std::string& name, const std::v
   auto done = net::run_blocking(context.loop, net::run_process(context.loop, std::move(spec), deadline), deadline + 1s);
   if (!done) return tl::unexpected(done.error());
   if (!done->status.success()) return fail(Errc::unavailable, "tar " + done->status.describe() + ": " + done->output);
-  return local::read_file(archive, kMostOfAReport);
+  return os::read_file(archive, kMostOfAReport);
 }
 
 }  // namespace
@@ -65,7 +65,7 @@ Done report(Context& context, const ReportOptions& options) {
   std::vector<Part> parts;
   doctor::Redactor redactor;
   {
-    std::optional<local::ActAs> act;
+    std::optional<os::ActAs> act;
     if (target->managed) {
       auto identity = identity_of(*target);
       if (!identity) return tl::unexpected(identity.error());
@@ -87,7 +87,7 @@ Done report(Context& context, const ReportOptions& options) {
   auto packed = pack(context, name, parts, redactor);
   if (!packed) return tl::unexpected(as_failure(packed.error()));
   const std::string file = options.file.empty() ? name + ".tar.gz" : options.file;
-  if (auto written = local::write_atomic(local::absolute(file), *packed); !written)
+  if (auto written = os::write_atomic(os::absolute(file), *packed); !written)
     return tl::unexpected(as_failure(written.error(), "pgdba report --output FILE"));
   context.terminal.data(file + "\n");
   context.terminal.say(

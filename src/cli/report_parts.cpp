@@ -12,11 +12,11 @@
 
 #include "base/version.h"
 #include "cli/containers.h"
-#include "local/files.h"
 #include "local/log_merge.h"
 #include "local/pooler_files.h"
 #include "net/process.h"
 #include "node/setup.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -84,7 +84,7 @@ void add_answers(Context& context, const Examination& seen, std::vector<Part>& p
 }
 
 void add_file(const std::string& from, const std::string& to, std::vector<Part>& parts) {
-  if (auto text = local::read_file(from, kMostOfAFile))
+  if (auto text = os::read_file(from, kMostOfAFile))
     parts.push_back({to, std::move(*text), to.ends_with(".json") ? Part::Kind::json : Part::Kind::text});
 }
 
@@ -96,9 +96,9 @@ void add_postgres_files(const std::string& data, const std::string& to, std::vec
 
 // Its end, from a whole line on.
 void add_log(const std::string& from, const std::string& to, std::vector<Part>& parts) {
-  const local::Fd fd(::open(from.c_str(), O_RDONLY | O_CLOEXEC));
+  const os::Fd fd(::open(from.c_str(), O_RDONLY | O_CLOEXEC));
   struct stat info {};
-  if (!fd.open() || ::fstat(fd.get(), &info) != 0 || !S_ISREG(info.st_mode)) return;
+  if (!fd || ::fstat(fd.get(), &info) != 0 || !S_ISREG(info.st_mode)) return;
   std::string text(kMostOfALog, '\0');
   const off_t begin = std::max<off_t>(0, info.st_size - static_cast<off_t>(kMostOfALog));
   const ssize_t got = ::pread(fd.get(), text.data(), text.size(), begin);
@@ -202,7 +202,7 @@ void add_logs(Context& context, const Target& target, const Examination& seen, s
                     {"journalctl", "--no-pager", "-n", "20000", "-u", fmt::format("pgdba-{}-*", seen.node->cluster)},
                     "logs/journal.log", parts);
     const std::string folder = seen.node->in_state("log");
-    for (const std::string& name : local::list_folder(folder)) add_log(folder + "/" + name, "logs/" + name, parts);
+    for (const std::string& name : os::list_folder(folder)) add_log(folder + "/" + name, "logs/" + name, parts);
   }
 }
 

@@ -8,7 +8,7 @@
 #include "conf/pooler_ini.h"
 #include "conf/userlist.h"
 #include "doctor/spans.h"
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -16,7 +16,7 @@ namespace {
 
 // host:port:database:user:password, with \ before : and \.
 void learn_passfile(const std::string& path, doctor::Redactor& redactor) {
-  auto text = local::read_file(path);
+  auto text = os::read_file(path);
   if (!text) return;
   for (const std::string& line : split(*text, '\n')) {
     std::string field;
@@ -36,27 +36,26 @@ void learn_passfile(const std::string& path, doctor::Redactor& redactor) {
 }
 
 void learn_folder(const std::string& folder, doctor::Redactor& redactor) {
-  for (const std::string& name : local::list_folder(folder)) {
-    if (auto text = local::read_file(folder + "/" + name)) redactor.know(trim(*text));
+  for (const std::string& name : os::list_folder(folder)) {
+    if (auto text = os::read_file(folder + "/" + name)) redactor.know(trim(*text));
   }
 }
 
 void learn_userlist(const std::string& file, doctor::Redactor& redactor) {
-  auto users = local::read_file(file);
+  auto users = os::read_file(file);
   if (!users) return;
   for (const auto& [name, secret] : conf::parse_userlist(file, *users).users) redactor.know(secret.reveal());
 }
 
 void learn_pooler(const std::string& ini, doctor::Redactor& redactor) {
-  auto text = local::read_file(ini);
+  auto text = os::read_file(ini);
   if (!text) return;
-  const auto reading =
-      conf::read_pooler_ini(ini, *text, [](const std::string& path) { return local::read_file(path); });
+  const auto reading = conf::read_pooler_ini(ini, *text, [](const std::string& path) { return os::read_file(path); });
   learn_userlist(reading.config.settings.auth_file, redactor);
 }
 
 void learn_home(doctor::Redactor& redactor) {
-  const local::ActAsCaller caller;
+  const os::ActAsCaller caller;
   const char* home = std::getenv("HOME");
   const char* passfile = std::getenv("PGPASSFILE");
   if (home != nullptr) learn_passfile(std::string(home) + "/.pgpass", redactor);

@@ -12,8 +12,8 @@
 #include "cli/restore_parts.h"
 #include "cli/restore_plan.h"
 #include "cli/up_plan.h"
-#include "local/files.h"
 #include "local/secrets.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -26,7 +26,7 @@ Result<backup::Restored> make_cluster(Context& context, const Origin& origin, ba
   repository.work = restore_folder(cluster.root);
   order.data_dir = cluster.data_dir(cluster.nodes.front().name);
   auto done = backup::write_settings(repository);
-  if (done) done = local::make_private_folder(cluster.node_folder(cluster.nodes.front().name));
+  if (done) done = os::make_private_folder(cluster.node_folder(cluster.nodes.front().name));
   const auto secrets = done.and_then([&] { return local::ensure_secrets(cluster); });
   if (!secrets) return tl::unexpected(secrets.error());
   const backup::NewHome home{cluster.bin_dir,
@@ -42,13 +42,13 @@ Result<backup::Restored> make_cluster(Context& context, const Origin& origin, ba
                                          [&](const std::string& line) { context.terminal.phase(line); });
   if (!restored) return restored;
   for (const auto& replica : cluster.nodes | std::views::drop(1)) {
-    if (done) done = local::make_private_folder(cluster.node_folder(replica.name));
+    if (done) done = os::make_private_folder(cluster.node_folder(replica.name));
     if (done)
       done = backup::keep_origin(pg::Layout::beside(cluster.data_dir(replica.name)),
                                  origin_order(origin, order, restored->history));
   }
   if (done) done = local::write_cluster_file(cluster);
-  if (done) done = local::remove_tree(repository.work);
+  if (done) done = os::remove_tree(repository.work);
   return done.and_then([&] { return restored; });
 }
 
@@ -77,17 +77,16 @@ Done restore_as_processes(Context& context, const RestoreOptions& options, const
   if (auto made = prepare_root(cluster->root, origin.identity); !made) return tl::unexpected(made.error());
   Result<backup::Restored> restored;
   {
-    const local::ActAs act(origin.identity);
-    auto lock = local::FileLock::take(cluster->root + "/lock", 1s);
+    const os::ActAs act(origin.identity);
+    auto lock = os::FileLock::take(cluster->root + "/lock", 1s);
     if (!lock)
       return give_up(Exit::refused, fmt::format("another pgdba command is running in {}", cluster->root),
                      "the same command later");
-    if (local::exists(local::cluster_file_path(cluster->root)))
+    if (os::exists(local::cluster_file_path(cluster->root)))
       return give_up(Exit::refused, "another command has created a cluster in " + cluster->root);
     restored = make_cluster(context, origin, order, *cluster);
     if (!restored) {
-      for (const std::string& name : local::list_folder(cluster->root))
-        (void)local::remove_tree(cluster->root + "/" + name);
+      for (const std::string& name : os::list_folder(cluster->root)) (void)os::remove_tree(cluster->root + "/" + name);
       return tl::unexpected(why_no_recovery(restored.error(), order.moment));
     }
   }

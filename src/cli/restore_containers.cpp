@@ -5,7 +5,7 @@
 #include "cli/restore_parts.h"
 #include "cli/restore_plan.h"
 #include "local/compose.h"
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -108,11 +108,11 @@ Done restore_in_containers(Context& context, const RestoreOptions& options, cons
     return Exit::done;
   }
   context.terminal.say("restoring " + what);
-  auto written = local::make_private_folder(context.registry.docker_folder(start->name));
-  if (written) written = local::make_private_folder(folder);
-  if (written) written = local::write_atomic(folder + "/docker-compose.yml", wire::format_yaml_value(project.file()));
+  auto written = os::make_private_folder(context.registry.docker_folder(start->name));
+  if (written) written = os::make_private_folder(folder);
+  if (written) written = os::write_atomic(folder + "/docker-compose.yml", wire::format_yaml_value(project.file()));
   if (written)
-    written = local::write_atomic(local::env_file_path(folder), "# All values are set in docker-compose.yml.\n");
+    written = os::write_atomic(local::env_file_path(folder), "# All values are set in docker-compose.yml.\n");
   if (!written) return tl::unexpected(as_failure(written.error()));
   UpOptions containers;
   containers.name = start->name;

@@ -5,8 +5,8 @@
 #include <set>
 
 #include "cli/up_plan.h"
-#include "local/files.h"
 #include "local/ports.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -22,8 +22,8 @@ Outcome<int> choose_offset(const Context& context, int nodes) {
       for (uint16_t port : other->ports()) known.insert(port);
     }
   }
-  auto offset = local::first_free_offset(
-      nodes, [&](uint16_t port) { return !known.contains(port) && local::port_is_free(port); });
+  auto offset =
+      local::first_free_offset(nodes, [&](uint16_t port) { return !known.contains(port) && os::port_is_free(port); });
   if (!offset)
     return give_up(Exit::failed, "no free ports for another cluster", "the same command with --port-offset N");
   return *offset;
@@ -31,11 +31,11 @@ Outcome<int> choose_offset(const Context& context, int nodes) {
 
 // A restore that was killed leaves no cluster, only its folder.
 void remove_leftover(const std::string& root, const std::string& work) {
-  if (!local::exists(work + "/pgbackrest.conf") || local::exists(local::cluster_file_path(root))) return;
-  auto lock = local::FileLock::take(root + "/lock", 1s);
+  if (!os::exists(work + "/pgbackrest.conf") || os::exists(local::cluster_file_path(root))) return;
+  auto lock = os::FileLock::take(root + "/lock", 1s);
   if (!lock) return;
-  for (const std::string& name : local::list_folder(root)) {
-    if (name != "lock") (void)local::remove_tree(root + "/" + name);
+  for (const std::string& name : os::list_folder(root)) {
+    if (name != "lock") (void)os::remove_tree(root + "/" + name);
   }
 }
 
@@ -62,7 +62,7 @@ Outcome<UpOptions> new_cluster(const Context& context, const RestoreOptions& opt
     if (!origin.target->in_containers()) out.profile = local::to_string(origin.target->local->profile);
   }
   if (const std::string debian = fmt::format("/usr/lib/postgresql/{}/bin", origin.catalog.stanza.postgres);
-      out.pg_bin_dir.empty() && local::is_folder(debian))
+      out.pg_bin_dir.empty() && os::is_folder(debian))
     out.pg_bin_dir = debian;
   auto offset = options.port_offset >= 0 ? Outcome<int>(options.port_offset) : choose_offset(context, *out.nodes);
   if (!offset) return tl::unexpected(offset.error());
@@ -78,8 +78,8 @@ Outcome<local::ClusterFile> plan_restore(Context& context, const RestoreOptions&
   if (auto problem = local::problem_with_root(*root))
     return give_up(Exit::usage, fmt::format("{} {}", *root, *problem), "another --data-dir");
   {
-    const local::ActAs act(origin.identity);
-    if (local::exists(local::cluster_file_path(*root))) return name_is_taken(wanted->name);
+    const os::ActAs act(origin.identity);
+    if (os::exists(local::cluster_file_path(*root))) return name_is_taken(wanted->name);
     if (!context.terminal.options().dry_run) remove_leftover(*root, restore_folder(*root));
   }
   // As the caller: it reads the caller's list of clusters.

@@ -156,7 +156,7 @@ Done set_password(Context& context, const SetPasswordOptions& options) {
                    "the same command with postgres, replicator, rewinder or pgdba_pooler");
   }
   if (node) {
-    auto identity = local::choose_identity(node->state());
+    auto identity = os::choose_identity(node->state());
     if (!identity) return tl::unexpected(as_failure(identity.error()));
     action.act.emplace(*identity);
   }

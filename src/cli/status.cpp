@@ -41,7 +41,7 @@ Done status(Context& context, const StatusOptions& options) {
     context.terminal.data("PGDBA UNKNOWN - " + target.error().text + "\n");
     return static_cast<Exit>(3);
   }
-  std::optional<local::ActAs> act;
+  std::optional<os::ActAs> act;
   if (target->managed) {
     auto identity = identity_of(*target);
     if (!identity) return tl::unexpected(identity.error());

@@ -183,7 +183,7 @@ JsonValue backups_of(const Sight& sight) {
 
 std::string backups_line(const JsonValue& figures) {
   if (figures["bytes"].is_null()) return {};
-  const auto age = [now = wire::epoch_seconds(net::wall_now())](const JsonValue& at) {
+  const auto age = [now = wire::epoch_seconds(os::wall_now())](const JsonValue& at) {
     return at.as_integer() ? human_seconds(static_cast<double>(std::max<int64_t>(0, now - *at.as_integer()))) + " ago" : "none";
   };
   const JsonValue& drill = figures["drill"];

@@ -8,8 +8,8 @@
 
 #include "base/text.h"
 #include "cli/node_common.h"
-#include "local/files.h"
 #include "local/secrets.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -27,7 +27,7 @@ bool names_port(std::string_view url) {
 Outcome<Target> registered_target(const Registered& entry) {
   auto identity = identity_at(entry.root);
   if (!identity) return tl::unexpected(identity.error());
-  local::ActAs act(*identity);
+  os::ActAs act(*identity);
   auto cluster = local::read_cluster_file(entry.root);
   if (!cluster) {
     bool gone = cluster.error().code == Errc::not_found;
@@ -67,7 +67,7 @@ Outcome<Target> by_name(const Context& context, const std::vector<Registered>& k
   if (found != known.end()) return found->managed ? registered_target(*found) : external_target(context, *found);
   // The registry may have been lost, or belong to another HOME: the folder says that the cluster exists.
   std::string root = local::default_root(name);
-  if (!local::problem_with_name(name) && local::exists(local::cluster_file_path(root))) {
+  if (!local::problem_with_name(name) && os::exists(local::cluster_file_path(root))) {
     Registered entry;
     entry.name = name;
     entry.root = root;
@@ -154,7 +154,7 @@ Outcome<Target> find_target(const Context& context, const TargetOptions& options
   if (name.empty() && here.size() == 1 && std::ranges::all_of(*known, &Registered::managed)) name = here.front();
   if (name.empty() && known->size() == 1) name = known->front().name;
   if (name.empty() && known->empty()) {
-    if (!local::exists(local::cluster_file_path(local::default_root(kDefaultName)))) {
+    if (!os::exists(local::cluster_file_path(local::default_root(kDefaultName)))) {
       return give_up(Exit::usage, "no cluster is registered",
                      "pgdba up   (creates one on this machine)   or   pgdba cluster connect --name N --patroni-url URL");
     }
@@ -197,16 +197,16 @@ Target managed_target(const local::ClusterFile& cluster) {
   return out;
 }
 
-Outcome<local::Identity> identity_of(const Target& target) {
+Outcome<os::Identity> identity_of(const Target& target) {
   return identity_at(target.local ? target.local->root : "");
 }
 
-Outcome<local::Identity> identity_at(const std::string& root) {
+Outcome<os::Identity> identity_at(const std::string& root) {
   // PostgreSQL's processes never run as root, so a cluster file of root's is of containers.
   struct stat info {};
   if (::getuid() == 0 && ::lstat(local::cluster_file_path(root).c_str(), &info) == 0 && info.st_uid == 0)
-    return local::current_identity();
-  auto identity = local::choose_identity(root);
+    return os::current_identity();
+  auto identity = os::choose_identity(root);
   if (!identity) return tl::unexpected(as_failure(identity.error()));
   return *identity;
 }

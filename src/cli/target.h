@@ -9,7 +9,7 @@
 #include "cli/context.h"
 #include "cli/rest.h"
 #include "local/cluster_file.h"
-#include "local/identity.h"
+#include "os/identity.h"
 
 namespace pgdba::cli {
 
@@ -43,9 +43,9 @@ Outcome<Target> find_target(const Context& context, const TargetOptions& options
 // A managed cluster, or a refusal that names the verb: "stop works on …".
 Outcome<Target> find_managed(const Context& context, const TargetOptions& options, std::string_view verb);
 // As the cluster's user, while the result lives.
-Outcome<local::Identity> identity_of(const Target& target);
+Outcome<os::Identity> identity_of(const Target& target);
 // Of the cluster in this folder. Containers are driven by whoever calls, so what is kept about them is the caller's.
-Outcome<local::Identity> identity_at(const std::string& root);
+Outcome<os::Identity> identity_at(const std::string& root);
 // A cluster that `up` made, with its credentials; the caller acts as its user.
 Target managed_target(const local::ClusterFile& cluster);
 

@@ -14,10 +14,10 @@
 #include "cli/up_ready.h"
 #include "cli/up_tablespaces.h"
 #include "cli/up_wait.h"
-#include "local/files.h"
 #include "local/machine.h"
 #include "local/node_files.h"
 #include "local/programs.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -123,7 +123,7 @@ Outcome<void> write_cluster(Context& context, const UpOptions& options, const Up
   return {};
 }
 
-Outcome<void> run_supervisor(Terminal& terminal, const Machine& machine, const local::Identity& identity) {
+Outcome<void> run_supervisor(Terminal& terminal, const Machine& machine, const os::Identity& identity) {
   const ClusterFile& cluster = machine.cluster();
   if (machine.supervisor_is_another_program()) {
     terminal.warn(
@@ -142,7 +142,7 @@ Outcome<void> run_supervisor(Terminal& terminal, const Machine& machine, const l
 }
 
 Done start_cluster(Context& context, const UpOptions& options, const UpPlan& plan, const Machine& machine, const std::string& root,
-                   const local::Identity& identity) {
+                   const os::Identity& identity) {
   Terminal& terminal = context.terminal;
   const ClusterFile& cluster = plan.cluster;
   auto started = want_all(context, machine);
@@ -191,12 +191,12 @@ Done up(Context& context, const UpOptions& options) {
   if (!root) return tl::unexpected(root.error());
   if (auto problem = local::problem_with_root(*root))
     return give_up(Exit::usage, fmt::format("{} {}", *root, *problem), "pgdba up --data-dir DIR");
-  auto identity = local::choose_identity(*root);
+  auto identity = os::choose_identity(*root);
   if (!identity) return tl::unexpected(as_failure(identity.error()));
 
   // Before anything is written: what refuses leaves no trace.
-  if (terminal.options().dry_run || !local::exists(local::cluster_file_path(*root))) {
-    local::ActAs act(*identity);
+  if (terminal.options().dry_run || !os::exists(local::cluster_file_path(*root))) {
+    os::ActAs act(*identity);
     auto plan = plan_up(context, options, *root, *identity);
     if (!plan) return tl::unexpected(plan.error());
     if (auto free = check_ports(Machine(plan->cluster)); !free) return tl::unexpected(free.error());
@@ -211,8 +211,8 @@ Done up(Context& context, const UpOptions& options) {
   }
 
   if (auto done = prepare_root(*root, *identity); !done) return tl::unexpected(done.error());
-  local::ActAs act(*identity);
-  auto lock = local::FileLock::take(*root + "/lock", 60s, [&](pid_t pid) {
+  os::ActAs act(*identity);
+  auto lock = os::FileLock::take(*root + "/lock", 60s, [&](pid_t pid) {
     terminal.say(fmt::format("waiting for another pgdba command (process {})", pid));
   });
   if (!lock) return tl::unexpected(as_failure(lock.error()));

@@ -16,7 +16,7 @@
 #include "cli/up_docker_plan.h"
 #include "cli/up_ready.h"
 #include "cli/up_wait.h"
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -198,7 +198,7 @@ Done up_docker(Context& context, const UpOptions& options) {
   auto old = local::read_cluster_file(root);
   // One that cannot be read is written anew, but not what a newer pgdba wrote.
   if (!old && old.error().code == Errc::conflict) return tl::unexpected(as_failure(old.error()));
-  if (std::string native = local::default_root(options.name); !registered && local::exists(local::cluster_file_path(native))) {
+  if (std::string native = local::default_root(options.name); !registered && os::exists(local::cluster_file_path(native))) {
     return give_up(Exit::refused, fmt::format("{} is the name of a non-Docker cluster in {}", options.name, native),
                    "pgdba up --docker --name OTHER");
   }
@@ -218,10 +218,10 @@ Done up_docker(Context& context, const UpOptions& options) {
     return Exit::done;
   }
   mode_t mask = ::umask(077);  // for the folders above, too
-  auto made = local::make_private_folder(root);
+  auto made = os::make_private_folder(root);
   ::umask(mask);
   if (!made) return tl::unexpected(as_failure(made.error()));
-  auto lock = local::FileLock::take(root + "/lock", 60s, [&](pid_t pid) {
+  auto lock = os::FileLock::take(root + "/lock", 60s, [&](pid_t pid) {
     terminal.say(fmt::format("waiting for another pgdba command (process {})", pid));
   });
   if (!lock) return tl::unexpected(as_failure(lock.error()));

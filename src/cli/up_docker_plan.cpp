@@ -13,9 +13,9 @@
 #include "cli/containers.h"
 #include "cli/own_compose.h"
 #include "cli/write_probe.h"
-#include "local/files.h"
-#include "local/ports.h"
 #include "local/secrets.h"
+#include "os/files.h"
+#include "os/ports.h"
 
 namespace pgdba::cli {
 
@@ -26,7 +26,7 @@ using local::Container;
 
 bool has_compose_file(const std::string& folder) {
   return std::ranges::any_of(std::initializer_list<const char*>{"docker-compose.yml", "docker-compose.yaml", "compose.yml", "compose.yaml"},
-                             [&](const char* name) { return local::exists(folder + "/" + name); });
+                             [&](const char* name) { return os::exists(folder + "/" + name); });
 }
 
 // Passwords that Compose knows without .env.
@@ -52,10 +52,10 @@ std::string variable_of(std::string service, const char* end) {
 
 Outcome<std::string> find_compose_folder(const UpOptions& options, const std::string& registered) {
   std::string next = "pgdba up --docker --compose-dir DIR   with the directory deployments/docker of the pgdba source tree";
-  std::string folder = !options.compose_dir.empty() ? local::real_path(options.compose_dir) : registered;
+  std::string folder = !options.compose_dir.empty() ? os::real_path(options.compose_dir) : registered;
   if (folder.empty()) {
-    std::string program = local::real_path("/proc/self/exe");
-    folder = local::absolute(program.substr(0, program.rfind('/')) + "/../deployments/docker");
+    std::string program = os::real_path("/proc/self/exe");
+    folder = os::absolute(program.substr(0, program.rfind('/')) + "/../deployments/docker");
     if (std::string installed = installed_compose_folder(); !has_compose_file(folder) && has_compose_file(installed)) folder = installed;
   }
   if (!has_compose_file(folder)) return give_up(Exit::usage, fmt::format("there is no docker-compose.yml in {}", folder), next);
@@ -67,13 +67,13 @@ Outcome<DockerPlan> plan_up_docker(const std::string& folder) {
   DockerPlan plan;
   const std::string env = local::env_file_path(folder), to_edit = fmt::format("edit {}, then: pgdba up --docker", env);
   plan.overridden = passwords_in_environment();
-  plan.makes_env = !local::exists(env) && plan.overridden.empty();
-  if (!local::exists(env) && plan.overridden.size() == 1) {
+  plan.makes_env = !os::exists(env) && plan.overridden.empty();
+  if (!os::exists(env) && plan.overridden.size() == 1) {
     return give_up(Exit::refused, fmt::format("{} is set in the environment, which overrides .env, but the other password is not set", plan.overridden[0]),
                    fmt::format("unset {}   or set both passwords, then: pgdba up --docker", plan.overridden[0]));
   }
-  if (local::exists(env) && ::access(env.c_str(), R_OK) != 0)
-    return give_up(Exit::failed, local::errno_text("cannot read " + env), fmt::format("sudo chown $USER {}   or, as its owner: pgdba up --docker", env));
+  if (os::exists(env) && ::access(env.c_str(), R_OK) != 0)
+    return give_up(Exit::failed, os::errno_text("cannot read " + env), fmt::format("sudo chown $USER {}   or, as its owner: pgdba up --docker", env));
   auto project = local::read_compose_project(folder);
   if (!project) return tl::unexpected(docker_failure(project.error(), to_edit));
   if (auto problem = plan.makes_env ? std::nullopt : local::problem_with_passwords(*project))
@@ -90,7 +90,7 @@ Outcome<DockerPlan> plan_up_docker(const std::string& folder) {
   }
   for (const Container& container : *containers) {
     // Of a folder that has moved: these containers are this one's now.
-    if (container.folder.empty() || is_gone(container.folder) || local::real_path(container.folder) == folder) continue;
+    if (container.folder.empty() || is_gone(container.folder) || os::real_path(container.folder) == folder) continue;
     return give_up(Exit::refused, fmt::format("project {} is already running from {}, not from {}", project->name, container.folder, folder),
                    fmt::format("pgdba up --docker --compose-dir {0}   or   (cd {0} && docker compose down)", container.folder));
   }
@@ -105,8 +105,8 @@ Outcome<void> check_published_ports(const DockerPlan& plan, const std::vector<ui
     auto own = std::ranges::find(plan.containers, service, &Container::service);
     bool holds = own != plan.containers.end() && (own->running() || own->paused() || own->state == "restarting");
     bool moved = !before.empty() && std::ranges::find(before, port) == before.end();
-    if ((holds && !moved) || local::port_is_free(port)) return;
-    taken.push_back(local::describe_holder(local::find_holder(port)));
+    if ((holds && !moved) || os::port_is_free(port)) return;
+    taken.push_back(os::describe_holder(os::find_holder(port)));
     variables.push_back(variable_of(service, end) + "=…");
   };
   for (const auto& node : plan.project.nodes) {
@@ -130,7 +130,7 @@ Outcome<void> check_passwords(Context& context, const DockerPlan& plan) {
     auto own = std::ranges::find(plan.containers, node.name, &Container::service);
     if (own == plan.containers.end() || !own->running()) continue;
     for (const auto& [variable, role, password] : roles) {
-      auto in = local::port_is_free(node.pg_port) ? Result<void>{} : log_in(context.loop, node.pg_port, role, password, 2s);
+      auto in = os::port_is_free(node.pg_port) ? Result<void>{} : log_in(context.loop, node.pg_port, role, password, 2s);
       if (in || in.error().code != Errc::denied) continue;
       return give_up(Exit::refused, fmt::format("{} in .env does not match the password of role {} in the running database", variable, role),
                      fmt::format("pgdba psql   and run \\password {}   or restore the old password in {}", role,
@@ -145,7 +145,7 @@ Outcome<void> check_free_name(const Context& context, const UpOptions& options, 
   auto known = context.registry.read();
   if (!known) return tl::unexpected(known.error());
   for (const Registered& entry : *known) {
-    if (entry.name != options.name && entry.compose == project.folder && local::exists(local::cluster_file_path(entry.root))) {
+    if (entry.name != options.name && entry.compose == project.folder && os::exists(local::cluster_file_path(entry.root))) {
       return give_up(Exit::refused, fmt::format("the containers of {} are already registered as cluster {}", project.folder, entry.name),
                      "pgdba up --docker --name " + entry.name);
     }

@@ -9,10 +9,10 @@
 #include "backup/runner.h"
 #include "cli/write_probe.h"
 #include "local/monitoring.h"
-#include "local/ports.h"
-#include "local/process.h"
 #include "local/secrets.h"
 #include "net/password.h"
+#include "os/ports.h"
+#include "os/process.h"
 
 namespace pgdba::cli {
 
@@ -46,13 +46,13 @@ Outcome<void> plan_monitoring(const Context& context, local::ClusterFile& cluste
       }
     }
   }
-  if (auto chosen = local::choose_monitoring(cluster, avoid, local::port_is_free); !chosen)
+  if (auto chosen = local::choose_monitoring(cluster, avoid, os::port_is_free); !chosen)
     return tl::unexpected(as_failure(chosen.error()));
   return {};
 }
 
 void tell_pooler(const local::Machine& machine) {
-  if (auto pooler = machine.report(local::kPooler).id) local::send_signal(*pooler, SIGHUP);
+  if (auto pooler = machine.report(local::kPooler).id) os::send_signal(*pooler, SIGHUP);
 }
 
 Outcome<void> start_monitoring(Context& context, const local::Machine& machine, const Target& target,
@@ -63,15 +63,15 @@ Outcome<void> start_monitoring(Context& context, const local::Machine& machine, 
     return give_up(Exit::partly, "could not start monitoring: the cluster has no leader",
                    "pgdba up --monitoring" + target.flag());
   net::forget_libpq_environment();  // PGPASSWORD of whoever calls would beat the passfile
-  backup::Runner runner(context.loop, local::current_identity());
+  backup::Runner runner(context.loop, os::current_identity());
   const auto role = role_sql(cluster).and_then(
       [&](const std::string& sql) { return runner.ask(superuser_at(cluster, leader->pg_port), sql, 10s); });
   const auto made = role.and_then([&](const net::Rows&) { return local::write_monitoring_specs(cluster); });
   if (!made) return tl::unexpected(as_failure(made.error()));
   const uint16_t port = cluster.monitoring->prometheus_port;
   const BootTime deadline = context.loop.after(kPrometheusStarts);
-  while (local::port_is_free(port) && context.loop.now() < deadline) std::this_thread::sleep_for(20ms);
-  if (local::port_is_free(port)) {
+  while (os::port_is_free(port) && context.loop.now() < deadline) std::this_thread::sleep_for(20ms);
+  if (os::port_is_free(port)) {
     return give_up(Exit::partly, "the cluster is up, but Prometheus did not start",
                    fmt::format("pgdba logs{} {}", target.flag(), local::kPrometheus));
   }

@@ -9,11 +9,11 @@
 
 #include "base/text.h"
 #include "cli/up_monitoring.h"
-#include "local/files.h"
 #include "local/monitoring.h"
 #include "local/ports.h"
 #include "local/programs.h"
 #include "local/secrets.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -24,7 +24,7 @@ using local::Machine;
 
 // Programs and ports of a cluster that does not exist yet.
 Outcome<ClusterFile> plan_new(const Context& context, const UpOptions& options, const std::string& root,
-                              const local::Identity& identity) {
+                              const os::Identity& identity) {
   int nodes = options.nodes.value_or(3);
   int offset = options.port_offset.value_or(0);
   ClusterFile plan = local::plan_cluster(options.name, root, nodes, offset);
@@ -72,7 +72,7 @@ Outcome<void> check_same(const ClusterFile& cluster, const UpOptions& options) {
   return {};
 }
 
-Failure closed_to(const local::Identity& identity, const std::string& root) {
+Failure closed_to(const os::Identity& identity, const std::string& root) {
   return {Exit::failed, fmt::format("a cluster started by root runs as user {}, who cannot access {}", identity.user, root),
           fmt::format("namei -l {}   shows which directory is inaccessible; or choose another --data-dir", root)};
 }
@@ -80,7 +80,7 @@ Failure closed_to(const local::Identity& identity, const std::string& root) {
 }  // namespace
 
 bool folder_is_free(const std::string& root) {
-  auto left = local::list_folder(root);
+  auto left = os::list_folder(root);
   return std::ranges::all_of(left, [](const std::string& name) { return name == "lock" || name.ends_with(".tmp"); });
 }
 
@@ -93,18 +93,18 @@ Outcome<std::string> find_root(const Context& context, const UpOptions& options)
                    fmt::format("pgdba up --name OTHER   or   pgdba cluster forget --name {}", options.name));
   }
   std::string registered = entry == known->end() ? std::string() : entry->root;
-  std::string wanted = options.data_dir.empty() ? std::string() : local::real_path(options.data_dir);
-  if (!wanted.empty() && local::exists(wanted) && !local::is_folder(wanted))
+  std::string wanted = options.data_dir.empty() ? std::string() : os::real_path(options.data_dir);
+  if (!wanted.empty() && os::exists(wanted) && !os::is_folder(wanted))
     return give_up(Exit::usage, fmt::format("--data-dir {} is not a directory", options.data_dir));
   if (!registered.empty() && !wanted.empty() && registered != wanted &&
-      local::exists(local::cluster_file_path(registered))) {
+      os::exists(local::cluster_file_path(registered))) {
     return give_up(
         Exit::refused, fmt::format("cluster {} is in {}, not in {}", options.name, registered, wanted),
         fmt::format("pgdba up --name {0}   or another --name   or   pgdba down --name {0} --purge", options.name));
   }
   for (const Registered& other : *known) {
     auto inside = [](const std::string& one, const std::string& two) { return (one + "/").starts_with(two + "/"); };
-    if (wanted.empty() || !other.managed || other.name == options.name || !local::exists(local::cluster_file_path(other.root))) continue;
+    if (wanted.empty() || !other.managed || other.name == options.name || !os::exists(local::cluster_file_path(other.root))) continue;
     if (inside(wanted, other.root) || inside(other.root, wanted)) {
       return give_up(Exit::refused, fmt::format("{} and {} of cluster {} are nested: purging one would remove both", wanted, other.root, other.name),
                      "choose another --data-dir");
@@ -114,24 +114,24 @@ Outcome<std::string> find_root(const Context& context, const UpOptions& options)
   return registered.empty() ? local::default_root(options.name) : registered;
 }
 
-Outcome<void> prepare_root(const std::string& root, const local::Identity& identity) {
+Outcome<void> prepare_root(const std::string& root, const os::Identity& identity) {
   if (!identity.dropped) {
-    if (auto done = local::make_private_folder(root); !done) return tl::unexpected(as_failure(done.error()));
+    if (auto done = os::make_private_folder(root); !done) return tl::unexpected(as_failure(done.error()));
     return {};
   }
-  if (!local::exists(root)) {
+  if (!os::exists(root)) {
     // Given away before it has its name: another `up` at the same moment must not find it half made.
     std::string before = fmt::format("{}.{}.tmp", root, ::getpid());
     mode_t old = ::umask(022);
-    auto made = local::make_private_folder(before);
+    auto made = os::make_private_folder(before);
     ::umask(old);
     if (!made) return tl::unexpected(as_failure(made.error()));
     bool given = ::lchown(before.c_str(), identity.uid, identity.gid) == 0 && ::rename(before.c_str(), root.c_str()) == 0;
-    Error problem = local::errno_error("cannot create " + root);
+    Error problem = os::errno_error("cannot create " + root);
     if (!given) ::rmdir(before.c_str());
-    if (!given && !local::exists(root)) return tl::unexpected(as_failure(problem));
+    if (!given && !os::exists(root)) return tl::unexpected(as_failure(problem));
   }
-  local::ActAs act(identity);
+  os::ActAs act(identity);
   struct stat info {};
   if (::eaccess(root.c_str(), R_OK | W_OK | X_OK) != 0 || ::stat(root.c_str(), &info) != 0)
     return tl::unexpected(closed_to(identity, root));
@@ -148,16 +148,16 @@ Outcome<void> check_ports(const Machine& machine) {
   const ClusterFile& cluster = machine.cluster();
   std::vector<std::string> taken;
   auto check = [&](const std::string& owner, uint16_t port) {
-    if (local::port_is_free(port)) return;
+    if (os::port_is_free(port)) return;
     auto own = machine.processes(owner);
     auto find = [&] {
-      local::ActAsCaller caller;  // root sees everybody
-      return local::find_holder(port);
+      os::ActAsCaller caller;  // root sees everybody
+      return os::find_holder(port);
     };
-    local::PortHolder holder = find();
+    os::PortHolder holder = find();
     bool ours =
-        holder.pid && std::ranges::any_of(own, [&](const local::ProcessStat& p) { return p.id.pid == *holder.pid; });
-    if (!ours) taken.push_back(local::describe_holder(holder));
+        holder.pid && std::ranges::any_of(own, [&](const os::ProcessStat& p) { return p.id.pid == *holder.pid; });
+    if (!ours) taken.push_back(os::describe_holder(holder));
   };
   for (const auto& node : cluster.nodes) {
     check(node.name, node.pg_port);
@@ -175,7 +175,7 @@ Outcome<void> check_ports(const Machine& machine) {
   }
   if (taken.empty()) return {};
   auto offset = local::first_free_offset(static_cast<int>(cluster.nodes.size()));
-  bool exists = local::exists(local::cluster_file_path(cluster.root));
+  bool exists = os::exists(local::cluster_file_path(cluster.root));
   std::string next =
       exists   ? fmt::format("stop the process using the port, or create another cluster: pgdba up --name OTHER --port-offset {}",
                              offset.value_or(100))
@@ -186,7 +186,7 @@ Outcome<void> check_ports(const Machine& machine) {
 }
 
 Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const std::string& root,
-                        const local::Identity& identity) {
+                        const os::Identity& identity) {
   auto found = local::read_cluster_file(root);
   if (!found && found.error().code == Errc::denied && identity.dropped) return tl::unexpected(closed_to(identity, root));
   if (!found && found.error().code != Errc::not_found) return tl::unexpected(as_failure(found.error()));
@@ -221,7 +221,7 @@ Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const 
   if (options.monitoring) {
     if (auto good = plan_monitoring(context, *found); !good) return tl::unexpected(good.error());
   }
-  const bool never_ran = std::ranges::none_of(found->etcd, [&](const auto& member) { return local::exists(found->etcd_data(member.name)); });
+  const bool never_ran = std::ranges::none_of(found->etcd, [&](const auto& member) { return os::exists(found->etcd_data(member.name)); });
   return UpPlan{std::move(*found), false, never_ran};
 }
 

@@ -5,8 +5,8 @@
 
 #include "cli/commands.h"
 #include "local/cluster_file.h"
-#include "local/identity.h"
 #include "local/machine.h"
+#include "os/identity.h"
 
 namespace pgdba::cli {
 
@@ -15,7 +15,7 @@ Outcome<std::string> find_root(const Context& context, const UpOptions& options)
 
 // The folder exists and belongs to the user that the cluster runs as; as root also those above it are open to that
 // user.
-Outcome<void> prepare_root(const std::string& root, const local::Identity& identity);
+Outcome<void> prepare_root(const std::string& root, const os::Identity& identity);
 
 // It is empty, but for what an `up` leaves that died before it wrote cluster.json.
 bool folder_is_free(const std::string& root);
@@ -27,7 +27,7 @@ struct UpPlan {
 };
 // The cluster that is in this folder, if the options agree with it, or a plan for a new one.
 Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const std::string& root,
-                        const local::Identity& identity);
+                        const os::Identity& identity);
 
 // Every port of what does not run yet is free, or held by a process of this very cluster.
 Outcome<void> check_ports(const local::Machine& machine);

@@ -13,8 +13,8 @@
 #include "cli/status_view.h"
 #include "cli/verb_parts.h"
 #include "cli/write_probe.h"
-#include "local/files.h"
 #include "local/machine.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -26,7 +26,7 @@ using local::Reached;
 // Processes of this machine.
 class Processes : public Parts {
  public:
-  Processes(Context& context, const Target& target, const local::Identity& identity, double timeout_s)
+  Processes(Context& context, const Target& target, const os::Identity& identity, double timeout_s)
       : context_(context), target_(target), machine_(*target.local), identity_(identity), timeout_s_(timeout_s), flag_(target.flag()) {}
 
   [[nodiscard]] std::vector<std::string> names() const override { return machine_.names(); }
@@ -50,7 +50,7 @@ class Processes : public Parts {
   Context& context_;
   const Target& target_;
   Machine machine_;
-  const local::Identity& identity_;
+  const os::Identity& identity_;
   double timeout_s_;
   std::string flag_;
 };
@@ -305,8 +305,8 @@ Done act_on(Context& context, const VerbOptions& options) {
   if (target->in_containers()) return act_on_docker(context, options, *target);
   auto identity = identity_of(*target);
   if (!identity) return tl::unexpected(identity.error());
-  local::ActAs act(*identity);
-  auto lock = local::FileLock::take(target->local->root + "/lock", 120s, [&](pid_t pid) {
+  os::ActAs act(*identity);
+  auto lock = os::FileLock::take(target->local->root + "/lock", 120s, [&](pid_t pid) {
     context.terminal.say(fmt::format("waiting for another pgdba command (process {})", pid));
   });
   if (!lock) return tl::unexpected(as_failure(lock.error()));

@@ -7,7 +7,7 @@
 #include "base/text.h"
 #include "cli/containers.h"
 #include "cli/verb_parts.h"
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -87,7 +87,7 @@ Outcome<std::string> Containers::act(Verb verb, const std::string& name) {
 }  // namespace
 
 Done act_on_docker(Context& context, const VerbOptions& options, const Target& target) {
-  auto lock = local::FileLock::take(target.local->root + "/lock", 120s, [&](pid_t pid) {
+  auto lock = os::FileLock::take(target.local->root + "/lock", 120s, [&](pid_t pid) {
     context.terminal.say(fmt::format("waiting for another pgdba command (process {})", pid));
   });
   if (!lock) return tl::unexpected(as_failure(lock.error()));

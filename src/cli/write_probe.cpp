@@ -7,8 +7,8 @@
 #include <thread>
 
 #include "local/secrets.h"
-#include "net/clock.h"
 #include "net/pq.h"
+#include "os/clock.h"
 #include "wire/probe_sql.h"
 
 namespace pgdba::cli {
@@ -116,9 +116,9 @@ int WriteProbe::acknowledged() const {
 
 bool WriteProbe::wait_acknowledged(int more, Duration patience) const {
   int wanted = acknowledged() + more;
-  auto give_up = net::boot_now() + patience;
+  auto give_up = os::boot_now() + patience;
   while (acknowledged() < wanted) {
-    if (net::boot_now() >= give_up) return false;
+    if (os::boot_now() >= give_up) return false;
     std::this_thread::sleep_for(5ms);
   }
   return true;
@@ -127,7 +127,7 @@ bool WriteProbe::wait_acknowledged(int more, Duration patience) const {
 std::optional<Duration> WriteProbe::longest_gap() const {
   std::lock_guard guard(impl_->mutex);
   if (!impl_->last) return std::nullopt;
-  return std::max(impl_->longest, net::boot_now() - *impl_->last);
+  return std::max(impl_->longest, os::boot_now() - *impl_->last);
 }
 
 Result<void> write_once(net::Loop& loop, const local::ClusterFile& cluster, uint16_t port, Duration patience) {

@@ -9,7 +9,7 @@
 
 namespace pgdba::guardian {
 
-int64_t boot_now_ns();  // CLOCK_BOOTTIME, as in net/clock.h, which the guardian may not use
+int64_t boot_now_ns();  // CLOCK_BOOTTIME, as in os/clock.h, which the guardian may not use
 
 // Start time in clock ticks since boot; 0 when there is no such process, or only its zombie.
 uint64_t start_time_of(pid_t pid);

@@ -7,8 +7,8 @@
 #include <cstdlib>
 
 #include "base/format.h"
-#include "local/files.h"
-#include "local/identity.h"
+#include "os/files.h"
+#include "os/identity.h"
 #include "pg/layout.h"
 #include "wire/json_value.h"
 
@@ -86,7 +86,7 @@ wire::JsonValue written(const ClusterFile::Monitoring& monitoring) {
 
 Result<ClusterFile> read_cluster_file(const std::string& root) {
   std::string path = cluster_file_path(root);
-  auto text = read_file(path);
+  auto text = os::read_file(path);
   if (!text) return tl::unexpected(text.error());
   auto json = wire::parse_json_value(*text);
   if (!json) return tl::unexpected(std::move(json.error()).context(path));
@@ -152,12 +152,12 @@ Result<void> write_cluster_file(const ClusterFile& cluster) {
     json.set("compose", std::move(compose));
   }
   if (cluster.monitoring) json.set("monitoring", written(*cluster.monitoring));
-  return write_atomic(cluster_file_path(cluster.root), wire::format_json_value(json) + "\n");
+  return os::write_atomic(cluster_file_path(cluster.root), wire::format_json_value(json) + "\n");
 }
 
 std::string default_root(const std::string& name) {
   if (::getuid() == 0) return "/var/lib/pgdba/" + name;
-  return current_identity().home + "/.local/share/pgdba/" + name;
+  return os::current_identity().home + "/.local/share/pgdba/" + name;
 }
 
 std::optional<std::string> problem_with_name(std::string_view name) {

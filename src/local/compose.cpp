@@ -11,9 +11,9 @@
 #include <map>
 
 #include "base/text.h"
-#include "local/files.h"
 #include "local/node_files.h"
 #include "local/secrets.h"
+#include "os/files.h"
 #include "wire/json_value.h"
 
 namespace pgdba::local {
@@ -152,11 +152,11 @@ ClusterFile cluster_of(const ComposeProject& project, const std::string& name, c
 
 Result<void> write_compose_state(const ClusterFile& cluster, const ComposeProject& project) {
   for (const std::string& folder : {cluster.root, cluster.secrets()}) {
-    if (auto done = make_private_folder(folder); !done) return done;
+    if (auto done = os::make_private_folder(folder); !done) return done;
   }
   Secrets secrets;
   secrets.superuser = project.superuser;
-  if (auto done = write_atomic(cluster.passfile(), passfile_text(cluster, secrets)); !done) return done;
+  if (auto done = os::write_atomic(cluster.passfile(), passfile_text(cluster, secrets)); !done) return done;
   if (auto done = write_rest_secret(cluster, project.rest_password); !done) return done;
   return write_cluster_file(cluster);
 }
@@ -187,7 +187,7 @@ std::string env_text(std::string_view example, const Secret& superuser, const Se
 }
 
 Result<void> make_env_file(const std::string& folder) {
-  auto example = read_file(folder + "/.env.example");
+  auto example = os::read_file(folder + "/.env.example");
   if (!example && example.error().code != Errc::not_found) return tl::unexpected(example.error());
   Secret secrets[2];
   for (Secret& secret : secrets) {
@@ -200,12 +200,12 @@ Result<void> make_env_file(const std::string& folder) {
   }
   // Whole from the first moment, and never in place of another one: a link to an existing name fails.
   std::string path = env_file_path(folder), before = fmt::format("{}.{}.tmp", path, ::getpid());
-  if (auto done = write_atomic(before, env_text(example ? *example : "", secrets[0], secrets[1])); !done) return done;
+  if (auto done = os::write_atomic(before, env_text(example ? *example : "", secrets[0], secrets[1])); !done) return done;
   int failed = ::link(before.c_str(), path.c_str()) == 0 ? 0 : errno;
   ::unlink(before.c_str());
   if (failed == EEXIST) return fail(Errc::conflict, path + " already exists");
   errno = failed;
-  return failed == 0 ? Result<void>{} : tl::unexpected(errno_error("cannot create " + path));
+  return failed == 0 ? Result<void>{} : tl::unexpected(os::errno_error("cannot create " + path));
 }
 
 bool Container::well() const {
@@ -315,11 +315,11 @@ std::optional<ComposeLine> parse_compose_line(std::string_view line) {
 }
 
 DockerCall compose_call(const std::string& folder, const std::string& project, std::vector<std::string> arguments) {
-  DockerCall out{.arguments = {"compose", "--ansi", "never"}, .folder = is_folder(folder) ? folder : "/"};
+  DockerCall out{.arguments = {"compose", "--ansi", "never"}, .folder = os::is_folder(folder) ? folder : "/"};
   out.without = {"COMPOSE_FILE", "COMPOSE_PROJECT_NAME", "COMPOSE_ENV_FILES", "COMPOSE_DISABLE_ENV_FILE"};
   if (!project.empty()) out.arguments.insert(out.arguments.end(), {"--project-name", project});
   std::ranges::move(arguments, std::back_inserter(out.arguments));
-  if (!exists(env_file_path(folder))) {
+  if (!os::exists(env_file_path(folder))) {
     for (const char* name : {"POSTGRES_PASSWORD", "REPLICATION_PASSWORD"}) {
       if (std::getenv(name) == nullptr) out.variables.push_back(std::string(name) + "=none");
     }

@@ -11,10 +11,10 @@
 #include <csignal>
 
 #include "base/text.h"
-#include "local/files.h"
-#include "net/clock.h"
 #include "net/process.h"
-#include "net/spawn.h"
+#include "os/clock.h"
+#include "os/files.h"
+#include "os/spawn.h"
 
 namespace pgdba::local {
 
@@ -25,11 +25,11 @@ constexpr size_t kMostComplaint = 16 * 1024;
 
 // One pipe's reading end, and what of its last line is still missing.
 struct Stream {
-  Fd fd;
+  os::Fd fd;
   std::string rest;
 };
 
-Result<net::SpawnPlan> plan_docker(const DockerCall& call) {
+Result<os::SpawnPlan> plan_docker(const DockerCall& call) {
   net::ProcessSpec spec;
   spec.argv = {"docker"};
   spec.argv.insert(spec.argv.end(), call.arguments.begin(), call.arguments.end());
@@ -70,27 +70,27 @@ Result<DockerAnswer> run_docker(const DockerCall& call) {
   auto plan = plan_docker(call);
   if (!plan) return tl::unexpected(plan.error());
   int out_ends[2], err_ends[2];
-  if (::pipe2(out_ends, O_CLOEXEC) != 0) return tl::unexpected(errno_error("pipe"));
-  Stream streams[2] = {{Fd(out_ends[0]), {}}, {}};
-  plan->out = net::Fd(out_ends[1]);
-  if (::pipe2(err_ends, O_CLOEXEC) != 0) return tl::unexpected(errno_error("pipe"));
-  streams[1].fd = Fd(err_ends[0]);
-  plan->err = net::Fd(err_ends[1]);
+  if (::pipe2(out_ends, O_CLOEXEC) != 0) return tl::unexpected(os::errno_error("pipe"));
+  Stream streams[2] = {{os::Fd(out_ends[0]), {}}, {}};
+  plan->out = os::Fd(out_ends[1]);
+  if (::pipe2(err_ends, O_CLOEXEC) != 0) return tl::unexpected(os::errno_error("pipe"));
+  streams[1].fd = os::Fd(err_ends[0]);
+  plan->err = os::Fd(err_ends[1]);
   DockerAnswer answer;
-  auto child = net::spawn(std::move(*plan));
+  auto child = os::spawn(std::move(*plan));
   if (!child) {  // not_found would tell callers that Docker is missing, when it may be the folder
     answer.code = 1;
     answer.complaint = (call.folder.empty() ? "" : call.folder + ": ") + child.error().text + "\n";
     return answer;
   }
-  auto give_up = net::boot_now() + call.patience.value_or(Duration{});
+  auto give_up = os::boot_now() + call.patience.value_or(Duration{});
   char buffer[16384];
-  while (streams[0].fd.open() || streams[1].fd.open()) {
-    auto left = std::chrono::duration_cast<std::chrono::milliseconds>(give_up - net::boot_now());
+  while (streams[0].fd || streams[1].fd) {
+    auto left = std::chrono::duration_cast<std::chrono::milliseconds>(give_up - os::boot_now());
     pollfd wait[2] = {{streams[0].fd.get(), POLLIN, 0}, {streams[1].fd.get(), POLLIN, 0}};
     int ready = ::poll(wait, 2, call.patience ? static_cast<int>(std::max<int64_t>(0, left.count())) : -1);
     if (ready == 0) {
-      (void)net::reap_child(child->pid, net::boot_now());
+      (void)net::reap_child(child->pid, os::boot_now());
       return fail(Errc::timeout, command_of(call) + " timed out and was killed");
     }
     for (int i = 0; i < 2; ++i) {
@@ -110,7 +110,7 @@ Result<DockerAnswer> run_docker(const DockerCall& call) {
       }
     }
   }
-  auto status = net::reap_child(child->pid, net::boot_now() + 30s);  // it has closed its outputs, so it ends at once
+  auto status = net::reap_child(child->pid, os::boot_now() + 30s);  // it has closed its outputs, so it ends at once
   if (!status) return tl::unexpected(std::move(status.error()).context(command_of(call)));
   answer.code = status->code ? *status->code : 128 + *status->signal;
   return answer;

@@ -12,9 +12,9 @@
 #include <set>
 
 #include "base/text.h"
-#include "local/files.h"
 #include "net/process.h"
-#include "pg/durable.h"
+#include "os/durable.h"
+#include "os/files.h"
 #include "pg/marks.h"
 
 namespace pgdba::local {
@@ -29,7 +29,7 @@ std::string note_path(const ClusterFile& cluster, const std::string& node) {
 
 std::set<std::string> mapped_segments(pid_t pid) {
   std::set<std::string> out;
-  auto maps = read_file(fmt::format("/proc/{}/maps", pid), 16 * 1024 * 1024);
+  auto maps = os::read_file(fmt::format("/proc/{}/maps", pid), 16 * 1024 * 1024);
   if (!maps) return out;
   for (const std::string& line : split(*maps, '\n')) {
     auto at = line.find(kPrefix);
@@ -52,7 +52,7 @@ constexpr int32_t kSegmentMagic = 679834894;
 
 // The pid may be anybody's by now; only a PostgreSQL would be using the segment, and then it is left alone.
 bool is_postgres(pid_t pid) {
-  auto stat = read_stat(pid);
+  auto stat = os::read_stat(pid);
   return stat && !stat->gone() && stat->name.starts_with("postgres");
 }
 
@@ -86,36 +86,36 @@ void remove_segments(const std::string& data_dir) {
 
 Result<void> copy_program(const std::string& target) {
   auto open_as_caller = [] {
-    ActAsCaller caller;
+    os::ActAsCaller caller;
     return ::open("/proc/self/exe", O_RDONLY | O_CLOEXEC);
   };
-  Fd from(open_as_caller());
-  if (!from.open()) return tl::unexpected(errno_error("cannot read the pgdba executable"));
-  return pg::copy_durably(from.get(), target, {.path = fmt::format("{}.{}.tmp", target, ::getpid()), .mode = 0755}, errno_error);
+  os::Fd from(open_as_caller());
+  if (!from) return tl::unexpected(os::errno_error("cannot read the pgdba executable"));
+  return os::copy_durably(from.get(), target, {.path = fmt::format("{}.{}.tmp", target, ::getpid()), .mode = 0755}, os::errno_error);
 }
 
 }  // namespace
 
 void remember_shared_memory(const ClusterFile& cluster, const std::string& node,
-                            const std::vector<ProcessStat>& processes) {
+                            const std::vector<os::ProcessStat>& processes) {
   std::set<std::string> found;
-  if (auto old = read_file(note_path(cluster, node))) {
+  if (auto old = os::read_file(note_path(cluster, node))) {
     for (std::string& line : split(*old, '\n')) {
-      if (!line.empty() && exists(line)) found.insert(std::move(line));
+      if (!line.empty() && os::exists(line)) found.insert(std::move(line));
     }
   }
-  for (const ProcessStat& process : processes) found.merge(mapped_segments(process.id.pid));
+  for (const os::ProcessStat& process : processes) found.merge(mapped_segments(process.id.pid));
   if (found.empty()) return;
   // Only a convenience for a later purge: a failure to note it changes nothing for the cluster.
-  (void)write_atomic(note_path(cluster, node), join({found.begin(), found.end()}, "\n") + "\n");
+  (void)os::write_atomic(note_path(cluster, node), join({found.begin(), found.end()}, "\n") + "\n");
 }
 
 void remove_shared_memory(const ClusterFile& cluster, const std::string& node) {
   remove_segments(cluster.data_dir(node));
-  auto noted = read_file(note_path(cluster, node));
+  auto noted = os::read_file(note_path(cluster, node));
   if (!noted) return;
   std::set<std::string> in_use;
-  for (const ProcessStat& process : all_processes()) in_use.merge(mapped_segments(process.id.pid));
+  for (const os::ProcessStat& process : os::all_processes()) in_use.merge(mapped_segments(process.id.pid));
   for (const std::string& path : split(*noted, '\n')) {
     if (path.starts_with(kPrefix) && is_own_file(path) && !in_use.contains(path)) ::unlink(path.c_str());
   }
@@ -126,12 +126,12 @@ std::string why_unusable(const ClusterFile& cluster, const std::string& node) {
   return why && *why ? **why : std::string();
 }
 
-Result<std::string> program_for(const Identity& identity, const std::string& root) {
+Result<std::string> program_for(const os::Identity& identity, const std::string& root) {
   if (!identity.dropped) return std::string();
   pid_t pid = ::fork();
-  if (pid < 0) return tl::unexpected(errno_error("fork"));
-  if (pid == 0) ::_exit(become_for_good(identity) && ::access("/proc/self/exe", R_OK | X_OK) == 0 ? 0 : 1);
-  auto status = net::reap_child(pid, net::boot_now() + 30s);  // the user database may be remote
+  if (pid < 0) return tl::unexpected(os::errno_error("fork"));
+  if (pid == 0) ::_exit(os::become_for_good(identity) && ::access("/proc/self/exe", R_OK | X_OK) == 0 ? 0 : 1);
+  auto status = net::reap_child(pid, os::boot_now() + 30s);  // the user database may be remote
   if (!status) return tl::unexpected(std::move(status.error()).context("while switching to user " + identity.user));
   if (status->success()) return std::string();
   std::string target = root + "/pgdba";

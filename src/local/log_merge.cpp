@@ -7,8 +7,8 @@
 #include <algorithm>
 
 #include "base/text.h"
-#include "local/files.h"
 #include "local/monitoring.h"
+#include "os/files.h"
 
 namespace pgdba::local {
 
@@ -61,7 +61,7 @@ std::vector<std::string> log_files(const ClusterFile& cluster, const std::string
   std::vector<std::string> out;
   bool node = cluster.find_node(source) != nullptr;
   std::string folder = node ? cluster.log_folder(source) : cluster.root + "/log";
-  for (const std::string& name : list_folder(folder)) {
+  for (const std::string& name : os::list_folder(folder)) {
     bool belongs = node || name == source + ".log" || name == source + ".log.1";
     if (belongs) out.push_back(folder + "/" + name);
   }
@@ -72,9 +72,9 @@ LogReader::LogReader(const ClusterFile& cluster, std::vector<std::string> source
     : cluster_(cluster), sources_(std::move(sources)), lines_(lines) {}
 
 void LogReader::read_file_into(const std::string& path, const std::string& source, std::vector<LogLine>& out) {
-  Fd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  os::Fd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   struct stat info {};
-  if (!fd.open() || ::fstat(fd.get(), &info) != 0) return;
+  if (!fd || ::fstat(fd.get(), &info) != 0) return;
   bool is_new = !positions_.contains(info.st_ino);
   Position& position = positions_[info.st_ino];
   // A copy made by rotation holds what a follower has read already.

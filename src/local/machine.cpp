@@ -11,26 +11,26 @@
 #include <thread>
 
 #include "base/text.h"
-#include "local/files.h"
 #include "local/leftovers.h"
 #include "local/monitoring.h"
-#include "local/ports.h"
 #include "local/supervisor.h"
-#include "net/clock.h"
+#include "os/clock.h"
+#include "os/files.h"
+#include "os/ports.h"
 
 namespace pgdba::local {
 
 namespace {
 
-Reached count(const std::vector<ProcessStat>& processes) {
+Reached count(const std::vector<os::ProcessStat>& processes) {
   Reached out;
-  for (const ProcessStat& process : processes) {
+  for (const os::ProcessStat& process : processes) {
     out.pids.push_back(process.id.pid);
     if (process.name.starts_with("postgres")) {
       // Backends overwrite their command line with a title: "postgres: pg: checkpointer".
-      (command_line(process.id.pid).starts_with("postgres: ") ? out.backends : out.postmasters)++;
+      (os::command_line(process.id.pid).starts_with("postgres: ") ? out.backends : out.postmasters)++;
     } else if (process.name.starts_with("pgdba")) {
-      std::string command = command_line(process.id.pid);
+      std::string command = os::command_line(process.id.pid);
       bool guards = command.find(" guardian") != std::string::npos, pools = command.find(" pooler ") != std::string::npos;
       (guards ? out.guardians : pools ? out.poolers : out.agents)++;
     } else {
@@ -70,7 +70,7 @@ std::vector<std::string> Machine::names_of_etcd() const {
   return out;
 }
 
-NodeMark Machine::mark(const std::string& name) const {
+os::NodeMark Machine::mark(const std::string& name) const {
   std::string data = is_node(name) ? cluster_.data_dir(name) : std::string();
   if (char* real = data.empty() ? nullptr : ::realpath(data.c_str(), nullptr)) {
     data = real;
@@ -83,7 +83,7 @@ ProcessReport Machine::report(const std::string& name) const {
   ProcessReport out{
       name, is_node(name), supervised_.read_want(name), supervised_.running(name), false, supervised_.read_exits(name)};
   if (out.id) {
-    auto stat = read_stat(out.id->pid);
+    auto stat = os::read_stat(out.id->pid);
     out.frozen = stat && stat->frozen();
   }
   return out;
@@ -92,15 +92,15 @@ ProcessReport Machine::report(const std::string& name) const {
 NodePids Machine::pids(const std::string& node) const {
   NodePids out;
   if (auto id = supervised_.running(node)) out.agent = id->pid;
-  auto text = read_file(cluster_.data_dir(node) + "/postmaster.pid", 4096);
+  auto text = os::read_file(cluster_.data_dir(node) + "/postmaster.pid", 4096);
   auto pid = text ? parse_int(trim(text->substr(0, text->find('\n')))) : std::nullopt;
-  auto stat = pid ? read_stat(static_cast<pid_t>(*pid)) : std::nullopt;
+  auto stat = pid ? os::read_stat(static_cast<pid_t>(*pid)) : std::nullopt;
   // The file outlives a killed postmaster, and its pid may be anybody's by then.
   if (!stat || stat->gone() || !stat->name.starts_with("postgres")) return out;
-  if (command_line(stat->id.pid).find(cluster_.data_dir(node)) == std::string::npos) return out;
+  if (os::command_line(stat->id.pid).find(cluster_.data_dir(node)) == std::string::npos) return out;
   out.postmaster = stat->id.pid;
-  auto parent = read_stat(stat->parent);
-  if (parent && command_line(parent->id.pid).find(" guardian") != std::string::npos) out.guardian = parent->id.pid;
+  auto parent = os::read_stat(stat->parent);
+  if (parent && os::command_line(parent->id.pid).find(" guardian") != std::string::npos) out.guardian = parent->id.pid;
   return out;
 }
 
@@ -118,7 +118,7 @@ bool Machine::anything_runs() const {
   return supervisor() || std::ranges::any_of(all, [&](const std::string& name) { return !processes(name).empty(); });
 }
 
-Result<ProcessId> Machine::ensure_supervisor(const Identity& identity) const {
+Result<os::ProcessId> Machine::ensure_supervisor(const os::Identity& identity) const {
   if (auto id = supervisor()) return *id;
   auto program = program_for(identity, cluster_.root);
   if (!program) return tl::unexpected(program.error());
@@ -128,32 +128,32 @@ Result<ProcessId> Machine::ensure_supervisor(const Identity& identity) const {
 Result<void> Machine::stop_supervisor() const {
   auto id = supervisor();
   if (!id) return {};
-  send_signal(*id, SIGTERM);
-  send_signal(*id, SIGCONT);
-  if (wait_gone({*id}, 2s)) return {};
-  send_signal(*id, SIGKILL);
-  if (wait_gone({*id}, 5s)) return {};
+  os::send_signal(*id, SIGTERM);
+  os::send_signal(*id, SIGCONT);
+  if (os::wait_gone({*id}, 2s)) return {};
+  os::send_signal(*id, SIGKILL);
+  if (os::wait_gone({*id}, 5s)) return {};
   return fail(Errc::timeout, fmt::format("the supervisor (process {}) did not exit", id->pid));
 }
 
 Result<Reached> Machine::stop(const std::string& name, Duration patience) const {
   if (auto done = want(name, Want::stopped); !done) return tl::unexpected(done.error());
-  auto give_up = net::boot_now() + patience;
+  auto give_up = os::boot_now() + patience;
   Reached reached = count(processes(name));
   auto id = supervised_.running(name);
   if (id) {
-    send_signal(*id, SIGTERM);
+    os::send_signal(*id, SIGTERM);
     // A frozen one would never notice.
-    signal_node(mark(name), SIGCONT);
-    wait_gone({*id}, patience);
+    os::signal_node(mark(name), SIGCONT);
+    os::wait_gone({*id}, patience);
   }
   // The guardian and the last processes of PostgreSQL follow within moments. Without an agent nobody stops them.
   Duration grace = id ? Duration(2s) : Duration(0s);
-  auto until = std::min(give_up, net::boot_now() + grace);
-  while (!processes(name).empty() && net::boot_now() < until) std::this_thread::sleep_for(10ms);
+  auto until = std::min(give_up, os::boot_now() + grace);
+  while (!processes(name).empty() && os::boot_now() < until) std::this_thread::sleep_for(10ms);
   if (processes(name).empty()) return reached;
   reached.killed = true;
-  auto killed = kill_node(mark(name), 10s);
+  auto killed = os::kill_node(mark(name), 10s);
   if (!killed) return tl::unexpected(killed.error());
   return reached;
 }
@@ -162,7 +162,7 @@ Result<Reached> Machine::kill(const std::string& name) const {
   if (auto done = want(name, Want::killed); !done) return tl::unexpected(done.error());
   Reached reached = count(processes(name));  // before: the dead have no command line
   remember_shared_memory(cluster_, name, processes(name));
-  auto killed = kill_node(mark(name), 10s);
+  auto killed = os::kill_node(mark(name), 10s);
   if (!killed) return tl::unexpected(killed.error());
   return reached;
 }
@@ -177,13 +177,13 @@ Result<Reached> Machine::thaw(const std::string& name) const {
 // A signal is taken when the process is next scheduled, which can be a while: one that runs on would make the fault half
 // a fault.
 Result<Reached> Machine::signal_until(const std::string& name, int signal, bool frozen) const {
-  Reached reached = count(signal_node(mark(name), signal));
-  auto give_up = net::boot_now() + 10s;
+  Reached reached = count(os::signal_node(mark(name), signal));
+  auto give_up = os::boot_now() + 10s;
   for (;;) {
     auto left = processes(name);
-    std::erase_if(left, [&](const ProcessStat& process) { return process.frozen() == frozen; });
+    std::erase_if(left, [&](const os::ProcessStat& process) { return process.frozen() == frozen; });
     if (left.empty()) return reached;
-    if (net::boot_now() >= give_up) {
+    if (os::boot_now() >= give_up) {
       return fail(Errc::timeout, fmt::format("process {} ({}) of {} is in state {} after the signal", left.front().id.pid,
                                              left.front().name, name, left.front().state));
     }
@@ -191,11 +191,11 @@ Result<Reached> Machine::signal_until(const std::string& name, int signal, bool 
   }
 }
 
-Result<ProcessId> Machine::wait_started(const std::string& name, Duration patience) const {
-  auto give_up = net::boot_now() + patience;
+Result<os::ProcessId> Machine::wait_started(const std::string& name, Duration patience) const {
+  auto give_up = os::boot_now() + patience;
   for (;;) {
     if (auto id = supervised_.running(name)) return *id;
-    if (net::boot_now() >= give_up)
+    if (os::boot_now() >= give_up)
       return fail(Errc::timeout, fmt::format("{} was not started in time", name));
     std::this_thread::sleep_for(5ms);
   }
@@ -204,34 +204,34 @@ Result<ProcessId> Machine::wait_started(const std::string& name, Duration patien
 Result<std::vector<std::string>> Machine::purge() const {
   for (const auto& node : cluster_.nodes) remove_shared_memory(cluster_, node.name);
   if (cluster_.socket_root != cluster_.root + "/run") {
-    if (auto done = remove_tree(cluster_.socket_root); !done) return tl::unexpected(done.error());
+    if (auto done = os::remove_tree(cluster_.socket_root); !done) return tl::unexpected(done.error());
   }
   std::vector<std::string> left;
   for (const std::string& name : names()) {
-    for (const ProcessStat& process : processes(name))
+    for (const os::ProcessStat& process : processes(name))
       left.push_back(fmt::format("process {} ({}) of {}", process.id.pid, process.name, name));
   }
   if (auto id = supervisor()) left.push_back(fmt::format("process {} (supervisor)", id->pid));
   if (left.empty()) {
     // cluster.json goes last: a purge that is killed half-way can be repeated.
     std::vector<std::string> last = {"cluster.json", "lock"};
-    auto entries = list_folder(cluster_.root);
+    auto entries = os::list_folder(cluster_.root);
     std::ranges::stable_partition(
         entries, [&](const std::string& entry) { return std::ranges::find(last, entry) == last.end(); });
     for (const std::string& entry : entries) {
-      if (auto done = remove_tree(cluster_.root + "/" + entry); !done) left.push_back(done.error().text);
+      if (auto done = os::remove_tree(cluster_.root + "/" + entry); !done) left.push_back(done.error().text);
     }
     // The folder above may be writable for the caller only (root); what `up` made there goes, too, when it is empty.
-    ActAsCaller caller;
+    os::ActAsCaller caller;
     ::rmdir(cluster_.root.c_str());
     std::string parent = cluster_.root.substr(0, cluster_.root.rfind('/'));
     if (parent.ends_with("/pgdba")) ::rmdir(parent.c_str());
   }
   for (uint16_t port : cluster_.ports()) {
-    if (!port_is_free(port)) left.push_back(describe_holder(find_holder(port)));
+    if (!os::port_is_free(port)) left.push_back(os::describe_holder(os::find_holder(port)));
   }
   for (const std::string& path : {cluster_.root, cluster_.socket_root}) {
-    if (exists(path)) left.push_back(path + " still exists");
+    if (os::exists(path)) left.push_back(path + " still exists");
   }
   return left;
 }

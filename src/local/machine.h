@@ -12,9 +12,9 @@
 #include "base/error.h"
 #include "base/time.h"
 #include "local/cluster_file.h"
-#include "local/identity.h"
-#include "local/process.h"
 #include "local/supervised.h"
+#include "os/identity.h"
+#include "os/process.h"
 
 namespace pgdba::local {
 
@@ -22,7 +22,7 @@ struct ProcessReport {
   std::string name;
   bool node = false;
   Want want = Want::up;
-  std::optional<ProcessId> id;  // of the agent, of etcd or of the pooler
+  std::optional<os::ProcessId> id;  // of the agent, of etcd or of the pooler
   bool frozen = false;
   Exits exits;
 };
@@ -50,19 +50,19 @@ class Machine {
 
   [[nodiscard]] ProcessReport report(const std::string& name) const;
   [[nodiscard]] NodePids pids(const std::string& node) const;
-  [[nodiscard]] std::optional<ProcessId> supervisor() const { return supervised_.running(Supervised::supervisor); }
+  [[nodiscard]] std::optional<os::ProcessId> supervisor() const { return supervised_.running(Supervised::supervisor); }
   // Is it another build of the program than this one? (After `make`, until `down` and `up`.)
   [[nodiscard]] bool supervisor_is_another_program() const;
-  [[nodiscard]] std::vector<ProcessStat> processes(const std::string& name) const { return find_node(mark(name)); }
+  [[nodiscard]] std::vector<os::ProcessStat> processes(const std::string& name) const { return os::find_node(mark(name)); }
   [[nodiscard]] bool anything_runs() const;
 
   // One supervisor, started if there is none.
-  Result<ProcessId> ensure_supervisor(const Identity& identity) const;
+  Result<os::ProcessId> ensure_supervisor(const os::Identity& identity) const;
   Result<void> stop_supervisor() const;
 
   // Nothing to do where `up` ended before anything could be supervised.
   Result<void> want(const std::string& name, Want want) const {
-    return exists(supervised_.folder()) ? supervised_.write_want(name, want) : Result<void>{};
+    return os::exists(supervised_.folder()) ? supervised_.write_want(name, want) : Result<void>{};
   }
   // Clean: SIGTERM to the agent (which stops its PostgreSQL), etcd or the pooler; after `patience` everything that is left dies.
   Result<Reached> stop(const std::string& name, Duration patience) const;
@@ -71,14 +71,14 @@ class Machine {
   Result<Reached> freeze(const std::string& name) const;  // SIGSTOP; returns when every process stands still
   Result<Reached> thaw(const std::string& name) const;    // SIGCONT; when none does
   // Waits until the supervisor has started it.
-  Result<ProcessId> wait_started(const std::string& name, Duration patience) const;
+  Result<os::ProcessId> wait_started(const std::string& name, Duration patience) const;
 
   // Removes everything of a cluster that is down, and looks whether it is gone. What is left comes back as sentences.
   Result<std::vector<std::string>> purge() const;
 
  private:
   Result<Reached> signal_until(const std::string& name, int signal, bool frozen) const;
-  [[nodiscard]] NodeMark mark(const std::string& name) const;
+  [[nodiscard]] os::NodeMark mark(const std::string& name) const;
 
   ClusterFile cluster_;
   Supervised supervised_;

@@ -2,11 +2,11 @@
 
 #include <fmt/format.h>
 
-#include "local/files.h"
 #include "local/programs.h"
 #include "local/secrets.h"
 #include "local/supervised.h"
 #include "monitoring_texts.h"
+#include "os/files.h"
 
 namespace pgdba::local {
 
@@ -118,17 +118,17 @@ Result<void> write_monitoring_files(const ClusterFile& cluster) {
   if (!cluster.monitoring) return {};
   const std::string folder = prometheus_folder(cluster);
   for (const std::string& name : monitors(cluster)) {
-    if (auto done = make_private_folder(cluster.node_folder(name)); !done) return done;
+    if (auto done = os::make_private_folder(cluster.node_folder(name)); !done) return done;
   }
   for (const char* below : {"/targets", "/data"}) {
-    if (auto done = make_private_folder(folder + below); !done) return done;
+    if (auto done = os::make_private_folder(folder + below); !done) return done;
   }
   for (const auto& [name, text] :
        {std::pair{"prometheus.yml", kPrometheusYaml}, {"rules.yml", kRulesYaml}, {"queries.yml", kQueriesYaml}}) {
-    if (auto done = write_atomic(folder + "/" + name, std::string(text)); !done) return done;
+    if (auto done = os::write_atomic(folder + "/" + name, std::string(text)); !done) return done;
   }
   for (const char* job : {"pgdba", "pooler", "postgres", "etcd"}) {
-    if (auto done = write_atomic(fmt::format("{}/targets/{}.yml", folder, job), targets_text(cluster, job)); !done)
+    if (auto done = os::write_atomic(fmt::format("{}/targets/{}.yml", folder, job), targets_text(cluster, job)); !done)
       return done;
   }
   return {};

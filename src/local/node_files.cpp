@@ -8,9 +8,9 @@
 #include <filesystem>
 
 #include "base/text.h"
-#include "local/files.h"
 #include "local/monitoring.h"
 #include "local/pooler_files.h"
+#include "os/files.h"
 #include "wire/json_value.h"
 
 namespace pgdba::local {
@@ -216,7 +216,7 @@ Result<void> write_patroni_files(const ClusterFile& cluster) {
   });
   for (const auto& node : cluster.nodes) {
     const std::string text = patroni_yaml(cluster, node, *secrets, new_cluster);
-    if (auto done = write_atomic(cluster.yaml(node.name), text); !done) return done;
+    if (auto done = os::write_atomic(cluster.yaml(node.name), text); !done) return done;
   }
   return {};
 }
@@ -231,12 +231,12 @@ Result<void> write_node_files(const ClusterFile& cluster) {
     }
   }
   for (const std::string& folder : folders) {
-    if (auto done = make_private_folder(folder); !done) return done;
+    if (auto done = os::make_private_folder(folder); !done) return done;
   }
   auto secrets = ensure_secrets(cluster);
   if (!secrets) return tl::unexpected(secrets.error());
-  if (auto done = write_atomic(cluster.passfile(), passfile_text(cluster, *secrets)); !done) return done;
-  if (auto done = write_atomic(cluster.root + "/curlrc", curl_config_text(*secrets)); !done) return done;
+  if (auto done = os::write_atomic(cluster.passfile(), passfile_text(cluster, *secrets)); !done) return done;
+  if (auto done = os::write_atomic(cluster.root + "/curlrc", curl_config_text(*secrets)); !done) return done;
   if (auto done = write_patroni_files(cluster); !done) return done;
   if (auto done = write_monitoring_files(cluster); !done) return done;
   return write_pooler_files(cluster, *secrets);

@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "base/text.h"
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::local {
 
@@ -99,15 +99,15 @@ Spec pooler_spec(const ClusterFile& cluster) {
 
 Result<void> write_pooler_files(const ClusterFile& cluster, const Secrets& secrets) {
   if (cluster.pooler_port == 0) return {};
-  if (auto done = make_private_folder(cluster.pooler_folder()); !done) return done;
-  if (auto done = write_atomic(cluster.pooler_folder() + "/userlist.txt", userlist_text(secrets)); !done) return done;
+  if (auto done = os::make_private_folder(cluster.pooler_folder()); !done) return done;
+  if (auto done = os::write_atomic(cluster.pooler_folder() + "/userlist.txt", userlist_text(secrets)); !done) return done;
   const std::string own = cluster.pooler_folder() + "/" + std::string(kOwnIni);
-  if (!exists(own)) {
+  if (!os::exists(own)) {
     // Earlier versions had no such file, and said to add lines to the one that is written anew now.
-    const auto before = read_file(cluster.pooler_ini());
-    if (auto done = write_atomic(own, own_ini_text(before ? added_databases(*before) : std::vector<std::string>{})); !done) return done;
+    const auto before = os::read_file(cluster.pooler_ini());
+    if (auto done = os::write_atomic(own, own_ini_text(before ? added_databases(*before) : std::vector<std::string>{})); !done) return done;
   }
-  return write_atomic(cluster.pooler_ini(), pooler_ini_text(cluster));
+  return os::write_atomic(cluster.pooler_ini(), pooler_ini_text(cluster));
 }
 
 }  // namespace pgdba::local

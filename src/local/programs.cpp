@@ -9,8 +9,8 @@
 #include <set>
 
 #include "base/text.h"
-#include "local/files.h"
 #include "net/process.h"
+#include "os/files.h"
 
 namespace pgdba::local {
 
@@ -68,7 +68,7 @@ Result<std::string> run_for_output(const std::vector<std::string>& argv, Duratio
   spec.capture_bytes = 8 * 1024 * 1024;
   // As root this is another user by now, who may not enter the caller's folder: PostgreSQL's programs complain about that.
   if (argv.front().starts_with('/') || argv.front().find('/') == std::string::npos) spec.cwd = "/";
-  auto ran = net::run_process_blocking(spec, net::boot_now() + patience);
+  auto ran = net::run_process_blocking(spec, os::boot_now() + patience);
   if (!ran) return fail(ran.error().code == Errc::timeout ? Errc::timeout : Errc::invalid, ran.error().text);
   if (ran->status.success()) return std::move(ran->output);
   return fail(Errc::invalid, fmt::format("{} failed: {}", argv.front(), ran->output.empty() ? "no output" : trim(ran->output)));
@@ -76,7 +76,7 @@ Result<std::string> run_for_output(const std::vector<std::string>& argv, Duratio
 
 Result<PostgresPrograms> find_postgres(const std::string& bin_dir) {
   if (!bin_dir.empty()) {
-    auto found = look_at(absolute(bin_dir));
+    auto found = look_at(os::absolute(bin_dir));
     if (!found) return tl::unexpected(std::move(found.error()).context("--pg-bin-dir"));
     if (!supported(*found)) {
       return fail(Errc::invalid, fmt::format("{} is PostgreSQL {}; pgdba supports {} to {}", found->bin_dir, found->version,

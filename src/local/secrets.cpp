@@ -6,7 +6,7 @@
 #include <cerrno>
 
 #include "base/text.h"
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::local {
 
@@ -17,7 +17,7 @@ std::string secret_path(const ClusterFile& cluster, const char* name) {
 }
 
 Result<Secret> read_secret(const std::string& path) {
-  auto text = read_file(path, 4096);
+  auto text = os::read_file(path, 4096);
   if (!text) return tl::unexpected(text.error());
   auto value = trim(*text);
   if (value.empty()) return fail(Errc::invalid, path + " is empty");
@@ -29,7 +29,7 @@ Result<Secret> ensure_secret(const std::string& path) {
   if (old || old.error().code != Errc::not_found) return old;
   auto made = generate_secret();
   if (!made) return made;
-  if (auto done = write_atomic(path, made->reveal() + "\n"); !done) return tl::unexpected(done.error());
+  if (auto done = os::write_atomic(path, made->reveal() + "\n"); !done) return tl::unexpected(done.error());
   return made;
 }
 
@@ -42,7 +42,7 @@ Result<Secret> generate_secret() {
     unsigned char bytes[64];
     ssize_t n = ::getrandom(bytes, sizeof bytes, 0);
     if (n < 0 && errno == EINTR) continue;
-    if (n <= 0) return tl::unexpected(errno_error("getrandom"));
+    if (n <= 0) return tl::unexpected(os::errno_error("getrandom"));
     for (ssize_t i = 0; i < n && out.size() < 32; ++i) {
       // 248 is the largest multiple of 62 in a byte; what is above would favour the first letters.
       if (bytes[i] < 248) out += alphabet[bytes[i] % alphabet.size()];
@@ -52,7 +52,7 @@ Result<Secret> generate_secret() {
 }
 
 Result<Secrets> ensure_secrets(const ClusterFile& cluster) {
-  if (auto done = make_private_folder(cluster.secrets()); !done) return tl::unexpected(done.error());
+  if (auto done = os::make_private_folder(cluster.secrets()); !done) return tl::unexpected(done.error());
   Secrets out;
   for (auto [name, secret] : {std::pair{"superuser", &out.superuser},
                               {"replication", &out.replication},
@@ -67,13 +67,13 @@ Result<Secrets> ensure_secrets(const ClusterFile& cluster) {
 }
 
 Result<void> write_secrets(const ClusterFile& cluster, const Secrets& secrets) {
-  if (auto done = make_private_folder(cluster.secrets()); !done) return done;
+  if (auto done = os::make_private_folder(cluster.secrets()); !done) return done;
   for (const auto& [name, secret] : {std::pair{"superuser", &secrets.superuser},
                                      {"replication", &secrets.replication},
                                      {"rewind", &secrets.rewind},
                                      {"rest", &secrets.rest},
                                      {"pooler", &secrets.pooler}}) {
-    if (auto done = write_atomic(secret_path(cluster, name), secret->reveal() + "\n"); !done) return done;
+    if (auto done = os::write_atomic(secret_path(cluster, name), secret->reveal() + "\n"); !done) return done;
   }
   return {};
 }
@@ -84,7 +84,7 @@ Result<Secret> read_rest_secret(const ClusterFile& cluster) {
 
 Result<void> write_rest_secret(const ClusterFile& cluster, const Secret& secret) {
   std::string path = secret_path(cluster, "rest");
-  return secret.empty() ? remove_tree(path) : write_atomic(path, secret.reveal() + "\n");
+  return secret.empty() ? os::remove_tree(path) : os::write_atomic(path, secret.reveal() + "\n");
 }
 
 Result<Secret> ensure_monitor_secret(const ClusterFile& cluster) {

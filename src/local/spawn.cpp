@@ -17,7 +17,7 @@ namespace pgdba::local {
 namespace {
 
 // Runs in the child and does not return. The parent has one thread, so memory may be allocated here.
-[[noreturn]] void become(const Spec& spec, const Identity& identity, const Supervised* files) {
+[[noreturn]] void become(const Spec& spec, const os::Identity& identity, const Supervised* files) {
   sigset_t none;
   sigemptyset(&none);
   ::sigprocmask(SIG_SETMASK, &none, nullptr);
@@ -31,7 +31,7 @@ namespace {
   ::dup2(log >= 0 ? log : null, STDERR_FILENO);
   ::syscall(SYS_close_range, 3U, ~0U, 0U);
   auto give_up = [&](std::string_view what) {
-    std::string text = errno_text(fmt::format("cannot start {}: {}", spec.name, what)) + "\n";
+    std::string text = os::errno_text(fmt::format("cannot start {}: {}", spec.name, what)) + "\n";
     if (::write(STDERR_FILENO, text.data(), text.size()) < 0) errno = 0;
     ::_exit(127);
   };
@@ -65,29 +65,29 @@ int open_child_pidfd(pid_t pid) {
   return static_cast<int>(::syscall(SYS_pidfd_open, pid, 0));
 }
 
-Result<ProcessId> spawn(const Supervised& files, const Spec& spec) {
-  Identity identity = current_identity();
+Result<os::ProcessId> spawn(const Supervised& files, const Spec& spec) {
+  os::Identity identity = os::current_identity();
   pid_t pid = ::fork();
-  if (pid < 0) return tl::unexpected(errno_error("fork"));
+  if (pid < 0) return tl::unexpected(os::errno_error("fork"));
   if (pid == 0) {
     ::setsid();
     become(spec, identity, &files);
   }
-  auto stat = read_stat(pid);
-  return stat ? stat->id : ProcessId{pid, 0};
+  auto stat = os::read_stat(pid);
+  return stat ? stat->id : os::ProcessId{pid, 0};
 }
 
-Result<void> spawn_detached(const Spec& spec, const Identity& identity) {
+Result<void> spawn_detached(const Spec& spec, const os::Identity& identity) {
   pid_t pid = ::fork();
-  if (pid < 0) return tl::unexpected(errno_error("fork"));
+  if (pid < 0) return tl::unexpected(os::errno_error("fork"));
   if (pid == 0) {
     ::setsid();
     pid_t inner = ::fork();
     if (inner != 0) ::_exit(inner < 0 ? 1 : 0);
-    if (!become_for_good(identity)) ::_exit(126);
+    if (!os::become_for_good(identity)) ::_exit(126);
     become(spec, identity, nullptr);
   }
-  auto status = net::reap_child(pid, net::boot_now() + 30s);
+  auto status = net::reap_child(pid, os::boot_now() + 30s);
   if (!status) return tl::unexpected(status.error());
   if (!status->success()) return fail(Errc::invalid, "fork failed");
   return {};

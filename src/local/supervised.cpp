@@ -7,12 +7,12 @@
 #include <filesystem>
 
 #include "base/text.h"
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::local {
 
 Result<KeyValues> read_key_values(const std::string& path) {
-  auto text = read_file(path);
+  auto text = os::read_file(path);
   if (!text) return tl::unexpected(text.error());
   KeyValues out;
   for (const std::string& line : split(*text, '\n')) {
@@ -28,7 +28,7 @@ Result<void> write_key_values(const std::string& path, const KeyValues& values, 
     if (value.find('\n') != std::string::npos) return fail(Errc::invalid, fmt::format("{}: a value spans lines", path));
     text += key + "=" + value + "\n";
   }
-  return write_atomic(path, text, 0600, lasting);
+  return os::write_atomic(path, text, 0600, lasting);
 }
 
 std::string value_of(const KeyValues& values, std::string_view key) {
@@ -73,7 +73,7 @@ std::vector<std::string> Supervised::names() const {
 Result<void> Supervised::write_want(const std::string& name, Want want) const {
   std::string path = file(name, "want");
   if (want != Want::up) return write_key_values(path, {{"want", want == Want::killed ? "killed" : "stopped"}}, true);
-  if (::unlink(path.c_str()) != 0 && errno != ENOENT) return tl::unexpected(errno_error("cannot remove " + path));
+  if (::unlink(path.c_str()) != 0 && errno != ENOENT) return tl::unexpected(os::errno_error("cannot remove " + path));
   return {};
 }
 
@@ -84,22 +84,22 @@ Want Supervised::read_want(const std::string& name) const {
 }
 
 Result<void> Supervised::write_own_run(const std::string& name) const {
-  auto stat = read_stat(::getpid());
+  auto stat = os::read_stat(::getpid());
   if (!stat) return fail(Errc::invalid, "/proc is not readable");
   return write_key_values(
       file(name, "run"),
-      {{"pid", std::to_string(stat->id.pid)}, {"start", std::to_string(stat->id.start_ticks)}, {"boot", boot_id()}},
+      {{"pid", std::to_string(stat->id.pid)}, {"start", std::to_string(stat->id.start_ticks)}, {"boot", os::boot_id()}},
       false);
 }
 
-std::optional<ProcessId> Supervised::running(const std::string& name) const {
+std::optional<os::ProcessId> Supervised::running(const std::string& name) const {
   auto values = read_key_values(file(name, "run"));
-  if (!values || value_of(*values, "boot") != boot_id()) return std::nullopt;
+  if (!values || value_of(*values, "boot") != os::boot_id()) return std::nullopt;
   auto pid = parse_int(value_of(*values, "pid"));
   auto start = parse_int(value_of(*values, "start"));
   if (!pid || !start) return std::nullopt;
-  ProcessId id{static_cast<pid_t>(*pid), static_cast<uint64_t>(*start)};
-  return alive(id) ? std::optional(id) : std::nullopt;
+  os::ProcessId id{static_cast<pid_t>(*pid), static_cast<uint64_t>(*start)};
+  return os::alive(id) ? std::optional(id) : std::nullopt;
 }
 
 Result<void> Supervised::write_exits(const std::string& name, const Exits& exits) const {

@@ -19,7 +19,7 @@
 
 #include "base/error.h"
 #include "base/time.h"
-#include "local/process.h"
+#include "os/process.h"
 
 namespace pgdba::local {
 
@@ -68,7 +68,7 @@ class Supervised {
   // Writes the record of the calling process.
   Result<void> write_own_run(const std::string& name) const;
   // The process, if it is alive now.
-  [[nodiscard]] std::optional<ProcessId> running(const std::string& name) const;
+  [[nodiscard]] std::optional<os::ProcessId> running(const std::string& name) const;
 
   // Forgets what happened before: a supervisor that waits before the next try then tries at once.
   void forget_exits(const std::string& name) const;

@@ -19,9 +19,9 @@
 #include <map>
 #include <set>
 
-#include "local/files.h"
 #include "local/spawn.h"
-#include "net/clock.h"
+#include "os/clock.h"
+#include "os/files.h"
 
 namespace pgdba::local {
 
@@ -32,7 +32,7 @@ constexpr int64_t kFirstBackoffMs = 200;
 constexpr int64_t kLastBackoffMs = 5000;
 constexpr Duration kHealthy = 10s;
 
-BootTime started_at(const ProcessId& id) {
+BootTime started_at(const os::ProcessId& id) {
   static const uint64_t hertz = static_cast<uint64_t>(::sysconf(_SC_CLK_TCK));
   return BootTime(std::chrono::nanoseconds(id.start_ticks * (1000000000u / hertz)));
 }
@@ -46,8 +46,8 @@ std::string describe_exit(int status) {
 struct Watched {
   Spec spec;
   Want want = Want::up;
-  ProcessId id;  // pid 0: not running
-  Fd pidfd;
+  os::ProcessId id;  // pid 0: not running
+  os::Fd pidfd;
   bool child = false;  // ours to reap
   BootTime next_start{};
   Exits exits;
@@ -74,14 +74,14 @@ class Supervisor {
 
   Supervised files_;
   std::string log_;
-  Fd lock_, epoll_, inotify_, signals_;
+  os::Fd lock_, epoll_, inotify_, signals_;
   std::map<std::string, Watched> processes_;
   BootTime next_tick_{};
   bool end_ = false;
 };
 
 void Supervisor::say(std::string_view level, const std::string& text) {
-  std::string line = fmt::format("{} {} supervisor: {}\n", format_utc(net::wall_now()), level, text);
+  std::string line = fmt::format("{} {} supervisor: {}\n", format_utc(os::wall_now()), level, text);
   if (::write(STDERR_FILENO, line.data(), line.size()) < 0) errno = 0;  // nobody is left to tell
 }
 
@@ -94,13 +94,13 @@ bool Supervisor::prepare() {
   ::signal(SIGPIPE, SIG_IGN);
   // A guardian whose agent died, and what an abandoned container's process 1 would never reap, come to us.
   ::prctl(PR_SET_CHILD_SUBREAPER, 1);
-  epoll_ = Fd(::epoll_create1(EPOLL_CLOEXEC));
-  signals_ = Fd(::signalfd(-1, &mask, SFD_CLOEXEC | SFD_NONBLOCK));
-  inotify_ = Fd(::inotify_init1(IN_CLOEXEC | IN_NONBLOCK));
-  if (!epoll_.open() || !signals_.open() || !inotify_.open()) return false;
+  epoll_ = os::Fd(::epoll_create1(EPOLL_CLOEXEC));
+  signals_ = os::Fd(::signalfd(-1, &mask, SFD_CLOEXEC | SFD_NONBLOCK));
+  inotify_ = os::Fd(::inotify_init1(IN_CLOEXEC | IN_NONBLOCK));
+  if (!epoll_ || !signals_ || !inotify_) return false;
   if (::inotify_add_watch(inotify_.get(), files_.folder().c_str(), IN_MOVED_TO | IN_DELETE | IN_DELETE_SELF) < 0)
     return false;
-  for (const Fd* fd : {&signals_, &inotify_}) {
+  for (const os::Fd* fd : {&signals_, &inotify_}) {
     epoll_event event{};
     event.events = EPOLLIN;
     event.data.fd = fd->get();
@@ -135,7 +135,7 @@ void Supervisor::read_specs() {
       watched.exits = want == Want::up ? Exits{} : watched.exits;
       watched.exits.next.reset();
       if (auto done = files_.write_exits(name, watched.exits); !done) say("ERROR", done.error().text);
-    } else if (watched.exits.restarts > 0 && !exists(files_.file(name, "exits"))) {
+    } else if (watched.exits.restarts > 0 && !os::exists(files_.file(name, "exits"))) {
       watched.next_start = BootTime{};
       watched.exits = {};
     }
@@ -145,7 +145,7 @@ void Supervisor::read_specs() {
 void Supervisor::adopt(Watched& watched) {
   auto id = files_.running(watched.spec.name);
   if (!id) return;
-  auto fd = open_pidfd(*id);
+  auto fd = os::open_pidfd(*id);
   if (!fd) return;
   watched.id = *id;
   watched.pidfd = std::move(*fd);
@@ -163,7 +163,7 @@ void Supervisor::watch(Watched& watched) {
 
 void Supervisor::start_due() {
   for (auto& [name, watched] : processes_) {
-    if (watched.want == Want::up && watched.id.pid == 0 && net::boot_now() >= watched.next_start) start(watched);
+    if (watched.want == Want::up && watched.id.pid == 0 && os::boot_now() >= watched.next_start) start(watched);
   }
 }
 
@@ -173,11 +173,11 @@ void Supervisor::start(Watched& watched) {
   adopt(watched);
   if (watched.id.pid != 0) return;
   auto id = spawn(files_, watched.spec);
-  Fd fd = id ? Fd(open_child_pidfd(id->pid)) : Fd();
-  if (!id || !fd.open()) {
+  os::Fd fd = id ? os::Fd(open_child_pidfd(id->pid)) : os::Fd();
+  if (!id || !fd) {
     say("ERROR", fmt::format("cannot start {}: {}", name, id ? "no pidfd" : id.error().text));
     watched.exits.backoff_ms = next_backoff_ms(watched.exits.backoff_ms, 0s);
-    watched.next_start = net::boot_now() + std::chrono::milliseconds(watched.exits.backoff_ms);
+    watched.next_start = os::boot_now() + std::chrono::milliseconds(watched.exits.backoff_ms);
     return;
   }
   watched.id = *id;
@@ -193,11 +193,11 @@ void Supervisor::start(Watched& watched) {
 
 void Supervisor::died(Watched& watched, const std::string& how) {
   const std::string& name = watched.spec.name;
-  Duration lived = net::boot_now() - started_at(watched.id);
+  Duration lived = os::boot_now() - started_at(watched.id);
   watched.id = {};
   watched.pidfd.reset();
   watched.exits.last = how;
-  watched.exits.at = net::wall_now();
+  watched.exits.at = os::wall_now();
   watched.exits.next.reset();
   // The command that took it down wrote what is wanted before it sent the signal.
   watched.want = files_.read_want(name);
@@ -205,8 +205,8 @@ void Supervisor::died(Watched& watched, const std::string& how) {
     watched.exits.restarts++;
     watched.exits.backoff_ms = next_backoff_ms(watched.exits.backoff_ms, lived);
     auto delay = std::chrono::milliseconds(watched.exits.backoff_ms);
-    watched.next_start = net::boot_now() + delay;
-    watched.exits.next = net::wall_now() + delay;
+    watched.next_start = os::boot_now() + delay;
+    watched.exits.next = os::wall_now() + delay;
     say("WARNING", fmt::format("{} {} after {:.1f} s; restart {} in {:.1f} s", name, how,
                                std::chrono::duration<double>(lived).count(), watched.exits.restarts,
                                std::chrono::duration<double>(delay).count()));
@@ -229,7 +229,7 @@ void Supervisor::reap() {
 
 void Supervisor::look_at_pidfds() {
   for (auto& [name, watched] : processes_) {
-    if (watched.id.pid != 0 && !watched.child && !alive(watched.id)) died(watched, "ended");
+    if (watched.id.pid != 0 && !watched.child && !os::alive(watched.id)) died(watched, "ended");
   }
 }
 
@@ -238,7 +238,7 @@ void Supervisor::rotate() {
   std::set<std::string> folders = {log_.substr(0, log_.rfind('/'))};
   for (const auto& [name, watched] : processes_) folders.insert(watched.spec.log.substr(0, watched.spec.log.rfind('/')));
   for (const std::string& folder : folders) {
-    for (const std::string& name : list_folder(folder)) {
+    for (const std::string& name : os::list_folder(folder)) {
       if (!name.ends_with(".log")) continue;
       if (auto done = rotate_log(folder + "/" + name, kMaxLogBytes); !done) say("ERROR", done.error().text);
     }
@@ -250,15 +250,15 @@ int Supervisor::wait_ms() const {
   for (const auto& [name, watched] : processes_) {
     if (watched.want == Want::up && watched.id.pid == 0) next = std::min(next, watched.next_start);
   }
-  return static_cast<int>(std::clamp<int64_t>(to_ms(next - net::boot_now()) + 1, 0, to_ms(kTick)));
+  return static_cast<int>(std::clamp<int64_t>(to_ms(next - os::boot_now()) + 1, 0, to_ms(kTick)));
 }
 
 int Supervisor::run() {
-  lock_ = Fd(::open(files_.lock_file().c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
-  if (!lock_.open()) return 1;
+  lock_ = os::Fd(::open(files_.lock_file().c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
+  if (!lock_) return 1;
   if (::flock(lock_.get(), LOCK_EX | LOCK_NB) != 0) return 3;
   if (!prepare()) {
-    say("ERROR", errno_text("could not initialize"));
+    say("ERROR", os::errno_text("could not initialize"));
     return 1;
   }
   if (auto done = files_.write_own_run(Supervised::supervisor); !done) {
@@ -267,7 +267,7 @@ int Supervisor::run() {
   }
   say("INFO", fmt::format("watching {} as process {}", files_.folder(), ::getpid()));
   read_specs();
-  next_tick_ = net::boot_now() + kTick;
+  next_tick_ = os::boot_now() + kTick;
   while (!end_) {
     start_due();
     epoll_event events[16];
@@ -282,14 +282,14 @@ int Supervisor::run() {
       } else if (events[i].data.fd == inotify_.get()) {
         while (::read(inotify_.get(), buffer, sizeof buffer) > 0) {
         }
-        if (!exists(files_.folder())) end_ = true;  // purged under our feet
+        if (!os::exists(files_.folder())) end_ = true;  // purged under our feet
         if (!end_) read_specs();
       }
     }
     reap();
     look_at_pidfds();
-    if (net::boot_now() >= next_tick_) {
-      next_tick_ = net::boot_now() + kTick;
+    if (os::boot_now() >= next_tick_) {
+      next_tick_ = os::boot_now() + kTick;
       rotate();
     }
   }
@@ -305,25 +305,25 @@ int64_t next_backoff_ms(int64_t last_ms, Duration lived) {
 }
 
 Result<void> rotate_log(const std::string& path, int64_t limit) {
-  Fd fd(::open(path.c_str(), O_RDWR | O_CLOEXEC | O_NOFOLLOW));
-  if (!fd.open())
-    return errno == ENOENT ? Result<void>{} : Result<void>(tl::unexpected(errno_error("cannot open " + path)));
+  os::Fd fd(::open(path.c_str(), O_RDWR | O_CLOEXEC | O_NOFOLLOW));
+  if (!fd)
+    return errno == ENOENT ? Result<void>{} : Result<void>(tl::unexpected(os::errno_error("cannot open " + path)));
   struct stat info {};
   if (::fstat(fd.get(), &info) != 0 || info.st_size <= limit) return {};
   // The writers hold the file open, so it is copied and emptied; they append, so they go on at its new end. What they
   // write between the copy and the cut is lost: log lines only, and far fewer than are thrown away on purpose.
-  Fd copy(::open((path + ".1").c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600));
-  if (!copy.open()) return tl::unexpected(errno_error("cannot create " + path + ".1"));
+  os::Fd copy(::open((path + ".1").c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600));
+  if (!copy) return tl::unexpected(os::errno_error("cannot create " + path + ".1"));
   ::off_t offset = std::max<::off_t>(0, info.st_size - limit * 2);
   char buffer[65536];
   for (;;) {
     ssize_t n = ::pread(fd.get(), buffer, sizeof buffer, offset);
     if (n <= 0) break;
     if (::write(copy.get(), buffer, static_cast<size_t>(n)) != n)
-      return tl::unexpected(errno_error("cannot write " + path + ".1"));
+      return tl::unexpected(os::errno_error("cannot write " + path + ".1"));
     offset += n;
   }
-  if (::ftruncate(fd.get(), 0) != 0) return tl::unexpected(errno_error("cannot truncate " + path));
+  if (::ftruncate(fd.get(), 0) != 0) return tl::unexpected(os::errno_error("cannot truncate " + path));
   return {};
 }
 
@@ -331,7 +331,7 @@ int supervisor_main(const std::string& folder, const std::string& log) {
   return Supervisor(folder, log).run();
 }
 
-Result<ProcessId> start_supervisor(const Supervised& supervised, const std::string& log, const Identity& identity,
+Result<os::ProcessId> start_supervisor(const Supervised& supervised, const std::string& log, const os::Identity& identity,
                                    const std::string& program) {
   Spec spec;
   spec.name = Supervised::supervisor;
@@ -340,7 +340,7 @@ Result<ProcessId> start_supervisor(const Supervised& supervised, const std::stri
   spec.log = log;
   auto done = spawn_detached(spec, identity);
   if (!done) return tl::unexpected(done.error());
-  for (BootTime give_up = net::boot_now() + 5s; net::boot_now() < give_up;) {
+  for (BootTime give_up = os::boot_now() + 5s; os::boot_now() < give_up;) {
     if (auto id = supervised.running(Supervised::supervisor)) return *id;
     timespec nap{0, 2000000};
     ::nanosleep(&nap, nullptr);

@@ -13,8 +13,8 @@
 #include <vector>
 
 #include "base/error.h"
-#include "local/identity.h"
 #include "local/supervised.h"
+#include "os/identity.h"
 
 namespace pgdba::local {
 
@@ -26,7 +26,7 @@ int supervisor_main(const std::string& folder, const std::string& log);
 
 // Starts one with the rights of `identity`, detached from this process, its session and its terminal, and waits until
 // it watches. `program`: the file to execute; empty: this very program.
-Result<ProcessId> start_supervisor(const Supervised& supervised, const std::string& log, const Identity& identity,
+Result<os::ProcessId> start_supervisor(const Supervised& supervised, const std::string& log, const os::Identity& identity,
                                    const std::string& program);
 
 // For the tests.

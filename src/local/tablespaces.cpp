@@ -9,7 +9,7 @@
 #include <set>
 
 #include "base/text.h"
-#include "local/files.h"
+#include "os/files.h"
 #include "pg/control.h"
 #include "pg/elsewhere.h"
 #include "pg/marks.h"
@@ -32,7 +32,7 @@ pg::Layout layout_of(const ClusterFile& cluster, const std::string& node) {
 std::map<std::string, Tablespace> tablespaces_of(const ClusterFile& cluster, const std::string& node) {
   std::map<std::string, Tablespace> out;
   const std::string folder = cluster.data_dir(node) + "/pg_tblspc";
-  for (const std::string& oid : list_folder(folder)) {
+  for (const std::string& oid : os::list_folder(folder)) {
     std::error_code error;
     const std::string target = std::filesystem::read_symlink(folder + "/" + oid, error).string();
     struct stat info {};
@@ -82,7 +82,7 @@ SharedTablespaces find_shared_tablespaces(const ClusterFile& cluster) {
   out.keeper = last_primary(cluster);
   if (out.keeper.empty()) return out;
   for (const auto& node : cluster.nodes) {
-    if (node.name == out.keeper || !exists(cluster.data_dir(node.name) + "/PG_VERSION")) continue;
+    if (node.name == out.keeper || !os::exists(cluster.data_dir(node.name) + "/PG_VERSION")) continue;
     // Also one that has yet to replay the creation, and would make the link to the keeper's folder then.
     const auto& own = all[node.name];
     const bool apart = std::ranges::all_of(all[out.keeper], [&](const auto& kept) {
@@ -114,13 +114,13 @@ bool clone_deletes_leaders(const ClusterFile& cluster, const std::string& leader
 
 Result<std::vector<std::string>> remove_outside(const ClusterFile& cluster) {
   std::set<std::string> out;
-  const std::string root = real_path(cluster.root) + "/";
+  const std::string root = os::real_path(cluster.root) + "/";
   for (const auto& node : cluster.nodes) {
     const pg::Layout layout = layout_of(cluster, node.name);
     auto left = pg::remove_elsewhere(layout);
     if (!left) return left;
     for (const std::string& path : *left) {
-      if (!real_path(path).starts_with(root)) out.insert(path);
+      if (!os::real_path(path).starts_with(root)) out.insert(path);
     }
     if (auto opened = pg::allow_tablespaces(layout, true, false); !opened) return tl::unexpected(opened.error());
   }

@@ -12,9 +12,9 @@
 #include <string_view>
 
 #include "base/error.h"
-#include "net/clock.h"
 #include "net/loop.h"
 #include "net/task.h"
+#include "os/clock.h"
 
 namespace pgdba::net {
 
@@ -33,12 +33,12 @@ struct AsioBootClock {
   using duration = Duration;
   using time_point = BootTime;
   static constexpr bool is_steady = true;
-  static time_point now() { return boot_now(); }
+  static time_point now() { return os::boot_now(); }
 };
 struct AsioBootWait {
   static Duration to_wait_duration(const Duration& d) { return std::min<Duration>(d, 1s); }
   static Duration to_wait_duration(const BootTime& t) {
-    BootTime now = boot_now();
+    BootTime now = os::boot_now();
     return t <= now ? Duration::zero() : t - now < 1s ? t - now : Duration(1s);
   }
 };

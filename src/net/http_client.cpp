@@ -119,7 +119,7 @@ Task<Result<void>> HttpConnection::connect(BootTime deadline) {
 Task<Result<Response>> HttpConnection::request(Request request, BootTime deadline) {
   Impl& impl = *impl_;
   if (!usable()) co_return fail(Errc::unavailable, "not connected to " + impl.url.origin());
-  if (boot_now() >= deadline) co_return fail(Errc::unavailable, "timed out before the request was sent");
+  if (os::boot_now() >= deadline) co_return fail(Errc::unavailable, "timed out before the request was sent");
   Impl::Exchange exchange(impl);
   impl.parser.emplace(impl.limits.header_bytes, impl.limits.body_bytes, request.method == "HEAD");
   auto sent = co_await impl.send(request, false, deadline);
@@ -134,7 +134,7 @@ Task<Result<Response>> HttpConnection::request(Request request, BootTime deadlin
 Task<Result<Response>> HttpConnection::start_stream(Request request, bool more_body, BootTime deadline) {
   Impl& impl = *impl_;
   if (!usable()) co_return fail(Errc::unavailable, "not connected to " + impl.url.origin());
-  if (boot_now() >= deadline) co_return fail(Errc::unavailable, "timed out before the request was sent");
+  if (os::boot_now() >= deadline) co_return fail(Errc::unavailable, "timed out before the request was sent");
   Impl::Exchange exchange(impl);
   impl.parser.emplace(impl.limits.header_bytes, 0, false);
   auto sent = co_await impl.send(request, more_body, deadline);
@@ -195,13 +195,13 @@ struct HttpClient::Impl {
     while (!list.empty()) {
       Kept last = std::move(list.back());
       list.pop_back();
-      if (boot_now() - last.since < max_idle && last.connection->usable()) return std::move(last.connection);
+      if (os::boot_now() - last.since < max_idle && last.connection->usable()) return std::move(last.connection);
     }
     return nullptr;
   }
   void give_back(const std::string& origin, std::unique_ptr<HttpConnection> connection) {
     auto& list = kept[origin];
-    if (connection->usable() && list.size() < max_kept) list.push_back({std::move(connection), boot_now()});
+    if (connection->usable() && list.size() < max_kept) list.push_back({std::move(connection), os::boot_now()});
   }
 };
 
@@ -221,7 +221,7 @@ Task<Result<Response>> HttpClient::request(Url url, Request request, BootTime de
       co_return answer;
     }
     // The server may have closed the kept connection just now; asking again harms nobody.
-    if (!harmless || answer.error().code == Errc::invalid || boot_now() >= deadline) co_return answer;
+    if (!harmless || answer.error().code == Errc::invalid || os::boot_now() >= deadline) co_return answer;
   }
   auto connection = std::make_unique<HttpConnection>(impl->loop, url, impl->tls, impl->limits);
   if (auto connected = co_await connection->connect(deadline); !connected) co_return tl::unexpected(connected.error());

@@ -27,7 +27,7 @@ struct Connection {
   Connection(Loop& loop, int fd, bool ipv6) : stream(loop, fd, ipv6) {}
   Stream stream;
   PeerAddress peer;
-  BootTime waiting_since = boot_now();  // without a complete request
+  BootTime waiting_since = os::boot_now();  // without a complete request
   bool serving = false;                 // the handler has it
 };
 
@@ -146,16 +146,16 @@ struct HttpServer::Impl {
 
   static Task<void> serve(std::shared_ptr<Impl> self, std::shared_ptr<Connection> connection) {
     Listed listed{self, connection};
-    BootTime header_deadline = boot_now() + self->options.header_deadline;
+    BootTime header_deadline = os::boot_now() + self->options.header_deadline;
     if (std::shared_ptr<TlsContext> context = self->present_tls()) {
       // A place is taken by who has begun to talk, and for a second: what costs is arithmetic, not waiting.
       if (!co_await connection->stream.readable(header_deadline)) co_return;
       while (self->handshakes >= self->options.max_handshakes) {
         co_await self->loop.sleep_for(5ms);
-        if (self->closed || !connection->stream.is_open() || boot_now() >= header_deadline) co_return;
+        if (self->closed || !connection->stream.is_open() || os::boot_now() >= header_deadline) co_return;
       }
       Place place(self->handshakes);
-      if (!co_await connection->stream.tls_server(context, std::min(header_deadline, boot_now() + 1s))) co_return;
+      if (!co_await connection->stream.tls_server(context, std::min(header_deadline, os::boot_now() + 1s))) co_return;
       connection->peer.tls = true;
       connection->peer.certificate_verified = connection->stream.peer_certificate_verified();
     }
@@ -164,10 +164,10 @@ struct HttpServer::Impl {
     while (go_on && !self->closed && connection->stream.is_open()) {
       go_on = co_await serve_one(*self, *connection, buffer, header_deadline);
       connection->serving = false;
-      connection->waiting_since = boot_now();
+      connection->waiting_since = os::boot_now();
       header_deadline = BootTime::max();  // counts from the first byte of the next request
     }
-    if (connection->stream.is_open()) co_await connection->stream.finish(boot_now() + farewell);
+    if (connection->stream.is_open()) co_await connection->stream.finish(os::boot_now() + farewell);
   }
 
   // False: nothing more on this connection.
@@ -175,12 +175,12 @@ struct HttpServer::Impl {
     const HttpServerOptions& options = self.options;
     RequestParser parser(options.header_bytes, options.body_bytes);
     std::array<char, 8192> chunk;
-    BootTime idle_deadline = boot_now() + options.idle_deadline;
+    BootTime idle_deadline = os::boot_now() + options.idle_deadline;
     BootTime body_deadline = BootTime::max();
     bool continued = false;
     while (true) {
       if (!buffer.empty() && header_deadline == BootTime::max()) {
-        header_deadline = boot_now() + options.header_deadline;
+        header_deadline = os::boot_now() + options.header_deadline;
       }
       auto done = parser.feed(buffer);
       if (!done) {
@@ -189,7 +189,7 @@ struct HttpServer::Impl {
       }
       if (*done) break;
       if (parser.header_done() && body_deadline == BootTime::max()) {
-        body_deadline = boot_now() + options.body_deadline;
+        body_deadline = os::boot_now() + options.body_deadline;
         auto refusal = options.doorkeeper ? options.doorkeeper(parser.head(), connection.peer) : std::nullopt;
         if (refusal) {
           refusal->close = true;
@@ -223,7 +223,7 @@ struct HttpServer::Impl {
     bool close = response.close;
     // A client that does not read its answer has no better claim to the place than one that sends nothing.
     connection.serving = false;
-    connection.waiting_since = boot_now();
+    connection.waiting_since = os::boot_now();
     co_return co_await answer(self, connection, &request, std::move(response)) && !close;
   }
 
@@ -247,7 +247,7 @@ struct HttpServer::Impl {
     headers.emplace_back("Connection", "close");
     std::string part = format_head("HTTP/1.1 200 OK", headers);
     while (!part.empty() && !self.closed) {
-      auto sent = co_await connection.stream.write_all(part, boot_now() + self.options.write_deadline);
+      auto sent = co_await connection.stream.write_all(part, os::boot_now() + self.options.write_deadline);
       if (!sent) co_return;
       part = co_await stream.next();
     }
@@ -269,7 +269,7 @@ struct HttpServer::Impl {
     }
     std::string bytes = format_head(start, headers);
     if (!response.bare && (request == nullptr || request->method != "HEAD")) bytes += response.body;
-    auto sent = co_await connection.stream.write_all(bytes, boot_now() + self.options.write_deadline);
+    auto sent = co_await connection.stream.write_all(bytes, os::boot_now() + self.options.write_deadline);
     co_return sent.has_value();
   }
 };

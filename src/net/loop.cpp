@@ -67,7 +67,7 @@ Task<bool> Event::wait_until(BootTime deadline) {
   co_return std::exchange(waiter.notified, false);
 }
 
-Task<bool> Event::wait_for(Duration d) { return wait_until(boot_now() + d); }
+Task<bool> Event::wait_for(Duration d) { return wait_until(os::boot_now() + d); }
 
 // ---- Job
 
@@ -175,7 +175,7 @@ void Loop::run() {
   if (!impl.stopping || !impl.jobs.empty()) {
     while (!impl.stopping && impl.context.run_one() != 0) {
     }
-    Timer patience(impl.context, boot_now() + 2s);
+    Timer patience(impl.context, os::boot_now() + 2s);
     patience.async_wait([&](const error_code& ec) {
       if (ec) return;
       for (const auto& job : impl.jobs) log::error("loop", "a task did not finish after cancellation task={}", job->name);
@@ -210,7 +210,7 @@ Task<void> Loop::sleep_until(BootTime time) {
   co_await checkpoint();
 }
 
-Task<void> Loop::sleep_for(Duration d) { return sleep_until(boot_now() + d); }
+Task<void> Loop::sleep_for(Duration d) { return sleep_until(os::boot_now() + d); }
 
 Task<void> Loop::offload_void(std::function<void()> function) {
   struct Call {

@@ -22,8 +22,8 @@
 
 #include "base/error.h"
 #include "base/time.h"
-#include "net/clock.h"
 #include "net/task.h"
+#include "os/clock.h"
 
 namespace boost::asio {
 class io_context;
@@ -77,9 +77,9 @@ class Loop {
   // Runs the function soon on the loop; any thread.
   void post(std::function<void()> function);
 
-  BootTime now() const { return boot_now(); }
-  WallTime wall_now() const { return net::wall_now(); }
-  BootTime after(Duration d) const { return boot_now() + d; }
+  BootTime now() const { return os::boot_now(); }
+  WallTime wall_now() const { return os::wall_now(); }
+  BootTime after(Duration d) const { return os::boot_now() + d; }
 
   Task<void> sleep_for(Duration d);
   Task<void> sleep_until(BootTime time);  // returns at or after `time`, after a suspend up to 1 s late

@@ -10,7 +10,7 @@
 #include <cerrno>
 
 #include "net/asio_util.h"
-#include "net/spawn.h"
+#include "os/spawn.h"
 
 namespace pgdba::net {
 namespace {
@@ -51,7 +51,7 @@ Task<Probe> probe_tcp(Loop& loop, std::string host, uint16_t port, BootTime dead
     Tcp::endpoint endpoint(asio::ip::make_address((*addresses)[i], bad), port);
     Tcp::socket socket(loop.context());
     error_code ec = asio::error::timed_out;
-    BootTime now = boot_now();
+    BootTime now = os::boot_now();
     BootTime limit = now + (deadline - now) / static_cast<int64_t>(addresses->size() - i);
     co_await loop.run_until(connect_once(socket, endpoint, ec), limit);
     Probe probe = meaning(ec);

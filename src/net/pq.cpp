@@ -348,7 +348,7 @@ Task<Result<void>> PgConnection::Impl::connect(std::shared_ptr<Impl> self, PgTar
   }
   Result<void> last = fail(Errc::timeout, "timed out before the first connection attempt");
   for (size_t i = 0; i < addresses.size(); ++i) {
-    BootTime now = boot_now();
+    BootTime now = os::boot_now();
     if (now >= deadline) break;
     BootTime limit = now + (deadline - now) / static_cast<int64_t>(addresses.size() - i);
     last = co_await attempt(self, target, addresses[i], limit);

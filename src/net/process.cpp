@@ -18,7 +18,7 @@
 
 #include "base/text.h"
 #include "net/asio_util.h"
-#include "net/spawn.h"
+#include "os/spawn.h"
 
 extern char** environ;
 
@@ -75,7 +75,7 @@ bool readable_now(int fd) {
 
 bool readable_by(int fd, BootTime deadline) {
   pollfd entry{fd, POLLIN, 0};
-  for (BootTime now = boot_now(); now < deadline; now = boot_now()) {
+  for (BootTime now = os::boot_now(); now < deadline; now = os::boot_now()) {
     // poll() does not count a suspend, so the clock is read again each second.
     const auto wait = std::chrono::ceil<std::chrono::milliseconds>(std::min<Duration>(deadline - now, 1s));
     if (poll(&entry, 1, static_cast<int>(wait.count())) > 0) return true;
@@ -90,26 +90,26 @@ tl::unexpected<Error> killed_late(std::string_view name, std::string_view output
 }
 
 // `read_end` is set when the output is captured.
-Result<Spawned> launch(const ProcessSpec& spec, Fd& read_end) {
+Result<os::Spawned> launch(const ProcessSpec& spec, os::Fd& read_end) {
   auto planned = plan_spawn(spec);
   if (!planned) return tl::unexpected(planned.error());
-  SpawnPlan& plan = *planned;
+  os::SpawnPlan& plan = *planned;
   switch (spec.output) {
     case ProcessSpec::Output::inherit: break;
-    case ProcessSpec::Output::discard: plan.out = Fd(fcntl(plan.in.get(), F_DUPFD_CLOEXEC, 3)); break;
+    case ProcessSpec::Output::discard: plan.out = os::Fd(fcntl(plan.in.get(), F_DUPFD_CLOEXEC, 3)); break;
     case ProcessSpec::Output::append:
-      plan.out = Fd(open(spec.append_to.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600));
+      plan.out = os::Fd(open(spec.append_to.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600));
       if (!plan.out) return tl::unexpected(system_error(Errc::invalid, "cannot write " + spec.append_to, errno));
       break;
     case ProcessSpec::Output::capture: {
       int ends[2];
       if (pipe2(ends, O_CLOEXEC) != 0) return tl::unexpected(system_error(Errc::unavailable, "could not create a pipe", errno));
-      read_end = Fd(ends[0]);
-      plan.out = Fd(ends[1]);
+      read_end = os::Fd(ends[0]);
+      plan.out = os::Fd(ends[1]);
       break;
     }
   }
-  return spawn(std::move(plan));
+  return os::spawn(std::move(plan));
 }
 
 }  // namespace
@@ -137,8 +137,8 @@ Result<RunAs> find_user(const std::string& name) {
   return RunAs{found->pw_uid, found->pw_gid, std::move(groups), found->pw_dir};
 }
 
-Result<SpawnPlan> plan_spawn(const ProcessSpec& spec) {
-  SpawnPlan plan;
+Result<os::SpawnPlan> plan_spawn(const ProcessSpec& spec) {
+  os::SpawnPlan plan;
   auto path = find_program(spec.argv.empty() ? std::string() : spec.argv[0]);
   if (!path) return tl::unexpected(path.error());
   plan.path = std::move(*path);
@@ -156,7 +156,7 @@ Result<SpawnPlan> plan_spawn(const ProcessSpec& spec) {
     plan.gid = spec.run_as->gid;
     plan.groups = spec.run_as->groups;
   }
-  plan.in = Fd(open("/dev/null", O_RDWR | O_CLOEXEC));
+  plan.in = os::Fd(open("/dev/null", O_RDWR | O_CLOEXEC));
   if (!plan.in) return tl::unexpected(system_error(Errc::unavailable, "cannot open /dev/null", errno));
   return plan;
 }
@@ -164,11 +164,11 @@ Result<SpawnPlan> plan_spawn(const ProcessSpec& spec) {
 // ---- without a loop
 
 Result<ExitStatus> reap_child(pid_t pid, BootTime deadline) {
-  const Fd pidfd(pidfd_open(pid));
+  const os::Fd pidfd(pidfd_open(pid));
   if (pidfd && !readable_by(pidfd.get(), deadline)) {
     (void)pidfd_signal(pidfd.get(), SIGKILL);
     // A process that waits for a dead disk does not even end by SIGKILL.
-    if (readable_by(pidfd.get(), boot_now() + 2s)) waitpid(pid, nullptr, WNOHANG);
+    if (readable_by(pidfd.get(), os::boot_now() + 2s)) waitpid(pid, nullptr, WNOHANG);
     return fail(Errc::timeout, fmt::format("process {} timed out and was killed", pid));
   }
   int status = 0;
@@ -179,7 +179,7 @@ Result<ExitStatus> reap_child(pid_t pid, BootTime deadline) {
 }
 
 Result<ProcessResult> run_process_blocking(const ProcessSpec& spec, BootTime deadline) {
-  Fd read_end;
+  os::Fd read_end;
   auto child = launch(spec, read_end);
   if (!child) return tl::unexpected(child.error());
   std::string output;
@@ -190,7 +190,7 @@ Result<ProcessResult> run_process_blocking(const ProcessSpec& spec, BootTime dea
     if (size <= 0) break;
     output.append(buffer.data(), static_cast<size_t>(size));
     if (output.size() > spec.capture_bytes) output.erase(0, output.size() - spec.capture_bytes);
-    if (boot_now() >= deadline) break;
+    if (os::boot_now() >= deadline) break;
   }
   if (!readable_by(child->pidfd.get(), deadline)) {
     kill(spec.own_group || spec.own_session ? -child->pid : child->pid, SIGKILL);
@@ -204,7 +204,7 @@ Result<ProcessResult> run_process_blocking(const ProcessSpec& spec, BootTime dea
 
 Result<void> start_and_forget(ProcessSpec spec) {
   spec.output = ProcessSpec::Output::discard;
-  Fd none;
+  os::Fd none;
   if (auto child = launch(spec, none); !child) return tl::unexpected(child.error());
   return {};
 }
@@ -212,7 +212,7 @@ Result<void> start_and_forget(ProcessSpec spec) {
 // ---- Process
 
 struct Process::Impl {
-  Impl(Loop& l, Spawned child, size_t limit)
+  Impl(Loop& l, os::Spawned child, size_t limit)
       : loop(l),
         pid(child.pid),
         capture_bytes(limit),
@@ -275,7 +275,7 @@ struct Process::Impl {
 };
 
 Result<std::unique_ptr<Process>> Process::start(Loop& loop, ProcessSpec spec) {
-  Fd read_end;
+  os::Fd read_end;
   auto child = launch(spec, read_end);
   if (!child) return tl::unexpected(child.error());
   auto impl = std::make_shared<Impl>(loop, std::move(*child), spec.capture_bytes);
@@ -337,7 +337,7 @@ Task<Result<ProcessResult>> run_process(Loop& loop, ProcessSpec spec, BootTime d
 
 Result<uint64_t> process_start_time(pid_t pid) {
   auto gone = [&] { return fail(Errc::not_found, fmt::format("process {} does not exist", pid)); };
-  Fd file(open(fmt::format("/proc/{}/stat", pid).c_str(), O_RDONLY | O_CLOEXEC));
+  os::Fd file(open(fmt::format("/proc/{}/stat", pid).c_str(), O_RDONLY | O_CLOEXEC));
   if (!file) return gone();
   std::array<char, 4096> buffer;
   ssize_t size = read(file.get(), buffer.data(), buffer.size());

@@ -18,6 +18,7 @@
 #include "base/time.h"
 #include "net/loop.h"
 #include "net/task.h"
+#include "os/spawn.h"
 
 namespace pgdba::net {
 
@@ -102,8 +103,7 @@ Result<ExitStatus> reap_child(pid_t pid, BootTime deadline);
 // Nobody reaps this child or reads its output, so the caller must be about to exit.
 Result<void> start_and_forget(ProcessSpec spec);
 // A caller with pipes of its own adds them to this plan and gives it to spawn() of spawn.h. `spec.output` does not count.
-struct SpawnPlan;
-Result<SpawnPlan> plan_spawn(const ProcessSpec& spec);
+Result<os::SpawnPlan> plan_spawn(const ProcessSpec& spec);
 
 // Field 22 of /proc/<pid>/stat (clock ticks after boot): with the pid it names one process of this boot for good.
 // not_found when there is no such process; a zombie counts as none.

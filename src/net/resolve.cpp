@@ -65,7 +65,7 @@ Task<Result<std::vector<std::string>>> resolve(Loop& loop, std::string host, Boo
     loop.spawn(ask_and_remember(loop, host, entry), "resolve");
   }
   // What we knew before is better than a late answer.
-  BootTime patience = entry->addresses.empty() ? deadline : boot_now() + (deadline - boot_now()) / 2;
+  BootTime patience = entry->addresses.empty() ? deadline : os::boot_now() + (deadline - os::boot_now()) / 2;
   while (entry->asking) {
     if (!co_await entry->answered.wait_until(patience)) break;
   }

@@ -138,7 +138,7 @@ Task<Result<void>> Stream::connect(std::string host, uint16_t port, BootTime dea
   Impl::CloseUnlessKept guard{*impl};
   error_code last = asio::error::timed_out;
   for (size_t i = 0; i < addresses->size(); ++i) {
-    BootTime now = boot_now();
+    BootTime now = os::boot_now();
     if (now >= deadline) break;
     impl->close();
     error_code bad;

@@ -3,11 +3,11 @@
 #include <fmt/format.h>
 
 #include "base/text.h"
-#include "local/files.h"
 #include "local/programs.h"
 #include "net/password.h"
 #include "net/pq.h"
 #include "net/process.h"
+#include "os/files.h"
 #include "pg/control.h"
 #include "pg/newcomer.h"
 #include "pg/processes.h"
@@ -51,7 +51,7 @@ std::vector<std::string> values_after(std::string_view output, std::string_view 
 }  // namespace
 
 std::optional<int> data_major(const std::string& data_dir) {
-  auto text = local::read_file(data_dir + "/PG_VERSION", 64);
+  auto text = os::read_file(data_dir + "/PG_VERSION", 64);
   const auto major = text ? parse_int(trim(*text)) : std::nullopt;
   return major ? std::optional(static_cast<int>(*major)) : std::nullopt;
 }
@@ -64,9 +64,9 @@ std::optional<std::string> problem_with_data(const std::string& data_dir) {
         "postgresql)",
         data_dir);
   }
-  if (local::exists(layout.standby_signal()))
+  if (os::exists(layout.standby_signal()))
     return fmt::format("{} is a standby's data directory; adopt its primary, or promote it first", data_dir);
-  if (local::exists(layout.in_data("recovery.signal")))
+  if (os::exists(layout.in_data("recovery.signal")))
     return fmt::format("{} is a backup that has not been recovered yet: start it once without pgdba", data_dir);
   if (pg::has_record(layout)) return fmt::format("{} belongs to another pgdba or Patroni cluster", data_dir);
   if (pg::find_own_files(layout, "").config_file.empty())
@@ -83,13 +83,13 @@ Result<std::map<std::string, std::string>> settings_of_data(const NodeFile& node
 }
 
 Task<Result<std::vector<std::string>>> let_members_in(net::Loop& loop, NodeFile node, local::Secrets secrets,
-                                                      local::Identity identity, BootTime deadline) {
+                                                      os::Identity identity, BootTime deadline) {
   auto text = statements(secrets);
   if (!text) co_return tl::unexpected(text.error());
   const std::string path = node.in_folder("roles.sql");
   {
-    const local::ActAs act(identity);
-    if (auto written = local::write_atomic(path, *text); !written) co_return tl::unexpected(written.error());
+    const os::ActAs act(identity);
+    if (auto written = os::write_atomic(path, *text); !written) co_return tl::unexpected(written.error());
   }
   net::ProcessSpec spec;
   spec.argv = {"/bin/sh", "-c", "exec \"$@\" <\"$0\"", path, node.bin_dir + "/postgres", "--single", "-D", node.data()};
@@ -104,7 +104,7 @@ Task<Result<std::vector<std::string>>> let_members_in(net::Loop& loop, NodeFile 
   spec.cwd = node.data();
   spec.run_as = net::RunAs{identity.uid, identity.gid, {}, identity.home};
   auto ran = co_await net::run_process(loop, std::move(spec), deadline);
-  (void)local::remove_tree(path);
+  (void)os::remove_tree(path);
   if (!ran) co_return tl::unexpected(std::move(ran.error()).context("PostgreSQL's single-user mode"));
   if (values_after(ran->output, kGiven) != std::vector<std::string>{"3"}) {
     co_return fail(Errc::invalid,

@@ -10,10 +10,10 @@
 #include <string>
 #include <vector>
 
-#include "local/identity.h"
 #include "local/secrets.h"
 #include "net/loop.h"
 #include "node/node_file.h"
+#include "os/identity.h"
 
 namespace pgdba::node {
 
@@ -25,6 +25,6 @@ Result<std::map<std::string, std::string>> settings_of_data(const NodeFile& node
 
 // Gives the passwords. The answer: roles that have to set theirs again, since nobody logs in here by an MD5 hash. Root.
 Task<Result<std::vector<std::string>>> let_members_in(net::Loop& loop, NodeFile node, local::Secrets secrets,
-                                                      local::Identity identity, BootTime deadline);
+                                                      os::Identity identity, BootTime deadline);
 
 }  // namespace pgdba::node

@@ -6,7 +6,6 @@
 #include <algorithm>
 #include <csignal>
 
-#include "local/files.h"
 #include "net/http_server.h"
 #include "net/log.h"
 #include "net/notify.h"
@@ -15,6 +14,7 @@
 #include "node/renewal.h"
 #include "node/servers.h"
 #include "node/setup.h"
+#include "os/files.h"
 #include "wire/json_value.h"
 
 namespace pgdba::node {
@@ -55,14 +55,14 @@ class Keeper {
 };
 
 Result<void> Keeper::note_token(const JoinRequest& request) const {
-  auto lock = local::FileLock::take(node_.tokens() + ".lock", 0s);
+  auto lock = os::FileLock::take(node_.tokens() + ".lock", 0s);
   if (!lock) return fail(Errc::unavailable, "another command is creating a token; try again");
-  auto text = local::read_file(node_.tokens());
+  auto text = os::read_file(node_.tokens());
   auto tokens = text ? parse_issued(*text) : Result<std::vector<IssuedToken>>{};
   if (!tokens) return tl::unexpected(tokens.error());
   if (auto good = use_token(*tokens, request.secret, request.name, request.address, loop_.wall_now()); !good)
     return good;
-  return local::write_atomic(node_.tokens(), format_issued(*tokens));
+  return os::write_atomic(node_.tokens(), format_issued(*tokens));
 }
 
 // Decides what the server gets beside PostgreSQL, and puts it among the others.
@@ -144,7 +144,7 @@ Result<std::string> Keeper::renew(const net::Request& request, const net::PeerAd
 
 Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerAddress& peer) {
   if (request.method == "GET" && request.path() == "/authority") {
-    auto text = local::read_file(node_.authority_certificate());
+    auto text = os::read_file(node_.authority_certificate());
     net::Response out;
     out.status = text ? 200 : 500;
     out.body = text ? *text : "";
@@ -212,7 +212,7 @@ Task<void> Keeper::keep_list() {
   if (!servers) co_return;
   const auto self = std::ranges::find(*servers, node_.self.name, &Server::name);
   if (self == servers->end()) co_return;  // it has left, or joins at this moment
-  auto certificate = local::read_file(node_.certificate());
+  auto certificate = os::read_file(node_.certificate());
   const auto ends = certificate ? certificate_ends(*certificate) : tl::unexpected(certificate.error());
   if (ends && self->certificate_ends != format_utc(*ends)) {
     self->certificate_ends = format_utc(*ends);

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::node {
 
@@ -89,19 +89,19 @@ Result<NodeFile> parse_node_file(std::string_view text, const std::string& path)
 
 Result<NodeFile> read_node_file(const std::string& cluster) {
   const std::string path = fmt::format("{}/{}/node.json", kSettingsRoot, cluster);
-  auto text = local::read_file(path);
+  auto text = os::read_file(path);
   if (!text) return tl::unexpected(text.error());
   return parse_node_file(*text, path);
 }
 
 Result<void> write_node_file(const NodeFile& node) {
-  return local::write_atomic(node.in_folder("node.json"), format_node_file(node), 0644);
+  return os::write_atomic(node.in_folder("node.json"), format_node_file(node), 0644);
 }
 
 std::vector<std::string> clusters_here() {
-  std::vector<std::string> out = local::list_folder(kSettingsRoot);
+  std::vector<std::string> out = os::list_folder(kSettingsRoot);
   std::erase_if(
-      out, [](const std::string& name) { return !local::exists(fmt::format("{}/{}/node.json", kSettingsRoot, name)); });
+      out, [](const std::string& name) { return !os::exists(fmt::format("{}/{}/node.json", kSettingsRoot, name)); });
   return out;
 }
 

@@ -5,8 +5,6 @@
 #include <algorithm>
 #include <csignal>
 
-#include "local/files.h"
-#include "local/process.h"
 #include "local/secrets.h"
 #include "net/log.h"
 #include "net/pq.h"
@@ -14,6 +12,8 @@
 #include "node/etcd_members.h"
 #include "node/join.h"
 #include "node/setup.h"
+#include "os/files.h"
+#include "os/process.h"
 #include "pg/processes.h"
 
 namespace pgdba::node {
@@ -35,10 +35,10 @@ net::TlsFiles certificates_of(const NodeFile& node) {
   return net::TlsFiles({node.certificate(), node.authority_certificate()});
 }
 
-std::optional<local::ProcessId> find_etcd(const NodeFile& node) {
+std::optional<os::ProcessId> find_etcd(const NodeFile& node) {
   const std::string argument = "--config-file=" + node.etcd_yaml();
-  for (const local::ProcessStat& process : local::all_processes()) {
-    if (local::command_line(process.id.pid).find(argument) != std::string::npos) return process.id;
+  for (const os::ProcessStat& process : os::all_processes()) {
+    if (os::command_line(process.id.pid).find(argument) != std::string::npos) return process.id;
   }
   return std::nullopt;
 }
@@ -58,7 +58,7 @@ Task<Result<std::string>> new_certificate(net::Loop& loop, const NodeFile& node,
 
 // A postmaster that is about to start may have read the old file already, and does not yet handle the signal.
 Result<void> tell_postgres(const NodeFile& node) {
-  const pg::Layout layout = pg::Layout::beside(local::real_path(node.data()));
+  const pg::Layout layout = pg::Layout::beside(os::real_path(node.data()));
   const auto postmaster = pg::living_postmaster(layout);
   if (!postmaster) return {};
   const auto file = pg::read_postmaster_pid(layout);
@@ -88,7 +88,7 @@ Task<Result<void>> tell_pooler(net::Loop& loop, const NodeFile& node) {
 }  // namespace
 
 Task<Result<void>> Renewal::renew_own(const NodeFile& node) {
-  auto before = local::read_file(node.certificate());
+  auto before = os::read_file(node.certificate());
   if (!before) co_return tl::unexpected(before.error());
   if (!is_due(*before, loop_.wall_now())) co_return Result<void>{};
   auto key = public_key_of(*before);
@@ -98,13 +98,13 @@ Task<Result<void>> Renewal::renew_own(const NodeFile& node) {
     co_return tl::unexpected(std::move(certificate.error()).context("could not renew the server certificate"));
   const auto ends = certificate_ends(*certificate);
   if (!ends) co_return tl::unexpected(ends.error());
-  if (auto written = local::write_atomic(node.certificate(), *certificate, 0644); !written) co_return written;
+  if (auto written = os::write_atomic(node.certificate(), *certificate, 0644); !written) co_return written;
   log::info("keeper", "server certificate renewed until={}", format_utc(*ends));
   co_return Result<void>{};
 }
 
 Task<Result<void>> Renewal::follow_authority(const NodeFile& node) {
-  auto own = local::read_file(node.authority_certificate());
+  auto own = os::read_file(node.authority_certificate());
   if (!own) co_return tl::unexpected(own.error());
   const std::string key = cluster_key(node, "authority");
   auto range = co_await store_.range_prefix(key, dcs::Read::linearizable, loop_.after(5s));
@@ -117,9 +117,9 @@ Task<Result<void>> Renewal::follow_authority(const NodeFile& node) {
     revision = entry.mod;
   }
   if (succeeds(fresh, *own)) {
-    if (auto marked = node.self.etcd ? local::write_atomic(stale_mark(node), "") : Result<void>{}; !marked)
+    if (auto marked = node.self.etcd ? os::write_atomic(stale_mark(node), "") : Result<void>{}; !marked)
       co_return marked;
-    if (auto written = local::write_atomic(node.authority_certificate(), fresh, 0644); !written) co_return written;
+    if (auto written = os::write_atomic(node.authority_certificate(), fresh, 0644); !written) co_return written;
     log::info("keeper", "renewed CA certificate installed until={}", format_utc(*certificate_ends(fresh)));
     co_return Result<void>{};
   }
@@ -137,7 +137,7 @@ Task<Result<void>> Renewal::follow_authority(const NodeFile& node) {
 
 // Whoever gets the key restarts; the others come when it is back.
 Task<Result<void>> Renewal::restart_etcd(const NodeFile& node) {
-  if (!local::exists(stale_mark(node))) co_return Result<void>{};
+  if (!os::exists(stale_mark(node))) co_return Result<void>{};
   auto lease = co_await store_.lease_grant(kRestartTakes, loop_.after(3s));
   if (!lease) co_return tl::unexpected(lease.error());
   const std::string key = cluster_key(node, "restarts-etcd");
@@ -161,11 +161,11 @@ Task<Result<void>> Renewal::restart_alone(const NodeFile& node) {
   const auto process = find_etcd(node);
   if (!process) co_return fail(Errc::not_found, "could not find the etcd process on this server");
   log::info("keeper", "restarting etcd to load the new CA certificate");
-  local::send_signal(*process, SIGTERM);  // whoever has started it does so again
+  os::send_signal(*process, SIGTERM);  // whoever has started it does so again
   for (const BootTime give_up = loop_.after(kRestartTakes - 10s); loop_.now() < give_up;) {
     co_await loop_.sleep_for(200ms);
-    if (local::alive(*process) || !co_await members.healthy(node.self.address, loop_.after(2s))) continue;
-    co_return local::remove_tree(stale_mark(node));
+    if (os::alive(*process) || !co_await members.healthy(node.self.address, loop_.after(2s))) continue;
+    co_return os::remove_tree(stale_mark(node));
   }
   co_return fail(Errc::timeout, "etcd did not become healthy after its restart");
 }

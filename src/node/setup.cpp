@@ -10,11 +10,11 @@
 
 #include "base/text.h"
 #include "local/cluster_file.h"
-#include "local/files.h"
 #include "local/pooler_files.h"
 #include "local/programs.h"
 #include "local/supervised.h"
 #include "local/supervisor.h"
+#include "os/files.h"
 
 namespace pgdba::node {
 
@@ -30,15 +30,15 @@ local::ClusterFile as_cluster(const NodeFile& node) {
   return out;
 }
 
-Result<void> give_folder(const std::string& path, mode_t mode, const local::Identity& identity) {
+Result<void> give_folder(const std::string& path, mode_t mode, const os::Identity& identity) {
   std::error_code error;
   std::filesystem::create_directories(path.substr(0, path.rfind('/')), error);
   if (error)
     return fail(Errc::denied, fmt::format("cannot create the parent directory of {}: {}", path, error.message()));
   if (::mkdir(path.c_str(), mode) != 0 && errno != EEXIST)
-    return tl::unexpected(local::errno_error("cannot create " + path));
+    return tl::unexpected(os::errno_error("cannot create " + path));
   if (::lchown(path.c_str(), identity.uid, identity.gid) != 0 || ::chmod(path.c_str(), mode) != 0)
-    return tl::unexpected(local::errno_error("cannot change the owner of " + path));
+    return tl::unexpected(os::errno_error("cannot change the owner of " + path));
   return {};
 }
 
@@ -49,13 +49,13 @@ Result<void> systemctl(std::vector<std::string> arguments) {
   return {};
 }
 
-Result<void> start_units(const NodeFile& node, const std::vector<Service>& wanted, const local::Identity& identity) {
+Result<void> start_units(const NodeFile& node, const std::vector<Service>& wanted, const os::Identity& identity) {
   std::error_code error;
   const std::string program = std::filesystem::read_symlink("/proc/self/exe", error).string();
   std::vector<std::string> command = {"enable", "--now", "--no-block"};
   for (const Service& service : wanted) {
     const std::string unit = unit_name(node, service);
-    if (auto done = local::write_atomic(kUnits + unit, unit_text(node, service, program, identity.user), 0644); !done)
+    if (auto done = os::write_atomic(kUnits + unit, unit_text(node, service, program, identity.user), 0644); !done)
       return done;
     command.push_back(unit);
   }
@@ -63,14 +63,13 @@ Result<void> start_units(const NodeFile& node, const std::vector<Service>& wante
   return systemctl(std::move(command));
 }
 
-Result<void> start_supervised(const NodeFile& node, const std::vector<Service>& wanted,
-                              const local::Identity& identity) {
+Result<void> start_supervised(const NodeFile& node, const std::vector<Service>& wanted, const os::Identity& identity) {
   const local::Supervised supervised(node.supervised());
   {
-    const local::ActAs act(identity);
+    const os::ActAs act(identity);
     for (const Service& service : wanted) {
       const local::Spec spec = supervised_spec(node, service);
-      if (auto done = local::make_private_folder(spec.folder); !done) return done;
+      if (auto done = os::make_private_folder(spec.folder); !done) return done;
       if (auto done = supervised.write_spec(spec); !done) return done;
       if (auto done = supervised.write_want(spec.name, local::Want::up); !done) return done;
     }
@@ -92,11 +91,11 @@ Result<void> stop_one(const local::Supervised& supervised, const std::string& na
   if (auto done = supervised.write_want(name, local::Want::stopped); !done) return done;
   const auto id = supervised.running(name);
   if (id) {
-    local::send_signal(*id, SIGTERM);
-    local::wait_gone({*id}, patience);
+    os::send_signal(*id, SIGTERM);
+    os::wait_gone({*id}, patience);
   }
   // A guardian follows its PostgreSQL within moments; what is left after that hangs.
-  auto killed = local::kill_node(
+  auto killed = os::kill_node(
       {local::node_marker(supervised.read_spec(name) ? supervised.read_spec(name)->folder : name), data}, 10s);
   if (!killed) return tl::unexpected(killed.error());
   return {};
@@ -104,13 +103,13 @@ Result<void> stop_one(const local::Supervised& supervised, const std::string& na
 
 }  // namespace
 
-Result<void> make_folders(const NodeFile& node, const local::Identity& identity) {
+Result<void> make_folders(const NodeFile& node, const os::Identity& identity) {
   // The certificate of the authority is for everybody; what is secret has a mode of its own.
   if (auto done = give_folder(node.folder(), 0755, identity); !done) return done;
   if (auto done = give_folder(node.state(), 0700, identity); !done) return done;
-  const local::ActAs act(identity);
+  const os::ActAs act(identity);
   for (const char* name : {"run", "log", "work", "supervised"}) {
-    if (auto done = local::make_private_folder(node.in_state(name)); !done) return done;
+    if (auto done = os::make_private_folder(node.in_state(name)); !done) return done;
   }
   return {};
 }
@@ -124,62 +123,61 @@ Result<void> write_secrets(const NodeFile& node, const local::Secrets& secrets) 
 }
 
 Result<Authority> read_authority(const NodeFile& node) {
-  auto certificate = local::read_file(node.authority_certificate());
+  auto certificate = os::read_file(node.authority_certificate());
   if (!certificate) return tl::unexpected(certificate.error());
-  auto key = local::read_file(node.authority_key());
+  auto key = os::read_file(node.authority_key());
   if (!key) return tl::unexpected(key.error());
   return Authority{Secret(std::move(*key)), std::move(*certificate)};
 }
 
 Result<void> write_certificates(const NodeFile& node, const std::string& authority, const std::string& certificate,
                                 const Secret& key) {
-  if (auto done = local::write_atomic(node.authority_certificate(), authority, 0644); !done) return done;
-  if (auto done = local::write_atomic(node.key(), key.reveal()); !done) return done;
-  return local::write_atomic(node.certificate(), certificate, 0644);
+  if (auto done = os::write_atomic(node.authority_certificate(), authority, 0644); !done) return done;
+  if (auto done = os::write_atomic(node.key(), key.reveal()); !done) return done;
+  return os::write_atomic(node.certificate(), certificate, 0644);
 }
 
 Result<void> write_settings(const NodeFile& node, const local::Secrets& secrets, bool first) {
   const std::string own = node.in_folder("pooler.local.ini");
-  if (!local::exists(own)) {
+  if (!os::exists(own)) {
     const std::string text = "; Your settings. They override pooler.ini, and pgdba never overwrites this file.\n";
-    if (auto done = local::write_atomic(own, text, 0644); !done) return done;
+    if (auto done = os::write_atomic(own, text, 0644); !done) return done;
   }
   for (const auto& [path, text] : {std::pair{node.yaml(), agent_text(node, secrets, first)},
                                    {node.pooler_ini(), pooler_text(node)},
                                    {node.in_folder("userlist.txt"), local::userlist_text(secrets)},
                                    {node.passfile(), passfile_text(secrets)}}) {
-    if (auto done = local::write_atomic(path, text); !done) return done;
+    if (auto done = os::write_atomic(path, text); !done) return done;
   }
   return write_node_file(node);
 }
 
 bool has_systemd() {
-  return local::exists("/run/systemd/system");
+  return os::exists("/run/systemd/system");
 }
 
-Result<void> start_services(const NodeFile& node, const std::vector<std::string>& names,
-                            const local::Identity& identity) {
+Result<void> start_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity) {
   const std::vector<Service> wanted = wanted_services(node, names);
   return has_systemd() ? start_units(node, wanted, identity) : start_supervised(node, wanted, identity);
 }
 
-Result<void> stop_services(const NodeFile& node, const std::vector<std::string>& names, const local::Identity& identity,
+Result<void> stop_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity,
                            Duration patience) {
   std::vector<Service> all = wanted_services(node, names);
   std::ranges::reverse(all);
   if (has_systemd()) {
     for (const Service& service : all) {
       const std::string unit = unit_name(node, service);
-      if (!local::exists(kUnits + unit)) continue;
+      if (!os::exists(kUnits + unit)) continue;
       if (auto done = systemctl({"disable", "--now", unit}); !done) return done;
-      if (auto done = local::remove_tree(kUnits + unit); !done) return done;
+      if (auto done = os::remove_tree(kUnits + unit); !done) return done;
     }
     return systemctl({"daemon-reload"});
   }
-  const local::ActAs act(identity);
+  const os::ActAs act(identity);
   const local::Supervised supervised(node.supervised());
   for (const Service& service : all) {
-    const std::string data = service.name == "agent" ? local::real_path(node.data()) : "";
+    const std::string data = service.name == "agent" ? os::real_path(node.data()) : "";
     if (auto done = stop_one(supervised, service.name, data, patience); !done) return done;
   }
   const auto names_left = [&] {
@@ -187,8 +185,8 @@ Result<void> stop_services(const NodeFile& node, const std::vector<std::string>&
                                [&](const std::string& name) { return supervised.running(name).has_value(); });
   };
   if (auto id = supervised.running(local::Supervised::supervisor); id && !names_left()) {
-    local::send_signal(*id, SIGTERM);
-    if (!local::wait_gone({*id}, 5s))
+    os::send_signal(*id, SIGTERM);
+    if (!os::wait_gone({*id}, 5s))
       return fail(Errc::timeout, fmt::format("the supervisor (process {}) did not exit", id->pid));
   }
   return {};
@@ -200,8 +198,8 @@ std::string how_to_see_logs(const NodeFile& node) {
 }
 
 Result<void> remove_everything(const NodeFile& node) {
-  if (auto done = local::remove_tree(node.state()); !done) return done;
-  return local::remove_tree(node.folder());
+  if (auto done = os::remove_tree(node.state()); !done) return done;
+  return os::remove_tree(node.folder());
 }
 
 }  // namespace pgdba::node

@@ -1,4 +1,4 @@
-// Writes a server's files and runs its services. Call it as the cluster's user (local/identity.h) but for what says
+// Writes a server's files and runs its services. Call it as the cluster's user (os/identity.h) but for what says
 // root. Everything may be repeated.
 #pragma once
 
@@ -6,16 +6,16 @@
 #include <vector>
 
 #include "base/secret.h"
-#include "local/identity.h"
 #include "local/secrets.h"
 #include "node/certificates.h"
 #include "node/node_file.h"
 #include "node/texts.h"
+#include "os/identity.h"
 
 namespace pgdba::node {
 
 // The two folders of this cluster, given to its user. Root.
-Result<void> make_folders(const NodeFile& node, const local::Identity& identity);
+Result<void> make_folders(const NodeFile& node, const os::Identity& identity);
 
 Result<local::Secrets> ensure_secrets(const NodeFile& node);  // those that are missing are made
 Result<void> write_secrets(const NodeFile& node, const local::Secrets& secrets);
@@ -30,10 +30,9 @@ inline const std::vector<std::string> kAllServices = {"etcd", "agent", "pooler",
 
 bool has_systemd();
 // By systemd's units where it runs, else by a supervisor of our own. Root; `names` as in texts.h.
-Result<void> start_services(const NodeFile& node, const std::vector<std::string>& names,
-                            const local::Identity& identity);
+Result<void> start_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity);
 // The last first, each for good. With all of them the supervisor ends, too.
-Result<void> stop_services(const NodeFile& node, const std::vector<std::string>& names, const local::Identity& identity,
+Result<void> stop_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity,
                            Duration patience);
 std::string how_to_see_logs(const NodeFile& node);
 

@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "base/text.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 #include "pg/newcomer.h"
 #include "pg/probe_file.h"
 #include "pg/processes.h"
@@ -36,7 +36,7 @@ Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
   std::function<Result<void>()> write = [written, settings = settings_, inputs, config,
                                          install = install_]() mutable -> Result<void> {
     const Layout& layout = settings.layout;
-    if (!exists(layout.postgresql_conf()) && !exists(layout.base_conf())) {  // somebody's, who keeps them elsewhere
+    if (!os::target_exists(layout.postgresql_conf()) && !os::target_exists(layout.base_conf())) {  // somebody's, who keeps them elsewhere
       if (auto taken = take_own_files(layout, find_own_files(layout, settings.config_dir)); !taken) return taken;
     }
     if (!inputs.parameters.contains("unix_socket_directories")) {

@@ -12,9 +12,9 @@
 #include "base/text.h"
 #include "net/log.h"
 #include "net/process.h"
+#include "os/durable.h"
 #include "pg/archive_gap.h"
 #include "pg/control.h"
-#include "pg/durable.h"
 #include "pg/install.h"
 #include "pg/processes.h"
 #include "pg/server.h"
@@ -45,7 +45,7 @@ std::string last_words(const Layout& layout) {
 // A setting as PostgreSQL would read it now, from all its files.
 Task<std::optional<std::string>> ask_setting(Server& server, std::string name) {
   const Layout& layout = server.settings().layout;
-  if (data_dir_major(layout.data_dir) != 0 && exists(layout.ha_conf())) {
+  if (data_dir_major(layout.data_dir) != 0 && os::target_exists(layout.ha_conf())) {
     net::ProcessSpec spec;
     spec.argv = {server.install().program("postgres"), "-D", layout.data_dir, "-C", name, "-c",
                  "config_file=" + layout.ha_conf()};
@@ -82,7 +82,7 @@ Task<bool> archive_has(Server& server, std::string name, std::string ours) {
   bool same = false;
   if (ran && ran->status.success()) {
     std::function<Result<bool>()> compare = [copy, ours]() -> Result<bool> {
-      return ours.empty() ? exists(copy) : same_content(copy, ours);
+      return ours.empty() ? os::target_exists(copy) : same_content(copy, ours);
     };
     auto compared = co_await server.loop().offload(compare);
     same = compared.value_or(false);
@@ -163,7 +163,7 @@ Archiver::Archiver(Server& server) : server_(server), due_(server.loop()) {
 
 // A command that an earlier agent has begun goes on without it: two of them would write the same file of the archive.
 Task<void> Archiver::wait_for_the_last_agents() {
-  auto text = read_file(last_child(server_.settings().layout), 256);
+  auto text = os::read_data_file(last_child(server_.settings().layout), 256);
   if (!text) co_return;
   const std::vector<std::string> words = split(trim(*text), ' ');
   if (words.size() != 2) co_return;
@@ -186,14 +186,14 @@ Task<Result<void>> Archiver::run_command(std::string name, std::string command) 
   auto child = net::Process::start(server_.loop(), std::move(spec));
   if (!child) co_return tl::unexpected(child.error());
   (*child)->detach();
-  (void)write_durably(last_child(layout), fmt::format("{} {}\n", (*child)->pid(), (*child)->start_time()));
+  (void)os::write_durably(last_child(layout), fmt::format("{} {}\n", (*child)->pid(), (*child)->start_time()));
   auto ended = co_await (*child)->wait(server_.loop().after(kOneCommand));
   if (!ended) {
     (void)(*child)->kill_group(SIGKILL);
     co_return tl::unexpected(ended.error());
   }
   if (ended->success()) co_return Result<void>{};
-  const std::string words = read_file(last_words(layout)).value_or("");
+  const std::string words = os::read_data_file(last_words(layout)).value_or("");
   const std::string_view said = trim(words);
   co_return fail(Errc::invalid,
                  fmt::format("archive_command {} for {}{}{}", ended->describe(), name, said.empty() ? "" : ": ",

@@ -13,9 +13,9 @@
 #include <fstream>
 
 #include "base/text.h"
+#include "os/durable.h"
 #include "pg/archive.h"
 #include "pg/archive_gap.h"
-#include "pg/durable.h"
 #include "pg/processes.h"
 
 namespace pgdba::pg {
@@ -66,7 +66,7 @@ Result<void> stand_in(const std::string& wal, const std::string& target) {
   const std::string draft = wal + ".pgdba-tmp";
   ::unlink(draft.c_str());
   if (::symlink(target.c_str(), draft.c_str()) != 0) return tl::unexpected(archive_error("create", draft));
-  return rename_durably(draft, wal);
+  return os::rename_durably(draft, wal);
 }
 
 bool linked(const std::string& wal, const std::string& kept) {
@@ -82,14 +82,14 @@ Result<void> set_one_aside(const Layout& layout, const std::string& name, NextUs
   if (stands_for(layout, wal, name)) {
     // From a time before that was cut short; its mark follows below.
   } else if (moves && linked(wal, kept)) {
-    if (auto synced = fsync_folder(aside(layout)); !synced) return synced;
+    if (auto synced = os::fsync_folder(aside(layout)); !synced) return synced;
     if (auto stands = stand_in(wal, kept); !stands) return stands;
-  } else if (auto copied = copy_durably(wal, kept); !copied) {  // another file system, or one without links
+  } else if (auto copied = os::copy_durably(wal, kept); !copied) {  // another file system, or one without links
     return copied;
   }
-  if (auto marked = write_durably(mark_of(layout, name), ""); !marked) return marked;
+  if (auto marked = os::write_durably(mark_of(layout, name), ""); !marked) return marked;
   const std::string status = layout.in_data("pg_wal/archive_status/" + name);
-  return rename_durably(status + std::string(kReady), status + ".done");
+  return os::rename_durably(status + std::string(kReady), status + ".done");
 }
 
 }  // namespace
@@ -114,7 +114,7 @@ Result<void> put_wal_back(const Layout& layout) {
   for (const std::string& name : names) {
     const std::string wal = layout.in_data("pg_wal/" + name);
     if (!stands_for(layout, wal, name)) continue;
-    if (auto copied = copy_durably(aside(layout, name), wal); !copied) return copied;
+    if (auto copied = os::copy_durably(aside(layout, name), wal); !copied) return copied;
   }
   return {};
 }
@@ -126,7 +126,7 @@ Result<std::vector<std::string>> set_wal_aside(const Layout& layout, NextUse nex
   if (failed) return fail(Errc::unavailable, fmt::format("cannot create {}: {}", aside(layout), failed.message()));
   std::vector<std::string> done;
   for (const std::string& name : names) {
-    if (!exists(layout.in_data("pg_wal/" + name))) continue;  // PostgreSQL forgets such a mark, too
+    if (!os::target_exists(layout.in_data("pg_wal/" + name))) continue;  // PostgreSQL forgets such a mark, too
     if (auto kept = set_one_aside(layout, name, next); !kept) return tl::unexpected(kept.error());
     done.push_back(name);
   }
@@ -145,13 +145,13 @@ Result<void> set_copies_aside(const Layout& layout, const std::vector<std::strin
     struct stat before {
     }, after{};
     if (::stat(wal.c_str(), &before) != 0) continue;
-    if (auto copied = copy_durably(wal, aside(layout, name)); !copied) return copied;
+    if (auto copied = os::copy_durably(wal, aside(layout, name)); !copied) return copied;
     // PostgreSQL gives a segment that it does not need another name before it writes into it again.
     if (::stat(wal.c_str(), &after) != 0 || after.st_ino != before.st_ino) {
       ::unlink(aside(layout, name).c_str());
       continue;
     }
-    if (auto marked = write_durably(mark_of(layout, name), ""); !marked) return marked;
+    if (auto marked = os::write_durably(mark_of(layout, name), ""); !marked) return marked;
   }
   return {};
 }
@@ -162,14 +162,14 @@ Result<void> forget_unarchived(const Layout& layout, const std::string& name) {
   // PostgreSQL may still read it there. When it has just removed it, this brings it back until its next checkpoint.
   if (!stands_for(layout, wal, name) || ::rename(kept.c_str(), wal.c_str()) != 0) ::unlink(kept.c_str());
   ::unlink(mark_of(layout, name, kDone).c_str());
-  return remove_durably(mark_of(layout, name));
+  return os::remove_durably(mark_of(layout, name));
 }
 
 bool archiver_lives(const Layout& layout, bool end) {
   bool lives = false;
   for (const pid_t pid : processes_in(layout.data_dir)) {
     // "postgres: <cluster>: archiver last was …"; a backend's title has its user and database in this place.
-    auto title = read_file(fmt::format("/proc/{}/cmdline", pid), 4096);
+    auto title = os::read_data_file(fmt::format("/proc/{}/cmdline", pid), 4096);
     const size_t last = title ? title->rfind(": ") : std::string::npos;
     if (last == std::string::npos || !std::string_view(*title).substr(last + 2).starts_with("archiver")) continue;
     lives = true;

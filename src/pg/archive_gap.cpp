@@ -7,7 +7,7 @@
 #include <charconv>
 #include <fstream>
 
-#include "pg/durable.h"
+#include "os/durable.h"
 #include "pg/history.h"
 
 namespace pgdba::pg {
@@ -71,7 +71,7 @@ void mark_received(const Layout& layout, uint64_t segment_size, Lsn end) {
   ::closedir(folder);
   for (const std::string& name : names) {
     const std::string mark = layout.in_data("pg_wal/archive_status/" + name);
-    if (!exists(mark + ".ready") && !exists(mark + ".done")) std::ofstream(mark + ".done");
+    if (!os::target_exists(mark + ".ready") && !os::target_exists(mark + ".done")) std::ofstream(mark + ".done");
   }
 }
 

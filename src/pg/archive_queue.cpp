@@ -9,7 +9,7 @@
 
 #include "base/text.h"
 #include "net/log.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 #include "pg/own_files.h"
 #include "wire/archive_settings.h"
 
@@ -80,7 +80,7 @@ std::vector<std::string> requeue_segments(const Layout& layout, uint32_t timelin
     struct stat status {};
     // PostgreSQL renames the status file, which changes only its ctime.
     if (::stat(archive_status_path(layout, name, ".done").c_str(), &status) == 0 &&
-        status.st_ctime >= wire::epoch_seconds(since) && exists(layout.in_data("pg_wal/" + name)) &&
+        status.st_ctime >= wire::epoch_seconds(since) && os::target_exists(layout.in_data("pg_wal/" + name)) &&
         change_archive_status(layout, name, ".done", ".ready"))
       out.push_back(name);
   }
@@ -88,7 +88,7 @@ std::vector<std::string> requeue_segments(const Layout& layout, uint32_t timelin
 }
 
 std::vector<std::string> archive_overrides(const Layout& layout) {
-  const std::string text = read_file(layout.auto_conf()).value_or("");
+  const std::string text = os::read_data_file(layout.auto_conf()).value_or("");
   wire::PostgresParameters parameters;
   for (const char* name : wire::kArchiveSettings) {
     if (auto value = setting_in(text, name)) parameters[name] = std::move(*value);
@@ -100,7 +100,7 @@ std::vector<std::string> archive_overrides(const Layout& layout) {
 Result<void> remove_archive_overrides(const Layout& layout) {
   const std::vector<std::string> names = archive_overrides(layout);
   if (names.empty()) return {};
-  const auto text = read_file(layout.auto_conf());
+  const auto text = os::read_data_file(layout.auto_conf());
   if (!text) return tl::unexpected(text.error());
   std::string kept;
   for (const std::string& line : split(trim(*text), '\n')) {
@@ -109,7 +109,7 @@ Result<void> remove_archive_overrides(const Layout& layout) {
   }
   log::warning("archive", "removing {} from postgresql.auto.conf: pgdba controls archiving while backups are enabled",
                join(names, ", "));
-  return write_durably(layout.auto_conf(), kept);
+  return os::write_durably(layout.auto_conf(), kept);
 }
 
 }  // namespace pgdba::pg

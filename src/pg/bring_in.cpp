@@ -8,8 +8,8 @@
 
 #include "base/text.h"
 #include "net/log.h"
+#include "os/durable.h"
 #include "pg/control.h"
-#include "pg/durable.h"
 #include "pg/hba.h"
 #include "pg/log_tail.h"
 #include "pg/marks.h"
@@ -50,14 +50,14 @@ bool is_in_own_lines(const std::string& name) {
 }
 
 Result<void> write_auto_conf(const Layout& layout, const std::string& lines) {
-  auto text = read_file(layout.auto_conf());
+  auto text = os::read_data_file(layout.auto_conf());
   if (!text && text.error().code != Errc::not_found) return tl::unexpected(text.error());
   std::string kept;
   for (const std::string& line : split(text.value_or(""), '\n')) {
     const std::string name = lower(trim(line).substr(0, trim(line).find_first_of(" \t=")));
     if (!line.empty() && !is_in_own_lines(name)) kept += line + "\n";
   }
-  auto written = write_if_different(layout.auto_conf(), kept + lines);
+  auto written = os::write_if_different(layout.auto_conf(), kept + lines);
   if (!written) return tl::unexpected(written.error());
   return {};
 }
@@ -75,7 +75,7 @@ Result<void> write_behind(const std::string& path, const std::string& text) {
   const std::string file = std::filesystem::canonical(path, error);
   if (error) return fail(Errc::unavailable, fmt::format("{}: {}", path, error.message()));
   const auto mode = std::filesystem::status(file, error).permissions();
-  auto written = write_if_different(file, text);
+  auto written = os::write_if_different(file, text);
   if (!written) return tl::unexpected(written.error());
   if (*written && !error) std::filesystem::permissions(file, mode, error);
   return {};
@@ -89,7 +89,7 @@ void add_hba_lines(const Settings& settings, const FileInputs& inputs, const std
   const Hba hba = render_hba(settings, inputs.pg_hba, false, "", major);
   const size_t lines = hba.text.find(kConfigured);
   warnings.insert(warnings.end(), hba.warnings.begin(), hba.warnings.end());
-  auto text = read_file(hba_file);
+  auto text = os::read_data_file(hba_file);
   if (!text || lines == std::string::npos) {
     warnings.push_back(
         fmt::format("could not read {}: the other members can connect only if it already allows them", hba_file));
@@ -147,7 +147,7 @@ Task<Result<Applied>> apply_elsewhere(Server& server, model::PgConfig config, Bo
   std::function<Result<void>()> write = [layout, made, files = *files, config, settings = server.settings(),
                                          inputs = server.inputs(), major = server.install().major()]() -> Result<void> {
     add_hba_lines(settings, inputs, files.hba_file, major, made->warnings);
-    const std::string hba = read_file(files.hba_file).value_or("");
+    const std::string hba = os::read_data_file(files.hba_file).value_or("");
     made->generation = fmt::format("{:08x}{:08x}", path_hash(format_ha_config(config)), path_hash(hba));
     if (auto taken = take_own_files(layout, files); !taken) return taken;
     return write_auto_conf(layout, own_lines(config, made->generation));
@@ -237,7 +237,7 @@ Task<Result<Attended>> attend(Server& server, BootTime deadline) {
   auto files = co_await files_of_running(server, deadline);
   if (!files) co_return tl::unexpected(files.error());
   std::function<Result<void>()> prepare = [layout, files = *files]() -> Result<void> {
-    if (auto marked = write_durably(bring_in_mark(layout), files.config_file + "\n"); !marked) return marked;
+    if (auto marked = os::write_durably(bring_in_mark(layout), files.config_file + "\n"); !marked) return marked;
     return take_own_files(layout, files);
   };
   if (auto prepared = co_await server.on_files(prepare); !prepared) co_return tl::unexpected(prepared.error());
@@ -284,10 +284,11 @@ std::vector<std::string> recovery_command(const Server& server, const OwnFiles& 
 }
 
 Result<void> prepare_recovery(const Layout& layout) {
-  if (auto marked = write_durably(bring_in_mark(layout), kRecovery); !marked) return marked;
+  if (auto marked = os::write_durably(bring_in_mark(layout), kRecovery); !marked) return marked;
   // No address listens, and the folder of its socket is closed to everybody else: only this agent comes in.
-  if (auto written = write_durably(layout.in_run("recovery.hba"), "local all all trust\n"); !written) return written;
-  return remove_durably(layout.standby_signal());
+  if (auto written = os::write_durably(layout.in_run("recovery.hba"), "local all all trust\n"); !written)
+    return written;
+  return os::remove_durably(layout.standby_signal());
 }
 
 // Until it takes connections and pg_control says that it is a primary. (The copy in a backup says so from the
@@ -335,7 +336,7 @@ Task<Result<void>> finish_recovery(Server& server, std::string config_dir, Progr
   if (done) done = co_await recovered(server, log_start, deadline);
   // Also a failed one: whatever is left of it must not stand in the way of the next attempt.
   auto ended = co_await server.stop(done ? Server::StopMode::fast : Server::StopMode::immediate, 10min, deadline);
-  std::function<Result<void>()> tidy = [layout] { return remove_durably(layout.standby_signal()); };
+  std::function<Result<void>()> tidy = [layout] { return os::remove_durably(layout.standby_signal()); };
   auto tidied = co_await server.on_files(tidy);
   if (!done) co_return done;
   if (!ended) co_return ended;

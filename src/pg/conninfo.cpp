@@ -8,7 +8,7 @@
 #include <cstring>
 
 #include "base/text.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 
 namespace pgdba::pg {
 
@@ -111,8 +111,8 @@ Result<void> usable_passfile(const std::string& path) {
   } else if (errno != ENOENT) {
     return fail(Errc::denied, fmt::format("{}: {}", path, std::strerror(errno)));
   }
-  if (::access(folder_of(path).c_str(), W_OK | X_OK) != 0) {
-    return fail(Errc::denied, fmt::format("{}: {}", folder_of(path), std::strerror(errno)));
+  if (::access(os::folder_of(path).c_str(), W_OK | X_OK) != 0) {
+    return fail(Errc::denied, fmt::format("{}: {}", os::folder_of(path), std::strerror(errno)));
   }
   return {};
 }

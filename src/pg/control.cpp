@@ -7,7 +7,7 @@
 
 #include "base/text.h"
 #include "net/process.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 
 namespace pgdba::pg {
 
@@ -48,7 +48,7 @@ Result<ControlGlance> glance_at_control(const std::string& data_dir) {
   constexpr ControlState kStates[] = {ControlState::unknown,       ControlState::shut_down,         ControlState::shut_down_in_recovery,
                                       ControlState::shutting_down, ControlState::in_crash_recovery, ControlState::in_archive_recovery,
                                       ControlState::in_production};
-  auto text = read_file(data_dir + "/global/pg_control", 64 << 10);
+  auto text = os::read_data_file(data_dir + "/global/pg_control", 64 << 10);
   if (!text) return tl::unexpected(text.error());
   uint32_t state = 0;
   ControlGlance out;

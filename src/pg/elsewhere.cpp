@@ -12,7 +12,7 @@
 #include <fstream>
 
 #include "base/text.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 
 namespace pgdba::pg {
 
@@ -39,7 +39,7 @@ bool is_key(std::string_view name) {
 std::string base_of(std::string path) {
   while (path.size() > 1 && path.ends_with('/')) path.pop_back();
   const std::string name = fs::path(path).filename().string();
-  if (is_key(name)) return folder_of(path);
+  if (is_key(name)) return os::folder_of(path);
   const size_t dot = name.rfind('.');
   return dot != std::string::npos && dot > 0 && is_key(std::string_view(name).substr(dot + 1))
              ? path.substr(0, path.size() - name.size() + dot)
@@ -108,7 +108,7 @@ std::string token_for(const std::string& key, const std::string& folder) {
 bool is_own(const Layout& layout, const std::string& folder) {
   const std::string key = member_key(layout), where = real(folder);
   if (where.ends_with("/" + key) || where.ends_with("." + key) || is_inside(where, real(layout.state_dir))) return true;
-  auto token = read_file(where + "/" + std::string(kToken), 4096);
+  auto token = os::read_data_file(where + "/" + std::string(kToken), 4096);
   if (!token || !token->starts_with(key + "\n")) return false;
   const std::string now = token_for(key, where);
   std::vector<std::string> lines = split(now, '\n');
@@ -152,7 +152,8 @@ bool is_in_a_server(const Layout& layout, const std::string& path) {
   const std::string where = real(path);
   if (is_inside(where, real(layout.data_dir)) || is_inside(where, real(layout.state_dir))) return true;
   for (fs::path at = where; at.has_relative_path(); at = at.parent_path()) {
-    if (at.string().ends_with(".pgdba") || exists(at.string() + ".pgdba") || exists(at.string() + "/global/pg_control"))
+    if (at.string().ends_with(".pgdba") || os::target_exists(at.string() + ".pgdba") ||
+        os::target_exists(at.string() + "/global/pg_control"))
       return true;
   }
   return false;
@@ -217,7 +218,7 @@ std::string member_key(const Layout& layout) {
 Result<std::vector<std::string>> remove_elsewhere(const Layout& layout) {
   std::vector<std::string> left;
   for (const Link& link : links_of(layout)) {
-    if (!exists(link.target)) continue;
+    if (!os::target_exists(link.target)) continue;
     if (is_own(layout, link.target)) {
       if (auto removed = empty_own(link.target); !removed) return tl::unexpected(removed.error());
       const std::string where = real(link.target);
@@ -260,7 +261,7 @@ Result<std::string> take_folder(const Layout& layout, const std::string& wanted,
   if (!names) return tl::unexpected(names.error());
   if (names->empty()) return base;
   // Beside it where that is possible: what is below a folder, pg_rewind of its owner takes for the owner's.
-  const std::string key = member_key(layout), above = folder_of(base);
+  const std::string key = member_key(layout), above = os::folder_of(base);
   struct stat here {
   }, there{};
   const bool same_disk =
@@ -271,7 +272,7 @@ Result<std::string> take_folder(const Layout& layout, const std::string& wanted,
 Result<void> sign_elsewhere(const Layout& layout, const std::vector<std::string>& folders) {
   for (const std::string& folder : folders) {
     if (is_own(layout, folder)) continue;
-    if (auto done = write_durably(folder + "/" + std::string(kToken), token_for(member_key(layout), folder)); !done)
+    if (auto done = os::write_durably(folder + "/" + std::string(kToken), token_for(member_key(layout), folder)); !done)
       return done;
   }
   return {};
@@ -294,17 +295,17 @@ Result<std::vector<std::string>> own_elsewhere(const Layout& layout) {
 }
 
 std::string remembered_waldir(const Layout& layout) {
-  auto text = read_file(layout.in_state("waldir"), 4096);
+  auto text = os::read_data_file(layout.in_state("waldir"), 4096);
   return text ? std::string(trim(*text)) : std::string();
 }
 
 Result<void> remember_waldir(const Layout& layout) {
   struct stat info {};
   if (::lstat(layout.in_data("pg_wal").c_str(), &info) != 0) return {};
-  if (!S_ISLNK(info.st_mode)) return remove_durably(layout.in_state("waldir"));
+  if (!S_ISLNK(info.st_mode)) return os::remove_durably(layout.in_state("waldir"));
   for (const Link& link : links_of(layout)) {
     if (!link.wal) continue;
-    auto written = write_if_different(layout.in_state("waldir"), base_of(link.target) + "\n");
+    auto written = os::write_if_different(layout.in_state("waldir"), base_of(link.target) + "\n");
     if (!written) return tl::unexpected(written.error());
   }
   return {};

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "base/text.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 #include "pg/install.h"
 #include "pg/marks.h"
 
@@ -39,11 +39,11 @@ Result<std::string> rename_failed(const fs::path& path, const char* witness) {
 }  // namespace
 
 Result<void> mark_failed_bootstrap(const Layout& layout, const std::string& why) {
-  return write_durably(mark_of(layout), why + "\n");
+  return os::write_durably(mark_of(layout), why + "\n");
 }
 
 std::optional<std::string> failed_bootstrap(const Layout& layout) {
-  auto text = read_file(mark_of(layout), 64 << 10);
+  auto text = os::read_data_file(mark_of(layout), 64 << 10);
   if (text) return std::string(trim(*text));
   return text.error().code == Errc::not_found ? std::nullopt
                                               : std::optional<std::string>("the reason could not be read");
@@ -94,14 +94,15 @@ Result<std::string> set_aside(const Layout& layout) {
         wal ? rename_failed(error ? fs::path(layout.data_dir) : real, "PG_VERSION") : tl::unexpected(wal.error());
     if (renamed && !error && real != layout.data_dir) ::mkdir(real.c_str(), 0700);
     now = renamed.value_or(layout.data_dir);
-    auto marked = renamed ? fsync_folder(folder_of(layout.data_dir)) : mark_unusable(layout, "its bootstrap failed");
+    auto marked =
+        renamed ? os::fsync_folder(os::folder_of(layout.data_dir)) : mark_unusable(layout, "its bootstrap failed");
     if (marked && renamed) marked = clear_unusable(layout);
     if (!marked) return tl::unexpected(marked.error());
   }
   for (const char* file : {"post_bootstrap", "cluster.json"}) {  // the cluster that it tells of was never made
-    if (auto removed = remove_durably(layout.in_state(file)); !removed) return tl::unexpected(removed.error());
+    if (auto removed = os::remove_durably(layout.in_state(file)); !removed) return tl::unexpected(removed.error());
   }
-  if (auto removed = remove_durably(mark_of(layout)); !removed) return tl::unexpected(removed.error());
+  if (auto removed = os::remove_durably(mark_of(layout)); !removed) return tl::unexpected(removed.error());
   return now;
 }
 

@@ -9,8 +9,8 @@
 #include <cstring>
 #include <string_view>
 
+#include "os/durable.h"
 #include "pg/config_files.h"
-#include "pg/durable.h"
 #include "pg/marks.h"
 #include "pg/newcomer.h"
 #include "pg/slots.h"
@@ -52,7 +52,7 @@ Result<FileFacts> read_files(const Layout& layout, KnownHistories& known) {
   out.fresh_copy = out.novote && is_fresh_copy(layout);
   out.initdb = initdb_mark(layout);
   out.made_slots = read_made_slots(layout);
-  out.standby_signal = exists(layout.standby_signal());
+  out.standby_signal = os::target_exists(layout.standby_signal());
   out.newcomer = look_for_newcomer(layout);
   auto on_disk = out.newcomer.started_elsewhere ? config_elsewhere(layout) : read_on_disk(layout);
   if (!on_disk) return tl::unexpected(on_disk.error());

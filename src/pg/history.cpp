@@ -9,7 +9,7 @@
 #include <optional>
 
 #include "base/text.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 
 namespace pgdba::pg {
 
@@ -63,7 +63,7 @@ std::map<uint32_t, Lsn> parse_history(std::string_view text) {
 }
 
 Result<std::optional<History>> read_history(const Layout& layout, uint32_t timeline) {
-  auto text = read_file(history_path(layout, timeline), 1 << 20);
+  auto text = os::read_data_file(history_path(layout, timeline), 1 << 20);
   if (!text && text.error().code != Errc::not_found) return tl::unexpected(text.error());
   if (!text || *text == kStub) return std::nullopt;
   return History{timeline, parse_history(*text)};
@@ -108,17 +108,17 @@ uint32_t timeline_at(const std::vector<History>& histories, uint32_t newest, Lsn
 
 Result<void> write_history_stubs(const Layout& layout, const std::vector<uint32_t>& taken) {
   for (uint32_t timeline : taken) {
-    if (exists(history_path(layout, timeline))) continue;
-    if (auto written = write_durably(history_path(layout, timeline), kStub); !written) return written;
+    if (os::target_exists(history_path(layout, timeline))) continue;
+    if (auto written = os::write_durably(history_path(layout, timeline), kStub); !written) return written;
   }
   return {};
 }
 
 Result<void> remove_history_stubs(const Layout& layout) {
   for (uint32_t timeline : timelines_with_file(layout)) {
-    auto text = read_file(history_path(layout, timeline), 1 << 20);
+    auto text = os::read_data_file(history_path(layout, timeline), 1 << 20);
     if (!text || *text != kStub) continue;
-    if (auto removed = remove_durably(history_path(layout, timeline)); !removed) return removed;
+    if (auto removed = os::remove_durably(history_path(layout, timeline)); !removed) return removed;
   }
   return {};
 }

@@ -11,7 +11,7 @@
 #include "base/text.h"
 #include "net/log.h"
 #include "net/process.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 
 namespace pgdba::pg {
 
@@ -49,7 +49,7 @@ std::optional<int> version_of(const std::string& bin_dir) {
   net::ProcessSpec spec;
   spec.argv = {program, "--version"};
   spec.own_group = false;  // Ctrl-C has to end it with us
-  auto ran = net::run_process_blocking(spec, net::boot_now() + kTellsVersion);
+  auto ran = net::run_process_blocking(spec, os::boot_now() + kTellsVersion);
   const std::optional<int> version = ran ? parse_version(ran->output) : std::nullopt;
   // Only the program can tell why it does not run, a missing library for one.
   if (!version) log::warning("postgres", "{} --version: {}", program, trim(ran ? ran->output : ran.error().text));
@@ -74,7 +74,7 @@ std::vector<std::string> places(int major) {
 }  // namespace
 
 int data_dir_major(const std::string& data_dir) {
-  auto text = read_file(data_dir + "/PG_VERSION", 64);
+  auto text = os::read_data_file(data_dir + "/PG_VERSION", 64);
   if (!text) return 0;
   return static_cast<int>(parse_int(trim(*text)).value_or(0));
 }

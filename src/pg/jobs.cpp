@@ -10,10 +10,10 @@
 #include "base/text.h"
 #include "net/log.h"
 #include "net/process.h"
+#include "os/durable.h"
 #include "pg/actions.h"
 #include "pg/conninfo.h"
 #include "pg/control.h"
-#include "pg/durable.h"
 #include "pg/elsewhere.h"
 #include "pg/history.h"
 #include "pg/marks.h"
@@ -38,7 +38,7 @@ class SecretFile {
   }
   SecretFile(const SecretFile&) = delete;
   SecretFile& operator=(const SecretFile&) = delete;
-  Result<void> write(const std::string& text) const { return write_durably(path_, text); }
+  Result<void> write(const std::string& text) const { return os::write_durably(path_, text); }
   const std::string& path() const { return path_; }
 
  private:
@@ -107,7 +107,7 @@ Result<std::vector<std::string>> wipe_now(const Layout& layout, const std::strin
   if (!left) return left;
   if (auto opened = allow_tablespaces(layout, true, false); !opened) return tl::unexpected(opened.error());
   if (auto removed = remove_contents(layout.data_dir); !removed) return tl::unexpected(removed.error());
-  if (auto synced = fsync_folder(layout.data_dir); !synced) return tl::unexpected(synced.error());
+  if (auto synced = os::fsync_folder(layout.data_dir); !synced) return tl::unexpected(synced.error());
   return left;
 }
 
@@ -139,7 +139,7 @@ bool reaches_elsewhere(const Layout& layout) {
 }
 
 // Everything that the job wrote is on disk. What lies outside of the data directory initdb finds and syncs file by file.
-Task<Result<void>> make_durable(Server& server, std::shared_ptr<FileSystem> file_system, BootTime deadline) {
+Task<Result<void>> make_durable(Server& server, std::shared_ptr<os::FileSystem> file_system, BootTime deadline) {
   const Layout& layout = server.settings().layout;
   if (reaches_elsewhere(layout)) {
     std::function<Result<void>()> sign = [layout] { return sign_elsewhere(layout, folders_elsewhere(layout)); };
@@ -168,9 +168,9 @@ void read_progress(std::string_view output, Progress* progress) {
 Task<Result<void>> finish(Server& server, bool novote, BootTime deadline) {
   std::function<Result<void>()> tidy = [layout = server.settings().layout, novote]() -> Result<void> {
     for (const char* name : {"recovery.signal", "promote", "postmaster.opts"}) {
-      if (auto removed = remove_durably(layout.in_data(name)); !removed) return removed;
+      if (auto removed = os::remove_durably(layout.in_data(name)); !removed) return removed;
     }
-    if (auto put = write_durably(layout.standby_signal(), ""); !put) return put;
+    if (auto put = os::write_durably(layout.standby_signal(), ""); !put) return put;
     if (novote) {
       if (auto put = mark_fresh_copy(layout); !put) return put;
       if (auto removed = clear_initdb(layout); !removed) return removed;
@@ -227,15 +227,15 @@ std::string given(const std::vector<std::string>& options, std::string_view name
 Task<Result<void>> recover_single_user(Server& server, BootTime deadline) {
   const Layout& layout = server.settings().layout;
   std::function<Result<void>()> remove = [layout]() -> Result<void> {
-    if (auto removed = remove_durably(layout.standby_signal()); !removed) return removed;
-    return remove_durably(layout.in_data("recovery.signal"));
+    if (auto removed = os::remove_durably(layout.standby_signal()); !removed) return removed;
+    return os::remove_durably(layout.in_data("recovery.signal"));
   };
   if (auto removed = co_await server.on_files(remove); !removed) co_return removed;
   net::ProcessSpec spec = job_process(
       layout, {server.install().program("postgres"), "--single", "-D", layout.data_dir, "-c",
                "wal_keep_size=2000000000", "-c", "synchronous_standby_names=", "-c", "archive_mode=off", "template1"});
   auto ran = co_await run_job(server.loop(), std::move(spec), deadline);
-  std::function<Result<void>()> put_back = [layout] { return write_durably(layout.standby_signal(), ""); };
+  std::function<Result<void>()> put_back = [layout] { return os::write_durably(layout.standby_signal(), ""); };
   if (auto put = co_await server.on_files(put_back); !put) co_return put;
   co_return ran;
 }
@@ -369,7 +369,7 @@ Task<Result<void>> init_db(Server& server, Progress* progress, BootTime deadline
   show(progress, "wiping");
   if (auto wiped = co_await wipe_offloaded(server, "initdb was interrupted", deadline); !wiped) co_return wiped;
   show(progress, "initdb");
-  auto file_system = std::make_shared<FileSystem>(layout.data_dir);
+  auto file_system = std::make_shared<os::FileSystem>(layout.data_dir);
   std::vector<std::string> argv{server.install().program("initdb"), "--pgdata=" + layout.data_dir, "--no-sync",
                                 "--username=" + settings.superuser.user};
   auto own = co_await take_folders(server, settings.initdb_options, {}, deadline);
@@ -417,7 +417,7 @@ Task<Result<void>> clone(Server& server, std::string conn_url, Progress* progres
       !wiped)
     co_return wiped;
 
-  auto file_system = std::make_shared<FileSystem>(layout.data_dir);
+  auto file_system = std::make_shared<os::FileSystem>(layout.data_dir);
   if (auto copied = co_await copy_source(server, *source, std::move(data.tablespaces), std::move(methods), progress, deadline); !copied) {
     // The mark is what logs and `status` show of this member from now on.
     std::function<Result<void>()> say = [layout, why = fmt::format("the clone from {}:{} failed: {}", source->host, source->port, error_line(copied.error().text))] {

@@ -7,7 +7,7 @@
 #include <cerrno>
 #include <cstring>
 
-#include "pg/durable.h"
+#include "os/durable.h"
 
 namespace pgdba::pg {
 
@@ -18,7 +18,7 @@ constexpr size_t kLongestSocket = 107;
 Result<void> make_private(const std::string& path) {
   if (::mkdir(path.c_str(), 0700) != 0 && errno != EEXIST) {
     if (errno == ENOENT) {
-      if (auto parent = make_private(folder_of(path)); !parent) return parent;
+      if (auto parent = make_private(os::folder_of(path)); !parent) return parent;
       if (::mkdir(path.c_str(), 0700) == 0 || errno == EEXIST) return {};
     }
     return fail(errno == EACCES ? Errc::denied : Errc::unavailable,

@@ -10,7 +10,7 @@
 #include <optional>
 
 #include "base/text.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 
 namespace pgdba::pg {
 
@@ -155,7 +155,7 @@ std::optional<std::string> predecessor(const std::string& path) {
 std::vector<std::string> collector_files(const Layout& layout) {
   std::vector<std::string> paths;
   // "stderr log/postgresql-2026-11-23.log"
-  for (const std::string& line : split(read_file(layout.in_data("current_logfiles"), 4096).value_or(""), '\n')) {
+  for (const std::string& line : split(os::read_data_file(layout.in_data("current_logfiles"), 4096).value_or(""), '\n')) {
     const auto blank = line.find(' ');
     if (blank == std::string::npos) continue;
     const std::string path = line.substr(blank + 1);

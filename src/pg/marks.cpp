@@ -3,8 +3,8 @@
 #include <fmt/format.h>
 
 #include "base/text.h"
+#include "os/durable.h"
 #include "pg/actions.h"
-#include "pg/durable.h"
 #include "pg/history.h"
 
 namespace pgdba::pg {
@@ -17,48 +17,48 @@ constexpr std::string_view kFreshCopy = "a whole copy of a leader's data, which 
 }  // namespace
 
 Result<void> mark_unusable(const Layout& layout, const std::string& why) {
-  return write_durably(layout.unusable_mark(), why + "\n");
+  return os::write_durably(layout.unusable_mark(), why + "\n");
 }
 
 Result<void> clear_unusable(const Layout& layout) {
-  return remove_durably(layout.unusable_mark());
+  return os::remove_durably(layout.unusable_mark());
 }
 
 Result<std::optional<std::string>> unusable_why(const Layout& layout) {
-  auto text = read_file(layout.unusable_mark(), 4096);
+  auto text = os::read_data_file(layout.unusable_mark(), 4096);
   if (text) return std::string(trim(*text));
   if (text.error().code == Errc::not_found) return std::nullopt;
   return tl::unexpected(text.error());
 }
 
 bool has_novote(const Layout& layout) {
-  return exists(layout.novote_mark());
+  return os::target_exists(layout.novote_mark());
 }
 Result<void> mark_novote(const Layout& layout) {
-  return write_durably(layout.novote_mark(), "this copy of the data has not been confirmed by a leader\n");
+  return os::write_durably(layout.novote_mark(), "this copy of the data has not been confirmed by a leader\n");
 }
 Result<void> mark_fresh_copy(const Layout& layout) {
-  return write_durably(layout.novote_mark(), fmt::format("{}\n", kFreshCopy));
+  return os::write_durably(layout.novote_mark(), fmt::format("{}\n", kFreshCopy));
 }
 bool is_fresh_copy(const Layout& layout) {
-  auto text = read_file(layout.novote_mark(), 4096);
+  auto text = os::read_data_file(layout.novote_mark(), 4096);
   return text && trim(*text) == kFreshCopy;
 }
 Result<void> clear_novote(const Layout& layout) {
-  return remove_durably(layout.novote_mark());
+  return os::remove_durably(layout.novote_mark());
 }
 
 // One line, of which the last word says that it is whole.
 Result<void> mark_initdb(const Layout& layout, const InitdbMark& mark) {
-  return write_durably(layout.initdb_mark(), fmt::format("{} {} end\n", mark.system_id, format_lsn(mark.checkpoint)));
+  return os::write_durably(layout.initdb_mark(), fmt::format("{} {} end\n", mark.system_id, format_lsn(mark.checkpoint)));
 }
 
 Result<void> clear_initdb(const Layout& layout) {
-  return remove_durably(layout.initdb_mark());
+  return os::remove_durably(layout.initdb_mark());
 }
 
 std::optional<InitdbMark> initdb_mark(const Layout& layout) {
-  auto text = read_file(layout.initdb_mark(), 4096);
+  auto text = os::read_data_file(layout.initdb_mark(), 4096);
   if (!text) return std::nullopt;
   std::vector<std::string> words = split(trim(*text), ' ');
   if (words.size() != 3 || words[2] != "end") return std::nullopt;
@@ -83,22 +83,22 @@ constexpr std::string_view kInitdb = "after initdb";
 }  // namespace
 
 Result<void> mark_first_data(const Layout& layout, bool after_initdb) {
-  return write_durably(first_data_mark(layout), fmt::format("{}\n", after_initdb ? kInitdb : kFound));
+  return os::write_durably(first_data_mark(layout), fmt::format("{}\n", after_initdb ? kInitdb : kFound));
 }
 
 Result<void> clear_first_data(const Layout& layout) {
-  return exists(first_data_mark(layout)) ? remove_durably(first_data_mark(layout)) : Result<void>{};
+  return os::target_exists(first_data_mark(layout)) ? os::remove_durably(first_data_mark(layout)) : Result<void>{};
 }
 
 FirstData first_data(const Layout& layout) {
-  if (!exists(first_data_mark(layout))) return FirstData::none;
-  const std::string text = read_file(first_data_mark(layout), 4096).value_or("");
+  if (!os::target_exists(first_data_mark(layout))) return FirstData::none;
+  const std::string text = os::read_data_file(first_data_mark(layout), 4096).value_or("");
   return trim(text) == kFound ? FirstData::found : trim(text) == kInitdb ? FirstData::initdb : FirstData::old_initdb;
 }
 
 Result<std::map<uint32_t, std::string>> read_timeline_nonces(const Layout& layout) {
   std::map<uint32_t, std::string> out;
-  auto text = read_file(layout.timelines_file(), 4 << 20);
+  auto text = os::read_data_file(layout.timelines_file(), 4 << 20);
   if (!text && text.error().code == Errc::not_found) return out;
   if (!text) return tl::unexpected(text.error());
   for (const std::string& line : split(*text, '\n')) {
@@ -118,7 +118,7 @@ Result<void> record_timeline(const Layout& layout, uint32_t timeline, const std:
   (*all)[timeline] = nonce;
   std::string text;
   for (const auto& [number, value] : *all) text += fmt::format("{} {}\n", number, value);
-  auto written = write_if_different(layout.timelines_file(), text);
+  auto written = os::write_if_different(layout.timelines_file(), text);
   if (!written) return tl::unexpected(written.error());
   return {};
 }
@@ -132,17 +132,17 @@ Result<void> write_freeze_record(const Layout& layout, const model::FreezeRecord
   for (const std::string* text : {&record.leader, &record.nonce}) {
     if (text->find('\n') != std::string::npos) return fail(Errc::bug, "the freeze record contains a line break");
   }
-  return write_durably(layout.freeze_record(),
+  return os::write_durably(layout.freeze_record(),
                        fmt::format("term {}\nleader {}\ncluster {}\nnonce {}\nend\n", record.term, record.leader,
                                    record.etcd_cluster_id, record.nonce));
 }
 
 Result<void> clear_freeze_record(const Layout& layout) {
-  return remove_durably(layout.freeze_record());
+  return os::remove_durably(layout.freeze_record());
 }
 
 Result<std::optional<model::FreezeRecord>> read_freeze_record(const Layout& layout) {
-  auto text = read_file(layout.freeze_record(), 65536);
+  auto text = os::read_data_file(layout.freeze_record(), 65536);
   if (!text) {
     if (text.error().code == Errc::not_found) return std::nullopt;
     return tl::unexpected(text.error());

@@ -6,10 +6,10 @@
 #include <mutex>
 
 #include "net/log.h"
+#include "os/durable.h"
 #include "pg/answers.h"
 #include "pg/conninfo.h"
 #include "pg/control.h"
-#include "pg/durable.h"
 #include "pg/file_facts.h"
 #include "pg/history.h"
 #include "pg/local_login.h"

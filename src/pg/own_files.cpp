@@ -9,8 +9,8 @@
 #include <vector>
 
 #include "base/text.h"
+#include "os/durable.h"
 #include "pg/config_files.h"
-#include "pg/durable.h"
 #include "pg/install.h"
 #include "pg/newcomer.h"
 #include "pg/own_settings.h"
@@ -76,7 +76,7 @@ Result<void> append_folder(std::string& out, const std::string& folder, int dept
 
 Result<void> append_file(std::string& out, const std::string& path, int depth) {
   if (depth > kDeepest) return fail(Errc::invalid, fmt::format("{}: include nesting depth exceeds {}", path, kDeepest));
-  auto text = read_file(path);
+  auto text = os::read_data_file(path);
   if (!text) return tl::unexpected(std::move(text.error()).context(fmt::format("while reading {}", path)));
   for (const std::string& line : split(*text, '\n')) {
     auto setting = parse_assignment(line);
@@ -85,8 +85,8 @@ Result<void> append_file(std::string& out, const std::string& path, int depth) {
       continue;
     }
     const std::string target =
-        fs::path(setting->value).is_absolute() ? setting->value : folder_of(path) + "/" + setting->value;
-    if (setting->name == "include_if_exists" && !exists(target)) continue;
+        fs::path(setting->value).is_absolute() ? setting->value : os::folder_of(path) + "/" + setting->value;
+    if (setting->name == "include_if_exists" && !os::target_exists(target)) continue;
     out += fmt::format("# {}\n", target);
     auto done =
         setting->name == "include_dir" ? append_folder(out, target, depth + 1) : append_file(out, target, depth + 1);
@@ -96,11 +96,11 @@ Result<void> append_file(std::string& out, const std::string& path, int depth) {
 }
 
 Result<void> take(const std::string& from, const std::string& to, const std::string& more) {
-  auto there = read_file(to);
+  auto there = os::read_data_file(to);
   if (there && !there->starts_with(kTaken)) return {};  // a member's, or another agent's
   auto text = with_includes(from);
   if (!text) return tl::unexpected(text.error());
-  auto written = write_if_different(to, fmt::format("{}{}\n{}{}", kTaken, from, *text, more));
+  auto written = os::write_if_different(to, fmt::format("{}{}\n{}{}", kTaken, from, *text, more));
   if (!written) return tl::unexpected(written.error());
   return {};
 }
@@ -108,8 +108,8 @@ Result<void> take(const std::string& from, const std::string& to, const std::str
 }  // namespace
 
 Result<void> brought_in(const Layout& layout) {
-  if (!exists(bring_in_mark(layout))) return {};
-  return remove_durably(bring_in_mark(layout));
+  if (!os::target_exists(bring_in_mark(layout))) return {};
+  return os::remove_durably(bring_in_mark(layout));
 }
 
 std::optional<std::string> setting_in(std::string_view text, std::string_view name) {
@@ -128,9 +128,9 @@ Result<std::string> with_includes(const std::string& path) {
 
 OwnFiles find_own_files(const Layout& layout, const std::string& config_dir) {
   OwnFiles out;
-  if (!config_dir.empty() && exists(config_dir + "/postgresql.conf")) {
+  if (!config_dir.empty() && os::target_exists(config_dir + "/postgresql.conf")) {
     out.config_file = config_dir + "/postgresql.conf";
-  } else if (exists(layout.postgresql_conf())) {
+  } else if (os::target_exists(layout.postgresql_conf())) {
     out.config_file = layout.postgresql_conf();
   } else {
     // Debian's clusters: /etc/postgresql/15/main/postgresql.conf says data_directory = '/var/lib/postgresql/15/main'.
@@ -138,21 +138,21 @@ OwnFiles find_own_files(const Layout& layout, const std::string& config_dir) {
     const std::string versions = fmt::format("/etc/postgresql/{}", data_dir_major(layout.data_dir));
     for (const fs::directory_entry& cluster : fs::directory_iterator(versions, ignored)) {
       const std::string path = cluster.path() / "postgresql.conf";
-      auto text = read_file(path);
+      auto text = os::read_data_file(path);
       if (text && setting_in(*text, "data_directory") == layout.data_dir) out.config_file = path;
     }
   }
   if (out.config_file.empty()) return out;
   auto text = with_includes(out.config_file);
-  auto raw = read_file(out.config_file);
-  const std::string folder = folder_of(out.config_file);
+  auto raw = os::read_data_file(out.config_file);
+  const std::string folder = os::folder_of(out.config_file);
   out.hba_file = raw ? setting_in(*raw, "hba_file").value_or(folder + "/pg_hba.conf") : "";
   out.ident_file = raw ? setting_in(*raw, "ident_file").value_or(folder + "/pg_ident.conf") : "";
   return out;
 }
 
 std::string own_socket_folders(const Layout& layout) {
-  auto base = read_file(layout.base_conf());
+  auto base = os::read_data_file(layout.base_conf());
   std::vector<std::string> usable;
   for (const std::string& folder : split(base ? setting_in(*base, "unix_socket_directories").value_or("") : "", ',')) {
     const std::string path(trim(folder));
@@ -164,7 +164,7 @@ std::string own_socket_folders(const Layout& layout) {
 
 Result<void> take_own_files(const Layout& layout, const OwnFiles& files) {
   if (files.config_file.empty()) return {};
-  if (auto conf = read_file(files.config_file); conf && is_our_conf(*conf)) return {};
+  if (auto conf = os::read_data_file(files.config_file); conf && is_our_conf(*conf)) return {};
   std::string more;
   for (const auto& [name, value] : files.more) {
     if (is_own_setting(name) || stays_behind(name)) continue;
@@ -173,10 +173,10 @@ Result<void> take_own_files(const Layout& layout, const OwnFiles& files) {
     more += fmt::format("{} = {}'\n", name, quoted);
   }
   if (auto taken = take(files.config_file, layout.base_conf(), more); !taken) return taken;
-  if (exists(files.hba_file)) {
+  if (os::target_exists(files.hba_file)) {
     if (auto taken = take(files.hba_file, layout.in_data("pg_hba.base.conf"), {}); !taken) return taken;
   }
-  if (files.ident_file != layout.ident_conf() && exists(files.ident_file))
+  if (files.ident_file != layout.ident_conf() && os::target_exists(files.ident_file))
     return take(files.ident_file, layout.ident_conf(), {});
   return {};
 }

@@ -3,7 +3,7 @@
 #include <unistd.h>
 
 #include "base/text.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 #include "pg/log_tail.h"
 
 namespace pgdba::pg {

@@ -13,7 +13,7 @@
 #include <cstdlib>
 
 #include "base/text.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 
 namespace pgdba::pg {
 
@@ -42,7 +42,7 @@ bool works_in(pid_t pid, const struct stat& folder) {
 }  // namespace
 
 std::optional<PostmasterPid> read_postmaster_pid(const Layout& layout) {
-  auto text = read_file(layout.postmaster_pid(), 65536);
+  auto text = os::read_data_file(layout.postmaster_pid(), 65536);
   if (!text) return std::nullopt;
   std::vector<std::string> lines = split(*text, '\n');
   auto pid = lines.size() > 1 ? parse_int(trim(lines[0])) : std::nullopt;
@@ -105,7 +105,7 @@ bool shared_memory_in_use(int shm_id) {
 void remove_own_socket_locks(const Layout& layout, const std::string& folders, uint16_t port) {
   for (const std::string& folder : split(folders, ',')) {
     std::string socket = fmt::format("{}/.s.PGSQL.{}", trim(folder), port);
-    auto lock = read_file(socket + ".lock", 4096);
+    auto lock = os::read_data_file(socket + ".lock", 4096);
     if (!lock) continue;
     std::vector<std::string> lines = split(*lock, '\n');
     if (lines.size() < 2 || lines[1] != layout.data_dir) continue;

@@ -5,7 +5,7 @@
 #include <filesystem>
 #include <vector>
 
-#include "pg/durable.h"
+#include "os/durable.h"
 
 namespace pgdba::pg {
 
@@ -28,17 +28,17 @@ Result<void> keep_aside(const Layout& layout, const std::string& kept) {
   std::error_code error;
   std::filesystem::create_directories(kept, error);
   if (error) return fail(Errc::unavailable, fmt::format("cannot create {}: {}", kept, error.message()));
-  if (auto synced = fsync_folder(kept_data(layout)); !synced) return synced;
+  if (auto synced = os::fsync_folder(kept_data(layout)); !synced) return synced;
   // An agent that starts in between makes an empty data directory again.
-  if (!exists(kept + "/data")) {
-    if (auto moved = rename_durably(layout.data_dir, kept + "/data"); !moved) return moved;
+  if (!os::target_exists(kept + "/data")) {
+    if (auto moved = os::rename_durably(layout.data_dir, kept + "/data"); !moved) return moved;
   }
   for (const std::string& name : state_names(layout)) {
-    if (outlives_data(name) || exists(fmt::format("{}/{}", kept, name))) continue;
-    if (auto moved = rename_durably(layout.in_state(name), fmt::format("{}/{}", kept, name)); !moved) return moved;
+    if (outlives_data(name) || os::target_exists(fmt::format("{}/{}", kept, name))) continue;
+    if (auto moved = os::rename_durably(layout.in_state(name), fmt::format("{}/{}", kept, name)); !moved) return moved;
   }
-  for (const std::string& left : {layout.state_dir, folder_of(layout.data_dir)}) {
-    if (auto synced = fsync_folder(left); !synced) return synced;
+  for (const std::string& left : {layout.state_dir, os::folder_of(layout.data_dir)}) {
+    if (auto synced = os::fsync_folder(left); !synced) return synced;
   }
   return {};
 }
@@ -48,13 +48,14 @@ Result<void> keep_aside(const Layout& layout, const std::string& kept) {
 Result<void> replace_data(const Layout& layout, const std::string& id, bool source) {
   // The mark outlives the kept data: an etcd that comes back from a snapshot may give the same order again.
   const std::string mark = layout.in_state("backup.replaced." + id);
-  if (!exists(mark)) {
-    if (source && !exists(staged_data(layout, id)))
+  if (!os::target_exists(mark)) {
+    if (source && !os::target_exists(staged_data(layout, id)))
       return fail(Errc::not_found, "the restored data is missing; see docs/backup.md for how to cancel the restore");
     if (auto kept = keep_aside(layout, kept_data(layout) + "/" + id); !kept) return kept;
-    if (auto marked = write_durably(mark, ""); !marked) return marked;
+    if (auto marked = os::write_durably(mark, ""); !marked) return marked;
   }
-  return exists(staged_data(layout, id)) ? rename_durably(staged_data(layout, id), layout.data_dir) : Result<void>();
+  return os::target_exists(staged_data(layout, id)) ? os::rename_durably(staged_data(layout, id), layout.data_dir)
+                                                    : Result<void>();
 }
 
 Result<void> discard_staged(const Layout& layout) {
@@ -64,7 +65,7 @@ Result<void> discard_staged(const Layout& layout) {
     const std::string rubbish = layout.in_state("backup.discarded");
     std::error_code error;
     std::filesystem::remove_all(rubbish, error);
-    if (auto moved = rename_durably(layout.in_state(name), rubbish); !moved) return moved;
+    if (auto moved = os::rename_durably(layout.in_state(name), rubbish); !moved) return moved;
     std::filesystem::remove_all(rubbish, error);
     if (error) return fail(Errc::unavailable, fmt::format("cannot remove {}: {}", rubbish, error.message()));
   }

@@ -9,15 +9,15 @@
 #include <atomic>
 
 #include "base/text.h"
-#include "pg/archive_queue.h"
-#include "pg/archive_gap.h"
 #include "net/log.h"
+#include "os/durable.h"
+#include "pg/archive_gap.h"
+#include "pg/archive_queue.h"
 #include "pg/control.h"
-#include "pg/marks.h"
-#include "pg/durable.h"
 #include "pg/history.h"
 #include "pg/ident.h"
 #include "pg/log_tail.h"
+#include "pg/marks.h"
 #include "pg/newcomer.h"
 #include "pg/probe_file.h"
 #include "pg/processes.h"
@@ -48,8 +48,8 @@ class Abandon {
 };
 
 Result<void> put_standby_signal(const Layout& layout) {
-  if (exists(layout.standby_signal())) return {};
-  return write_durably(layout.standby_signal(), "");
+  if (os::target_exists(layout.standby_signal())) return {};
+  return os::write_durably(layout.standby_signal(), "");
 }
 
 // A guardian that has proved the end (or refused) is about to exit: nothing is below it any more.
@@ -225,7 +225,7 @@ Task<Result<void>> Server::start(bool as_primary, BootTime deadline) {
   ++*starts_;
   Result<void> kept;
   if (!as_primary) kept = co_await keep_unarchived(NextUse::read, deadline);
-  if (!exists(layout.ha_conf())) {
+  if (!os::target_exists(layout.ha_conf())) {
     const model::PgConfig at_rest;  // frozen; named, because g++ 12 destroys an aggregate temporary of a co_await twice
     if (auto applied = co_await apply(at_rest, deadline); !applied) co_return tl::unexpected(applied.error());
   }
@@ -266,11 +266,11 @@ Task<Result<void>> Server::start(bool as_primary, BootTime deadline) {
   Abandon abandon(guard_);
   if (auto ready = co_await wait_for_guardian(deadline); !ready) co_return ready;
   if (as_primary) {
-    std::function<Result<void>()> remove = [layout] { return remove_durably(layout.standby_signal()); };
+    std::function<Result<void>()> remove = [layout] { return os::remove_durably(layout.standby_signal()); };
     if (auto removed = co_await on_files(remove); !removed) co_return removed;
   }
   // The last moment at which a removal from a start that was cancelled could make a standby a primary (G2).
-  if (!as_primary && !exists(layout.standby_signal())) co_return fail(Errc::conflict, "standby.signal was removed unexpectedly");
+  if (!as_primary && !os::target_exists(layout.standby_signal())) co_return fail(Errc::conflict, "standby.signal was removed unexpectedly");
   if (auto going = guard_.go(); !going) co_return going;
   abandon.dismiss();
   auto started = co_await wait_for_sockets(log_start, deadline);
@@ -307,7 +307,7 @@ Task<bool> Server::bury_orphans() {
   if (guards(guard_.status()) || living_postmaster(settings_.layout)) co_return false;
   if (!kill_unguarded(settings_.layout)) co_return false;
   // What no cluster has a record in is not ours to make a standby of.
-  if (!has_record(settings_.layout) || exists(settings_.layout.standby_signal())) co_return true;
+  if (!has_record(settings_.layout) || os::target_exists(settings_.layout.standby_signal())) co_return true;
   // Not once a start has begun, which may be about to take it away.
   std::function<Result<void>()> put = [layout = settings_.layout, starts = starts_,
                                        seen = starts_->load()]() -> Result<void> {
@@ -434,11 +434,11 @@ Task<Result<void>> Server::stop(StopMode mode, Duration budget, BootTime deadlin
     if (auto stopped = co_await stop_guarded(mode, budget, deadline, archiving); !stopped) co_return stopped;
   }
   // Its proof holds unless somebody has started a postmaster without it since.
-  if (guard_.status().state != GuardStatus::State::all_dead || exists(layout.postmaster_pid())) {
+  if (guard_.status().state != GuardStatus::State::all_dead || os::target_exists(layout.postmaster_pid())) {
     if (auto clean = co_await stop_unguarded(deadline); !clean) co_return clean;
   }
   db_.reset();
-  if (data_dir_major(layout.data_dir) == 0 || exists(layout.standby_signal())) co_return Result<void>{};
+  if (data_dir_major(layout.data_dir) == 0 || os::target_exists(layout.standby_signal())) co_return Result<void>{};
   std::function<Result<void>()> put = [layout] { return put_standby_signal(layout); };
   co_return co_await on_files(put);
 }

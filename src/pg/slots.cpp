@@ -8,8 +8,8 @@
 #include <cstring>
 
 #include "base/text.h"
+#include "os/durable.h"
 #include "pg/conninfo.h"
-#include "pg/durable.h"
 
 namespace pgdba::pg {
 
@@ -33,7 +33,7 @@ Result<void> write_made_slots(const Layout& layout, const std::set<std::string>&
   std::string text(kFormat);
   text += "\n";
   for (const std::string& name : names) text += name + "\n";
-  auto written = write_if_different(record_of(layout), text);
+  auto written = os::write_if_different(record_of(layout), text);
   if (!written) return tl::unexpected(std::move(written.error()).context("while saving the list of managed slots"));
   return {};
 }
@@ -83,7 +83,7 @@ class Statements {
 }  // namespace
 
 std::set<std::string> read_made_slots(const Layout& layout) {
-  auto text = read_file(record_of(layout));
+  auto text = os::read_data_file(record_of(layout));
   if (!text) return {};
   std::vector<std::string> lines = split(*text, '\n');
   if (lines.empty() || lines.front() != kFormat) return {};
@@ -188,8 +188,8 @@ Result<void> write_slot(const Layout& layout, const std::string& name, const std
   const std::string folder = layout.in_data("pg_replslot/" + name);
   if (::mkdir(folder.c_str(), 0700) != 0 && errno != EEXIST)
     return fail(Errc::unavailable, fmt::format("cannot create {}: {}", folder, std::strerror(errno)));
-  if (auto written = write_durably(folder + "/state", state); !written) return written;
-  return fsync_folder(layout.in_data("pg_replslot"));
+  if (auto written = os::write_durably(folder + "/state", state); !written) return written;
+  return os::fsync_folder(layout.in_data("pg_replslot"));
 }
 
 }  // namespace

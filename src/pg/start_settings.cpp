@@ -10,7 +10,7 @@
 #include <optional>
 
 #include "base/text.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 
 namespace pgdba::pg {
 
@@ -35,7 +35,7 @@ constexpr std::array<std::string_view, 4> kMore = {kSlots, "track_commit_timesta
 // from 9.4 on.
 bool is_logical_slot(const fs::path& slot) {
   constexpr size_t kDatabase = 16 + 64;
-  auto state = read_file((slot / "state").string(), 64 << 10);
+  auto state = os::read_data_file((slot / "state").string(), 64 << 10);
   uint32_t database = 0;
   if (!state || state->size() < kDatabase + sizeof database) return false;
   std::memcpy(&database, state->data() + kDatabase, sizeof database);

@@ -11,7 +11,7 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "net/process.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 #include "pg/log_tail.h"
 #include "pg/own_settings.h"
 #include "pg/start_settings.h"
@@ -111,7 +111,7 @@ Result<void> create_scratch(const Trial& trial) {
     if (!error) entry.increment(error);
   }
   if (error) return fail(Errc::unavailable, fmt::format("could not prepare {}: {}", trial.scratch, error.message()));
-  return write_durably(trial.scratch + "/postgresql.conf", trial_conf(trial.inputs));
+  return os::write_durably(trial.scratch + "/postgresql.conf", trial_conf(trial.inputs));
 }
 
 // The trial ends before the postmaster uses these directories.
@@ -129,7 +129,7 @@ std::optional<SettingFault> find_directory_fault(const Layout& layout, const Set
   std::string logs = resolved_in_data(layout, setting_value(values, "log_directory", "log"));
   while (logs.size() > 1 && logs.ends_with('/')) logs.pop_back();
   // PostgreSQL creates the last component.
-  if (!writable(exists(logs) ? logs : folder_of(logs))) return fault("log_directory", logs);
+  if (!writable(os::target_exists(logs) ? logs : os::folder_of(logs))) return fault("log_directory", logs);
   return std::nullopt;
 }
 
@@ -137,8 +137,8 @@ Result<TrialFacts> prepare_trial(const Trial& trial) {
   if (auto created = create_scratch(trial); !created) return tl::unexpected(created.error());
   TrialFacts facts;
   facts.values = effective_values(trial.layout, trial.inputs);
-  facts.meminfo = read_file("/proc/meminfo").value_or("");
-  facts.surplus_huge_pages = trim(read_file("/proc/sys/vm/nr_overcommit_hugepages").value_or("0")) != "0";
+  facts.meminfo = os::read_data_file("/proc/meminfo").value_or("");
+  facts.surplus_huge_pages = trim(os::read_data_file("/proc/sys/vm/nr_overcommit_hugepages").value_or("0")) != "0";
   facts.directory_fault = find_directory_fault(trial.layout, facts.values);
   return facts;
 }
@@ -300,7 +300,7 @@ Task<Result<std::optional<SettingFault>>> try_settings(net::Loop& loop, Trial tr
 
 std::map<std::string, std::string> read_auto_conf(const Layout& layout) {
   SettingValues values;
-  for (const std::string& line : split(read_file(layout.auto_conf()).value_or(""), '\n')) {
+  for (const std::string& line : split(os::read_data_file(layout.auto_conf()).value_or(""), '\n')) {
     const size_t equals = line.find('=');
     if (equals == std::string::npos || trim(line).starts_with('#')) continue;
     std::string_view value = trim(std::string_view(line).substr(equals + 1));

@@ -4,9 +4,9 @@
 #include "base/text.h"
 #include "net/password.h"
 #include "net/process.h"
+#include "os/durable.h"
 #include "pg/actions.h"
 #include "pg/conninfo.h"
-#include "pg/durable.h"
 #include "pg/failed_bootstrap.h"
 #include "pg/pooler_lookup.h"
 #include "pg/roles.h"
@@ -93,7 +93,7 @@ Task<Result<void>> run_post_bootstrap(Server& server) {
   HostPort here{settings.layout.run_dir, server.inputs().port};
   std::string passfile = settings.layout.in_run("post_bootstrap.pass");
   // A unix socket's line in a password file may name the folder as the host.
-  if (auto written = write_durably(passfile, passfile_line(here, settings.superuser)); !written) co_return written;
+  if (auto written = os::write_durably(passfile, passfile_line(here, settings.superuser)); !written) co_return written;
   net::ProcessSpec spec;
   std::string dsn = format_conninfo({{"host", here.host},
                                      {"port", std::to_string(here.port)},
@@ -104,7 +104,7 @@ Task<Result<void>> run_post_bootstrap(Server& server) {
               {"PGOPTIONS", "-c synchronous_commit=local " + unlimited_session_options(server.install().major())},
               {"PGPASSWORD", ""}};
   auto ran = co_await net::run_process(server.loop(), std::move(spec), server.loop().after(30 * 24h));
-  auto removed = remove_durably(passfile);
+  auto removed = os::remove_durably(passfile);
   if (!ran) co_return tl::unexpected(std::move(ran.error()).context("post_bootstrap"));
   if (ran->status.success()) co_return removed;
   std::string_view said = trim(ran->output);

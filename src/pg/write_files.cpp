@@ -5,8 +5,8 @@
 #include "base/text.h"
 #include "net/log.h"
 #include "net/process.h"
+#include "os/durable.h"
 #include "pg/config_files.h"
-#include "pg/durable.h"
 #include "pg/elsewhere.h"
 #include "pg/hba.h"
 #include "pg/history.h"
@@ -38,23 +38,23 @@ std::string setting_name(std::string_view line) {
 // The original postgresql.conf becomes the base, once. A crash between the two steps leaves no postgresql.conf, and
 // then the base is there already.
 Result<void> keep_base(const Layout& layout) {
-  auto there = read_file(layout.postgresql_conf());
+  auto there = os::read_data_file(layout.postgresql_conf());
   if (there && !is_our_conf(*there)) {
-    if (exists(layout.base_conf())) return {};  // a file of another agent's, Patroni's say, which has the same base
-    return rename_durably(layout.postgresql_conf(), layout.base_conf());
+    if (os::target_exists(layout.base_conf())) return {};  // a file of another agent's, Patroni's say, which has the same base
+    return os::rename_durably(layout.postgresql_conf(), layout.base_conf());
   }
-  if (!exists(layout.base_conf())) return write_durably(layout.base_conf(), "");
+  if (!os::target_exists(layout.base_conf())) return os::write_durably(layout.base_conf(), "");
   return {};
 }
 
 Result<std::vector<std::string>> first_hba(const Layout& layout) {
   std::string base = layout.in_data("pg_hba.base.conf");
-  auto there = read_file(layout.hba_conf());
-  if (!exists(base)) {
-    if (auto kept = write_durably(base, there && !is_our_hba(*there) ? *there : ""); !kept)
+  auto there = os::read_data_file(layout.hba_conf());
+  if (!os::target_exists(base)) {
+    if (auto kept = os::write_durably(base, there && !is_our_hba(*there) ? *there : ""); !kept)
       return tl::unexpected(kept.error());
   }
-  auto text = read_file(base);
+  auto text = os::read_data_file(base);
   if (!text) return tl::unexpected(text.error());
   return split(*text, '\n');
 }
@@ -62,7 +62,7 @@ Result<std::vector<std::string>> first_hba(const Layout& layout) {
 }  // namespace
 
 Result<bool> clean_auto_conf(const Layout& layout) {
-  auto text = read_file(layout.auto_conf());
+  auto text = os::read_data_file(layout.auto_conf());
   if (!text) return false;
   std::string kept;
   for (const std::string& line : split(*text, '\n')) {
@@ -75,14 +75,14 @@ Result<bool> clean_auto_conf(const Layout& layout) {
   }
   while (kept.ends_with("\n\n")) kept.pop_back();
   if (trim(kept) == trim(*text)) return false;
-  return write_if_different(layout.auto_conf(), kept);
+  return os::write_if_different(layout.auto_conf(), kept);
 }
 
 Result<Written> write_files(const Settings& settings, FileInputs inputs, const PgConfig& config,
                             const Install& install) {
   const Layout& layout = settings.layout;
   // Somebody's server gets our files for the first time: its own rules are kept for its way back.
-  const bool found = !exists(layout.base_conf()) && !exists(layout.initdb_mark()) && !exists(layout.unusable_mark());
+  const bool found = !os::target_exists(layout.base_conf()) && !os::target_exists(layout.initdb_mark()) && !os::target_exists(layout.unusable_mark());
   if (inputs.pg_hba.empty() || found) {
     auto lines = first_hba(layout);
     if (!lines) return tl::unexpected(lines.error());
@@ -91,7 +91,7 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   const std::string peer_user = settings.use_peer ? os_user() : "";
   RenderedFiles files = render(settings, inputs, config, install, peer_user);
   if (files.pg_ident.empty()) {
-    auto existing = read_file(layout.ident_conf());
+    auto existing = os::read_data_file(layout.ident_conf());
     if (!existing && existing.error().code != Errc::not_found) return tl::unexpected(existing.error());
     files.pg_ident = existing.value_or("");
   }
@@ -102,7 +102,7 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   out.warnings = std::move(files.warnings);
   if (auto kept = keep_base(layout); !kept) return tl::unexpected(kept.error());
   auto write = [&](const std::string& path, const std::string& text) -> Result<void> {
-    auto done = write_if_different(path, text);
+    auto done = os::write_if_different(path, text);
     if (!done) return tl::unexpected(std::move(done.error()).context("while writing the configuration"));
     out.changed = out.changed || *done;
     out.access_changed = out.access_changed || (*done && (path == layout.live_hba_conf() || path == layout.ident_conf()));
@@ -153,22 +153,22 @@ Result<PgConfig> read_on_disk(const Layout& layout) {
   PgConfig unknown;  // somebody else's files: nothing safe may be said of them
   unknown.upstream = PgConfig::Upstream::member;
   unknown.gate_closed = false;
-  auto conf = read_file(layout.postgresql_conf());
+  auto conf = os::read_data_file(layout.postgresql_conf());
   if (!conf && conf.error().code == Errc::not_found) return PgConfig{};
   if (!conf) return tl::unexpected(conf.error());
   if (!is_our_conf(*conf)) return unknown;
-  auto ha = read_file(layout.ha_conf());
+  auto ha = os::read_data_file(layout.ha_conf());
   if (!ha && ha.error().code == Errc::not_found) return PgConfig{};
   if (!ha) return tl::unexpected(ha.error());
   auto parsed = ha_config_in(*ha);
   if (!parsed) return unknown;
-  auto hba = read_file(layout.live_hba_conf());
+  auto hba = os::read_data_file(layout.live_hba_conf());
   if (hba && !hba_gate_closed(*hba)) parsed->gate_closed = false;
   return *parsed;
 }
 
 Result<PgConfig> read_ha_config(const Layout& layout) {
-  auto ha = read_file(layout.ha_conf());
+  auto ha = os::read_data_file(layout.ha_conf());
   if (!ha) return tl::unexpected(ha.error());
   auto config = ha_config_in(*ha);
   if (!config) return fail(Errc::invalid, fmt::format("{} is not in the format that this agent writes", layout.ha_conf()));

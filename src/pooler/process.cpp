@@ -17,9 +17,9 @@
 
 #include "base/version.h"
 #include "conf/pooler_rules.h"
-#include "net/clock.h"
 #include "net/log.h"
 #include "net/memory.h"
+#include "os/clock.h"
 #include "pooler/console/blockers.h"
 
 namespace pgdba::pooler {
@@ -45,7 +45,7 @@ Process::Process(Arguments arguments, Loaded loaded)
     : arguments_(std::move(arguments)),
       loaded_(std::make_shared<const Loaded>(std::move(loaded))),
       seed_(32, '\0'),
-      resolver_(Resolver::system_lookup, net::boot_now_us) {}
+      resolver_(Resolver::system_lookup, os::boot_now_us) {}
 
 Process::~Process() {
   end_watch();

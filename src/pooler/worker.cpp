@@ -9,8 +9,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "net/clock.h"
 #include "net/log.h"
+#include "os/clock.h"
 #include "pool/client_login.h"
 #include "pooler/console/console.h"
 #include "pooler/digest.h"
@@ -46,7 +46,7 @@ Worker::Worker(ClientDirectory& directory, Limits& limits, Resolver& resolver,
       helpers_(4),
       buffer_(kBuffer) {
   add(*new Socket(Kind::wakeup, wakeup_));
-  core_.set_now(net::boot_now_us());
+  core_.set_now(os::boot_now_us());
 }
 
 Worker::~Worker() {

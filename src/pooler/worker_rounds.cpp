@@ -7,7 +7,7 @@
 #include <ctime>
 #include <span>
 
-#include "net/clock.h"
+#include "os/clock.h"
 #include "pooler/console/console.h"
 #include "pooler/directory.h"
 #include "pooler/limits.h"
@@ -43,7 +43,7 @@ void Worker::run() {
       if (!each->held_.empty()) wait_us = std::min<int64_t>(wait_us, 1000);
     }
     const int count = wait_for_events(epoll_, events, static_cast<int>((wait_us + 999) / 1000));
-    now = net::boot_now_us();
+    now = os::boot_now_us();
     for (Worker* each : on_thread_) {
       each->core_.set_now(now);
       each->handshakes_ = 0;
@@ -103,7 +103,7 @@ void Worker::choose_thread() {
 void Worker::take_crew() {
   for (Worker* each : crew_.take()) {
     each->move_sockets(own_epoll_);
-    each->core_.set_now(net::boot_now_us());
+    each->core_.set_now(os::boot_now_us());
     on_thread_.push_back(each);
   }
 }

@@ -115,7 +115,7 @@ TEST_F(LockProofTest, needs_no_put_while_etcd_is_full_and_only_then) {
       EXPECT_TRUE(!proof.succeeded && proof.key_absent);
     }
   };
-  EXPECT_TRUE(loop.run_blocking(body(), net::boot_now() + 60s));
+  EXPECT_TRUE(loop.run_blocking(body(), os::boot_now() + 60s));
 }
 
 }  // namespace

@@ -7,7 +7,7 @@
 #include <filesystem>
 
 #include "cli/registry.h"
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 namespace {
@@ -89,17 +89,17 @@ TEST_F(RegistryTest, keeps_what_was_put_private_and_sorted) {
 }
 
 TEST_F(RegistryTest, a_damaged_file_is_an_error_and_is_not_overwritten) {
-  ASSERT_TRUE(local::make_private_folder(folder_ + "/.pgdba"));
-  ASSERT_TRUE(local::write_atomic(registry().file(), "{\"clusters\": 7"));
+  ASSERT_TRUE(os::make_private_folder(folder_ + "/.pgdba"));
+  ASSERT_TRUE(os::write_atomic(registry().file(), "{\"clusters\": 7"));
   EXPECT_FALSE(registry().read());
   EXPECT_FALSE(registry().put(Registered{}));
-  EXPECT_EQ(local::read_file(registry().file()).value_or(""), "{\"clusters\": 7");
+  EXPECT_EQ(os::read_file(registry().file()).value_or(""), "{\"clusters\": 7");
 }
 
 TEST_F(RegistryTest, credentials_by_cluster_then_for_all_and_only_from_a_private_file) {
-  ASSERT_TRUE(local::make_private_folder(folder_ + "/.pgdba"));
+  ASSERT_TRUE(os::make_private_folder(folder_ + "/.pgdba"));
   EXPECT_EQ(registry().credentials("x")->user, "");
-  ASSERT_TRUE(local::write_atomic(registry().credentials_file(), "# mine\n*:any:p1\nprod:me:a\\:b\\\\c:d\n"));
+  ASSERT_TRUE(os::write_atomic(registry().credentials_file(), "# mine\n*:any:p1\nprod:me:a\\:b\\\\c:d\n"));
   EXPECT_EQ(registry().credentials("prod")->user, "me");
   EXPECT_EQ(registry().credentials("prod")->password.reveal(), "a:b\\c:d");
   EXPECT_EQ(registry().credentials("other")->user, "any");

@@ -28,7 +28,7 @@ struct EtcdTest : ::testing::Test {
     EXPECT_TRUE(loop.run_blocking(whole(*cluster, std::move(body), loop), boot_now() + limit));
   }
   BootTime in(Duration d) { return loop.after(d); }
-  static BootTime boot_now() { return net::boot_now(); }
+  static BootTime boot_now() { return os::boot_now(); }
 };
 
 #define CO_ASSERT(condition)           \
@@ -198,11 +198,11 @@ TEST(EtcdNobody, is_certain_and_in_time) {
   EXPECT_FALSE(make_etcd_store(loop, options));
   options.endpoints = {"http://127.0.0.1:" + std::to_string(net::pick_free_port().value())};
   auto dcs = make_etcd_store(loop, options).value();
-  BootTime before = net::boot_now();
+  BootTime before = os::boot_now();
   Txn put({}, {Op::put("/s/a", "1")});
   auto written = net::run_blocking(loop, dcs->txn(put, loop.after(300ms)), loop.after(5s));
   EXPECT_TRUE(!written && written.error().code == Errc::unavailable);
-  test::record_time("unit.etcd_write_timeout_unreachable", net::boot_now() - before);
+  test::record_time("unit.etcd_write_timeout_unreachable", os::boot_now() - before);
   options.endpoints = {"127.0.0.1:2379"};
   auto bad = make_etcd_store(loop, options);
   EXPECT_TRUE(!bad && bad.error().code == Errc::invalid);

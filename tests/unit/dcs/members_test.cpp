@@ -19,7 +19,7 @@ struct MembersTest : ::testing::Test {
     options.discover = discover;
     return make_etcd_store(loop, options).value();
   }
-  void run(Task<void> body) { EXPECT_TRUE(loop.run_blocking(std::move(body), net::boot_now() + 60s)); }
+  void run(Task<void> body) { EXPECT_TRUE(loop.run_blocking(std::move(body), os::boot_now() + 60s)); }
   Task<bool> works(Store& store) {
     Txn put({}, {Op::put("/s/a", "1")});
     for (const BootTime limit = loop.after(10s); loop.now() < limit;) {

@@ -25,7 +25,7 @@ struct WatchTest : ::testing::Test {
       EXPECT_TRUE(ready) << "etcd did not start";
       if (ready) co_await std::move(inner);
     };
-    EXPECT_TRUE(loop.run_blocking(whole(cluster, std::move(body), loop), net::boot_now() + limit));
+    EXPECT_TRUE(loop.run_blocking(whole(cluster, std::move(body), loop), os::boot_now() + limit));
   }
   BootTime in(Duration d) { return loop.after(d); }
 
@@ -204,7 +204,7 @@ TEST(WatchProgress, counts_for_what_the_answer_before_it_said) {
     EXPECT_TRUE(seen_event);
     EXPECT_EQ(claimed, 15) << "the second answer proves what the first one said";
   };
-  EXPECT_TRUE(loop.run_blocking(body(), net::boot_now() + 20s));
+  EXPECT_TRUE(loop.run_blocking(body(), os::boot_now() + 20s));
 }
 
 // From 3.4.38, 3.5.22 and 3.6.2 on. Without a write each watch broke after 0.7 s, and so on.
@@ -225,7 +225,7 @@ TEST(WatchProgress, an_idle_watch_stays_where_questions_about_the_future_have_no
     EXPECT_GT(watch->last_heard(), limit - 2500ms) << "no reply after the watch was created";
     test::record_time("unit.idle_watch_progress_age", loop.now() - watch->last_heard());
   };
-  EXPECT_TRUE(loop.run_blocking(body(), net::boot_now() + 20s));
+  EXPECT_TRUE(loop.run_blocking(body(), os::boot_now() + 20s));
 }
 
 }  // namespace

@@ -7,9 +7,9 @@
 #include <filesystem>
 #include <set>
 
-#include "local/files.h"
 #include "local/node_files.h"
 #include "local/ports.h"
+#include "os/files.h"
 
 namespace pgdba::local {
 namespace {
@@ -48,7 +48,7 @@ TEST(ClusterFile, reads_what_it_wrote) {
 TEST(ClusterFile, a_damaged_one_is_an_error_and_not_another_cluster) {
   Folder folder;
   for (const char* text : {"", "{}", "[]", R"({"schema_version":1,"name":"x"})"}) {
-    ASSERT_TRUE(write_atomic(cluster_file_path(folder.path), text));
+    ASSERT_TRUE(os::write_atomic(cluster_file_path(folder.path), text));
     auto read = read_cluster_file(folder.path);
     ASSERT_FALSE(read) << text;
     EXPECT_EQ(read.error().code, Errc::invalid);
@@ -58,9 +58,9 @@ TEST(ClusterFile, a_damaged_one_is_an_error_and_not_another_cluster) {
 TEST(ClusterFile, one_of_a_newer_program_is_told_from_a_damaged_one) {
   Folder folder;
   ASSERT_TRUE(write_cluster_file(sample(folder.path)));
-  std::string text = *read_file(cluster_file_path(folder.path));
+  std::string text = *os::read_file(cluster_file_path(folder.path));
   text.replace(text.find("\"schema_version\": 1"), 19, "\"schema_version\": 2");
-  ASSERT_TRUE(write_atomic(cluster_file_path(folder.path), text));
+  ASSERT_TRUE(os::write_atomic(cluster_file_path(folder.path), text));
   auto read = read_cluster_file(folder.path);
   ASSERT_FALSE(read);
   EXPECT_EQ(read.error().code, Errc::conflict) << read.error().text;
@@ -121,14 +121,14 @@ TEST(NodeFiles, passwords_are_private_kept_and_nowhere_but_in_their_files) {
   ASSERT_TRUE(write_cluster_file(cluster));
   ASSERT_TRUE(write_specs(cluster, {"etcd1", "pg-primary", kPooler}));
   EXPECT_EQ(Supervised(cluster.supervised()).names(), (std::vector<std::string>{"etcd1", "pg-primary", kPooler}));
-  std::string open_text = read_file(cluster_file_path(folder.path)).value_or("");
+  std::string open_text = os::read_file(cluster_file_path(folder.path)).value_or("");
   for (const char* name : {"etcd1", "pg-primary", kPooler})
-    open_text += read_file(Supervised(cluster.supervised()).file(name, "spec")).value_or("");
+    open_text += os::read_file(Supervised(cluster.supervised()).file(name, "spec")).value_or("");
   EXPECT_GT(open_text.size(), 500u);
   for (const Secret& secret : {first->superuser, first->replication, first->rewind, first->rest, first->pooler}) {
     EXPECT_EQ(open_text.find(secret.reveal()), std::string::npos);
   }
-  EXPECT_NE(read_file(cluster.yaml("pg-primary")).value_or("").find(first->replication.reveal()), std::string::npos);
+  EXPECT_NE(os::read_file(cluster.yaml("pg-primary")).value_or("").find(first->replication.reveal()), std::string::npos);
 }
 
 // A node that had lost its data made a database at once after a loss of etcd's data, and did not wait for the others.
@@ -137,11 +137,11 @@ TEST(NodeFiles, only_a_cluster_without_data_is_made_without_delay) {
   ClusterFile cluster = sample(folder.path);
   ASSERT_TRUE(write_node_files(cluster));
   const auto hurries = [&](const ClusterFile::Node& node) {
-    return read_file(cluster.yaml(node.name)).value_or("").find("delay: 0") != std::string::npos;
+    return os::read_file(cluster.yaml(node.name)).value_or("").find("delay: 0") != std::string::npos;
   };
   for (const auto& node : cluster.nodes) EXPECT_TRUE(hurries(node)) << node.name;
   std::filesystem::create_directories(cluster.data_dir(cluster.nodes[1].name));
-  ASSERT_TRUE(write_atomic(cluster.data_dir(cluster.nodes[1].name) + "/PG_VERSION", "15\n"));
+  ASSERT_TRUE(os::write_atomic(cluster.data_dir(cluster.nodes[1].name) + "/PG_VERSION", "15\n"));
   ASSERT_TRUE(write_patroni_files(cluster));
   for (const auto& node : cluster.nodes) EXPECT_FALSE(hurries(node)) << node.name;
 }

@@ -7,8 +7,8 @@
 #include <filesystem>
 
 #include "base/text.h"
-#include "local/files.h"
 #include "local/secrets.h"
+#include "os/files.h"
 
 namespace pgdba::local {
 namespace {
@@ -85,7 +85,7 @@ TEST(Compose, passwords_are_judged_in_the_words_of_the_entrypoint) {
       {"Abcdefgh1234", "Stuvwxyzabcd", "REPLICATION_PASSWORD has no digit"},
       {"Abcdefgh12\\\"4", "Stuvwxyz5678", "POSTGRES_PASSWORD has a quotation mark or a line break, which is not allowed in the pooler's userlist"},
   };
-  auto entrypoint = read_file(std::string(PGDBA_TESTS_DIR) + "/../deployments/docker/entrypoint.sh");
+  auto entrypoint = os::read_file(std::string(PGDBA_TESTS_DIR) + "/../deployments/docker/entrypoint.sh");
   ASSERT_TRUE(entrypoint);
   for (const PasswordRow& row : rows) {
     auto project = parse_compose_config(config(row.superuser, row.replication), "/x");
@@ -115,14 +115,14 @@ class EnvFile : public testing::Test {
 };
 
 TEST_F(EnvFile, is_the_example_with_two_random_passwords_for_its_owner_alone) {
-  ASSERT_TRUE(write_atomic(folder_ + "/.env.example", "# A comment\nPOSTGRES_PASSWORD=your_strong_password_here\n"
+  ASSERT_TRUE(os::write_atomic(folder_ + "/.env.example", "# A comment\nPOSTGRES_PASSWORD=your_strong_password_here\n"
                                                        "REPLICATION_PASSWORD=your_replication_password_here\n#TTL=10\n"));
   auto made = make_env_file(folder_);
   ASSERT_TRUE(made) << made.error().text;
   struct stat info {};
   ASSERT_EQ(::stat(env_file_path(folder_).c_str(), &info), 0);
   EXPECT_EQ(info.st_mode & 0777, 0600u);
-  auto lines = split(*read_file(env_file_path(folder_)), '\n');
+  auto lines = split(*os::read_file(env_file_path(folder_)), '\n');
   ASSERT_EQ(lines.size(), 5u);
   EXPECT_EQ(lines[0], "# A comment");
   EXPECT_EQ(lines[3], "#TTL=10");
@@ -130,21 +130,21 @@ TEST_F(EnvFile, is_the_example_with_two_random_passwords_for_its_owner_alone) {
   EXPECT_NE(superuser, replication);
   auto project = parse_compose_config(config(superuser, replication), folder_);
   EXPECT_FALSE(problem_with_passwords(*project));
-  EXPECT_EQ(list_folder(folder_), (std::vector<std::string>{".env", ".env.example"})) << "nothing else is left";
+  EXPECT_EQ(os::list_folder(folder_), (std::vector<std::string>{".env", ".env.example"})) << "nothing else is left";
 }
 
 TEST_F(EnvFile, that_is_there_is_never_touched) {
-  ASSERT_TRUE(write_atomic(env_file_path(folder_), "POSTGRES_PASSWORD=mine\n"));
+  ASSERT_TRUE(os::write_atomic(env_file_path(folder_), "POSTGRES_PASSWORD=mine\n"));
   auto made = make_env_file(folder_);
   ASSERT_FALSE(made);
   EXPECT_EQ(made.error().code, Errc::conflict);
-  EXPECT_EQ(*read_file(env_file_path(folder_)), "POSTGRES_PASSWORD=mine\n");
-  EXPECT_EQ(list_folder(folder_), std::vector<std::string>{".env"});
+  EXPECT_EQ(*os::read_file(env_file_path(folder_)), "POSTGRES_PASSWORD=mine\n");
+  EXPECT_EQ(os::list_folder(folder_), std::vector<std::string>{".env"});
 }
 
 TEST_F(EnvFile, without_an_example_has_the_two_passwords) {
   ASSERT_TRUE(make_env_file(folder_));
-  auto text = *read_file(env_file_path(folder_));
+  auto text = *os::read_file(env_file_path(folder_));
   EXPECT_TRUE(text.starts_with("POSTGRES_PASSWORD="));
   EXPECT_NE(text.find("\nREPLICATION_PASSWORD="), std::string::npos);
 }
@@ -161,7 +161,7 @@ TEST_F(EnvFile, state_of_a_project_is_what_the_other_commands_read) {
   EXPECT_EQ(*read, cluster);
   EXPECT_EQ(cluster.ports(), (std::vector<uint16_t>{15432, 18008, 15433, 18009, 16432}));
   EXPECT_EQ(read_rest_secret(cluster)->reveal(), "secret");
-  auto passfile = *read_file(cluster.passfile());
+  auto passfile = *os::read_file(cluster.passfile());
   EXPECT_NE(passfile.find("127.0.0.1:16432:*:postgres:aA1\\:x\\\\yzzzzzzz\n"), std::string::npos) << "escaped as libpq wants it";
   struct stat info {};
   ::stat(cluster.passfile().c_str(), &info);

@@ -5,7 +5,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::local {
 namespace {

@@ -4,8 +4,8 @@
 
 #include <filesystem>
 
-#include "local/files.h"
 #include "local/pooler_files.h"
+#include "os/files.h"
 
 namespace pgdba::local {
 namespace {

@@ -9,9 +9,9 @@
 #include "conf/pooler_ini.h"
 #include "conf/pooler_rules.h"
 #include "conf/userlist.h"
-#include "local/files.h"
 #include "local/machine.h"
 #include "local/node_files.h"
+#include "os/files.h"
 
 namespace pgdba::local {
 
@@ -64,19 +64,19 @@ TEST(PoolerFiles, lines_of_the_user_survive_the_next_up) {
   const ClusterFile cluster = three_nodes(root);
   const std::string own = cluster.pooler_folder() + "/local.ini";
   const auto databases = [&] {
-    const Result<std::string> text = read_file(cluster.pooler_ini());
-    const conf::PoolerReading read = conf::read_pooler_ini(cluster.pooler_ini(), text.value_or(""), [](const std::string& name) { return read_file(name); });
+    const Result<std::string> text = os::read_file(cluster.pooler_ini());
+    const conf::PoolerReading read = conf::read_pooler_ini(cluster.pooler_ini(), text.value_or(""), [](const std::string& name) { return os::read_file(name); });
     EXPECT_EQ(read.errors, std::vector<std::string>{});
     std::string names;
     for (const conf::DatabaseEntry& entry : read.config.databases) names += entry.name + " ";
     return fmt::format("{}{}", names, read.config.settings.default_pool_size);
   };
   // Where an earlier version told people to write it.
-  ASSERT_TRUE(make_private_folder(cluster.pooler_folder()));
-  ASSERT_TRUE(write_atomic(cluster.pooler_ini(), "[databases]\n; x\n* = role=primary\nsales_ro = role=primary\n*_ro = role=replica\n[pgbouncer]\nlisten_port = 1\n"));
+  ASSERT_TRUE(os::make_private_folder(cluster.pooler_folder()));
+  ASSERT_TRUE(os::write_atomic(cluster.pooler_ini(), "[databases]\n; x\n* = role=primary\nsales_ro = role=primary\n*_ro = role=replica\n[pgbouncer]\nlisten_port = 1\n"));
   ASSERT_TRUE(write_pooler_files(cluster, Secrets{}));
   EXPECT_EQ(databases(), "* *_ro sales_ro 20");
-  ASSERT_TRUE(write_atomic(own, "default_pool_size = 50\n" + *read_file(own) + "more_ro = role=primary\n"));
+  ASSERT_TRUE(os::write_atomic(own, "default_pool_size = 50\n" + *os::read_file(own) + "more_ro = role=primary\n"));
   ASSERT_TRUE(write_pooler_files(cluster, Secrets{}));
   EXPECT_EQ(databases(), "* *_ro sales_ro more_ro 50");
   std::filesystem::remove_all(root);

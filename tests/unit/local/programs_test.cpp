@@ -5,7 +5,7 @@
 #include <cstdlib>
 
 #include "local/docker.h"
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::local {
 namespace {
@@ -35,10 +35,10 @@ struct ScriptAsDocker : ::testing::Test {
   }
   void TearDown() override {
     ::setenv("PATH", path.c_str(), 1);
-    (void)remove_tree(folder);
+    (void)os::remove_tree(folder);
   }
   void install(const std::string& script) const {
-    ASSERT_TRUE(write_atomic(folder + "/docker", "#!/bin/sh\n" + script, 0700, false));
+    ASSERT_TRUE(os::write_atomic(folder + "/docker", "#!/bin/sh\n" + script, 0700, false));
   }
 };
 

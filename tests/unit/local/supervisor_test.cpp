@@ -12,7 +12,7 @@
 #include <functional>
 #include <thread>
 
-#include "local/files.h"
+#include "os/files.h"
 
 namespace pgdba::local {
 namespace {
@@ -33,20 +33,20 @@ class SupervisorTest : public testing::Test {
     char folder[] = "/tmp/pgdba-supervisor-XXXXXX";
     ASSERT_NE(::mkdtemp(folder), nullptr);
     root_ = folder;
-    ASSERT_TRUE(make_private_folder(root_ + "/supervised"));
+    ASSERT_TRUE(os::make_private_folder(root_ + "/supervised"));
   }
 
   void TearDown() override {
     stop_supervisor(SIGKILL);
     for (const char* name : {"one", "two"}) {
-      auto left = kill_node({node_marker(root_ + "/" + name), {}}, 5s);
+      auto left = os::kill_node({node_marker(root_ + "/" + name), {}}, 5s);
       EXPECT_TRUE(left) << left.error().text;
     }
     std::filesystem::remove_all(root_);
   }
 
   Spec make(const std::string& name, const std::string& script) {
-    EXPECT_TRUE(make_private_folder(root_ + "/" + name));
+    EXPECT_TRUE(os::make_private_folder(root_ + "/" + name));
     return Spec{name, {"/bin/sh", "-c", script}, {}, root_ + "/" + name, root_ + "/" + name + ".log"};
   }
 
@@ -71,7 +71,7 @@ class SupervisorTest : public testing::Test {
   }
 
   Supervised files_() const { return Supervised(root_ + "/supervised"); }
-  std::string log() const { return read_file(root_ + "/supervisor.log").value_or(""); }
+  std::string log() const { return os::read_file(root_ + "/supervisor.log").value_or(""); }
 
   std::string root_;
   pid_t supervisor_ = 0;
@@ -80,10 +80,10 @@ class SupervisorTest : public testing::Test {
 TEST_F(SupervisorTest, restarts_what_dies_and_counts_it) {
   ASSERT_TRUE(files_().write_spec(make("one", "echo begun; exec sleep 1000")));
   start_supervisor_here();
-  ASSERT_TRUE(eventually([&] { return read_file(root_ + "/one.log").value_or("") == "begun\n"; })) << log();
+  ASSERT_TRUE(eventually([&] { return os::read_file(root_ + "/one.log").value_or("") == "begun\n"; })) << log();
   ASSERT_TRUE(eventually([&] { return files_().running("one").has_value(); })) << log();
-  ProcessId first = *files_().running("one");
-  ASSERT_TRUE(send_signal(first, SIGKILL));
+  os::ProcessId first = *files_().running("one");
+  ASSERT_TRUE(os::send_signal(first, SIGKILL));
   ASSERT_TRUE(eventually([&] {
     auto now = files_().running("one");
     return now && *now != first;
@@ -91,7 +91,7 @@ TEST_F(SupervisorTest, restarts_what_dies_and_counts_it) {
   Exits exits = files_().read_exits("one");
   EXPECT_EQ(exits.restarts, 1);
   EXPECT_EQ(exits.last, "killed by signal 9 (Killed)");
-  ASSERT_TRUE(eventually([&] { return read_file(root_ + "/one.log").value_or("") == "begun\nbegun\n"; }));
+  ASSERT_TRUE(eventually([&] { return os::read_file(root_ + "/one.log").value_or("") == "begun\nbegun\n"; }));
 }
 
 TEST_F(SupervisorTest, what_is_wanted_down_stays_down_until_it_is_wanted_again) {
@@ -99,7 +99,7 @@ TEST_F(SupervisorTest, what_is_wanted_down_stays_down_until_it_is_wanted_again) 
   start_supervisor_here();
   ASSERT_TRUE(eventually([&] { return files_().running("one").has_value(); }));
   ASSERT_TRUE(files_().write_want("one", Want::killed));
-  ASSERT_TRUE(send_signal(*files_().running("one"), SIGKILL));
+  ASSERT_TRUE(os::send_signal(*files_().running("one"), SIGKILL));
   ASSERT_TRUE(eventually([&] { return files_().read_exits("one").at.has_value(); })) << log();
   // Longer than the first back-off: it would be back by now.
   std::this_thread::sleep_for(500ms);
@@ -112,13 +112,13 @@ TEST_F(SupervisorTest, the_next_one_adopts_what_runs_and_restarts_it_too) {
   ASSERT_TRUE(files_().write_spec(make("one", "exec sleep 1000")));
   start_supervisor_here();
   ASSERT_TRUE(eventually([&] { return files_().running("one").has_value(); }));
-  ProcessId first = *files_().running("one");
+  os::ProcessId first = *files_().running("one");
   stop_supervisor(SIGKILL);
-  EXPECT_TRUE(alive(first));
+  EXPECT_TRUE(os::alive(first));
   start_supervisor_here();
   ASSERT_TRUE(eventually([&] { return log().find("adopted") != std::string::npos; })) << log();
   EXPECT_EQ(files_().running("one"), first);
-  ASSERT_TRUE(send_signal(first, SIGKILL));
+  ASSERT_TRUE(os::send_signal(first, SIGKILL));
   EXPECT_TRUE(eventually([&] {
     auto now = files_().running("one");
     return now && *now != first;
@@ -149,23 +149,23 @@ TEST_F(SupervisorTest, a_node_is_found_with_all_its_descendants_and_dies_whole) 
   ASSERT_TRUE(files_().write_spec(make("two", "exec sleep 1000")));
   start_supervisor_here();
   ASSERT_TRUE(eventually([&] { return files_().running("two").has_value(); })) << log();
-  NodeMark one{node_marker(root_ + "/one"), {}};
+  os::NodeMark one{node_marker(root_ + "/one"), {}};
   ASSERT_TRUE(eventually([&] {
-    auto found = find_node(one);
-    return found.size() == 3 && std::ranges::all_of(found, [](const ProcessStat& p) { return p.name == "sleep"; });
+    auto found = os::find_node(one);
+    return found.size() == 3 && std::ranges::all_of(found, [](const os::ProcessStat& p) { return p.name == "sleep"; });
   }));
-  auto frozen = signal_node(one, SIGSTOP);
+  auto frozen = os::signal_node(one, SIGSTOP);
   EXPECT_EQ(frozen.size(), 3u);
   EXPECT_TRUE(
-      eventually([&] { return std::ranges::all_of(find_node(one), [](const ProcessStat& p) { return p.frozen(); }); }));
-  signal_node(one, SIGCONT);
+      eventually([&] { return std::ranges::all_of(os::find_node(one), [](const os::ProcessStat& p) { return p.frozen(); }); }));
+  os::signal_node(one, SIGCONT);
   EXPECT_TRUE(eventually(
-      [&] { return std::ranges::none_of(find_node(one), [](const ProcessStat& p) { return p.frozen(); }); }));
+      [&] { return std::ranges::none_of(os::find_node(one), [](const os::ProcessStat& p) { return p.frozen(); }); }));
   ASSERT_TRUE(files_().write_want("one", Want::killed));
-  auto killed = kill_node(one, 5s);
+  auto killed = os::kill_node(one, 5s);
   ASSERT_TRUE(killed) << killed.error().text;
   EXPECT_EQ(killed->size(), 3u);
-  EXPECT_TRUE(find_node(one).empty());
+  EXPECT_TRUE(os::find_node(one).empty());
   EXPECT_TRUE(files_().running("two").has_value());
 }
 
@@ -181,16 +181,16 @@ TEST(RotateLog, keeps_the_newest_and_lets_the_writer_go_on) {
   char folder[] = "/tmp/pgdba-rotate-XXXXXX";
   ASSERT_NE(::mkdtemp(folder), nullptr);
   std::string path = std::string(folder) + "/x.log";
-  Fd writer(::open(path.c_str(), O_CREAT | O_WRONLY | O_APPEND, 0600));
+  os::Fd writer(::open(path.c_str(), O_CREAT | O_WRONLY | O_APPEND, 0600));
   std::string old(1000, 'o');
   ASSERT_EQ(::write(writer.get(), old.data(), old.size()), 1000);
   ASSERT_TRUE(rotate_log(path, 1000));
-  EXPECT_EQ(read_file(path).value_or("").size(), 1000u);
+  EXPECT_EQ(os::read_file(path).value_or("").size(), 1000u);
   ASSERT_EQ(::write(writer.get(), "n", 1), 1);
   ASSERT_TRUE(rotate_log(path, 1000));
   ASSERT_EQ(::write(writer.get(), "next", 4), 4);
-  EXPECT_EQ(read_file(path).value_or(""), "next");
-  EXPECT_EQ(read_file(path + ".1").value_or(""), old + "n");
+  EXPECT_EQ(os::read_file(path).value_or(""), "next");
+  EXPECT_EQ(os::read_file(path + ".1").value_or(""), old + "n");
   std::filesystem::remove_all(folder);
 }
 

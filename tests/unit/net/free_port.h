@@ -13,12 +13,12 @@
 #include <vector>
 
 #include "base/error.h"
-#include "net/spawn.h"
+#include "os/spawn.h"
 
 namespace pgdba::net {
 
 inline Result<uint16_t> pick_free_port() {
-  Fd fd(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  os::Fd fd(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
   sockaddr_in address{};
   address.sin_family = AF_INET;
   address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
@@ -29,7 +29,7 @@ inline Result<uint16_t> pick_free_port() {
       getsockname(fd.get(), reinterpret_cast<sockaddr*>(&address), &size) != 0) {
     return fail(Errc::unavailable, fmt::format("no free port: {}", strerror(errno)));
   }
-  static std::vector<Fd> reserved;
+  static std::vector<os::Fd> reserved;
   reserved.push_back(std::move(fd));
   return ntohs(address.sin_port);
 }

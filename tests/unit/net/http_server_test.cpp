@@ -252,11 +252,11 @@ TEST_F(HttpServerTest, a_thousand_idle_connections_lock_nobody_out) {
     idle.push_back(std::make_unique<Socket>(port));
     ASSERT_TRUE(idle.back()->connected) << i;
   }
-  BootTime before = boot_now();
+  BootTime before = os::boot_now();
   Socket honest(port);
   honest.send("GET /h HTTP/1.0\r\n\r\n");
   EXPECT_TRUE(honest.read_all().ends_with("GET /h <EOF>"));
-  test::record_time("unit.http_request_beside_idle_connections", boot_now() - before);
+  test::record_time("unit.http_request_beside_idle_connections", os::boot_now() - before);
   const HttpServer::Counters now = counters();
   EXPECT_LE(now.open, 513u);
   EXPECT_GE(now.evicted, 480u);
@@ -336,7 +336,7 @@ TEST_F(HttpServerTest, client_reuses_connections_and_tells_unsent_from_unknown) 
     auto unknown = co_await client.request(url, {}, mine.after(2s));
     EXPECT_TRUE(!unknown && unknown.error().code == Errc::unavailable) << unknown.error().text;
   };
-  ASSERT_TRUE(mine.run_blocking(main(), boot_now() + 10s));
+  ASSERT_TRUE(mine.run_blocking(main(), os::boot_now() + 10s));
 }
 
 // Cancelled in the middle of an exchange, a connection must not be used again: it would read the old answer.
@@ -359,7 +359,7 @@ TEST_F(HttpServerTest, a_cancelled_request_leaves_its_connection_closed) {
     auto refused = co_await connection.request({}, mine.after(5s));
     EXPECT_TRUE(!refused && refused.error().code == Errc::unavailable);
   };
-  ASSERT_TRUE(mine.run_blocking(main(), boot_now() + 10s));
+  ASSERT_TRUE(mine.run_blocking(main(), os::boot_now() + 10s));
 }
 
 TEST_F(HttpServerTest, a_taken_port_says_so) {
@@ -425,7 +425,7 @@ TEST_F(HttpServerTest, tls_with_client_certificates) {
     auto mismatch = co_await ask(tls, "127.0.0.1");
     EXPECT_TRUE(!mismatch && mismatch.error().code == Errc::invalid);
   };
-  ASSERT_TRUE(mine.run_blocking(main(), boot_now() + 20s));
+  ASSERT_TRUE(mine.run_blocking(main(), os::boot_now() + 20s));
   EXPECT_EQ(silent.front().read_all(), "<EOF>");
   test::record_time("unit.http_loop_delay_tls", std::chrono::milliseconds(worst_delay_ms.load()));
   EXPECT_EQ(std::system(("rm -r " + dir).c_str()), 0);

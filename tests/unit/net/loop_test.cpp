@@ -19,15 +19,15 @@ struct Flag {
 };
 
 bool run(Loop& loop, Task<void> task, Duration limit = 10s) {
-  return loop.run_blocking(std::move(task), boot_now() + limit);
+  return loop.run_blocking(std::move(task), os::boot_now() + limit);
 }
 
 TEST(Loop, sleeps_as_long_as_told) {
   Loop loop;
-  BootTime before = boot_now();
+  BootTime before = os::boot_now();
   ASSERT_TRUE(run(loop, loop.sleep_for(30ms)));
-  EXPECT_GE(boot_now() - before, 30ms);
-  test::record_time("unit.loop_sleep", boot_now() - before);
+  EXPECT_GE(os::boot_now() - before, 30ms);
+  test::record_time("unit.loop_sleep", os::boot_now() - before);
 }
 
 TEST(Loop, run_blocking_cancels_at_the_deadline_and_the_frame_unwinds) {
@@ -269,17 +269,17 @@ TEST(Offload, runs_elsewhere_and_never_more_than_the_limit) {
 
 TEST(Offload, a_function_that_hangs_blocks_neither_the_waiter_nor_the_end) {
   auto release = std::make_shared<std::atomic<bool>>(false);
-  BootTime before = boot_now();
+  BootTime before = os::boot_now();
   {
     Loop loop;
     std::function<Result<int>()> hang = [release]() -> Result<int> {
       while (!*release) usleep(1000);
       return 1;
     };
-    auto result = run_blocking(loop, loop.offload(hang), boot_now() + 20ms);
+    auto result = run_blocking(loop, loop.offload(hang), os::boot_now() + 20ms);
     EXPECT_TRUE(!result && result.error().code == Errc::timeout);
   }
-  test::record_time("unit.loop_abandons_offload", boot_now() - before);
+  test::record_time("unit.loop_abandons_offload", os::boot_now() - before);
   *release = true;
 }
 

@@ -47,9 +47,9 @@ TEST_F(PortTest, tells_a_listener_from_nobody_and_from_silence) {
   // A full backlog drops the SYN, as a dead network would.
   for (int i = 0; i < 20 && probe("127.0.0.1", port, 50ms) == Probe::accepted; ++i) {
   }
-  BootTime before = boot_now();
+  BootTime before = os::boot_now();
   EXPECT_EQ(probe("127.0.0.1", port, 100ms), Probe::timeout);
-  test::record_time("unit.tcp_probe_timeout", boot_now() - before);
+  test::record_time("unit.tcp_probe_timeout", os::boot_now() - before);
 }
 
 }  // namespace

@@ -47,7 +47,7 @@ struct Server {
     }
     std::ofstream(dir + "/pw") << "it's a \"password\"\n";
     ProcessSpec init = spec({bin + "initdb", "-D", dir + "/data", "-U", "admin", "-A", "scram-sha-256", "--pwfile", dir + "/pw", "--no-sync", "-E", "UTF8", "--locale=C.UTF-8"});
-    auto made = run_blocking(loop, run_process(loop, init, boot_now() + 60s), boot_now() + 70s);
+    auto made = run_blocking(loop, run_process(loop, init, os::boot_now() + 60s), os::boot_now() + 70s);
     if (!made || !made->status.success()) ADD_FAILURE() << (made ? made->output : made.error().text);
     ProcessSpec run = spec({bin + "postgres", "-D", dir + "/data", "-p", std::to_string(port), "-k", dir, "-c", "listen_addresses=127.0.0.1", "-c", "fsync=off", "-c", "shared_buffers=1MB", "-c", "max_connections=20"});
     run.output = ProcessSpec::Output::append;
@@ -57,14 +57,14 @@ struct Server {
     for (int i = 0; i < 200 && !std::filesystem::exists(dir + "/data/postmaster.pid"); ++i) usleep(20'000);
     for (int i = 0; i < 200; ++i) {
       PgConnection db(loop);
-      if (run_blocking_void(loop, db.connect(target(), boot_now() + 5s))) break;
+      if (run_blocking_void(loop, db.connect(target(), os::boot_now() + 5s))) break;
       usleep(50'000);
     }
   }
   ~Server() {
     (void)postgres->signal(SIGCONT);
     (void)postgres->signal(SIGQUIT);
-    (void)run_blocking(loop, postgres->wait(boot_now() + 10s), boot_now() + 11s);
+    (void)run_blocking(loop, postgres->wait(os::boot_now() + 10s), os::boot_now() + 11s);
     std::error_code ignored;
     std::filesystem::remove_all(dir, ignored);
   }
@@ -77,7 +77,7 @@ struct Server {
   }
   static bool run_blocking_void(Loop& l, Task<Result<void>> task) {
     std::optional<Result<void>> out;
-    return l.run_blocking(detail::store(std::move(task), out), boot_now() + 10s) && out->has_value();
+    return l.run_blocking(detail::store(std::move(task), out), os::boot_now() + 10s) && out->has_value();
   }
   PgTarget target() const {
     PgTarget out;

@@ -18,7 +18,7 @@ namespace {
 struct ProcessTest : ::testing::Test {
   Loop loop;
   Result<ProcessResult> run(ProcessSpec spec, Duration limit = 10s) {
-    return run_blocking(loop, run_process(loop, std::move(spec), boot_now() + limit), boot_now() + limit + 5s);
+    return run_blocking(loop, run_process(loop, std::move(spec), os::boot_now() + limit), os::boot_now() + limit + 5s);
   }
   static ProcessSpec shell(std::string script) {
     ProcessSpec spec;
@@ -37,12 +37,12 @@ TEST_F(ProcessTest, captures_both_streams_in_order_and_the_exit_code) {
 
 TEST_F(ProcessTest, a_blocking_run_ends_at_its_deadline_whatever_the_child_does_with_its_output) {
   for (const char* script : {"exec sleep 60", "exec sleep 60 >&- 2>&-", "exec yes"}) {
-    const BootTime before = boot_now();
+    const BootTime before = os::boot_now();
     auto result = run_process_blocking(shell(script), before + 200ms);
     ASSERT_FALSE(result) << script;
     EXPECT_EQ(result.error().code, Errc::timeout) << script;
-    EXPECT_GE(boot_now() - before, 200ms) << script;
-    EXPECT_LT(boot_now() - before, 30s) << script;
+    EXPECT_GE(os::boot_now() - before, 200ms) << script;
+    EXPECT_LT(os::boot_now() - before, 30s) << script;
   }
 }
 
@@ -50,7 +50,7 @@ TEST_F(ProcessTest, a_forked_child_is_killed_and_reaped_at_the_deadline) {
   const pid_t child = fork();
   ASSERT_GE(child, 0);
   if (child == 0) _exit(static_cast<int>(sleep(60)));
-  auto status = reap_child(child, boot_now() + 50ms);
+  auto status = reap_child(child, os::boot_now() + 50ms);
   ASSERT_FALSE(status);
   EXPECT_EQ(status.error().code, Errc::timeout);
   EXPECT_EQ(waitpid(child, nullptr, WNOHANG), -1);
@@ -140,12 +140,12 @@ TEST_F(ProcessTest, inherits_no_descriptor_no_mask_no_ignored_signal) {
 
 TEST_F(ProcessTest, the_deadline_kills_the_whole_group) {
   auto spec = shell("echo started; sleep 1000 & echo $!; wait");
-  BootTime before = boot_now();
+  BootTime before = os::boot_now();
   auto result = run(spec, 1s);  // the shell must have printed both lines by then
   ASSERT_FALSE(result);
   EXPECT_EQ(result.error().code, Errc::timeout);
   EXPECT_NE(result.error().text.find("started"), std::string::npos) << result.error().text;
-  test::record_time("unit.process_group_timeout", boot_now() - before);
+  test::record_time("unit.process_group_timeout", os::boot_now() - before);
   pid_t grandchild = static_cast<pid_t>(std::stol(result.error().text.substr(result.error().text.rfind('\n') + 1)));
   for (int i = 0; i < 1000 && process_start_time(grandchild); ++i) usleep(10'000);
   EXPECT_FALSE(process_start_time(grandchild));
@@ -153,11 +153,11 @@ TEST_F(ProcessTest, the_deadline_kills_the_whole_group) {
 
 // pg_ctl start leaves a server behind that holds our pipe: the wait must not last as long as the server.
 TEST_F(ProcessTest, a_grandchild_that_keeps_the_pipe_does_not_hold_us_up) {
-  BootTime before = boot_now();
+  BootTime before = os::boot_now();
   auto result = run(shell("echo done; sleep 60 & echo $!; exit 0"), 100s);
   ASSERT_TRUE(result);
-  ASSERT_LT(boot_now() - before, 30s) << "waited for the grandchild";
-  test::record_time("unit.process_exit_with_open_pipe", boot_now() - before);
+  ASSERT_LT(os::boot_now() - before, 30s) << "waited for the grandchild";
+  test::record_time("unit.process_exit_with_open_pipe", os::boot_now() - before);
   ASSERT_TRUE(result->output.starts_with("done\n")) << result->output;
   const pid_t grandchild = std::stoi(result->output.substr(5));
   ASSERT_GT(grandchild, 1);
@@ -179,7 +179,7 @@ TEST_F(ProcessTest, cancelling_the_run_kills_it) {
     for (int i = 0; i < 1000 && process_start_time(pid); ++i) co_await loop.sleep_for(10ms);
     EXPECT_FALSE(process_start_time(pid));
   };
-  ASSERT_TRUE(loop.run_blocking(main(), boot_now() + 30s));
+  ASSERT_TRUE(loop.run_blocking(main(), os::boot_now() + 30s));
   std::filesystem::remove(file);
 }
 
@@ -245,7 +245,7 @@ TEST_F(ProcessTest, detached_it_outlives_its_object) {
     for (int i = 0; i < 1000 && kill(pid, 0) == 0; ++i) co_await loop.sleep_for(5ms);
     EXPECT_NE(kill(pid, 0), 0) << "not reaped";
   };
-  ASSERT_TRUE(loop.run_blocking(main(), boot_now() + 30s));
+  ASSERT_TRUE(loop.run_blocking(main(), os::boot_now() + 30s));
 }
 
 TEST_F(ProcessTest, watches_a_process_that_is_not_its_child) {
@@ -265,7 +265,7 @@ TEST_F(ProcessTest, watches_a_process_that_is_not_its_child) {
     EXPECT_EQ((*watch)->signal(SIGKILL).error().code, Errc::not_found);
     EXPECT_FALSE(ProcessWatch::open(loop, pid, *start));
   };
-  ASSERT_TRUE(loop.run_blocking(main(), boot_now() + 30s));
+  ASSERT_TRUE(loop.run_blocking(main(), os::boot_now() + 30s));
 }
 
 TEST_F(ProcessTest, start_time_copes_with_odd_names_and_zombies) {

@@ -5,7 +5,7 @@
 
 #include <filesystem>
 
-#include "pg/durable.h"
+#include "os/durable.h"
 #include "unit/guardian/scratch.h"
 
 namespace pgdba::pg {
@@ -19,10 +19,10 @@ class Gap : public testing::Test {
  protected:
   void SetUp() override { fs::create_directories(layout_.in_data("pg_wal/archive_status")); }
   void put(const std::string& name, const std::string& text = "wal") {
-    ASSERT_TRUE(write_durably(layout_.in_data("pg_wal/" + name), text));
+    ASSERT_TRUE(os::write_durably(layout_.in_data("pg_wal/" + name), text));
   }
   [[nodiscard]] bool marked(const std::string& name, const std::string& how) const {
-    return exists(layout_.in_data("pg_wal/archive_status/" + name + "." + how));
+    return os::target_exists(layout_.in_data("pg_wal/archive_status/" + name + "." + how));
   }
 
   test::Scratch scratch_;
@@ -35,7 +35,7 @@ TEST_F(Gap, WhatWasReceivedIsNotArchivedAgain) {
   for (const char* name :
        {"000000010000000000000003", "000000010000000000000004", "000000010000000000000005", "000000010000000000000006"})
     put(name);
-  ASSERT_TRUE(write_durably(layout_.in_data("pg_wal/archive_status/000000010000000000000003.ready"), ""));
+  ASSERT_TRUE(os::write_durably(layout_.in_data("pg_wal/archive_status/000000010000000000000003.ready"), ""));
   mark_received(layout_, kSegment, Lsn{5 * kSegment + 100});
   EXPECT_TRUE(marked("000000010000000000000003", "ready")) << "somebody's order";
   EXPECT_FALSE(marked("000000010000000000000003", "done"));
@@ -64,7 +64,8 @@ TEST_F(Gap, WhatTheArchiveLacksIsSetAside) {
   fs::create_directories(layout_.state_dir);
   put("000000010000000000000002", "of the old primary");
   ASSERT_TRUE(set_copies_aside(layout_, {"000000010000000000000002"}));
-  EXPECT_EQ(read_file(layout_.in_state("unarchived/000000010000000000000002")).value_or(""), "of the old primary");
+  EXPECT_EQ(os::read_data_file(layout_.in_state("unarchived/000000010000000000000002")).value_or(""),
+            "of the old primary");
 }
 
 }  // namespace

@@ -6,7 +6,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "pg/durable.h"
+#include "os/durable.h"
 #include "unit/guardian/scratch.h"
 
 namespace pgdba::pg {
@@ -24,11 +24,11 @@ class Aside : public testing::Test {
     fs::create_directories(layout_.in_data("pg_wal/archive_status"));
     fs::create_directories(layout_.state_dir);
     for (const char* name : {kFirst, kSecond, kHistory}) {
-      ASSERT_TRUE(write_durably(layout_.in_data(wal(name)), std::string("of ") + name));
-      ASSERT_TRUE(write_durably(status(name, "ready"), ""));
+      ASSERT_TRUE(os::write_durably(layout_.in_data(wal(name)), std::string("of ") + name));
+      ASSERT_TRUE(os::write_durably(status(name, "ready"), ""));
     }
-    ASSERT_TRUE(write_durably(layout_.in_data(wal("000000010000000000000002")), "archived"));
-    ASSERT_TRUE(write_durably(status("000000010000000000000002", "done"), ""));
+    ASSERT_TRUE(os::write_durably(layout_.in_data(wal("000000010000000000000002")), "archived"));
+    ASSERT_TRUE(os::write_durably(status("000000010000000000000002", "done"), ""));
   }
   static std::string wal(const std::string& name) { return "pg_wal/" + name; }
   std::string status(const std::string& name, const char* what) const {
@@ -49,20 +49,20 @@ TEST_F(Aside, OutlivesWhatAStandbyDoesToItsWal) {
   EXPECT_EQ(*names, all) << "a history first: recovery asks for it first";
   EXPECT_EQ(unarchived(layout_), all);
   EXPECT_FALSE(has_ready_wal(layout_)) << "PostgreSQL would archive them again when it is promoted";
-  EXPECT_TRUE(exists(status(kFirst, "done")));
-  EXPECT_EQ(read_file(layout_.in_data(wal(kFirst))).value_or(""), std::string("of ") + kFirst)
+  EXPECT_TRUE(os::target_exists(status(kFirst, "done")));
+  EXPECT_EQ(os::read_data_file(layout_.in_data(wal(kFirst))).value_or(""), std::string("of ") + kFirst)
       << "recovery may need it";
   EXPECT_TRUE(fs::is_symlink(layout_.in_data(wal(kFirst))))
       << "PostgreSQL recycles ordinary files: it would write into ours";
 
   fs::remove(layout_.in_data(wal(kFirst)));  // a checkpoint of the standby
-  EXPECT_EQ(read_file(kept(kFirst)).value_or(""), std::string("of ") + kFirst);
+  EXPECT_EQ(os::read_data_file(kept(kFirst)).value_or(""), std::string("of ") + kFirst);
   ASSERT_TRUE(forget_unarchived(layout_, kFirst));
-  EXPECT_FALSE(exists(kept(kFirst)));
+  EXPECT_FALSE(os::target_exists(kept(kFirst)));
 
   ASSERT_TRUE(forget_unarchived(layout_, kSecond));
   EXPECT_FALSE(fs::is_symlink(layout_.in_data(wal(kSecond)))) << "still wanted there, and ours no more";
-  EXPECT_EQ(read_file(layout_.in_data(wal(kSecond))).value_or(""), std::string("of ") + kSecond);
+  EXPECT_EQ(os::read_data_file(layout_.in_data(wal(kSecond))).value_or(""), std::string("of ") + kSecond);
   EXPECT_EQ(unarchived(layout_), std::vector<std::string>{kHistory});
 }
 
@@ -73,7 +73,7 @@ TEST_F(Aside, ARewindGetsFilesOfItsOwn) {
   for (const char* name : {kFirst, kSecond}) {
     EXPECT_FALSE(fs::is_symlink(layout_.in_data(wal(name))));
     std::ofstream(layout_.in_data(wal(name))) << "of the new primary";
-    EXPECT_EQ(read_file(kept(name)).value_or(""), std::string("of ") + name);
+    EXPECT_EQ(os::read_data_file(kept(name)).value_or(""), std::string("of ") + name);
   }
 }
 
@@ -86,7 +86,8 @@ TEST_F(Aside, GoesOnAfterItWasCutShort) {
   EXPECT_TRUE(unarchived(layout_).empty()) << "PostgreSQL's mark still counts";
   ASSERT_TRUE(set_wal_aside(layout_, NextUse::read));
   EXPECT_EQ(unarchived(layout_).size(), 3U);
-  for (const char* name : {kFirst, kSecond}) EXPECT_EQ(read_file(kept(name)).value_or(""), std::string("of ") + name);
+  for (const char* name : {kFirst, kSecond})
+    EXPECT_EQ(os::read_data_file(kept(name)).value_or(""), std::string("of ") + name);
 }
 
 TEST(ArchiveCommand, IsFilledAsByPostgreSQL) {

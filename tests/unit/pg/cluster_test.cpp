@@ -77,7 +77,7 @@ TEST_F(Cluster, CloneAndFollow) {
   EXPECT_EQ(b_.last.answers->streaming_timeline, 1U);
   EXPECT_EQ(b_.last.answers->timeline, 1U);
   EXPECT_TRUE(b_.last.answers->wal_exhausted);
-  EXPECT_FALSE(exists(b_.layout().in_run("clone.pass")));
+  EXPECT_FALSE(os::target_exists(b_.layout().in_run("clone.pass")));
   ASSERT_TRUE(a_.until([](const LocalPg& p) { return p.answers && p.answers->replication.size() == 1; }));
   const model::ReplicationRow row = a_.last.answers->replication[0];
   EXPECT_EQ(row.application_name, "b");
@@ -285,7 +285,7 @@ TEST_F(Cluster, PromoteRepointRewind) {
   LocalPg pg = b_.look();
   ASSERT_TRUE(pg.answers);
   EXPECT_FALSE(pg.answers->in_recovery);
-  EXPECT_FALSE(exists(ended)) << "the promotion has waited for recovery_end_command";
+  EXPECT_FALSE(os::target_exists(ended)) << "the promotion has waited for recovery_end_command";
   EXPECT_EQ(pg.answers->timeline, 3U);
   EXPECT_EQ(*pg.loaded, leads);
   EXPECT_FALSE(pg.standby_signal);
@@ -375,7 +375,7 @@ TEST_F(Cluster, ACloneKilledHalfWayIsUnusable) {
         [](Node& b, std::string url) -> Task<void> { (void)co_await clone(*b.server, url, &b.progress, b.in(60s)); }(
                                          b_, a_.url()),
         "clone");
-    ASSERT_TRUE(b_.until([&](const LocalPg&) { return exists(b_.layout().in_data("base")); }));
+    ASSERT_TRUE(b_.until([&](const LocalPg&) { return os::target_exists(b_.layout().in_data("base")); }));
     LocalPg during = b_.look();
     EXPECT_EQ(during.data, DataDir::unusable);
     EXPECT_EQ(during.process, PgProcess::stopped);

@@ -6,11 +6,11 @@
 #include <algorithm>
 #include <set>
 
+#include "os/durable.h"
 #include "pg/actions.h"
 #include "pg/config_files.h"
 #include "pg/conninfo.h"
 #include "pg/control.h"
-#include "pg/durable.h"
 #include "pg/hba.h"
 #include "pg/history.h"
 #include "pg/log_tail.h"
@@ -155,7 +155,7 @@ TEST(Passfile, OnlyAnAbsolutePathThatIsOursOrFree) {
   const std::string file = scratch.path + "/pgpass";
   EXPECT_TRUE(usable_passfile(""));
   EXPECT_TRUE(usable_passfile(file));
-  ASSERT_TRUE(write_durably(file, "x"));
+  ASSERT_TRUE(os::write_durably(file, "x"));
   EXPECT_TRUE(usable_passfile(file));
   EXPECT_FALSE(usable_passfile("pgpass"));
   EXPECT_FALSE(usable_passfile("/dev/null"));
@@ -244,8 +244,8 @@ class Files : public testing::Test {
  protected:
   void SetUp() override {
     ASSERT_TRUE(prepare(layout_));
-    ASSERT_TRUE(write_durably(layout_.postgresql_conf(), "max_connections = 7\n"));
-    ASSERT_TRUE(write_durably(layout_.hba_conf(), "local all all trust\n"));
+    ASSERT_TRUE(os::write_durably(layout_.postgresql_conf(), "max_connections = 7\n"));
+    ASSERT_TRUE(os::write_durably(layout_.hba_conf(), "local all all trust\n"));
   }
   test::Scratch scratch_;
   Settings settings_ = settings_in(scratch_.path);
@@ -264,45 +264,45 @@ TEST_F(Files, OnDiskIsWhatWasWritten) {
   ASSERT_TRUE(first) << first.error().text;
   EXPECT_TRUE(first->changed);
   EXPECT_EQ(read_on_disk(layout_).value(), config);
-  EXPECT_EQ(*read_file(layout_.base_conf()), "max_connections = 7\n");
-  EXPECT_NE(read_file(layout_.hba_conf())->find("# as configured\nlocal all all trust\n"), std::string::npos)
+  EXPECT_EQ(*os::read_data_file(layout_.base_conf()), "max_connections = 7\n");
+  EXPECT_NE(os::read_data_file(layout_.hba_conf())->find("# as configured\nlocal all all trust\n"), std::string::npos)
       << "what was there first is kept";
   auto again = write_files(settings_, inputs_, config, install_);
   ASSERT_TRUE(again);
   EXPECT_FALSE(again->changed);
   EXPECT_EQ(again->generation, first->generation);
   // A reboot that empties /run: PostgreSQL cannot start, which is frozen.
-  ASSERT_TRUE(remove_durably(layout_.ha_conf()));
+  ASSERT_TRUE(os::remove_durably(layout_.ha_conf()));
   EXPECT_EQ(read_on_disk(layout_).value(), PgConfig{});
 }
 
 TEST_F(Files, ThePasswordFileOfTheOperator) {
   settings_.pgpass = scratch_.path + "/pgpass";
-  ASSERT_TRUE(write_durably(settings_.pgpass, "old:5432:*:a:b\n"));
+  ASSERT_TRUE(os::write_durably(settings_.pgpass, "old:5432:*:a:b\n"));
   ASSERT_EQ(::chmod(settings_.pgpass.c_str(), 0644), 0);
   ASSERT_TRUE(write_files(settings_, inputs_, streaming(), install_));
-  EXPECT_EQ(*read_file(settings_.pgpass), "10.0.0.1:5433:*:replicator:re\\:pl\\\\\n");
+  EXPECT_EQ(*os::read_data_file(settings_.pgpass), "10.0.0.1:5433:*:replicator:re\\:pl\\\\\n");
   struct stat info {};
   ASSERT_EQ(::stat(settings_.pgpass.c_str(), &info), 0);
   EXPECT_EQ(info.st_mode & 0777, 0600U) << "libpq takes no other";
-  EXPECT_FALSE(exists(layout_.in_run("walreceiver.pass")));
+  EXPECT_FALSE(os::target_exists(layout_.in_run("walreceiver.pass")));
 }
 
 // A crash between the files of one apply must not leave a claim that is safer than the truth.
 TEST_F(Files, AHalfWrittenGateIsAnOpenOne) {
   PgConfig config = streaming();
   ASSERT_TRUE(write_files(settings_, inputs_, config, install_));
-  std::string open_hba = *read_file(layout_.live_hba_conf());
-  std::string open_ha = *read_file(layout_.ha_conf());
+  std::string open_hba = *os::read_data_file(layout_.live_hba_conf());
+  std::string open_ha = *os::read_data_file(layout_.ha_conf());
   config.gate_closed = true;
   ASSERT_TRUE(write_files(settings_, inputs_, config, install_));
-  std::string closed_hba = *read_file(layout_.live_hba_conf());
-  std::string closed_ha = *read_file(layout_.ha_conf());
+  std::string closed_hba = *os::read_data_file(layout_.live_hba_conf());
+  std::string closed_ha = *os::read_data_file(layout_.ha_conf());
   EXPECT_TRUE(read_on_disk(layout_)->gate_closed);
-  ASSERT_TRUE(write_durably(layout_.live_hba_conf(), open_hba));
+  ASSERT_TRUE(os::write_durably(layout_.live_hba_conf(), open_hba));
   EXPECT_FALSE(read_on_disk(layout_)->gate_closed);
-  ASSERT_TRUE(write_durably(layout_.live_hba_conf(), closed_hba));
-  ASSERT_TRUE(write_durably(layout_.ha_conf(), open_ha));
+  ASSERT_TRUE(os::write_durably(layout_.live_hba_conf(), closed_hba));
+  ASSERT_TRUE(os::write_durably(layout_.ha_conf(), open_ha));
   EXPECT_FALSE(read_on_disk(layout_)->gate_closed);
 }
 
@@ -311,24 +311,24 @@ TEST_F(Files, AtRestNobodyStreamsAcknowledgesOrComesIn) {
   PgConfig config = streaming();
   config.sync_names = {SyncNames::Kind::any, 1, {"pg-primary"}};
   ASSERT_TRUE(write_files(settings_, inputs_, config, install_));
-  const std::string conf = *read_file(layout_.postgresql_conf());
+  const std::string conf = *os::read_data_file(layout_.postgresql_conf());
   EXPECT_NE(conf.find("\nprimary_conninfo = ''\n"), std::string::npos) << conf;
   EXPECT_NE(conf.find("\nprimary_slot_name = ''\n"), std::string::npos);
   EXPECT_NE(conf.find("\nsynchronous_standby_names = 'ANY 1 (__patroni"), std::string::npos);
   EXPECT_NE(conf.find("\nhba_file = '" + layout_.hba_conf() + "'\n"), std::string::npos);
   EXPECT_EQ(conf.find(layout_.run_dir + "/pg"), std::string::npos) << "nothing of the live files";
-  EXPECT_TRUE(hba_gate_closed(*read_file(layout_.hba_conf())));
-  const std::string live = *read_file(layout_.ha_conf());
+  EXPECT_TRUE(hba_gate_closed(*os::read_data_file(layout_.hba_conf())));
+  const std::string live = *os::read_data_file(layout_.ha_conf());
   EXPECT_LT(live.find("include '" + layout_.postgresql_conf() + "'"), live.find("primary_conninfo"));
-  EXPECT_FALSE(hba_gate_closed(*read_file(layout_.live_hba_conf())));
+  EXPECT_FALSE(hba_gate_closed(*os::read_data_file(layout_.live_hba_conf())));
 }
 
 TEST_F(Files, AlterSystemDoesNotWinOverTheAgent) {
-  ASSERT_TRUE(write_durably(layout_.auto_conf(),
+  ASSERT_TRUE(os::write_durably(layout_.auto_conf(),
                             "# ALTER SYSTEM\nwork_mem = '9MB'\nsynchronous_standby_names = ''\nprimary_conninfo "
                             "'host=x'\nrestore_command='true'\n"));
   ASSERT_TRUE(write_files(settings_, inputs_, PgConfig{}, install_));
-  EXPECT_EQ(*read_file(layout_.auto_conf()), "# ALTER SYSTEM\nwork_mem = '9MB'\n");
+  EXPECT_EQ(*os::read_data_file(layout_.auto_conf()), "# ALTER SYSTEM\nwork_mem = '9MB'\n");
 }
 
 TEST_F(Files, MarksAndRecords) {
@@ -356,7 +356,7 @@ TEST_F(Files, MarksAndRecords) {
   EXPECT_FALSE(is_pristine(made, {made.system_id, State::shut_down, 1, Lsn{0x1600028}, true})) << "somebody has written";
   EXPECT_FALSE(is_pristine(made, {made.system_id, State::in_production, 1, made.checkpoint, true}));
   EXPECT_FALSE(is_pristine(std::nullopt, {made.system_id, State::shut_down, 1, made.checkpoint, true}));
-  ASSERT_TRUE(write_durably(layout_.initdb_mark(), "7659000000000000001 0/1500028"));
+  ASSERT_TRUE(os::write_durably(layout_.initdb_mark(), "7659000000000000001 0/1500028"));
   EXPECT_FALSE(initdb_mark(layout_)) << "a mark that is not whole gives nothing away";
   ASSERT_TRUE(clear_initdb(layout_));
 
@@ -364,7 +364,7 @@ TEST_F(Files, MarksAndRecords) {
   model::FreezeRecord record{.term = 7, .leader = "pg primary", .etcd_cluster_id = UINT64_MAX, .nonce = "abc"};
   ASSERT_TRUE(write_freeze_record(layout_, record));
   EXPECT_EQ(read_freeze_record(layout_).value(), record);
-  ASSERT_TRUE(write_durably(layout_.freeze_record(), "term 7\nleader x\n"));
+  ASSERT_TRUE(os::write_durably(layout_.freeze_record(), "term 7\nleader x\n"));
   EXPECT_FALSE(read_freeze_record(layout_)) << "a record that cannot be read is no absent record";
   ASSERT_TRUE(clear_freeze_record(layout_));
 }
@@ -373,7 +373,7 @@ TEST_F(Files, MarksAndRecords) {
 TEST_F(Files, APanicIsFoundInTheLog) {
   std::string log = scratch_.path + "/log", collected = layout_.in_data("log/postgresql.log");
   auto says = [&](const std::string& text) {
-    EXPECT_TRUE(write_durably(log, text));
+    EXPECT_TRUE(os::write_durably(log, text));
     return log_says_panic(layout_, log);
   };
   const std::string start = "LOG:  starting PostgreSQL 15.18\n",
@@ -391,9 +391,9 @@ TEST_F(Files, APanicIsFoundInTheLog) {
   EXPECT_FALSE(says(start + "ERROR:  PANIC:  could not fsync\n")) << "a client's words";
   EXPECT_FALSE(says(start + "LOG:  x\n\tPANIC:  could not fsync\n")) << "a client's words on a line of their own";
   std::filesystem::create_directory(layout_.in_data("log"));
-  ASSERT_TRUE(write_durably(collected, start + panic));
+  ASSERT_TRUE(os::write_durably(collected, start + panic));
   EXPECT_FALSE(says(start));
-  ASSERT_TRUE(write_durably(layout_.in_data("current_logfiles"), "stderr log/postgresql.log\n"));
+  ASSERT_TRUE(os::write_durably(layout_.in_data("current_logfiles"), "stderr log/postgresql.log\n"));
   EXPECT_TRUE(says(start));
 }
 
@@ -422,22 +422,22 @@ TEST_F(Files, APanicIsFoundBehindABurstAndARotation) {
       {"without a line end", "", start + "[7] PANIC:  could not write to log file", true},
   };
   for (const Row& row : rows) {
-    ASSERT_TRUE(write_durably(rotated, row.before));
-    ASSERT_TRUE(write_durably(log, row.now));
+    ASSERT_TRUE(os::write_durably(rotated, row.before));
+    ASSERT_TRUE(os::write_durably(log, row.now));
     EXPECT_EQ(log_says_panic(layout_, log), row.panic) << row.name;
   }
-  ASSERT_TRUE(write_durably(log, start));
+  ASSERT_TRUE(os::write_durably(log, start));
   std::filesystem::create_directory(layout_.in_data("log"));
-  ASSERT_TRUE(write_durably(layout_.in_data("log/a.log"), start + panic));
-  ASSERT_TRUE(write_durably(layout_.in_data("log/a.csv"), burst));
-  ASSERT_TRUE(write_durably(collected, burst));
-  ASSERT_TRUE(write_durably(layout_.in_data("current_logfiles"), "stderr log/b.log\n"));
+  ASSERT_TRUE(os::write_durably(layout_.in_data("log/a.log"), start + panic));
+  ASSERT_TRUE(os::write_durably(layout_.in_data("log/a.csv"), burst));
+  ASSERT_TRUE(os::write_durably(collected, burst));
+  ASSERT_TRUE(os::write_durably(layout_.in_data("current_logfiles"), "stderr log/b.log\n"));
   EXPECT_TRUE(log_says_panic(layout_, log)) << "the collector's file before";
-  ASSERT_TRUE(write_durably(collected, start + burst));
+  ASSERT_TRUE(os::write_durably(collected, start + burst));
   EXPECT_FALSE(log_says_panic(layout_, log));
   std::filesystem::remove(rotated);
   std::filesystem::create_directory(rotated);  // there, and no file that can be read
-  ASSERT_TRUE(write_durably(log, burst));
+  ASSERT_TRUE(os::write_durably(log, burst));
   EXPECT_TRUE(log_says_panic(layout_, log)) << "what it says may be the PANIC";
 }
 
@@ -452,7 +452,7 @@ TEST_F(Files, WhatCannotBeReadIsNotAbsent) {
     std::filesystem::remove(path);
     std::filesystem::rename(path + ".away", path);
   }
-  ASSERT_TRUE(write_durably(layout_.postgresql_conf(), "# somebody else's\n"));
+  ASSERT_TRUE(os::write_durably(layout_.postgresql_conf(), "# somebody else's\n"));
   EXPECT_EQ(read_ha_config(layout_).value(), streaming());
   std::filesystem::create_directory(layout_.unusable_mark());
   EXPECT_FALSE(unusable_why(layout_));
@@ -464,17 +464,17 @@ TEST_F(Files, WhatCannotBeReadIsNotAbsent) {
 
 TEST_F(Files, HistoryStubsAreNoHistory) {
   std::filesystem::create_directory(layout_.in_data("pg_wal"));
-  ASSERT_TRUE(write_durably(layout_.in_data("pg_wal/00000003.history"),
+  ASSERT_TRUE(os::write_durably(layout_.in_data("pg_wal/00000003.history"),
                             "1\t0/3000060\tno recovery target specified\n\n2\t0/5000000\tx\n"));
   ASSERT_TRUE(skip_timelines(layout_, {3, 4, 5}));
   auto histories = read_histories(layout_).value();
   ASSERT_EQ(histories.size(), 1U);
   EXPECT_EQ(timeline_starts(histories),
             (std::map<uint32_t, Lsn>{{1, Lsn{0}}, {2, Lsn{0x3000060}}, {3, Lsn{0x5000000}}}));
-  EXPECT_TRUE(exists(layout_.in_data("pg_wal/00000005.history")));
+  EXPECT_TRUE(os::target_exists(layout_.in_data("pg_wal/00000005.history")));
   ASSERT_TRUE(remove_history_stubs(layout_));
-  EXPECT_FALSE(exists(layout_.in_data("pg_wal/00000005.history")));
-  EXPECT_TRUE(exists(layout_.in_data("pg_wal/00000003.history")));
+  EXPECT_FALSE(os::target_exists(layout_.in_data("pg_wal/00000005.history")));
+  EXPECT_TRUE(os::target_exists(layout_.in_data("pg_wal/00000003.history")));
 }
 
 TEST(ProbeCallsText, CountsCallsInARowForOneSegment) {

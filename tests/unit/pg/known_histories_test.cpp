@@ -7,7 +7,7 @@
 #include <thread>
 
 #include "base/time.h"
-#include "pg/durable.h"
+#include "os/durable.h"
 #include "unit/guardian/scratch.h"
 
 namespace pgdba::pg {
@@ -19,7 +19,7 @@ struct Remembered : testing::Test {
     std::ofstream(history_path(layout, timeline)) << "1\t" << begins << "\tx\n";
   }
   std::shared_ptr<const Histories> read() { return known.read(layout).value(); }
-  void segment_comes() const { ASSERT_TRUE(write_durably(layout.in_data("pg_wal/000000020000000000000003"), "")); }
+  void segment_comes() const { ASSERT_TRUE(os::write_durably(layout.in_data("pg_wal/000000020000000000000003"), "")); }
 
   test::Scratch scratch;
   Layout layout{.data_dir = scratch.path, .state_dir = {}, .run_dir = {}};
@@ -33,7 +33,7 @@ TEST_F(Remembered, NoChangeIsMissedHoweverSoonItComes) {
     write(timeline, "0/20");
     EXPECT_EQ(read()->starts.at(timeline), Lsn{0x20});
   }
-  ASSERT_TRUE(remove_durably(history_path(layout, 59)));
+  ASSERT_TRUE(os::remove_durably(history_path(layout, 59)));
   ASSERT_TRUE(write_history_stubs(layout, {59}));
   EXPECT_EQ(read()->all.back().timeline, 58U);
 }

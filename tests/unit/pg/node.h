@@ -7,9 +7,9 @@
 
 #include "guardian/client.h"
 #include "net/loop.h"
+#include "os/durable.h"
 #include "pg/actions.h"
 #include "pg/conninfo.h"
-#include "pg/durable.h"
 #include "pg/observe.h"
 #include "pg/server.h"
 #include "unit/guardian/scratch.h"

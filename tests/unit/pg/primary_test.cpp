@@ -3,7 +3,7 @@
 
 #include <algorithm>
 
-#include "pg/durable.h"
+#include "os/durable.h"
 #include "pg/elsewhere.h"
 #include "pg/marks.h"
 #include "pg/room.h"
@@ -43,7 +43,7 @@ TEST_F(Primary, TheMarkOfAnEarlierVersionSaysNothingOfALaterTerm) {
   ASSERT_TRUE(a_.ok(a_.run(init_db(*a_.server, nullptr, a_.in(20s)))));
   ASSERT_TRUE(mark_first_data(a_.layout(), true));
   EXPECT_TRUE(a_.look().users_missing);
-  ASSERT_TRUE(write_durably(a_.layout().in_state("post_bootstrap"), "initdb\n"));
+  ASSERT_TRUE(os::write_durably(a_.layout().in_state("post_bootstrap"), "initdb\n"));
   EXPECT_FALSE(a_.look().users_missing);
   EXPECT_EQ(first_data(a_.layout()), FirstData::old_initdb);
 }
@@ -64,7 +64,7 @@ TEST_F(Primary, Bootstrap) {
   ASSERT_TRUE(rest.control);
   EXPECT_EQ(rest.control->state, model::ControlState::shut_down);
   EXPECT_TRUE(rest.control->checksums);
-  EXPECT_FALSE(exists(a_.layout().in_run("initdb.pwfile")));
+  EXPECT_FALSE(os::target_exists(a_.layout().in_run("initdb.pwfile")));
   EXPECT_FALSE(a_.run(init_db(*a_.server, nullptr, a_.in(20s)))) << "never over existing data";
 
   PgConfig config = Node::primary_config(1, true);
@@ -74,14 +74,14 @@ TEST_F(Primary, Bootstrap) {
   std::cout << "accepts after " << (loop_.now() - begin) / 1ms << " ms\n";
   ASSERT_TRUE(a_.ok(a_.run(create_users(*a_.server, true, a_.in(5s)))));
   ASSERT_TRUE(a_.ok(a_.run(create_users(*a_.server, true, a_.in(5s))))) << "again";
-  EXPECT_TRUE(exists(scratch_.path + "/bootstrapped"));
+  EXPECT_TRUE(os::target_exists(scratch_.path + "/bootstrapped"));
   LocalPg pg = a_.look();
   EXPECT_EQ(pg.process, PgProcess::running);
   EXPECT_TRUE(pg.guardian_alive);
   EXPECT_FALSE(pg.all_dead);
   EXPECT_FALSE(pg.standby_signal);
   EXPECT_FALSE(pg.pristine);
-  EXPECT_FALSE(exists(a_.layout().initdb_mark()));
+  EXPECT_FALSE(os::target_exists(a_.layout().initdb_mark()));
   ASSERT_TRUE(pg.answers);
   ASSERT_TRUE(pg.loaded);
   EXPECT_EQ(*pg.loaded, config);
@@ -301,7 +301,7 @@ TEST_F(Primary, CrashesAreToldApart) {
   ASSERT_TRUE(a_.until([](const LocalPg& p) { return p.process == PgProcess::stopped && p.all_dead; }));
   EXPECT_TRUE(a_.last.exit_unexpected);
   EXPECT_TRUE(a_.last.standby_signal);
-  EXPECT_FALSE(exists(a_.layout().postmaster_pid()));
+  EXPECT_FALSE(os::target_exists(a_.layout().postmaster_pid()));
 }
 
 // `pgdba kill` takes agent, guardian and postmaster at once; a backend in a long statement lives on (E14).
@@ -479,16 +479,16 @@ TEST_F(Primary, AWipeDeletesElsewhereOnlyWhatThisMemberHasPutThere) {
   EXPECT_TRUE(std::filesystem::is_empty(data));
   EXPECT_TRUE(std::filesystem::is_empty(outside + "/wal"));
   EXPECT_TRUE(std::filesystem::is_empty(outside + "/own"));
-  EXPECT_TRUE(exists(outside + "/space/PG_15_202209061/5")) << "another server's, as far as we know";
-  EXPECT_TRUE(exists(outside + "/other"));
+  EXPECT_TRUE(os::target_exists(outside + "/space/PG_15_202209061/5")) << "another server's, as far as we know";
+  EXPECT_TRUE(os::target_exists(outside + "/other"));
   EXPECT_EQ(a_.look().data, DataDir::unusable);
   EXPECT_EQ(remembered_waldir(a_.layout()), outside + "/wal");
 
   make();  // nobody has signed, or a copy of these folders has: another member
   std::ofstream(outside + "/own/pgdba.owner") << "pgdba-0123456789abcdef\n";
   ASSERT_TRUE(a_.ok(a_.run(wipe(*a_.server, a_.in(5s)))));
-  EXPECT_TRUE(exists(outside + "/wal/000000010000000000000001"));
-  EXPECT_TRUE(exists(outside + "/own/PG_15_202209061/5"));
+  EXPECT_TRUE(os::target_exists(outside + "/wal/000000010000000000000001"));
+  EXPECT_TRUE(os::target_exists(outside + "/own/PG_15_202209061/5"));
 }
 
 // DROP and CREATE TABLESPACE at one place: replay has made the new folder, perhaps of several nodes.
@@ -503,7 +503,7 @@ TEST_F(Primary, ATokenHoldsForTheFoldersThatItWasGivenFor) {
   std::filesystem::remove(version);
   std::filesystem::create_directories(version + "/5");
   ASSERT_TRUE(a_.ok(a_.run(wipe(*a_.server, a_.in(5s)))));
-  EXPECT_TRUE(exists(version + "/5"));
+  EXPECT_TRUE(os::target_exists(version + "/5"));
 }
 
 TEST_F(Primary, ACopyThatHasNoRoomIsNotBegun) {
@@ -524,20 +524,20 @@ TEST_F(Primary, AFolderThatIsInUseGetsOneBesideIt) {
   EXPECT_EQ(take_folder(layout, disk, "pg_wal").value_or(""), own);
   EXPECT_TRUE(std::filesystem::is_empty(own));
   EXPECT_EQ(take_folder(layout, own, "pg_wal").value_or(""), own) << "not one below the other";
-  EXPECT_TRUE(exists(disk + "/000000010000000000000001"));
+  EXPECT_TRUE(os::target_exists(disk + "/000000010000000000000001"));
   // Another member's data directory, and what its agent keeps beside it.
   std::filesystem::create_directories(disk + "/main/global");
   std::ofstream(disk + "/main/global/pg_control") << "x";
   EXPECT_EQ(take_folder(layout, disk + "/main/space", "16400").value_or(""), layout.in_state("elsewhere/16400"));
   EXPECT_EQ(take_folder(layout, disk + "/x.pgdba/elsewhere/1", "16400").value_or(""), layout.in_state("elsewhere/16400"));
-  EXPECT_FALSE(exists(disk + "/main/space"));
+  EXPECT_FALSE(os::target_exists(disk + "/main/space"));
 }
 
 TEST_F(Primary, AForeignFolderIsNotWiped) {
   std::filesystem::create_directory(a_.layout().data_dir + "/photos");
   EXPECT_EQ(a_.run(init_db(*a_.server, nullptr, a_.in(5s))).error().code, Errc::denied);
   EXPECT_EQ(a_.run(wipe(*a_.server, a_.in(5s))).error().code, Errc::denied);
-  EXPECT_TRUE(exists(a_.layout().data_dir + "/photos"));
+  EXPECT_TRUE(os::target_exists(a_.layout().data_dir + "/photos"));
   EXPECT_EQ(a_.look().data, DataDir::unusable);
 }
 

@@ -1,4 +1,4 @@
-#include "local/identity.h"
+#include "os/identity.h"
 
 #include <fmt/format.h>
 #include <grp.h>
@@ -8,7 +8,7 @@
 
 #include <cstdlib>
 
-namespace pgdba::local {
+namespace pgdba::os {
 
 namespace {
 
@@ -75,4 +75,4 @@ bool become_for_good(const Identity& identity) {
          ::setresuid(identity.uid, identity.uid, identity.uid) == 0 && ::setuid(0) != 0;
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::os

@@ -13,7 +13,7 @@
 
 #include "base/error.h"
 
-namespace pgdba::local {
+namespace pgdba::os {
 
 struct Identity {
   uid_t uid = 0;
@@ -55,4 +55,4 @@ class ActAsCaller {
 // In a forked child, before exec. False: the rights could not be dropped; the child must end.
 bool become_for_good(const Identity& identity);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::os

@@ -1,4 +1,4 @@
-#include "net/spawn.h"
+#include "os/spawn.h"
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -22,7 +22,7 @@
 #include <cstring>
 #include <utility>
 
-namespace pgdba::net {
+namespace pgdba::os {
 namespace {
 
 constexpr size_t stack_bytes = 64 * 1024;
@@ -160,20 +160,6 @@ Errc errc_of(int error) {
 
 }  // namespace
 
-Fd& Fd::operator=(Fd&& other) noexcept {
-  if (this != &other) {
-    if (fd_ >= 0) close(fd_);
-    fd_ = other.release();
-  }
-  return *this;
-}
-
-Fd::~Fd() {
-  if (fd_ >= 0) close(fd_);
-}
-
-int Fd::release() { return std::exchange(fd_, -1); }
-
 Result<Spawned> spawn(SpawnPlan plan) {
   for (Fd* fd : {&plan.in, &plan.out, &plan.err}) {
     if (auto moved = above_stdio(*fd); !moved) return tl::unexpected(moved.error());
@@ -205,4 +191,4 @@ Result<Spawned> spawn(SpawnPlan plan) {
   return Spawned{pid, std::move(owned)};
 }
 
-}  // namespace pgdba::net
+}  // namespace pgdba::os

@@ -12,7 +12,7 @@
 #include "base/error.h"
 #include "base/time.h"
 
-namespace pgdba::local {
+namespace pgdba::os {
 
 // A file descriptor with one owner.
 class Fd {
@@ -26,7 +26,8 @@ class Fd {
   }
   ~Fd() { reset(); }
   [[nodiscard]] int get() const { return fd_; }
-  [[nodiscard]] bool open() const { return fd_ >= 0; }
+  explicit operator bool() const { return fd_ >= 0; }
+  int release() { return std::exchange(fd_, -1); }
   void reset(int fd = -1);
 
  private:
@@ -62,4 +63,4 @@ class FileLock {
   Fd fd_;
 };
 
-}  // namespace pgdba::local
+}  // namespace pgdba::os

@@ -1,4 +1,4 @@
-#include "pg/durable.h"
+#include "os/durable.h"
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -12,9 +12,9 @@
 #include <cstdio>
 #include <cstring>
 
-#include "net/spawn.h"
+#include "os/files.h"
 
-namespace pgdba::pg {
+namespace pgdba::os {
 
 namespace {
 
@@ -36,19 +36,19 @@ std::string folder_of(const std::string& path) {
   return slash == 0 ? "/" : path.substr(0, slash);
 }
 
-bool exists(const std::string& path) {
+bool target_exists(const std::string& path) {
   return ::access(path.c_str(), F_OK) == 0;
 }
 
 Result<void> fsync_folder(const std::string& path) {
-  net::Fd folder(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  Fd folder(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!folder || ::fsync(folder.get()) != 0) return system_error("sync", path);
   return {};
 }
 
 Result<void> replace_file(const std::string& path, std::string_view text, const Draft& draft, Error (*from_errno)(std::string_view what)) {
   ::unlink(draft.path.c_str());
-  net::Fd file(::open(draft.path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, draft.mode));
+  Fd file(::open(draft.path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, draft.mode));
   if (!file) return tl::unexpected(from_errno("cannot create " + draft.path));
   ::fchmod(file.get(), draft.mode);  // whatever the umask is
   auto give_up = [&](const std::string& what) {
@@ -69,7 +69,7 @@ Result<void> replace_file(const std::string& path, std::string_view text, const 
 
 Result<void> copy_durably(int from, const std::string& to, const Draft& draft, Error (*from_errno)(std::string_view what)) {
   ::unlink(draft.path.c_str());
-  net::Fd file(::open(draft.path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, draft.mode));
+  Fd file(::open(draft.path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, draft.mode));
   if (!file) return tl::unexpected(from_errno("cannot create " + draft.path));
   ::fchmod(file.get(), draft.mode);
   ssize_t copied = ::ioctl(file.get(), FICLONE, from) == 0 ? 0 : 1;
@@ -79,14 +79,14 @@ Result<void> copy_durably(int from, const std::string& to, const Draft& draft, E
     ::unlink(draft.path.c_str());
     return tl::unexpected(std::move(error));
   }
-  file = net::Fd();  // a program cannot be run while it is open for writing
+  file = Fd();  // a program cannot be run while it is open for writing
   return rename_durably(draft.path, to);
 }
 
 Result<void> copy_durably(const std::string& from, const std::string& to) {
   // A file that is missing here is no answer to anybody's question: it is tried again.
   const auto unavailable = [](std::string_view what) { return Error{Errc::unavailable, file_error(what).text}; };
-  const net::Fd file(::open(from.c_str(), O_RDONLY | O_CLOEXEC));
+  const Fd file(::open(from.c_str(), O_RDONLY | O_CLOEXEC));
   if (!file) return tl::unexpected(unavailable("cannot read " + from));
   return copy_durably(file.get(), to, {.path = to + ".pgdba-tmp"}, unavailable);
 }
@@ -97,7 +97,7 @@ Result<void> write_durably(const std::string& path, std::string_view text) {
 }
 
 Result<bool> write_if_different(const std::string& path, std::string_view text) {
-  if (auto there = read_file(path); there && *there == text) return false;
+  if (auto there = read_data_file(path); there && *there == text) return false;
   if (auto written = write_durably(path, text); !written) return tl::unexpected(written.error());
   return true;
 }
@@ -126,8 +126,8 @@ Result<void> FileSystem::sync() const {
   return fail(Errc::unavailable, fmt::format("cannot sync {}: {}", folder_, std::strerror(errno)));
 }
 
-Result<std::string> read_file(const std::string& path, size_t limit) {
-  net::Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+Result<std::string> read_data_file(const std::string& path, size_t limit) {
+  Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!file) return system_error("open", path);
   std::string text;
   char buffer[16384];
@@ -141,4 +141,4 @@ Result<std::string> read_file(const std::string& path, size_t limit) {
   }
 }
 
-}  // namespace pgdba::pg
+}  // namespace pgdba::os

@@ -5,10 +5,10 @@
 
 #include "base/time.h"
 
-namespace pgdba::net {
+namespace pgdba::os {
 
 BootTime boot_now();  // CLOCK_BOOTTIME: monotonic, counts suspend
 WallTime wall_now();  // CLOCK_REALTIME: for people and history only
 int64_t boot_now_us();  // the pooling core counts in plain microseconds
 
-}  // namespace pgdba::net
+}  // namespace pgdba::os

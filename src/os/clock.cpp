@@ -1,8 +1,8 @@
-#include "net/clock.h"
+#include "os/clock.h"
 
 #include <ctime>
 
-namespace pgdba::net {
+namespace pgdba::os {
 
 BootTime boot_now() {
   timespec now{};
@@ -16,4 +16,4 @@ WallTime wall_now() {
   return std::chrono::time_point_cast<std::chrono::microseconds>(std::chrono::system_clock::now());
 }
 
-}  // namespace pgdba::net
+}  // namespace pgdba::os

@@ -1,4 +1,4 @@
-#include "local/process.h"
+#include "os/process.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -17,9 +17,9 @@
 #include <thread>
 
 #include "base/text.h"
-#include "net/clock.h"
+#include "os/clock.h"
 
-namespace pgdba::local {
+namespace pgdba::os {
 
 namespace {
 
@@ -27,7 +27,7 @@ namespace {
 std::string read_proc(pid_t pid, const char* file, size_t limit) {
   std::string path = fmt::format("/proc/{}/{}", pid, file);
   Fd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!fd.open()) return {};
+  if (!fd) return {};
   std::string out(limit, '\0');
   size_t used = 0;
   while (used < limit) {
@@ -123,7 +123,7 @@ std::string command_line(pid_t pid) {
 
 Result<Fd> open_pidfd(const ProcessId& id) {
   Fd fd(static_cast<int>(::syscall(SYS_pidfd_open, id.pid, 0)));
-  if (!fd.open()) return tl::unexpected(errno_error(fmt::format("process {}", id.pid)));
+  if (!fd) return tl::unexpected(errno_error(fmt::format("process {}", id.pid)));
   // The descriptor holds whoever has the pid now; it is ours if the start time says so after it was opened.
   auto stat = read_stat(id.pid);
   if (!stat || stat->id != id || stat->gone())
@@ -137,12 +137,12 @@ bool send_signal(const ProcessId& id, int signal) {
 }
 
 bool wait_gone(const std::vector<ProcessId>& ids, Duration patience) {
-  auto give_up = net::boot_now() + patience;
+  auto give_up = boot_now() + patience;
   for (const ProcessId& id : ids) {
     auto fd = open_pidfd(id);
     if (!fd) continue;
     for (;;) {
-      auto left = std::chrono::duration_cast<std::chrono::milliseconds>(give_up - net::boot_now());
+      auto left = std::chrono::duration_cast<std::chrono::milliseconds>(give_up - boot_now());
       pollfd wait{fd->get(), POLLIN, 0};
       int ready = ::poll(&wait, 1, static_cast<int>(std::max<int64_t>(0, left.count())));
       if (ready > 0) break;
@@ -195,7 +195,7 @@ std::vector<ProcessStat> signal_node(const NodeMark& mark, int signal) {
 }
 
 Result<std::vector<ProcessStat>> kill_node(const NodeMark& mark, Duration patience) {
-  auto give_up = net::boot_now() + patience;
+  auto give_up = boot_now() + patience;
   std::vector<ProcessStat> killed;
   for (;;) {
     for (ProcessStat& process : signal_node(mark, SIGKILL)) killed.push_back(std::move(process));
@@ -204,7 +204,7 @@ Result<std::vector<ProcessStat>> kill_node(const NodeMark& mark, Duration patien
     wait_gone(ids, 500ms);
     std::vector<ProcessStat> left = find_node(mark);
     if (left.empty()) return killed;
-    if (net::boot_now() >= give_up) {
+    if (boot_now() >= give_up) {
       std::vector<std::string> names;
       for (const ProcessStat& process : left)
         names.push_back(fmt::format("{} ({}, state {})", process.id.pid, process.name, process.state));
@@ -213,4 +213,4 @@ Result<std::vector<ProcessStat>> kill_node(const NodeMark& mark, Duration patien
   }
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::os

@@ -13,9 +13,9 @@
 
 #include "base/error.h"
 #include "base/time.h"
-#include "local/files.h"
+#include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::os {
 
 struct ProcessId {
   pid_t pid = 0;
@@ -60,4 +60,4 @@ std::vector<ProcessStat> signal_node(const NodeMark& mark, int signal);
 // SIGKILL, until a search finds none. Errc::timeout names who is left.
 Result<std::vector<ProcessStat>> kill_node(const NodeMark& mark, Duration patience);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::os

@@ -8,24 +8,9 @@
 #include <vector>
 
 #include "base/error.h"
+#include "os/files.h"
 
-namespace pgdba::net {
-
-// A descriptor with one owner.
-class Fd {
- public:
-  Fd() = default;
-  explicit Fd(int fd) : fd_(fd) {}
-  Fd(Fd&& other) noexcept : fd_(other.release()) {}
-  Fd& operator=(Fd&& other) noexcept;
-  ~Fd();
-  int get() const { return fd_; }
-  explicit operator bool() const { return fd_ >= 0; }
-  int release();
-
- private:
-  int fd_ = -1;
-};
+namespace pgdba::os {
 
 struct SpawnPlan {
   std::string path;
@@ -54,4 +39,4 @@ struct Spawned {
 // denied, unavailable (no memory, too many processes).
 Result<Spawned> spawn(SpawnPlan plan);
 
-}  // namespace pgdba::net
+}  // namespace pgdba::os

@@ -1,4 +1,4 @@
-#include "local/files.h"
+#include "os/files.h"
 
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -14,19 +14,10 @@
 #include <thread>
 
 #include "base/text.h"
-#include "net/clock.h"
-#include "pg/durable.h"
+#include "os/clock.h"
+#include "os/durable.h"
 
-namespace pgdba::local {
-
-namespace {
-
-std::string folder_of(const std::string& path) {
-  auto parent = std::filesystem::path(path).parent_path().string();
-  return parent.empty() ? "." : parent;
-}
-
-}  // namespace
+namespace pgdba::os {
 
 void Fd::reset(int fd) {
   if (fd_ >= 0) ::close(fd_);
@@ -51,7 +42,7 @@ bool exists(const std::string& path) {
 
 Result<std::string> read_file(const std::string& path, size_t limit) {
   Fd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!fd.open()) return tl::unexpected(errno_error("cannot read " + path));
+  if (!fd) return tl::unexpected(errno_error("cannot read " + path));
   std::string out;
   char buffer[16384];
   for (;;) {
@@ -66,9 +57,9 @@ Result<std::string> read_file(const std::string& path, size_t limit) {
 
 Result<void> write_atomic(const std::string& path, std::string_view content, mode_t mode, bool lasting) {
   // Several commands may write the same file at once, so each has a draft of its own.
-  const pg::Draft draft{.path = fmt::format("{}.{}.tmp", path, ::getpid()), .mode = mode, .synced = lasting};
-  if (auto replaced = pg::replace_file(path, content, draft, errno_error); !replaced) return replaced;
-  if (lasting) (void)pg::fsync_folder(folder_of(path));  // a person may name a folder that cannot be read
+  const Draft draft{.path = fmt::format("{}.{}.tmp", path, ::getpid()), .mode = mode, .synced = lasting};
+  if (auto replaced = replace_file(path, content, draft, errno_error); !replaced) return replaced;
+  if (lasting) (void)fsync_folder(folder_of(path));  // a person may name a folder that cannot be read
   return {};
 }
 
@@ -124,15 +115,15 @@ bool is_folder(const std::string& path) {
 
 Result<FileLock> FileLock::take(const std::string& path, Duration patience, const std::function<void(pid_t)>& on_wait) {
   Fd fd(::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600));
-  if (!fd.open()) return tl::unexpected(errno_error("cannot open the lock file " + path));
-  auto give_up = net::boot_now() + patience;
+  if (!fd) return tl::unexpected(errno_error("cannot open the lock file " + path));
+  auto give_up = boot_now() + patience;
   bool told = false;
   while (::flock(fd.get(), LOCK_EX | LOCK_NB) != 0) {
     if (errno != EWOULDBLOCK && errno != EINTR) return tl::unexpected(errno_error("cannot lock " + path));
     char text[32] = {};
     ssize_t n = ::pread(fd.get(), text, sizeof text - 1, 0);
     auto pid = n > 0 ? parse_int(trim(std::string_view(text, static_cast<size_t>(n)))).value_or(0) : 0;
-    if (net::boot_now() >= give_up) {
+    if (boot_now() >= give_up) {
       return fail(Errc::conflict, pid > 0 ? fmt::format("{} is locked by process {}", path, pid) : path + " is locked");
     }
     if (!told && on_wait) on_wait(static_cast<pid_t>(pid));
@@ -145,4 +136,4 @@ Result<FileLock> FileLock::take(const std::string& path, Duration patience, cons
   return FileLock(std::move(fd));
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::os

@@ -9,7 +9,7 @@
 
 #include "base/error.h"
 
-namespace pgdba::pg {
+namespace pgdba::os {
 
 // The temporary file that takes the place of another one.
 struct Draft {
@@ -48,9 +48,9 @@ class FileSystem {
   std::string folder_;
 };
 
-bool exists(const std::string& path);
+bool target_exists(const std::string& path);
 // not_found: there is no such file.
-Result<std::string> read_file(const std::string& path, size_t limit = 16 << 20);
+Result<std::string> read_data_file(const std::string& path, size_t limit = 16 << 20);
 std::string folder_of(const std::string& path);
 
-}  // namespace pgdba::pg
+}  // namespace pgdba::os
