@@ -1,9 +1,9 @@
 // Keeps pgdba's own access to PostgreSQL working, whatever operators change by SQL.
 //
 // Every member reads the catalogs every 2 s and tests new logins every 8 s, or every 2 s after a failure
-// (login_checks.h). The leader restores missing roles, attributes, grants and the database (pg/roles.h), except while
-// the cluster is paused. What cannot be restored becomes a problem in the member's status and, where necessary, an
-// obstacle to a switchover.
+// (login_checks.h). The leader restores missing roles, attributes, grants and the database (pg/sql/roles.h), except
+// while the cluster is paused. What cannot be restored becomes a problem in the member's status and, where necessary,
+// an obstacle to a switchover.
 //
 // Invariant: nothing here starts, stops or promotes a server.
 #pragma once

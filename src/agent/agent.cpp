@@ -10,7 +10,7 @@
 #include "agent/ui/film_file.h"
 #include "base/version.h"
 #include "net/log.h"
-#include "pg/processes.h"
+#include "pg/server/processes.h"
 
 namespace pgdba::agent {
 

@@ -12,9 +12,9 @@
 #include "base/text.h"
 #include "net/log.h"
 #include "os/durable.h"
-#include "pg/archive_queue.h"
+#include "pg/archive/archive_queue.h"
 #include "pg/conninfo.h"
-#include "pg/replacement.h"
+#include "pg/datadir/replacement.h"
 #include "wire/archive_settings.h"
 
 namespace pgdba::agent {
@@ -167,8 +167,8 @@ Task<void> Backups::lead() {
   auto figures = co_await tend(leading_.survey, "survey", true, kSoon);
   if (!plan_) co_return;
   if (figures) {
-    // A gap after a failover closes by itself (pg/archive_gap.h). One that a second look still finds needs a new
-    // backup.
+    // A gap after a failover closes by itself (pg/archive/archive_gap.h). One that a second look still finds needs a
+    // new backup.
     const std::string missing = figures->text("missing");
     if (!missing.empty() && missing == leading_.figures.text("missing")) figures->set("lasting_gap", true);
     if ((*figures)["newest_backup"] != leading_.figures["newest_backup"]) leading_.backup.problem.clear();

@@ -9,8 +9,8 @@
 #include "conf/patroni_keys.h"
 #include "net/log.h"
 #include "os/durable.h"
-#include "pg/config_files.h"
-#include "pg/own_settings.h"
+#include "pg/config/config_files.h"
+#include "pg/config/own_settings.h"
 #include "wire/archive_settings.h"
 #include "wire/config_json.h"
 

@@ -8,10 +8,10 @@
 #include "net/log.h"
 #include "net/process.h"
 #include "os/durable.h"
-#include "pg/failed_bootstrap.h"
-#include "pg/marks.h"
-#include "pg/newcomer.h"
-#include "pg/slots.h"
+#include "pg/datadir/failed_bootstrap.h"
+#include "pg/datadir/marks.h"
+#include "pg/datadir/newcomer.h"
+#include "pg/sql/slots.h"
 
 namespace pgdba::agent {
 

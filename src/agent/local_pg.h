@@ -22,10 +22,10 @@
 #include "model/local.h"
 #include "net/loop.h"
 #include "pg/actions.h"
-#include "pg/archive.h"
-#include "pg/guard.h"
-#include "pg/observe.h"
-#include "pg/server.h"
+#include "pg/archive/archive.h"
+#include "pg/server/guard.h"
+#include "pg/server/observe.h"
+#include "pg/server/server.h"
 
 namespace pgdba::agent {
 

@@ -14,7 +14,7 @@
 #include "agent/local_pg.h"
 #include "agent/password_source.h"
 #include "agent/rest/node.h"
-#include "pg/roles.h"
+#include "pg/sql/roles.h"
 
 namespace pgdba::agent {
 

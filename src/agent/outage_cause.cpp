@@ -7,7 +7,7 @@
 #include "agent/lanes.h"
 #include "base/human.h"
 #include "base/text.h"
-#include "pg/log_tail.h"
+#include "pg/server/log_tail.h"
 
 namespace pgdba::agent {
 

@@ -9,8 +9,8 @@
 #include "agent/cluster_record.h"
 #include "net/log.h"
 #include "os/durable.h"
-#include "pg/processes.h"
-#include "pg/replacement.h"
+#include "pg/datadir/replacement.h"
+#include "pg/server/processes.h"
 #include "wire/config_json.h"
 #include "wire/keys.h"
 

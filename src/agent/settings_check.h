@@ -1,5 +1,5 @@
-// Validates PostgreSQL's settings on this member (pg/trial_start.h): proposed ones on request, and the current ones
-// whenever they or their files change.
+// Validates PostgreSQL's settings on this member (pg/config/trial_start.h): proposed ones on request, and the current
+// ones whenever they or their files change.
 //
 // A faulty setting is reported but stays in the configuration. Dropping `ssl` or an auditing library to keep the server
 // available is the operator's decision.
@@ -12,7 +12,7 @@
 #include "agent/local_pg.h"
 #include "agent/rest/node.h"
 #include "net/http_server.h"
-#include "pg/trial_start.h"
+#include "pg/config/trial_start.h"
 #include "wire/json_value.h"
 
 namespace pgdba::agent {

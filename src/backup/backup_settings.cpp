@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "base/text.h"
-#include "pg/own_files.h"
+#include "pg/config/own_files.h"
 
 namespace pgdba::backup {
 

@@ -13,7 +13,7 @@
 #include "base/human.h"
 #include "base/text.h"
 #include "net/log.h"
-#include "pg/archive_queue.h"
+#include "pg/archive/archive_queue.h"
 
 namespace pgdba::backup {
 

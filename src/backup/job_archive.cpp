@@ -8,9 +8,9 @@
 
 #include "backup/job.h"
 #include "base/text.h"
-#include "pg/archive_queue.h"
-#include "pg/history.h"
-#include "pg/processes.h"
+#include "pg/archive/archive_queue.h"
+#include "pg/server/processes.h"
+#include "pg/wal/history.h"
 #include "wire/probe_sql.h"
 
 namespace pgdba::backup {
@@ -63,7 +63,8 @@ bool archive_missing_histories(Job& job, const Repository& repository, const Sta
   return archived;
 }
 
-// What a lost leader had not archived comes from its agent, or within two minutes from this one (pg/archive_gap.h).
+// What a lost leader had not archived comes from its agent, or within two minutes from this one
+// (pg/archive/archive_gap.h).
 void wait_for_earlier_timelines(Job& job, const Repository& repository, const std::string& newest_segment) {
   const std::string timeline = newest_segment.substr(0, 8);
   if (timeline == "00000001") return;

@@ -13,8 +13,8 @@
 #include "backup/restore.h"
 #include "base/lsn.h"
 #include "os/durable.h"
-#include "pg/history.h"
-#include "pg/replacement.h"
+#include "pg/datadir/replacement.h"
+#include "pg/wal/history.h"
 
 namespace pgdba::backup {
 

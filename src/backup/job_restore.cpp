@@ -8,8 +8,8 @@
 #include "backup/restore.h"
 #include "base/text.h"
 #include "os/durable.h"
-#include "pg/elsewhere.h"
-#include "pg/replacement.h"
+#include "pg/datadir/elsewhere.h"
+#include "pg/datadir/replacement.h"
 
 namespace pgdba::backup {
 

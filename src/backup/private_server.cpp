@@ -8,10 +8,10 @@
 #include "backup/backup_settings.h"
 #include "base/text.h"
 #include "os/files.h"
+#include "pg/config/own_files.h"
 #include "pg/conninfo.h"
-#include "pg/install.h"
 #include "pg/layout.h"
-#include "pg/own_files.h"
+#include "pg/server/install.h"
 
 namespace pgdba::backup {
 

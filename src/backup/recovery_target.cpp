@@ -8,7 +8,7 @@
 #include "backup/catalog.h"
 #include "backup/stop_search.h"
 #include "os/files.h"
-#include "pg/wal_reader.h"
+#include "pg/wal/wal_reader.h"
 
 namespace pgdba::backup {
 

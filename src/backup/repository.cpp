@@ -82,7 +82,7 @@ Result<Repository> read_repository(const std::string& work) {
 }
 
 // There is no archive-push-queue-max, with which pgBackRest would also discard history files. The agent limits the
-// queue (pg/archive_queue.h).
+// queue (pg/archive/archive_queue.h).
 Result<std::string> settings_text(const Repository& repository) {
   const wire::BackupPlan& plan = repository.plan;
   Options options = place_of(repository);

@@ -11,9 +11,9 @@
 #include "net/password.h"
 #include "os/durable.h"
 #include "os/files.h"
-#include "pg/own_files.h"
-#include "pg/replacement.h"
-#include "pg/trial_start.h"
+#include "pg/config/own_files.h"
+#include "pg/config/trial_start.h"
+#include "pg/datadir/replacement.h"
 
 namespace pgdba::backup {
 

@@ -8,7 +8,7 @@
 
 #include "base/lsn.h"
 #include "base/text.h"
-#include "pg/wal_reader.h"
+#include "pg/wal/wal_reader.h"
 #include "wire/json_value.h"
 
 namespace pgdba::backup {

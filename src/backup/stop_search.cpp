@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <limits>
 
-#include "pg/wal_reader.h"
+#include "pg/wal/wal_reader.h"
 
 namespace pgdba::backup {
 

@@ -15,7 +15,7 @@
 #include "net/process.h"
 #include "os/durable.h"
 #include "os/files.h"
-#include "pg/marks.h"
+#include "pg/datadir/marks.h"
 
 namespace pgdba::local {
 

@@ -124,7 +124,7 @@ std::string patroni_yaml(const ClusterFile& cluster, const ClusterFile::Node& no
       .set("bin_dir", cluster.bin_dir)
       .set("pgpass", cluster.node_folder(node.name) + "/pgpass")
       .set("use_unix_socket", true)
-      // All nodes would have the same folder for it: pg/elsewhere.h.
+      // All nodes would have the same folder for it: pg/datadir/elsewhere.h.
       .set("create_tablespace", false)
       .set("authentication", std::move(authentication))
       .set("parameters", local_parameters(cluster, node))

@@ -10,9 +10,9 @@
 
 #include "base/text.h"
 #include "os/files.h"
-#include "pg/control.h"
-#include "pg/elsewhere.h"
-#include "pg/marks.h"
+#include "pg/datadir/control.h"
+#include "pg/datadir/elsewhere.h"
+#include "pg/datadir/marks.h"
 
 namespace pgdba::local {
 

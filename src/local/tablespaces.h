@@ -1,10 +1,10 @@
 // Tablespaces of a cluster whose nodes share this machine.
 //
 // A tablespace is an absolute path, the same for the primary and all that replay its WAL: on one machine they write
-// into one folder, each its own state of the pages. A node of `up` therefore creates none (pg/elsewhere.h). Clusters of
-// earlier versions may have some. Then the last primary keeps the folder, and every other node gets a copy of its own:
-// by a new clone, since nothing tells whose pages are in the folder now, and before anything of it is started, since a
-// standby writes when it starts.
+// into one folder, each its own state of the pages. A node of `up` therefore creates none (pg/datadir/elsewhere.h).
+// Clusters of earlier versions may have some. Then the last primary keeps the folder, and every other node gets a copy
+// of its own: by a new clone, since nothing tells whose pages are in the folder now, and before anything of it is
+// started, since a standby writes when it starts.
 #pragma once
 
 #include <string>

@@ -8,9 +8,9 @@
 #include "net/pq.h"
 #include "net/process.h"
 #include "os/files.h"
-#include "pg/control.h"
-#include "pg/newcomer.h"
-#include "pg/processes.h"
+#include "pg/datadir/control.h"
+#include "pg/datadir/newcomer.h"
+#include "pg/server/processes.h"
 
 namespace pgdba::node {
 

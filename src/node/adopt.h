@@ -1,8 +1,8 @@
 // `pgdba node create --data-dir`: a PostgreSQL server that was there before becomes the first one of a cluster, with
 // its data.
 //
-// It has to be stopped: its agent takes its files over and starts it (pg/newcomer.h). What no agent can do is log in to
-// it, so the roles of the cluster get their passwords first, in PostgreSQL's single-user mode.
+// It has to be stopped: its agent takes its files over and starts it (pg/datadir/newcomer.h). What no agent can do is
+// log in to it, so the roles of the cluster get their passwords first, in PostgreSQL's single-user mode.
 #pragma once
 
 #include <map>

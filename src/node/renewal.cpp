@@ -14,7 +14,7 @@
 #include "node/setup.h"
 #include "os/files.h"
 #include "os/process.h"
-#include "pg/processes.h"
+#include "pg/server/processes.h"
 
 namespace pgdba::node {
 

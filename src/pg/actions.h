@@ -15,9 +15,9 @@
 #include "base/error.h"
 #include "base/time.h"
 #include "model/local.h"
-#include "net/task.h"
 #include "net/process.h"
-#include "pg/server.h"
+#include "net/task.h"
+#include "pg/server/server.h"
 
 namespace pgdba::pg {
 

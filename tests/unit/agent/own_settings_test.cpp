@@ -1,6 +1,6 @@
 // `config set` says that the agent sets a parameter itself by a list in conf/, and pg/ leaves the parameter out by its
 // own.
-#include "pg/own_settings.h"
+#include "pg/config/own_settings.h"
 
 #include <gtest/gtest.h>
 

@@ -1,8 +1,8 @@
 #include <gtest/gtest.h>
 
-#include "pg/hba.h"
-#include "pg/ident.h"
-#include "pg/roles.h"
+#include "pg/config/hba.h"
+#include "pg/config/ident.h"
+#include "pg/sql/roles.h"
 
 namespace pgdba::pg {
 namespace {

@@ -1,5 +1,5 @@
 // What a new primary does about the WAL of the one before.
-#include "pg/archive_gap.h"
+#include "pg/archive/archive_gap.h"
 
 #include <gtest/gtest.h>
 

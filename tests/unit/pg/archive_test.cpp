@@ -1,5 +1,5 @@
 // WAL that a former primary has not archived: set aside before a standby, a rewind or a clone gets at it.
-#include "pg/archive.h"
+#include "pg/archive/archive.h"
 
 #include <gtest/gtest.h>
 

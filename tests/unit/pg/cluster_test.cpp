@@ -4,10 +4,10 @@
 
 #include <algorithm>
 
-#include "pg/elsewhere.h"
-#include "pg/marks.h"
-#include "pg/probe_file.h"
-#include "pg/slots.h"
+#include "pg/datadir/elsewhere.h"
+#include "pg/datadir/marks.h"
+#include "pg/sql/slots.h"
+#include "pg/wal/probe_file.h"
 #include "unit/pg/node.h"
 #include "unit/timing.h"
 

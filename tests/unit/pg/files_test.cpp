@@ -8,14 +8,14 @@
 
 #include "os/durable.h"
 #include "pg/actions.h"
-#include "pg/config_files.h"
+#include "pg/config/config_files.h"
+#include "pg/config/hba.h"
 #include "pg/conninfo.h"
-#include "pg/control.h"
-#include "pg/hba.h"
-#include "pg/history.h"
-#include "pg/log_tail.h"
-#include "pg/marks.h"
-#include "pg/probe_file.h"
+#include "pg/datadir/control.h"
+#include "pg/datadir/marks.h"
+#include "pg/server/log_tail.h"
+#include "pg/wal/history.h"
+#include "pg/wal/probe_file.h"
 #include "unit/guardian/scratch.h"
 
 namespace pgdba::pg {

@@ -1,4 +1,4 @@
-#include "pg/known_histories.h"
+#include "pg/wal/known_histories.h"
 
 #include <gtest/gtest.h>
 

@@ -1,12 +1,12 @@
 // What tells a server's own files, and data that no cluster has a record in.
-#include "pg/newcomer.h"
+#include "pg/datadir/newcomer.h"
 
 #include <gtest/gtest.h>
 
 #include <filesystem>
 #include <fstream>
 
-#include "pg/own_files.h"
+#include "pg/config/own_files.h"
 #include "unit/guardian/scratch.h"
 
 namespace pgdba::pg {

@@ -10,8 +10,8 @@
 #include "os/durable.h"
 #include "pg/actions.h"
 #include "pg/conninfo.h"
-#include "pg/observe.h"
-#include "pg/server.h"
+#include "pg/server/observe.h"
+#include "pg/server/server.h"
 #include "unit/guardian/scratch.h"
 
 namespace pgdba::pg {

@@ -4,10 +4,10 @@
 #include <algorithm>
 
 #include "os/durable.h"
-#include "pg/elsewhere.h"
-#include "pg/marks.h"
-#include "pg/room.h"
-#include "pg/slots.h"
+#include "pg/datadir/elsewhere.h"
+#include "pg/datadir/marks.h"
+#include "pg/datadir/room.h"
+#include "pg/sql/slots.h"
 #include "unit/pg/node.h"
 #include "unit/timing.h"
 

@@ -1,10 +1,10 @@
 // Settings with which a node did not come back: smaller than its primary's, than its slots or its prepared transactions
 // need.
-#include "pg/start_settings.h"
+#include "pg/config/start_settings.h"
 
 #include <gtest/gtest.h>
 
-#include "pg/slots.h"
+#include "pg/sql/slots.h"
 #include "unit/pg/node.h"
 
 namespace pgdba::pg {

@@ -5,9 +5,9 @@
 
 #include "base/text.h"
 #include "net/loop.h"
-#include "pg/config_files.h"
-#include "pg/control.h"
-#include "pg/wal_end.h"
+#include "pg/config/config_files.h"
+#include "pg/datadir/control.h"
+#include "pg/wal/wal_end.h"
 #include "unit/guardian/scratch.h"
 
 namespace pgdba::pg {

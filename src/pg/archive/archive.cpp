@@ -1,0 +1,289 @@
+#include "pg/archive/archive.h"
+
+#include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <ctime>
+#include <memory>
+#include <utility>
+
+#include "base/text.h"
+#include "net/log.h"
+#include "net/process.h"
+#include "os/durable.h"
+#include "pg/archive/archive_gap.h"
+#include "pg/datadir/control.h"
+#include "pg/server/install.h"
+#include "pg/server/processes.h"
+#include "pg/server/server.h"
+
+namespace pgdba::pg {
+
+namespace {
+
+constexpr std::string_view kLog = "archive";
+constexpr Duration kFirstPause = 1s;
+constexpr Duration kLongestPause = 60s;
+constexpr Duration kOneCommand = 1h;
+constexpr Duration kGapCheck =
+    60s;  // after a promotion the old primary, or its agent, has so long at least for its own WAL
+constexpr int kRefusalsInARow =
+    3;  // then the command itself seems to be at fault: no use in asking it for all the others
+
+std::string folder(const Layout& layout) {
+  return layout.in_state("unarchived");
+}
+std::string last_child(const Layout& layout) {
+  return folder(layout) + "/command.pid";
+}
+std::string last_words(const Layout& layout) {
+  return folder(layout) + "/command.log";
+}
+
+// A setting as PostgreSQL would read it now, from all its files.
+Task<std::optional<std::string>> ask_setting(Server& server, std::string name) {
+  const Layout& layout = server.settings().layout;
+  if (data_dir_major(layout.data_dir) != 0 && os::target_exists(layout.ha_conf())) {
+    net::ProcessSpec spec;
+    spec.argv = {server.install().program("postgres"), "-D", layout.data_dir, "-C", name, "-c",
+                 "config_file=" + layout.ha_conf()};
+    spec.env = {{"LC_ALL", "C"}};
+    auto ran = co_await net::run_process(server.loop(), std::move(spec), server.loop().after(5s));
+    if (ran && ran->status.success()) co_return std::string(trim(ran->output));
+  }
+  auto given = server.inputs().parameters.find(name);
+  if (given == server.inputs().parameters.end()) co_return std::nullopt;
+  co_return given->second;
+}
+
+net::ProcessSpec shell(const Layout& layout, std::string command) {
+  net::ProcessSpec spec;
+  spec.argv = {"/bin/sh", "-c", std::move(command)};
+  spec.cwd = data_dir_major(layout.data_dir) != 0 ? layout.data_dir
+                                                  : layout.state_dir;  // archive commands may use relative paths
+  return spec;
+}
+
+// By restore_command; without one nothing is known, which counts as no. `ours`: the file that it must be equal to; or
+// empty.
+Task<bool> archive_has(Server& server, std::string name, std::string ours) {
+  const Layout& layout = server.settings().layout;
+  std::string command;
+  for (const auto* settings : {&server.inputs().parameters, &server.inputs().recovery}) {
+    if (auto given = settings->find("restore_command"); given != settings->end()) command = given->second;
+  }
+  if (command.empty()) co_return false;
+  const std::string copy = layout.in_state("restored");
+  ::unlink(copy.c_str());
+  auto ran = co_await net::run_process(server.loop(), shell(layout, fill_command(command, copy, name)),
+                                       server.loop().after(10min));
+  bool same = false;
+  if (ran && ran->status.success()) {
+    std::function<Result<bool>()> compare = [copy, ours]() -> Result<bool> {
+      return ours.empty() ? os::target_exists(copy) : same_content(copy, ours);
+    };
+    auto compared = co_await server.loop().offload(compare);
+    same = compared.value_or(false);
+  }
+  ::unlink(copy.c_str());
+  co_return same;
+}
+
+struct GapCheck {
+  uint32_t seen = 1;  // the timeline of the last look
+  uint32_t done = 1;  // and the one for which nothing is missing any more
+};
+
+// What a primary that was lost had not archived (archive_gap.h).
+Task<void> fill_gap(Server& server, GapCheck& check) {
+  const Layout& layout = server.settings().layout;
+  if (!living_postmaster(layout)) co_return;
+  auto control = co_await read_control(server.loop(), server.install(), layout.data_dir, server.loop().after(5s));
+  if (!control || control->file.state != model::ControlState::in_production) co_return;
+  auto timeline = std::make_shared<uint32_t>(0);
+  std::function<Result<std::vector<std::string>>()> look =
+      [layout, timeline, size = control->segment_size]() -> Result<std::vector<std::string>> {
+    return segments_before_fork(layout, size, *timeline);
+  };
+  auto segments = co_await server.loop().offload(look);
+  if (!segments || *timeline == check.done || std::exchange(check.seen, *timeline) != *timeline) co_return;
+  check.done = *timeline;
+  if ((co_await ask_setting(server, "archive_mode")).value_or("off") == "off") co_return;
+  auto missing = std::make_shared<std::vector<std::string>>();
+  bool found = false;
+  for (const std::string& name : *segments) {
+    found = co_await archive_has(server, name, "");
+    if (found) break;
+    missing->push_back(name);
+  }
+  if (!found || missing->empty()) co_return;
+  log::warning(kLog, "the previous primary did not archive {} to {}; this agent will archive them", missing->back(),
+               missing->front());
+  std::function<Result<void>()> copy = [layout, missing] { return set_copies_aside(layout, *missing); };
+  if (auto copied = co_await server.loop().offload(copy); !copied) log::error(kLog, "{}", copied.error().text);
+}
+
+}  // namespace
+
+// Before a former primary's WAL is in the hands of a standby, or of a job. Without it archive_mode=on would lose what
+// is marked .ready; with archive_mode=always a standby archives as a primary does.
+Task<Result<void>> Server::keep_unarchived(NextUse next, BootTime deadline) {
+  const Layout layout = settings_.layout;
+  if (next == NextUse::written) {
+    std::function<Result<void>()> back = [layout] { return put_wal_back(layout); };
+    if (auto done = co_await on_files(back); !done) co_return done;
+  }
+  auto names = std::make_shared<std::vector<std::string>>();
+  std::function<Result<void>()> look = [layout]() -> Result<void> {
+    return has_ready_wal(layout) ? Result<void>{} : fail(Errc::not_found, "");
+  };
+  if (auto there = co_await on_files(look); !there) co_return Result<void>{};
+  const std::string mode = (co_await ask_setting(*this, "archive_mode")).value_or("on");
+  if (mode == "off" || (mode == "always" && next == NextUse::read)) co_return Result<void>{};
+  std::function<Result<void>()> set_aside = [layout, next, names]() -> Result<void> {
+    auto done = set_wal_aside(layout, next);
+    if (!done) return tl::unexpected(done.error());
+    *names = std::move(*done);
+    return {};
+  };
+  auto done = co_await net::with_deadline(loop_, on_files(set_aside), deadline);
+  if (!names->empty())
+    log::info(kLog, "saved {} files for archiving by this agent, from {} to {}", names->size(), names->front(),
+              names->back());
+  if (on_set_aside) on_set_aside();
+  if (!done) co_return tl::unexpected(std::move(done.error()).context("while saving unarchived WAL"));
+  co_return Result<void>{};
+}
+
+Archiver::Archiver(Server& server) : server_(server), due_(server.loop()) {
+  server.on_set_aside = [this] { due_.notify(); };
+}
+
+// A command that an earlier agent has begun goes on without it: two of them would write the same file of the archive.
+Task<void> Archiver::wait_for_the_last_agents() {
+  auto text = os::read_data_file(last_child(server_.settings().layout), 256);
+  if (!text) co_return;
+  const std::vector<std::string> words = split(trim(*text), ' ');
+  if (words.size() != 2) co_return;
+  auto process = net::ProcessWatch::open(server_.loop(), static_cast<pid_t>(parse_int(words[0]).value_or(0)),
+                                         static_cast<uint64_t>(parse_int(words[1]).value_or(0)));
+  if (process) (void)co_await (*process)->exited(server_.loop().after(kOneCommand));
+}
+
+// The shell takes the mark away itself, so that a success counts whatever has become of this agent meanwhile.
+Task<Result<void>> Archiver::run_command(std::string name, std::string command) {
+  const Layout& layout = server_.settings().layout;
+  const std::string path = folder(layout) + "/" + name;
+  const std::string mark = folder(layout) + "/archive_status/" + name;
+  // Into a file: a pipe would end with this agent, and the command with its next word.
+  net::ProcessSpec spec =
+      shell(layout, fmt::format("( {}\n) && mv '{}.ready' '{}.done'", fill_command(command, path, name), mark, mark));
+  spec.output = net::ProcessSpec::Output::append;
+  spec.append_to = last_words(layout);
+  ::unlink(spec.append_to.c_str());
+  auto child = net::Process::start(server_.loop(), std::move(spec));
+  if (!child) co_return tl::unexpected(child.error());
+  (*child)->detach();
+  (void)os::write_durably(last_child(layout), fmt::format("{} {}\n", (*child)->pid(), (*child)->start_time()));
+  auto ended = co_await (*child)->wait(server_.loop().after(kOneCommand));
+  if (!ended) {
+    (void)(*child)->kill_group(SIGKILL);
+    co_return tl::unexpected(ended.error());
+  }
+  if (ended->success()) co_return Result<void>{};
+  const std::string words = os::read_data_file(last_words(layout)).value_or("");
+  const std::string_view said = trim(words);
+  co_return fail(Errc::invalid,
+                 fmt::format("archive_command {} for {}{}{}", ended->describe(), name, said.empty() ? "" : ": ",
+                             said.substr(said.size() > 300 ? said.size() - 300 : 0)));
+}
+
+// A command that refuses to overwrite fails for a file that PostgreSQL has archived just before it was killed.
+Task<bool> Archiver::is_archived(std::string name) {
+  co_return co_await archive_has(server_, name, folder(server_.settings().layout) + "/" + name);
+}
+
+Task<Result<void>> Archiver::archive(std::string name) {
+  const std::string command = (co_await ask_setting(server_, "archive_command")).value_or("");
+  Result<void> done;
+  if (command.empty() || command == "(disabled)") {
+    const std::string library = (co_await ask_setting(server_, "archive_library")).value_or("");
+    done = fail(Errc::invalid, library.empty() ? "archive_command is empty"
+                                               : fmt::format("only PostgreSQL can run archive_library = {}", library));
+  } else {
+    done = co_await run_command(name, command);
+    if (!done && co_await is_archived(name)) done = {};
+  }
+  if (!done) co_return done;
+  std::function<Result<void>()> forget = [layout = server_.settings().layout, name] {
+    return forget_unarchived(layout, name);
+  };
+  co_return co_await server_.on_files(forget);
+}
+
+void Archiver::give_up_old(const std::vector<std::string>& names) {
+  const Layout& layout = server_.settings().layout;
+  for (const std::string& name : names) {
+    if (name.ends_with(".history")) continue;  // small, and no recovery reaches its timeline without it
+    struct stat mark {};
+    if (::stat(fmt::format("{}/archive_status/{}.ready", folder(layout), name).c_str(), &mark) != 0) continue;
+    if (std::time(nullptr) - mark.st_mtime < std::chrono::duration_cast<std::chrono::seconds>(kKept).count()) continue;
+    log::error(kLog,
+               "gave up archiving after {} days; {} is missing from the archive unless it was archived by other means",
+               kKept / 24h, name);
+    (void)forget_unarchived(layout, name);
+  }
+}
+
+// True: there is some progress.
+Task<bool> Archiver::one_round(std::vector<std::string> names) {
+  std::ranges::stable_sort(names, {}, [&](const std::string& name) { return refused_.contains(name); });
+  bool progress = false;
+  int refusals = 0;
+  for (const std::string& name : names) {
+    auto done = co_await archive(name);
+    if (done) {
+      log::info(kLog, "archived {}", name);
+      refused_.erase(name);
+      --standing_.waiting;
+      progress = true;
+      refusals = 0;
+      continue;
+    }
+    if (standing_.problem != done.error().text) log::warning(kLog, "{}", done.error().text);
+    standing_.problem = done.error().text;
+    refused_.insert(name);
+    if (++refusals == kRefusalsInARow) break;
+  }
+  co_return progress;
+}
+
+Task<void> Archiver::run() {
+  Duration pause = kFirstPause;
+  GapCheck gap;
+  co_await wait_for_the_last_agents();
+  for (;;) {
+    auto names = std::make_shared<std::vector<std::string>>();
+    std::function<Result<void>()> look = [layout = server_.settings().layout, names]() -> Result<void> {
+      forget_what_is_done(layout);
+      *names = unarchived(layout);
+      return {};
+    };
+    (void)co_await server_.loop().offload(look);
+    standing_.waiting = static_cast<int>(names->size());
+    if (names->empty()) {
+      standing_.problem.clear();
+      refused_.clear();
+      if (!co_await due_.wait_for(kGapCheck)) co_await fill_gap(server_, gap);
+      continue;
+    }
+    const bool progress = co_await one_round(*names);
+    give_up_old(*names);
+    pause = progress ? kFirstPause : std::min(pause * 2, kLongestPause);
+    if (standing_.waiting > 0) (void)co_await due_.wait_for(pause);
+  }
+}
+
+}  // namespace pgdba::pg

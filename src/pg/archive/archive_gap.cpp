@@ -1,0 +1,78 @@
+#include "pg/archive/archive_gap.h"
+
+#include <dirent.h>
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <charconv>
+#include <fstream>
+
+#include "os/durable.h"
+#include "pg/wal/history.h"
+
+namespace pgdba::pg {
+
+namespace {
+
+struct Segment {
+  uint32_t timeline = 0;
+  uint64_t number = 0;
+};
+
+// TTTTTTTTXXXXXXXXYYYYYYYY: the timeline, and the segment's number in two parts.
+bool parse_segment(std::string_view name, uint64_t segment_size, Segment& out) {
+  uint32_t parts[3] = {};
+  if (name.size() != 24 || segment_size == 0) return false;
+  for (size_t i = 0; i < 3; ++i) {
+    const char* from = name.data() + 8 * i;
+    if (std::from_chars(from, from + 8, parts[i], 16).ptr != from + 8) return false;
+  }
+  out = {parts[0], parts[1] * ((uint64_t{1} << 32) / segment_size) + parts[2]};
+  return true;
+}
+
+}  // namespace
+
+std::vector<std::string> segments_before_fork(const Layout& layout, uint64_t segment_size, uint32_t& timeline) {
+  std::vector<std::pair<uint64_t, std::string>> found;
+  timeline = 1;
+  auto histories = read_histories(layout);
+  if (!histories || histories->empty()) return {};
+  const History& newest = histories->back();
+  timeline = newest.timeline;
+  DIR* folder = ::opendir(layout.in_data("pg_wal").c_str());
+  if (folder == nullptr) return {};
+  while (const dirent* entry = ::readdir(folder)) {
+    Segment segment;
+    if (!parse_segment(entry->d_name, segment_size, segment)) continue;
+    auto left = newest.ends.find(segment.timeline);
+    if (left == newest.ends.end() || (segment.number + 1) * segment_size > left->second.bytes) continue;
+    // On a timeline of before only from where that one began.
+    auto before = left == newest.ends.begin() ? newest.ends.end() : std::prev(left);
+    if (before != newest.ends.end() && (segment.number + 1) * segment_size <= before->second.bytes) continue;
+    found.emplace_back(segment.number, entry->d_name);
+  }
+  ::closedir(folder);
+  std::ranges::sort(found, std::greater<>());
+  std::vector<std::string> names;
+  for (auto& [number, name] : found) names.push_back(std::move(name));
+  return names;
+}
+
+void mark_received(const Layout& layout, uint64_t segment_size, Lsn end) {
+  std::vector<std::string> names;
+  DIR* folder = ::opendir(layout.in_data("pg_wal").c_str());
+  if (folder == nullptr) return;
+  while (const dirent* entry = ::readdir(folder)) {
+    Segment segment;
+    if (parse_segment(entry->d_name, segment_size, segment) && (segment.number + 1) * segment_size <= end.bytes)
+      names.emplace_back(entry->d_name);
+  }
+  ::closedir(folder);
+  for (const std::string& name : names) {
+    const std::string mark = layout.in_data("pg_wal/archive_status/" + name);
+    if (!os::target_exists(mark + ".ready") && !os::target_exists(mark + ".done")) std::ofstream(mark + ".done");
+  }
+}
+
+}  // namespace pgdba::pg

@@ -1,0 +1,495 @@
+// init_db, clone, rewind, wipe: jobs on a stopped data directory; see actions.h.
+#include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <charconv>
+#include <filesystem>
+
+#include "base/text.h"
+#include "net/log.h"
+#include "net/process.h"
+#include "os/durable.h"
+#include "pg/actions.h"
+#include "pg/conninfo.h"
+#include "pg/datadir/control.h"
+#include "pg/datadir/elsewhere.h"
+#include "pg/datadir/marks.h"
+#include "pg/datadir/room.h"
+#include "pg/datadir/source.h"
+#include "pg/wal/history.h"
+
+namespace pgdba::pg {
+
+namespace {
+
+namespace fs = std::filesystem;
+
+// A file with a secret in it, gone with this object.
+class SecretFile {
+ public:
+  SecretFile(std::string path) : path_(std::move(path)) {}
+  // The operator's file (postgresql.pgpass) if there is one, and then it stays; the next writer replaces its content.
+  SecretFile(const Settings& settings, std::string_view name)
+      : path_(settings.pgpass.empty() ? settings.layout.in_run(name) : settings.pgpass), stays_(!settings.pgpass.empty()) {}
+  ~SecretFile() {
+    if (!stays_) ::unlink(path_.c_str());
+  }
+  SecretFile(const SecretFile&) = delete;
+  SecretFile& operator=(const SecretFile&) = delete;
+  Result<void> write(const std::string& text) const { return os::write_durably(path_, text); }
+  const std::string& path() const { return path_; }
+
+ private:
+  std::string path_;
+  bool stays_ = false;
+};
+
+void show(Progress* progress, std::string step) {
+  if (progress != nullptr) progress->step = std::move(step);
+}
+
+Error with_output(std::string_view program, const net::ExitStatus& status, std::string_view output) {
+  output = trim(output);
+  if (output.size() > 1500) output.remove_prefix(output.size() - 1500);
+  return Error{Errc::invalid, fmt::format("{} {}: {}", program, status.describe(), output)};
+}
+
+// What an old data directory must look like before it may be emptied: ours to destroy, not somebody's home folder.
+Result<void> may_be_wiped(const Layout& layout) {
+  std::error_code error;
+  bool empty = true;
+  for (const fs::directory_entry& entry : fs::directory_iterator(layout.data_dir, error)) {
+    if (entry.path().filename() != "lost+found") empty = false;
+  }
+  if (error) return fail(Errc::unavailable, fmt::format("cannot read {}: {}", layout.data_dir, error.message()));
+  auto why = unusable_why(layout);
+  if (!why) return tl::unexpected(why.error());
+  if (empty || data_dir_major(layout.data_dir) != 0 || *why) return {};
+  return fail(Errc::denied, fmt::format("{} is not empty and is not a PostgreSQL data directory; refusing to delete it",
+                                        layout.data_dir));
+}
+
+Result<void> remove_contents(const fs::path& folder) {
+  std::error_code error;
+  for (const fs::directory_entry& entry : fs::directory_iterator(folder, error)) {
+    std::error_code failed;
+    fs::remove_all(entry.path(), failed);
+    if (failed)
+      return fail(Errc::unavailable, fmt::format("cannot remove {}: {}", entry.path().string(), failed.message()));
+  }
+  if (error && error != std::errc::no_such_file_or_directory) {
+    return fail(Errc::unavailable, fmt::format("cannot read {}: {}", folder.string(), error.message()));
+  }
+  return {};
+}
+
+// Of what the data directory leads to by its links, only what is certainly ours goes with it (elsewhere.h).
+Result<std::vector<std::string>> wipe_now(const Layout& layout, const std::string& why) {
+  if (auto may = may_be_wiped(layout); !may) return tl::unexpected(may.error());
+  if (std::vector<std::string> mounts = mounted_below(layout.data_dir); !mounts.empty()) {
+    return fail(Errc::denied, fmt::format("{} is mounted inside the data directory, and pgdba does not delete its "
+                                          "contents: mount it elsewhere (for WAL: basebackup option waldir), or unmount "
+                                          "it",
+                                          join(mounts, ", ")));
+  }
+  // Made by mkfs, and fsck makes it again; pg_basebackup and initdb want an empty folder.
+  std::error_code found;
+  if (fs::remove(layout.in_data("lost+found"), found); found) {
+    return fail(Errc::denied, fmt::format("{} cannot be removed ({}), and PostgreSQL requires an empty directory: set data_dir to a subdirectory of {}",
+                                          layout.in_data("lost+found"), found.message(), layout.data_dir));
+  }
+  if (auto marked = mark_unusable(layout, why); !marked) return tl::unexpected(marked.error());
+  if (auto cleared = clear_first_data(layout); !cleared) return tl::unexpected(cleared.error());
+  if (auto remembered = remember_waldir(layout); !remembered) return tl::unexpected(remembered.error());
+  auto left = remove_elsewhere(layout);
+  if (!left) return left;
+  if (auto opened = allow_tablespaces(layout, true, false); !opened) return tl::unexpected(opened.error());
+  if (auto removed = remove_contents(layout.data_dir); !removed) return tl::unexpected(removed.error());
+  if (auto synced = os::fsync_folder(layout.data_dir); !synced) return tl::unexpected(synced.error());
+  return left;
+}
+
+// A child of a job: works in the data directory, dies with us.
+net::ProcessSpec job_process(const Layout& layout, std::vector<std::string> argv) {
+  net::ProcessSpec spec;
+  spec.argv = std::move(argv);
+  spec.cwd = layout.data_dir;
+  spec.parent_death_signal = SIGKILL;
+  spec.env = {{"LC_ALL", ""},     {"LC_MESSAGES", "C"}, {"LANG", "C.UTF-8"},
+              {"PGPASSWORD", ""}, {"PGDATA", ""},       {"PGOPTIONS", ""}};
+  return spec;
+}
+
+// Runs it to its end; its last lines become the error.
+Task<Result<void>> run_job(net::Loop& loop, net::ProcessSpec spec, BootTime deadline, std::string* output = nullptr) {
+  std::string program = spec.argv[0];
+  auto ran = co_await net::run_process(loop, std::move(spec), deadline);
+  if (!ran) co_return tl::unexpected(ran.error());
+  if (!ran->status.success())
+    co_return tl::unexpected(with_output(program.substr(program.rfind('/') + 1), ran->status, ran->output));
+  if (output != nullptr) *output = std::move(ran->output);
+  co_return Result<void>{};
+}
+
+bool reaches_elsewhere(const Layout& layout) {
+  std::error_code ignored;
+  return fs::is_symlink(layout.in_data("pg_wal"), ignored) || !fs::is_empty(layout.in_data("pg_tblspc"), ignored);
+}
+
+// Everything that the job wrote is on disk. What lies outside of the data directory initdb finds and syncs file by file.
+Task<Result<void>> make_durable(Server& server, std::shared_ptr<os::FileSystem> file_system, BootTime deadline) {
+  const Layout& layout = server.settings().layout;
+  if (reaches_elsewhere(layout)) {
+    std::function<Result<void>()> sign = [layout] { return sign_elsewhere(layout, folders_elsewhere(layout)); };
+    if (auto own = co_await server.on_files(sign); !own) co_return own;
+    net::ProcessSpec spec = job_process(layout, {server.install().program("initdb"), "--sync-only", "--pgdata=" + layout.data_dir});
+    co_return co_await run_job(server.loop(), std::move(spec), deadline);
+  }
+  std::function<Result<void>()> work = [file_system] { return file_system->sync(); };
+  co_return co_await net::with_deadline(server.loop(), server.loop().offload(work), deadline);
+}
+
+// "  12345/678901 kB (1%), 0/1 tablespace", the last of many separated by carriage returns.
+void read_progress(std::string_view output, Progress* progress) {
+  if (progress == nullptr) return;
+  auto at = output.rfind(" kB (");
+  if (at == std::string_view::npos) return;
+  output = output.substr(0, at);
+  output = trim(output.substr(output.find_last_of("\r\n") + 1));
+  auto slash = output.find('/');
+  if (slash == std::string_view::npos) return;
+  progress->done_kib = parse_int(output.substr(0, slash)).value_or(0);
+  progress->total_kib = parse_int(output.substr(slash + 1)).value_or(0);
+}
+
+// The end of every job: nothing of the source's configuration counts here, and nothing can stream in or be written.
+Task<Result<void>> finish(Server& server, bool novote, BootTime deadline) {
+  std::function<Result<void>()> tidy = [layout = server.settings().layout, novote]() -> Result<void> {
+    for (const char* name : {"recovery.signal", "promote", "postmaster.opts"}) {
+      if (auto removed = os::remove_durably(layout.in_data(name)); !removed) return removed;
+    }
+    if (auto put = os::write_durably(layout.standby_signal(), ""); !put) return put;
+    if (novote) {
+      if (auto put = mark_fresh_copy(layout); !put) return put;
+      if (auto removed = clear_initdb(layout); !removed) return removed;
+    }
+    return remove_history_stubs(layout);
+  };
+  if (auto tidied = co_await server.on_files(tidy); !tidied) co_return tidied;
+  const model::PgConfig at_rest;  // frozen; named, because g++ 12 destroys an aggregate temporary of a co_await twice
+  auto applied = co_await server.apply(at_rest, deadline);
+  if (!applied) co_return tl::unexpected(applied.error());
+  std::function<Result<void>()> usable = [layout = server.settings().layout] { return clear_unusable(layout); };
+  co_return co_await server.on_files(usable);
+}
+
+Task<Result<void>> wipe_offloaded(Server& server, std::string why, BootTime deadline) {
+  auto left = std::make_shared<std::string>();  // the helper thread may outlive this task
+  std::function<Result<void>()> work = [layout = server.settings().layout, shared = !server.settings().create_tablespace, why = std::move(why), left]() -> Result<void> {
+    auto wiped = wipe_now(layout, why);
+    if (!wiped) return tl::unexpected(wiped.error());
+    *left = describe_left(*wiped, shared);
+    return {};
+  };
+  auto wiped = co_await net::with_deadline(server.loop(), server.on_files(work), deadline);
+  if (wiped && !left->empty()) log::warning("pg", "{}", *left);
+  co_return wiped;
+}
+
+// The options of initdb or pg_basebackup, with folders outside of the data directory that this member may fill.
+Task<Result<std::vector<std::string>>> take_folders(Server& server, std::vector<std::string> options, std::vector<SourceTablespace> tablespaces,
+                                                    BootTime deadline) {
+  auto taken = std::make_shared<std::vector<std::string>>();
+  std::function<Result<void>()> work = [settings = server.settings(), options = std::move(options), tablespaces = std::move(tablespaces),
+                                        taken]() -> Result<void> {
+    auto made = with_own_folders(settings, options, tablespaces);
+    if (!made) return tl::unexpected(made.error());
+    *taken = std::move(*made);
+    return {};
+  };
+  auto done = co_await net::with_deadline(server.loop(), server.on_files(work), deadline);
+  if (!done) co_return tl::unexpected(done.error());
+  co_return *taken;
+}
+
+std::string given(const std::vector<std::string>& options, std::string_view name) {
+  for (const std::string& option : options) {
+    if (option == name || option.starts_with(fmt::format("{}=", name))) return option;
+  }
+  return {};
+}
+
+// A crashed primary. pg_rewind's own way to do this fails on standby.signal. Crash recovery in single-user mode has no
+// socket: no client can see it. WAL is kept, pg_rewind looks for the fork in it. It ends with a checkpoint record on
+// our timeline, as any start would: harmless for a former primary, but a standby would no longer fit its leader.
+Task<Result<void>> recover_single_user(Server& server, BootTime deadline) {
+  const Layout& layout = server.settings().layout;
+  std::function<Result<void>()> remove = [layout]() -> Result<void> {
+    if (auto removed = os::remove_durably(layout.standby_signal()); !removed) return removed;
+    return os::remove_durably(layout.in_data("recovery.signal"));
+  };
+  if (auto removed = co_await server.on_files(remove); !removed) co_return removed;
+  net::ProcessSpec spec = job_process(
+      layout, {server.install().program("postgres"), "--single", "-D", layout.data_dir, "-c",
+               "wal_keep_size=2000000000", "-c", "synchronous_standby_names=", "-c", "archive_mode=off", "template1"});
+  auto ran = co_await run_job(server.loop(), std::move(spec), deadline);
+  std::function<Result<void>()> put_back = [layout] { return os::write_durably(layout.standby_signal(), ""); };
+  if (auto put = co_await server.on_files(put_back); !put) co_return put;
+  co_return ran;
+}
+
+// Up to version 15 pg_rewind takes the source's timeline from its latest checkpoint; right after a promotion that is
+// the old one, and it finds nothing to do. The new primary's agent orders a checkpoint then: wait for it.
+Task<Result<void>> source_checkpoint(Server& server, HostPort source, uint32_t timeline, Progress* progress,
+                                     BootTime deadline) {
+  if (server.install().major() >= 16) co_return Result<void>{};
+  net::PgConnection db(server.loop());
+  auto open = co_await db.connect(source_target(server, source), deadline);
+  if (!open) co_return tl::unexpected(std::move(open.error()).context("the source of the rewind"));
+  for (;;) {
+    auto rows = co_await db.query("SELECT timeline_id FROM pg_control_checkpoint()", {}, deadline);
+    if (!rows) co_return tl::unexpected(std::move(rows.error()).context("the source of the rewind"));
+    if (rows->integer(0, "timeline_id").value_or(0) >= timeline) co_return Result<void>{};
+    if (server.loop().now() >= deadline)
+      co_return fail(Errc::unavailable, "the source has not completed a checkpoint since its promotion");
+    show(progress, "waiting for the source's checkpoint");
+    co_await server.loop().sleep_for(100ms);
+  }
+}
+
+// A crashed standby: up as a frozen standby that serves nobody, and down again. Writes no WAL.
+Task<Result<void>> recover_standby(Server& server, BootTime deadline) {
+  if (auto started = co_await server.start(false, deadline); !started) co_return started;
+  auto accepts = co_await server.wait_accepting(deadline);
+  auto stopped = co_await server.stop(Server::StopMode::fast, 10s, deadline);
+  if (!accepts) co_return accepts;
+  co_return stopped;
+}
+
+Task<Result<void>> run_basebackup(Server& server, HostPort source, std::vector<std::string> options, bool has_tablespaces, Progress* progress,
+                                  BootTime deadline) {
+  const Settings& settings = server.settings();
+  SecretFile passfile(settings, "clone.pass");
+  if (auto written = passfile.write(passfile_line(source, settings.replication)); !written) co_return written;
+  // The name must not be the member's: a base backup acknowledges what it has streamed (W9).
+  std::string dsn = conninfo_for(source, settings.replication, passfile.path(), "pgdba_clone_" + settings.name,
+                                 {{"options", unlimited_session_options(server.install().major())}});
+  std::vector<std::string> argv{server.install().program("pg_basebackup"), "--pgdata=" + settings.layout.data_dir, "--dbname=" + dsn,
+                                "--wal-method=stream", "--no-password", "--no-sync", "--progress"};
+  if (given(options, "--checkpoint").empty() && given(options, "-c").empty()) argv.push_back("--checkpoint=fast");
+  argv.insert(argv.end(), options.begin(), options.end());
+  net::ProcessSpec spec = job_process(settings.layout, std::move(argv));
+  // It gives pg_tblspc the source's mode before it makes the links in it, which fails where nobody may create tablespaces.
+  spec.keeps_modes = has_tablespaces;
+  auto child = net::Process::start(server.loop(), std::move(spec));
+  if (!child) co_return tl::unexpected(child.error());
+  for (;;) {
+    auto ended = co_await (*child)->wait(std::min(deadline, server.loop().after(300ms)));
+    read_progress((*child)->output(), progress);
+    if (ended) {
+      if (!ended->success()) co_return tl::unexpected(with_output("pg_basebackup", *ended, (*child)->output()));
+      co_return Result<void>{};
+    }
+    if (ended.error().code != Errc::timeout || server.loop().now() >= deadline)
+      co_return tl::unexpected(std::move(ended.error()).context("pg_basebackup"));
+  }
+}
+
+Task<Result<void>> copy_source(Server& server, HostPort source, std::vector<SourceTablespace> tablespaces, std::vector<net::ProcessSpec> methods,
+                               Progress* progress, BootTime deadline) {
+  const bool has_tablespaces = !tablespaces.empty();
+  auto options = co_await take_folders(server, server.settings().basebackup_options, std::move(tablespaces), deadline);
+  if (!options) co_return tl::unexpected(options.error());
+  if (has_tablespaces || !given(*options, "--waldir").empty()) methods.clear();
+  for (net::ProcessSpec& method : methods) {
+    show(progress, "restoring a backup");
+    auto ran = co_await run_job(server.loop(), std::move(method), deadline);
+    if (ran && data_dir_major(server.settings().layout.data_dir) != 0) {
+      log::info("pg", "this replica was created from a backup, not from the leader");
+      co_return ran;
+    }
+    log::warning("pg", "replica creation method failed, trying the next one: {}", ran ? "it produced no data" : ran.error().text);
+    if (auto wiped = co_await wipe_offloaded(server, "a clone was interrupted", deadline); !wiped) co_return wiped;
+  }
+  show(progress, "pg_basebackup");
+  co_return co_await run_basebackup(server, source, std::move(*options), has_tablespaces, progress, deadline);
+}
+
+// Of a program's output the one line that says why: "pg_basebackup: error: could not write …".
+std::string error_line(std::string_view text) {
+  const size_t error = text.find("error: ");
+  if (error != std::string_view::npos) text.remove_prefix(error + 7);
+  return std::string(trim(text.substr(0, std::min<size_t>(text.find('\n'), 500))));
+}
+
+// First without writing: what cannot be done (WAL is missing, the source does not answer) leaves the data as it is.
+Task<Result<void>> rehearse_rewind(Server& server, const std::vector<std::string>& argv, const UpstreamAnswer& answer, BootTime deadline) {
+  const Layout& layout = server.settings().layout;
+  std::vector<std::string> rehearsal = argv;
+  rehearsal.push_back("--dry-run");
+  std::string said;
+  if (auto ran = co_await run_job(server.loop(), job_process(layout, std::move(rehearsal)), deadline, &said); !ran) {
+    bool unreachable = ran.error().text.find("connection to server") != std::string::npos ||
+                       ran.error().text.find("could not connect") != std::string::npos;
+    if (unreachable) co_return fail(Errc::unavailable, ran.error().text);
+    co_return ran;
+  }
+  if (said.find("no rewind required") != std::string::npos) {
+    // It compares timeline numbers; whether our WAL leaves the source's history we can tell ourselves (R3).
+    auto end = co_await server.find_end_of_wal(deadline);
+    if (!end) co_return tl::unexpected(end.error());
+    auto leaves = answer.ends.find(end->timeline);
+    bool fits = end->timeline == answer.timeline || (leaves != answer.ends.end() && end->lsn <= leaves->second);
+    if (!fits)
+      co_return fail(Errc::invalid, fmt::format("pg_rewind found nothing to rewind, but local WAL ends at {} on timeline {}",
+                                                format_lsn(end->lsn), end->timeline));
+  }
+  co_return Result<void>{};
+}
+
+}  // namespace
+
+Task<Result<void>> wipe(Server& server, BootTime deadline) {
+  Server::JobMark job(server);
+  if (auto stopped = co_await server.make_sure_stopped(deadline); !stopped) co_return stopped;
+  co_return co_await wipe_offloaded(server, "it was emptied", deadline);
+}
+
+Task<Result<void>> init_db(Server& server, Progress* progress, BootTime deadline) {
+  const Settings& settings = server.settings();
+  const Layout& layout = settings.layout;
+  Server::JobMark job(server);
+  if (auto stopped = co_await server.make_sure_stopped(deadline); !stopped) co_return stopped;
+  auto why = unusable_why(layout);
+  if (!why) co_return tl::unexpected(why.error());
+  if (data_dir_major(layout.data_dir) != 0 && !*why)
+    co_return fail(Errc::conflict, fmt::format("{} already contains a data directory", layout.data_dir));
+  show(progress, "wiping");
+  if (auto wiped = co_await wipe_offloaded(server, "initdb was interrupted", deadline); !wiped) co_return wiped;
+  show(progress, "initdb");
+  auto file_system = std::make_shared<os::FileSystem>(layout.data_dir);
+  std::vector<std::string> argv{server.install().program("initdb"), "--pgdata=" + layout.data_dir, "--no-sync",
+                                "--username=" + settings.superuser.user};
+  auto own = co_await take_folders(server, settings.initdb_options, {}, deadline);
+  if (!own) co_return tl::unexpected(own.error());
+  const std::vector<std::string>& options = *own;
+  if (given(options, "--encoding").empty() && given(options, "-E").empty()) argv.push_back("--encoding=UTF8");
+  if (given(options, "--locale").empty() && given(options, "--no-locale").empty()) argv.push_back("--locale=C.UTF-8");
+  argv.insert(argv.end(), options.begin(), options.end());
+  SecretFile password(layout.in_run("initdb.pwfile"));
+  if (!settings.superuser.password.empty()) {
+    if (auto written = password.write(settings.superuser.password.reveal() + "\n"); !written) co_return written;
+    argv.push_back("--pwfile=" + password.path());
+  }
+  if (auto ran = co_await run_job(server.loop(), job_process(layout, std::move(argv)), deadline); !ran) co_return ran;
+  show(progress, "syncing");
+  if (auto synced = co_await make_durable(server, file_system, deadline); !synced) co_return synced;
+  if (auto found = server.prepare(); !found) co_return found;
+  show(progress, "configuring");
+  // Until the mark `unusable` goes this directory may be wiped for that; from then on for this one, which names what is in it.
+  auto control = co_await read_control(server.loop(), server.install(), layout.data_dir, deadline);
+  if (!control) co_return tl::unexpected(std::move(control.error()).context("after initdb"));
+  std::function<Result<void>()> mark = [layout, made = InitdbMark{control->file.system_id, control->file.checkpoint}] { return mark_initdb(layout, made); };
+  if (auto marked = co_await server.on_files(mark); !marked) co_return marked;
+  co_return co_await finish(server, false, deadline);
+}
+
+Task<Result<void>> clone(Server& server, std::string conn_url, Progress* progress, BootTime deadline, std::vector<net::ProcessSpec> methods) {
+  const Settings& settings = server.settings();
+  const Layout& layout = settings.layout;
+  auto source = parse_conn_url(conn_url);
+  if (!source) co_return tl::unexpected(source.error());
+  Server::JobMark job(server);
+  if (auto stopped = co_await server.make_sure_stopped(deadline); !stopped) co_return stopped;
+  // Nothing is destroyed for a source that does not answer, nor for a copy that has no room.
+  show(progress, "querying the source");
+  if (auto answer = co_await fetch_history(server, conn_url, std::min(deadline, server.loop().after(5s))); !answer) {
+    co_return tl::unexpected(std::move(answer.error()).context("the source of the clone"));
+  }
+  SourceData data = co_await ask_source(server, *source, std::min(deadline, server.loop().after(5s)));
+  std::function<Result<void>()> measure = [folder = layout.data_dir, need = data.bytes] { return room_for(folder, need); };
+  if (auto room = co_await net::with_deadline(server.loop(), server.loop().offload(measure), deadline); !room) co_return room;
+  show(progress, "wiping");
+  if (auto wiped = co_await wipe_offloaded(
+          server, fmt::format("a clone from {}:{} was interrupted", source->host, source->port), deadline);
+      !wiped)
+    co_return wiped;
+
+  auto file_system = std::make_shared<os::FileSystem>(layout.data_dir);
+  if (auto copied = co_await copy_source(server, *source, std::move(data.tablespaces), std::move(methods), progress, deadline); !copied) {
+    // The mark is what logs and `status` show of this member from now on.
+    std::function<Result<void>()> say = [layout, why = fmt::format("the clone from {}:{} failed: {}", source->host, source->port, error_line(copied.error().text))] {
+      return mark_unusable(layout, why);
+    };
+    (void)co_await server.on_files(say);
+    co_return copied;
+  }
+  show(progress, "syncing");
+  if (auto synced = co_await make_durable(server, file_system, deadline); !synced) co_return synced;
+  if (auto found = server.prepare(); !found) co_return found;
+  show(progress, "configuring");
+  co_return co_await finish(server, true, deadline);
+}
+
+Task<Result<void>> rewind(Server& server, std::string conn_url, Progress* progress, BootTime deadline) {
+  const Settings& settings = server.settings();
+  const Layout& layout = settings.layout;
+  auto source = parse_conn_url(conn_url);
+  if (!source) co_return tl::unexpected(source.error());
+  Server::JobMark job(server);
+  if (auto stopped = co_await server.make_sure_stopped(deadline, NextUse::written); !stopped) co_return stopped;
+  auto why = unusable_why(layout);
+  if (!why) co_return tl::unexpected(why.error());
+  if (*why) co_return fail(Errc::invalid, fmt::format("it cannot be rewound: {}", **why));
+  auto control = co_await read_control(server.loop(), server.install(), layout.data_dir, deadline);
+  if (!control) co_return tl::unexpected(std::move(control.error()).context("while rewinding"));
+  // Also writes the configuration, without which single-user mode does not start.
+  const model::PgConfig at_rest;  // frozen; named, because g++ 12 destroys an aggregate temporary of a co_await twice
+  auto applied = co_await server.apply(at_rest, deadline);
+  if (!applied) co_return tl::unexpected(applied.error());
+
+  // pg_rewind wants a server that was shut down cleanly. Getting there changes the data, so first: is the source there?
+  show(progress, "querying the source");
+  auto answer = co_await fetch_history(server, conn_url, std::min(deadline, server.loop().after(5s)));
+  if (!answer) co_return tl::unexpected(std::move(answer.error()).context("the source of the rewind"));
+  if (auto checkpoint = co_await source_checkpoint(server, *source, answer->timeline, progress, deadline); !checkpoint)
+    co_return checkpoint;
+  const model::ControlState state = control->file.state;
+  if (state == model::ControlState::in_archive_recovery) {
+    show(progress, "recovery");
+    if (auto recovered = co_await recover_standby(server, deadline); !recovered)
+      co_return tl::unexpected(std::move(recovered.error()).context("recovery before pg_rewind"));
+  } else if (state != model::ControlState::shut_down && state != model::ControlState::shut_down_in_recovery) {
+    show(progress, "crash recovery");
+    if (auto recovered = co_await recover_single_user(server, deadline); !recovered) {
+      co_return tl::unexpected(std::move(recovered.error()).context("crash recovery before pg_rewind"));
+    }
+  }
+  SecretFile passfile(settings, "rewind.pass");
+  if (auto written = passfile.write(passfile_line(*source, settings.rewind_login())); !written) co_return written;
+  std::string dsn = conninfo_for(*source, settings.rewind_login(), passfile.path(), "pgdba_clone_" + settings.name,
+                                 {{"dbname", settings.database}, {"options", unlimited_session_options(server.install().major())}});
+  std::vector<std::string> argv{server.install().program("pg_rewind"), "--target-pgdata=" + layout.data_dir,
+                                "--source-server=" + dsn, "--no-ensure-shutdown"};
+  argv.insert(argv.end(), settings.rewind_options.begin(), settings.rewind_options.end());
+  show(progress, "pg_rewind --dry-run");
+  if (auto possible = co_await rehearse_rewind(server, argv, *answer, deadline); !possible) co_return possible;
+  auto own = std::make_shared<std::vector<std::string>>();
+  std::function<Result<void>()> mark = [layout, own, why = fmt::format("a rewind to {}:{} was interrupted", source->host, source->port)]() -> Result<void> {
+    auto folders = own_elsewhere(layout);
+    if (!folders) return tl::unexpected(folders.error());
+    *own = std::move(*folders);
+    return mark_unusable(layout, why);
+  };
+  if (auto marked = co_await server.on_files(mark); !marked) co_return marked;
+  show(progress, "pg_rewind");
+  if (auto ran = co_await run_job(server.loop(), job_process(layout, std::move(argv)), deadline); !ran) co_return ran;
+  std::function<Result<void>()> sign = [layout, own] { return sign_elsewhere(layout, *own); };
+  if (auto done = co_await server.on_files(sign); !done) co_return done;
+  show(progress, "configuring");
+  co_return co_await finish(server, true, deadline);
+}
+
+}  // namespace pgdba::pg

@@ -1,0 +1,75 @@
+#include "pg/datadir/replacement.h"
+
+#include <fmt/format.h>
+
+#include <filesystem>
+#include <vector>
+
+#include "os/durable.h"
+
+namespace pgdba::pg {
+
+namespace {
+
+std::vector<std::string> state_names(const Layout& layout) {
+  std::vector<std::string> out;
+  std::error_code error;
+  for (std::filesystem::directory_iterator at(layout.state_dir, error), end; !error && at != end; at.increment(error))
+    out.push_back(at->path().filename());
+  return out;
+}
+
+bool outlives_data(const std::string& name) {
+  return name.starts_with("backup") || name.starts_with("postgresql.log") || name == "agent.lock" || name == "run" ||
+         name == "format";
+}
+
+Result<void> keep_aside(const Layout& layout, const std::string& kept) {
+  std::error_code error;
+  std::filesystem::create_directories(kept, error);
+  if (error) return fail(Errc::unavailable, fmt::format("cannot create {}: {}", kept, error.message()));
+  if (auto synced = os::fsync_folder(kept_data(layout)); !synced) return synced;
+  // An agent that starts in between makes an empty data directory again.
+  if (!os::target_exists(kept + "/data")) {
+    if (auto moved = os::rename_durably(layout.data_dir, kept + "/data"); !moved) return moved;
+  }
+  for (const std::string& name : state_names(layout)) {
+    if (outlives_data(name) || os::target_exists(fmt::format("{}/{}", kept, name))) continue;
+    if (auto moved = os::rename_durably(layout.in_state(name), fmt::format("{}/{}", kept, name)); !moved) return moved;
+  }
+  for (const std::string& left : {layout.state_dir, os::folder_of(layout.data_dir)}) {
+    if (auto synced = os::fsync_folder(left); !synced) return synced;
+  }
+  return {};
+}
+
+}  // namespace
+
+Result<void> replace_data(const Layout& layout, const std::string& id, bool source) {
+  // The mark outlives the kept data: an etcd that comes back from a snapshot may give the same order again.
+  const std::string mark = layout.in_state("backup.replaced." + id);
+  if (!os::target_exists(mark)) {
+    if (source && !os::target_exists(staged_data(layout, id)))
+      return fail(Errc::not_found, "the restored data is missing; see docs/backup.md for how to cancel the restore");
+    if (auto kept = keep_aside(layout, kept_data(layout) + "/" + id); !kept) return kept;
+    if (auto marked = os::write_durably(mark, ""); !marked) return marked;
+  }
+  return os::target_exists(staged_data(layout, id)) ? os::rename_durably(staged_data(layout, id), layout.data_dir)
+                                                    : Result<void>();
+}
+
+Result<void> discard_staged(const Layout& layout) {
+  for (const std::string& name : state_names(layout)) {
+    if (!layout.in_state(name).starts_with(staged_data(layout, ""))) continue;
+    // Half of it must never stand under its name.
+    const std::string rubbish = layout.in_state("backup.discarded");
+    std::error_code error;
+    std::filesystem::remove_all(rubbish, error);
+    if (auto moved = os::rename_durably(layout.in_state(name), rubbish); !moved) return moved;
+    std::filesystem::remove_all(rubbish, error);
+    if (error) return fail(Errc::unavailable, fmt::format("cannot remove {}: {}", rubbish, error.message()));
+  }
+  return {};
+}
+
+}  // namespace pgdba::pg

@@ -1,0 +1,112 @@
+// The promotion of a standby, once its configuration as a primary is in force.
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "pg/archive/archive_gap.h"
+#include "pg/config/config_files.h"
+#include "pg/datadir/marks.h"
+#include "pg/server/server.h"
+
+namespace pgdba::pg {
+
+namespace {
+
+constexpr Duration kCheckpointerAnswers = 200ms;  // then readers lose their sessions, so that writers wait no longer
+
+constexpr const char* kReadyQuestion =
+    "SELECT pg_is_in_recovery(), current_setting('pgdba.ha_config', true) = $1 AND current_setting('pgdba.term', true) "
+    "= $2 "
+    "AND current_setting('synchronous_standby_names') = $3 AND current_setting('primary_conninfo') = '' "
+    "AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver), "
+    "(SELECT max(('x' || substr(name, 1, 8))::bit(32)::int) FROM pg_ls_waldir() WHERE name ~ "
+    "'^[0-9A-F]{8}[.]history$') AS newest, "
+    "pg_size_bytes(current_setting('wal_segment_size')) AS segment, current_setting('archive_mode') = 'on' AS "
+    "archives, "
+    "(greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0')::bigint AS received";
+
+// Counts the sessions whose commits might not wait, and ends them if $1 says so.
+std::string sessions_question(bool had_no_sync_names) {
+  return fmt::format(
+      "SELECT count(CASE WHEN $1::bool THEN pg_terminate_backend(pid) ELSE false END) AS sessions FROM "
+      "pg_stat_get_activity(NULL) "
+      "WHERE backend_type = 'client backend' AND NOT (application_name LIKE 'pgdba%' AND pg_get_userbyid(usesysid) = "
+      "current_user) "
+      "AND NOT EXISTS (SELECT FROM pg_stat_get_activity(NULL) WHERE backend_type = 'checkpointer' AND {})",
+      had_no_sync_names ? "wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay')" : "wait_event_type <> 'LWLock'");
+}
+
+}  // namespace
+
+// A backend reads the catalogue for each function and operator that is new to it. That is done while nobody waits.
+Task<void> Server::rehearse_promotion(BootTime deadline) {
+  const std::vector<std::optional<std::string>> nothing(3, std::string());
+  (void)co_await db_->query(std::string(kWrongRules), {}, deadline);
+  (void)co_await db_->query(kReadyQuestion, nothing, deadline);
+  (void)co_await db_->query(sessions_question(had_no_sync_names_), with(std::string("false")), deadline);
+}
+
+// Y6. The closed gate keeps only new sessions out, and only the checkpointer switches the waiting of commits on: when
+// it begins, and after a reload when it comes to rest. Its wait event shows that it has begun, or that it rests.
+Task<Result<void>> Server::end_sessions_that_would_not_wait(BootTime deadline) {
+  const std::string sql = sessions_question(had_no_sync_names_);
+  for (const BootTime patience = loop_.after(kCheckpointerAnswers); loop_.now() < deadline;) {
+    std::string ends = loop_.now() >= patience ? "true" : "false";
+    auto left = co_await query(sql, with(std::move(ends)), deadline);
+    if (!left) co_return tl::unexpected(std::move(left.error()).context("while promoting"));
+    if (left->integer(0, "sessions") == 0) co_return Result<void>{};
+    co_await loop_.sleep_for(2ms);
+  }
+  co_return fail(Errc::timeout,
+                 "not promoted: could not terminate sessions whose commits would not wait for a standby");
+}
+
+// The question is a small one: it competes with the promotion for the processor.
+Task<Result<void>> Server::leave_recovery(BootTime deadline) {
+  auto asked = co_await query("SELECT pg_promote(false)", {}, deadline);
+  if (!asked) co_return tl::unexpected(std::move(asked.error()).context("while promoting"));
+  open_probe_session();
+  while (loop_.now() < deadline) {
+    co_await loop_.sleep_for(2ms);
+    auto state = co_await query("SELECT pg_is_in_recovery()", {}, deadline);
+    if (!state) co_return tl::unexpected(std::move(state.error()).context("while promoting"));
+    if (state->text(0, 0).value_or("") == "f") co_return Result<void>{};
+  }
+  co_return fail(Errc::timeout, "PostgreSQL is still in recovery");
+}
+
+Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, BootTime deadline) {
+  const BootTime patience = std::min(deadline, loop_.after(2s));
+  std::vector<std::optional<std::string>> wanted;
+  wanted.emplace_back(format_ha_config(loaded));
+  wanted.emplace_back(std::to_string(loaded.term));
+  wanted.emplace_back(format_sync_names(loaded.sync_names));
+  for (;;) {
+    auto state = co_await query(kReadyQuestion, wanted, deadline);
+    if (!state) co_return tl::unexpected(std::move(state.error()).context("while promoting"));
+    if (state->text(0, 0).value_or("") == "f") co_return Result<void>{};
+    const bool in_force = state->text(0, 1).value_or("") == "t";
+    if (in_force && timeline != 0 && state->integer(0, "newest").value_or(0) >= timeline)
+      co_return fail(Errc::conflict, fmt::format("not promoted: timeline {} was already started on another node",
+                                                 state->integer(0, "newest").value_or(0)));
+    if (in_force) {
+      if (loaded.sync_names.kind != model::SyncNames::Kind::none) {
+        if (auto ended = co_await end_sessions_that_would_not_wait(deadline); !ended) co_return ended;
+      }
+      const auto segment = static_cast<uint64_t>(state->integer(0, "segment").value_or(0));
+      const Lsn received{static_cast<uint64_t>(state->integer(0, "received").value_or(0))};
+      const bool archives = state->text(0, "archives").value_or("") == "t";
+      std::function<Result<void>()> written = [layout = settings_.layout, segment, received, archives] {
+        if (archives) mark_received(layout, segment, received);
+        return clear_initdb(layout);
+      };
+      if (auto cleared = co_await on_files(written); !cleared) co_return cleared;
+      co_return co_await leave_recovery(deadline);
+    }
+    if (loop_.now() >= patience)
+      co_return fail(Errc::timeout, "not promoted: PostgreSQL has not loaded its configuration as a primary");
+    co_await loop_.sleep_for(2ms);
+  }
+}
+
+}  // namespace pgdba::pg

@@ -1,0 +1,260 @@
+#include "pg/sql/slots.h"
+
+#include <fmt/format.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstring>
+
+#include "base/text.h"
+#include "os/durable.h"
+#include "pg/conninfo.h"
+
+namespace pgdba::pg {
+
+namespace {
+
+constexpr std::string_view kFormat = "pgdba slots 1";
+
+// By number: a segment in which a timeline begins has a file for each of the two, and either will do.
+constexpr std::string_view kHasSegment =
+    "WITH size AS (SELECT setting::bigint AS bytes FROM pg_settings WHERE name = 'wal_segment_size'),"
+    " wanted AS (SELECT div($1::pg_lsn - '0/0', bytes)::bigint AS number, 4294967296 / bytes AS per_file FROM size)"
+    " SELECT EXISTS (SELECT FROM pg_ls_dir('pg_wal', true, false) f, wanted WHERE f ~ '^[0-9A-F]{24}$' AND substr(f, "
+    "9) ="
+    " upper(lpad(to_hex(number / per_file), 8, '0') || lpad(to_hex(number % per_file), 8, '0')))";
+
+std::string record_of(const Layout& layout) {
+  return layout.in_state("slots");
+}
+
+Result<void> write_made_slots(const Layout& layout, const std::set<std::string>& names) {
+  std::string text(kFormat);
+  text += "\n";
+  for (const std::string& name : names) text += name + "\n";
+  auto written = os::write_if_different(record_of(layout), text);
+  if (!written) return tl::unexpected(std::move(written.error()).context("while saving the list of managed slots"));
+  return {};
+}
+
+std::vector<std::optional<std::string>> with_both(const std::string& first, const std::string& second) {
+  std::vector<std::optional<std::string>> out;
+  out.emplace_back(first);
+  out.emplace_back(second);
+  return out;
+}
+
+// What stays as it is until the next time is no error: in use, there already, gone already, ahead of where it should
+// go.
+bool is_harmless(std::string_view sqlstate) {
+  return sqlstate == "55006" || sqlstate == "42710" || sqlstate == "42704" || sqlstate == "55000";
+}
+
+// Each statement on its own; the first problem is told when all have had their turn.
+class Statements {
+ public:
+  Statements(Server& server, BootTime deadline) : db_(server.loop()), server_(server), deadline_(deadline) {}
+
+  Task<Result<void>> open(std::string database) {
+    net::PgTarget target = server_.local_target("pgdba");
+    if (!database.empty()) target.dbname = std::move(database);
+    co_return co_await db_.connect(std::move(target), deadline_);
+  }
+  Task<bool> run(std::string sql, std::vector<std::optional<std::string>> parameters, std::string what) {
+    auto done = co_await db_.query(std::move(sql), std::move(parameters), deadline_);
+    if (done) co_return true;
+    if (!is_harmless(db_.sqlstate()) && problem_.text.empty())
+      problem_ = std::move(done.error()).context(std::move(what));
+    co_return db_.is_open();
+  }
+  [[nodiscard]] Result<void> result() const {
+    if (!problem_.text.empty()) return tl::unexpected(problem_);
+    return {};
+  }
+
+ private:
+  net::PgConnection db_;
+  Server& server_;
+  BootTime deadline_;
+  Error problem_{Errc::bug, ""};
+};
+
+}  // namespace
+
+std::set<std::string> read_made_slots(const Layout& layout) {
+  auto text = os::read_data_file(record_of(layout));
+  if (!text) return {};
+  std::vector<std::string> lines = split(*text, '\n');
+  if (lines.empty() || lines.front() != kFormat) return {};
+  std::set<std::string> names(lines.begin() + 1, lines.end());
+  names.erase("");
+  return names;
+}
+
+Task<Result<void>> sync_slots(Server& server, SlotWork work, BootTime deadline) {
+  const Layout layout = server.settings().layout;
+  std::function<Result<void>()> note = [layout, make = work.make] {
+    std::set<std::string> names = read_made_slots(layout);
+    names.insert(make.begin(), make.end());
+    return write_made_slots(layout, names);
+  };
+  if (!work.make.empty()) {
+    auto noted = co_await server.on_files(std::move(note));
+    if (!noted) co_return noted;
+  }
+  Statements statements(server, deadline);
+  if (auto open = co_await statements.open(""); !open) co_return tl::unexpected(open.error());
+  bool goes_on = true;
+  for (const std::string& name : work.drop) {
+    if (goes_on)
+      goes_on = co_await statements.run("SELECT pg_drop_replication_slot($1)", with(name),
+                                        fmt::format("while dropping the slot {}", name));
+  }
+  for (const std::string& name : work.make) {
+    if (goes_on)
+      goes_on = co_await statements.run("SELECT pg_create_physical_replication_slot($1, true)", with(name),
+                                        fmt::format("while creating the slot {}", name));
+  }
+  for (const auto& [name, to] : work.advance) {
+    if (goes_on)
+      goes_on =
+          co_await statements.run("SELECT pg_replication_slot_advance($1, $2::pg_lsn)", with_both(name, format_lsn(to)),
+                                  fmt::format("while advancing the slot {}", name));
+  }
+  if (auto done = statements.result(); !done || work.drop.empty()) co_return done;
+  std::function<Result<void>()> forget = [layout, drop = work.drop, make = work.make] {
+    std::set<std::string> names = read_made_slots(layout);
+    for (const std::string& name : drop) {
+      if (!make.contains(name)) names.erase(name);
+    }
+    return write_made_slots(layout, names);
+  };
+  co_return co_await server.on_files(std::move(forget));
+}
+
+Task<Result<void>> tend_logical_slots(Server& server, model::DeclaredSlots make, std::map<std::string, Lsn> advance,
+                                      BootTime deadline) {
+  const Layout layout = server.settings().layout;
+  std::function<Result<void>()> note = [layout, make] {
+    std::set<std::string> names = read_made_slots(layout);
+    for (const auto& [name, kind] : make) names.insert(name);
+    return write_made_slots(layout, names);
+  };
+  if (!make.empty()) {
+    auto noted = co_await server.on_files(std::move(note));
+    if (!noted) co_return noted;
+  }
+  Result<void> all_made;  // one that cannot be made keeps no other from it
+  for (const auto& [name, kind] : make) {
+    Statements statements(server, deadline);
+    if (auto open = co_await statements.open(kind.database); !open) {
+      all_made =
+          tl::unexpected(std::move(open.error()).context(fmt::format("while creating the logical slot {}", name)));
+      continue;
+    }
+    std::string sql = server.install().major() >= 17 && kind.failover
+                          ? "SELECT pg_create_logical_replication_slot($1, $2, failover => true)"
+                          : "SELECT pg_create_logical_replication_slot($1, $2)";
+    co_await statements.run(std::move(sql), with_both(name, kind.plugin),
+                            fmt::format("while creating the logical slot {}", name));
+    if (auto made = statements.result(); !made) all_made = made;
+  }
+  if (advance.empty() || !all_made) co_return all_made;
+  Statements statements(server, deadline);
+  if (auto open = co_await statements.open(""); !open) co_return tl::unexpected(open.error());
+  for (const auto& [name, to] : advance) {
+    if (!co_await statements.run("SELECT pg_replication_slot_advance($1, $2::pg_lsn)", with_both(name, format_lsn(to)),
+                                 fmt::format("while advancing the slot {}", name)))
+      break;
+  }
+  co_return statements.result();
+}
+
+namespace {
+
+std::optional<std::string> from_hex(std::string_view hex) {
+  auto digit = [](char c) { return c >= '0' && c <= '9' ? c - '0' : c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1; };
+  std::string out;
+  for (size_t i = 0; i + 1 < hex.size(); i += 2) {
+    const int high = digit(hex[i]), low = digit(hex[i + 1]);
+    if (high < 0 || low < 0) return std::nullopt;
+    out += static_cast<char>(high * 16 + low);
+  }
+  return hex.size() % 2 == 0 && !out.empty() ? std::optional(out) : std::nullopt;
+}
+
+Result<void> write_slot(const Layout& layout, const std::string& name, const std::string& state) {
+  const std::string folder = layout.in_data("pg_replslot/" + name);
+  if (::mkdir(folder.c_str(), 0700) != 0 && errno != EEXIST)
+    return fail(Errc::unavailable, fmt::format("cannot create {}: {}", folder, std::strerror(errno)));
+  if (auto written = os::write_durably(folder + "/state", state); !written) return written;
+  return os::fsync_folder(layout.in_data("pg_replslot"));
+}
+
+}  // namespace
+
+Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std::string> names, BootTime deadline) {
+  auto at = parse_conn_url(conn_url);
+  if (!at) co_return tl::unexpected(at.error());
+  const Settings& settings = server.settings();
+  std::map<std::string, std::string> states;
+  net::PgConnection db(server.loop());
+  if (auto open = co_await db.connect(
+          target_for(*at, settings.rewind_login(), settings.database, "pgdba_slots_" + settings.name), deadline);
+      !open) {
+    co_return tl::unexpected(std::move(open.error()).context("while copying logical slots"));
+  }
+  for (const std::string& name : names) {
+    // The file is as of the last checkpoint or confirmation that was saved: never ahead of the slot.
+    auto state = co_await db.query(
+        "SELECT encode(pg_read_binary_file('pg_replslot/' || slot_name || '/state'), 'hex'), restart_lsn FROM "
+        "pg_replication_slots "
+        "WHERE slot_name = $1 AND slot_type = 'logical'",
+        with(name), deadline);
+    if (!state)
+      co_return tl::unexpected(
+          std::move(state.error()).context(fmt::format("while copying the logical slot {}", name)));
+    // A copy that needs WAL from before this member's time would only fail its reader after a failover.
+    const std::string restart(state->text(0, 1).value_or("0/0"));
+    auto there = co_await server.query(std::string(kHasSegment), with(restart), deadline);
+    if (!there) co_return tl::unexpected(there.error());
+    if (there->text(0, 0).value_or("f") != "t") {
+      co_return fail(
+          Errc::not_found,
+          fmt::format("this member lacks the WAL at {}, which the logical slot {} needs until its consumer advances",
+                      restart, name));
+    }
+    if (auto bytes = from_hex(state->text(0, 0).value_or(""))) states[name] = std::move(*bytes);
+  }
+  if (states.empty()) co_return fail(Errc::not_found, "the primary does not have these logical slots yet");
+  if (auto stopped = co_await server.stop(Server::StopMode::fast, 30s, deadline); !stopped) co_return stopped;
+  const Layout layout = settings.layout;
+  std::function<Result<void>()> write = [layout, states] {
+    std::set<std::string> made = read_made_slots(layout);
+    for (const auto& [name, state] : states) made.insert(name);
+    if (auto noted = write_made_slots(layout, made); !noted) return noted;
+    for (const auto& [name, state] : states) {
+      if (auto written = write_slot(layout, name, state); !written) return written;
+    }
+    return Result<void>{};
+  };
+  co_return co_await server.on_files(std::move(write));
+}
+
+Task<Result<bool>> has_removed(Server& server, std::string conn_url, Lsn next, BootTime deadline) {
+  auto at = parse_conn_url(conn_url);
+  if (!at) co_return tl::unexpected(at.error());
+  const Settings& settings = server.settings();
+  net::PgConnection db(server.loop());
+  if (auto open = co_await db.connect(
+          target_for(*at, settings.rewind_login(), settings.database, "pgdba_history_" + settings.name), deadline);
+      !open) {
+    co_return tl::unexpected(open.error());
+  }
+  auto there = co_await db.query(std::string(kHasSegment), with(format_lsn(next)), deadline);
+  if (!there) co_return tl::unexpected(std::move(there.error()).context("while looking for WAL"));
+  co_return there->text(0, 0).value_or("t") == "f";
+}
+
+}  // namespace pgdba::pg

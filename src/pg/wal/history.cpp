@@ -1,0 +1,126 @@
+#include "pg/wal/history.h"
+
+#include <dirent.h>
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <charconv>
+#include <optional>
+
+#include "base/text.h"
+#include "os/durable.h"
+
+namespace pgdba::pg {
+
+namespace {
+
+constexpr std::string_view kStub = "# pgdba: this number was taken by another node\n";
+
+std::optional<uint32_t> timeline_of(std::string_view name) {
+  if (name.size() != 16 || !name.ends_with(".history")) return std::nullopt;
+  uint32_t value = 0;
+  auto [stop, error] = std::from_chars(name.data(), name.data() + 8, value, 16);
+  if (error != std::errc() || stop != name.data() + 8) return std::nullopt;
+  return value;
+}
+
+}  // namespace
+
+std::vector<uint32_t> timelines_with_file(const Layout& layout) {
+  std::vector<uint32_t> out;
+  DIR* folder = ::opendir(layout.in_data("pg_wal").c_str());
+  if (folder == nullptr) return out;
+  while (const dirent* entry = ::readdir(folder)) {
+    if (auto timeline = timeline_of(entry->d_name)) out.push_back(*timeline);
+  }
+  ::closedir(folder);
+  std::ranges::sort(out);
+  return out;
+}
+
+std::string history_path(const Layout& layout, uint32_t timeline) {
+  return layout.in_data("pg_wal/" + history_file_name(timeline));
+}
+
+std::string history_file_name(uint32_t timeline) {
+  return fmt::format("{:08X}.history", timeline);
+}
+
+std::map<uint32_t, Lsn> parse_history(std::string_view text) {
+  std::map<uint32_t, Lsn> out;
+  for (const std::string& line : split(text, '\n')) {
+    std::string_view rest = trim(line);
+    if (rest.empty() || rest.starts_with('#')) continue;
+    auto blank = rest.find_first_of(" \t");
+    if (blank == std::string_view::npos) continue;
+    auto timeline = parse_int(rest.substr(0, blank));
+    rest = trim(rest.substr(blank));
+    auto lsn = parse_lsn(rest.substr(0, rest.find_first_of(" \t")));
+    if (timeline && *timeline > 0 && *timeline <= UINT32_MAX && lsn) out[static_cast<uint32_t>(*timeline)] = *lsn;
+  }
+  return out;
+}
+
+Result<std::optional<History>> read_history(const Layout& layout, uint32_t timeline) {
+  auto text = os::read_data_file(history_path(layout, timeline), 1 << 20);
+  if (!text && text.error().code != Errc::not_found) return tl::unexpected(text.error());
+  if (!text || *text == kStub) return std::nullopt;
+  return History{timeline, parse_history(*text)};
+}
+
+Result<std::vector<History>> read_histories(const Layout& layout) {
+  std::vector<History> out;
+  for (uint32_t timeline : timelines_with_file(layout)) {
+    auto read = read_history(layout, timeline);
+    if (!read) return tl::unexpected(read.error());
+    if (std::optional<History>& history = *read) out.push_back(std::move(*history));
+  }
+  return out;
+}
+
+std::map<uint32_t, Lsn> timeline_starts(const std::vector<History>& histories) {
+  std::map<uint32_t, Lsn> out{{1, Lsn{}}};
+  for (const History& history : histories) {
+    Lsn begin;
+    for (auto entry = history.ends.begin(); entry != history.ends.end(); ++entry) {
+      auto next = std::next(entry);
+      if (next == history.ends.end()) {
+        begin = entry->second;
+      } else {
+        out.emplace(next->first, entry->second);
+      }
+    }
+    out[history.timeline] = begin;
+  }
+  return out;
+}
+
+uint32_t timeline_at(const std::vector<History>& histories, uint32_t newest, Lsn at) {
+  for (const History& history : histories) {
+    if (history.timeline != newest) continue;
+    for (const auto& [timeline, end] : history.ends) {
+      if (at <= end) return timeline;
+    }
+  }
+  return newest;
+}
+
+Result<void> write_history_stubs(const Layout& layout, const std::vector<uint32_t>& taken) {
+  for (uint32_t timeline : taken) {
+    if (os::target_exists(history_path(layout, timeline))) continue;
+    if (auto written = os::write_durably(history_path(layout, timeline), kStub); !written) return written;
+  }
+  return {};
+}
+
+Result<void> remove_history_stubs(const Layout& layout) {
+  for (uint32_t timeline : timelines_with_file(layout)) {
+    auto text = os::read_data_file(history_path(layout, timeline), 1 << 20);
+    if (!text || *text != kStub) continue;
+    if (auto removed = os::remove_durably(history_path(layout, timeline)); !removed) return removed;
+  }
+  return {};
+}
+
+}  // namespace pgdba::pg
