@@ -71,6 +71,28 @@ std::optional<int64_t> parse_int(std::string_view text) {
   return value;
 }
 
+std::string percent_decode(std::string_view text, bool plus_is_space) {
+  std::string out;
+  for (size_t i = 0; i < text.size(); ++i) {
+    const char* at = text.data() + i;
+    unsigned char byte = 0;
+    if (*at == '%' && i + 2 < text.size() && std::from_chars(at + 1, at + 3, byte, 16).ptr == at + 3) {
+      out += static_cast<char>(byte);
+      i += 2;
+    } else {
+      out += plus_is_space && *at == '+' ? ' ' : *at;
+    }
+  }
+  return out;
+}
+
+std::optional<std::string> percent_decode_strict(std::string_view text, std::string_view digits) {
+  for (size_t at = text.find('%'); at != std::string_view::npos; at = text.find('%', at + 1)) {
+    if (std::min(text.find_first_not_of(digits, at + 1), text.size()) < at + 3) return std::nullopt;
+  }
+  return percent_decode(text);
+}
+
 std::optional<std::string> nearest(std::string_view word, const std::vector<std::string>& candidates) {
   std::optional<std::string> best;
   size_t best_distance = std::max<size_t>(1, word.size() / 3) + 1;

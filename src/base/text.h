@@ -17,6 +17,11 @@ std::string lower(std::string_view text);  // ASCII only
 bool iequals(std::string_view a, std::string_view b);
 std::optional<int64_t> parse_int(std::string_view text);  // the whole text, decimal
 
+// Decodes "%2F" to "/", and "+" to " " if `plus_is_space`. A malformed escape is copied unchanged.
+std::string percent_decode(std::string_view text, bool plus_is_space = false);
+// Fails unless two of `digits` follow every "%".
+std::optional<std::string> percent_decode_strict(std::string_view text, std::string_view digits = "0123456789ABCDEFabcdef");
+
 // The candidate closest to `word` when it is close enough to be a slip of the keyboard ("did you mean").
 std::optional<std::string> nearest(std::string_view word, const std::vector<std::string>& candidates);
 

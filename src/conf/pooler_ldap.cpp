@@ -26,24 +26,6 @@ std::vector<std::string> words(std::string_view text) {
   return out;
 }
 
-// %41 is "A".
-std::optional<std::string> decoded(std::string_view text) {
-  const auto digit = [](char c) {
-    return c >= '0' && c <= '9' ? c - '0' : (c | 32) >= 'a' && (c | 32) <= 'f' ? (c | 32) - 'a' + 10 : -1;
-  };
-  std::string out;
-  for (size_t at = 0; at < text.size(); ++at) {
-    if (text[at] != '%') {
-      out += text[at];
-      continue;
-    }
-    if (text.size() - at < 3 || digit(text[at + 1]) < 0 || digit(text[at + 2]) < 0) return std::nullopt;
-    out += static_cast<char>(digit(text[at + 1]) * 16 + digit(text[at + 2]));
-    at += 2;
-  }
-  return out;
-}
-
 std::string_view cut(std::string_view& text, char end) {
   const std::string_view part = text.substr(0, text.find(end));
   text.remove_prefix(std::min(text.size(), part.size() + 1));
@@ -119,9 +101,9 @@ class LdapReader {
       if (!port(host.substr(digits + 1)).empty()) return "the port of ldapurl is not a valid port number";
       host = host.substr(0, digits);
     }
-    const auto base = decoded(cut(value, '?')), attribute = decoded(cut(value, '?'));
+    const auto base = percent_decode_strict(cut(value, '?')), attribute = percent_decode_strict(cut(value, '?'));
     const std::string_view scope = cut(value, '?');
-    const auto filter = decoded(cut(value, '?'));
+    const auto filter = percent_decode_strict(cut(value, '?'));
     if (!base || !attribute || !filter) return "ldapurl has a '%' without two hexadecimal digits";
     if (!host.empty()) out_.servers = {std::string(host)};
     if (!base->empty()) out_.search = true, out_.base = *base;

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <array>
 
+#include "base/text.h"
 #include "doctor/spans.h"
 
 namespace pgdba::doctor {
@@ -21,22 +22,6 @@ std::string percent_encoded(std::string_view text) {
     const bool plain = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
                        c == '_' || c == '.' || c == '~';
     out += plain ? std::string(1, c) : fmt::format("%{:02X}", static_cast<unsigned char>(c));
-  }
-  return out;
-}
-
-std::string percent_decoded(std::string_view text) {
-  auto digit = [](char c) {
-    return c >= '0' && c <= '9'   ? c - '0'
-           : c >= 'a' && c <= 'f' ? c - 'a' + 10
-           : c >= 'A' && c <= 'F' ? c - 'A' + 10
-                                  : -1;
-  };
-  std::string out;
-  for (size_t i = 0; i < text.size(); ++i) {
-    const bool code = text[i] == '%' && i + 2 < text.size() && digit(text[i + 1]) >= 0 && digit(text[i + 2]) >= 0;
-    out += code ? static_cast<char>(digit(text[i + 1]) * 16 + digit(text[i + 2])) : text[i];
-    if (code) i += 2;
   }
   return out;
 }
@@ -61,7 +46,7 @@ std::vector<Span> in_settings(std::string_view text) {
 }  // namespace
 
 void Redactor::know(std::string_view secret) {
-  for (const std::string& plain : {std::string(secret), percent_decoded(secret)}) {
+  for (const std::string& plain : {std::string(secret), percent_decode(secret)}) {
     if (plain.size() < kShortest || std::ranges::find(kWords, plain) != kWords.end()) continue;
     // As URLs, SQL, JSON and conninfo write it.
     for (std::string& spelled :

@@ -53,8 +53,6 @@ struct Url {
 };
 Result<Url> parse_url(std::string_view text);
 
-// "%2F" to "/"; "+" to " " when `plus_is_space`. Broken escapes stay as they are.
-std::string percent_decode(std::string_view text, bool plus_is_space = false);
 // "a=1&b" in order, decoded; a name without "=" has an empty value.
 std::vector<std::pair<std::string, std::string>> parse_query(std::string_view query);
 

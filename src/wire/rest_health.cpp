@@ -14,28 +14,6 @@ namespace {
 constexpr int kGood = 200;
 constexpr int kBad = 503;
 
-int hex_digit(char c) {
-  if (c >= '0' && c <= '9') return c - '0';
-  if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-  if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-  return -1;
-}
-
-std::string decode(std::string_view text) {
-  std::string out;
-  for (size_t i = 0; i < text.size(); ++i) {
-    if (text[i] == '+') {
-      out += ' ';
-    } else if (text[i] == '%' && i + 2 < text.size() && hex_digit(text[i + 1]) >= 0 && hex_digit(text[i + 2]) >= 0) {
-      out += static_cast<char>(hex_digit(text[i + 1]) * 16 + hex_digit(text[i + 2]));
-      i += 2;
-    } else {
-      out += text[i];
-    }
-  }
-  return out;
-}
-
 bool contains(std::string_view text, std::string_view part) {
   return text.find(part) != std::string_view::npos;
 }
@@ -142,8 +120,8 @@ RestTarget parse_target(std::string_view target) {
   for (const std::string& part : split(target.substr(question + 1), '&')) {
     auto equals = part.find('=');
     if (equals == std::string::npos || equals + 1 == part.size()) continue;
-    out.parameters.emplace_back(decode(std::string_view(part).substr(0, equals)),
-                                decode(std::string_view(part).substr(equals + 1)));
+    out.parameters.emplace_back(percent_decode(std::string_view(part).substr(0, equals), true),
+                                percent_decode(std::string_view(part).substr(equals + 1), true));
   }
   return out;
 }

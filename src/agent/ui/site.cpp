@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "agent/rest/access.h"
+#include "base/text.h"
 #include "wire/rest_cluster.h"
 
 namespace pgdba::agent::ui {
@@ -94,7 +95,7 @@ Task<net::Response> Site::change(const net::Request& request, const net::PeerAdd
   const std::string_view order = path.substr(slash);
   if (!path.starts_with(kMembers) || slash < kMembers.size() || (order != "/restart" && order != "/reinitialize"))
     co_return plain(404, "there is no such action");
-  const std::string name = net::percent_decode(path.substr(kMembers.size(), slash - kMembers.size()));
+  const std::string name = percent_decode(path.substr(kMembers.size(), slash - kMembers.size()));
   net::Request passed;
   passed.method = "POST";
   passed.target = order;

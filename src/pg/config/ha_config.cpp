@@ -13,6 +13,7 @@ using model::PgConfig;
 using model::SyncNames;
 
 constexpr std::string_view kAwaitsTimeline = " awaits=timeline";
+constexpr std::string_view kEscapeDigits = "0123456789ABCDEF";
 
 bool plain(char c) {
   return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c == '-' || c == '_' || c == '.';
@@ -27,21 +28,6 @@ std::string percent_encode(std::string_view text) {
     } else {
       out += fmt::format("%{:02X}", static_cast<unsigned char>(c));
     }
-  }
-  return out;
-}
-
-std::optional<std::string> percent_decode(std::string_view text) {
-  std::string out;
-  auto digit = [](char c) { return c >= '0' && c <= '9' ? c - '0' : c >= 'A' && c <= 'F' ? c - 'A' + 10 : -1; };
-  for (size_t i = 0; i < text.size(); ++i) {
-    if (text[i] != '%') {
-      out += text[i];
-      continue;
-    }
-    if (i + 2 >= text.size() || digit(text[i + 1]) < 0 || digit(text[i + 2]) < 0) return std::nullopt;
-    out += static_cast<char>(digit(text[i + 1]) * 16 + digit(text[i + 2]));
-    i += 2;
   }
   return out;
 }
@@ -76,7 +62,7 @@ bool parse_sync(std::string_view text, SyncNames& out) {
   out.kind = *kind;
   out.count = static_cast<int>(*count);
   for (const std::string& name : split(parts[2], ',')) {
-    auto decoded = percent_decode(name);
+    auto decoded = percent_decode_strict(name, kEscapeDigits);
     if (!decoded) return false;
     out.names.insert(*decoded);
   }
@@ -123,7 +109,7 @@ std::optional<PgConfig> parse_ha_config(std::string_view text) {
       if (!term) return std::nullopt;
       out.term = *term;
     } else {
-      auto decoded = percent_decode(value);
+      auto decoded = percent_decode_strict(value, kEscapeDigits);
       if (!decoded) return std::nullopt;
       std::string* field = key == "member"  ? &out.upstream_member
                            : key == "url"   ? &out.upstream_conn_url
