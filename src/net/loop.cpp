@@ -1,5 +1,6 @@
 #include "net/loop.h"
 
+#include <netdb.h>
 #include <sys/signal.h>
 
 #include <boost/asio/bind_cancellation_slot.hpp>
@@ -17,7 +18,7 @@
 #include "net/asio_util.h"
 #include "net/helpers.h"
 #include "net/log.h"
-#include "net/names.h"
+#include "net/resolver.h"
 
 namespace pgdba::net {
 
@@ -126,7 +127,7 @@ struct Loop::Impl {
   std::unordered_set<std::shared_ptr<Job::State>> jobs;
   std::shared_ptr<Helpers> helpers = std::make_shared<Helpers>(helper_threads);
   bool stopping = false;
-  Names names;
+  Resolver resolver{[](const std::string& name) { return Resolver::lookup_with_flags(name, AI_ADDRCONFIG); }, os::boot_now_us};
 
   void ended(const std::shared_ptr<Job::State>& job, const std::exception_ptr& problem) {
     job->done = true;
@@ -165,7 +166,7 @@ Loop::Loop() : impl_(std::make_unique<Impl>()) {}
 Loop::~Loop() { impl_->helpers->close(); }
 
 asio::io_context& Loop::context() { return impl_->context; }
-Names& Loop::names() { return impl_->names; }
+Resolver& Loop::resolver() { return impl_->resolver; }
 bool Loop::stopping() const { return impl_->stopping; }
 
 void Loop::run() {

@@ -32,7 +32,7 @@ class io_context;
 namespace pgdba::net {
 
 class Loop;
-struct Names;
+class Resolver;
 
 // A running task. Its owner may cancel it and wait for its end. Dropping a Job cancels the task but does not wait:
 // the frame unwinds a moment later on the loop, so co_await stop() before what the task refers to goes away.
@@ -84,7 +84,7 @@ class Loop {
   Task<void> sleep_for(Duration d);
   Task<void> sleep_until(BootTime time);  // returns at or after `time`, after a suspend up to 1 s late
 
-  // Runs a blocking function (fsync, hashing, getaddrinfo) on one of at most `helper_threads` helper threads and awaits
+  // Runs a blocking function (fsync, hashing) on one of at most `helper_threads` helper threads and awaits
   // it; further ones queue. Cancelling or a timeout abandons the result, the function itself runs on: it must capture
   // by value. It must not throw.
   template <class T>
@@ -108,7 +108,7 @@ class Loop {
   bool run_blocking(Task<void> task, BootTime deadline);
 
   boost::asio::io_context& context();  // for net/ only
-  Names& names();                              // the memory of resolve()
+  Resolver& resolver();                // for resolve() only
 
   struct Impl;
 

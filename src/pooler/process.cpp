@@ -45,7 +45,7 @@ Process::Process(Arguments arguments, Loaded loaded)
     : arguments_(std::move(arguments)),
       loaded_(std::make_shared<const Loaded>(std::move(loaded))),
       seed_(32, '\0'),
-      resolver_(Resolver::system_lookup, os::boot_now_us) {}
+      resolver_(net::Resolver::system_lookup, os::boot_now_us) {}
 
 Process::~Process() {
   end_watch();

@@ -15,6 +15,7 @@
 #include <thread>
 #include <vector>
 
+#include "net/resolver.h"
 #include "pooler/api_watch.h"
 #include "pooler/arguments.h"
 #include "pooler/config.h"
@@ -26,7 +27,6 @@
 #include "pooler/limits.h"
 #include "pooler/listeners.h"
 #include "pooler/process_control.h"
-#include "pooler/resolver.h"
 #include "pooler/secrets.h"
 #include "pooler/worker.h"
 
@@ -122,7 +122,7 @@ class Process : public ProcessControl {
   FileMark auth_failed_;   // the auth_file that could not be read
   Limits limits_;
   SecretCache secrets_;
-  Resolver resolver_;
+  net::Resolver resolver_;
   std::vector<std::unique_ptr<ClientDirectory>> directories_;
   std::vector<std::unique_ptr<Worker>> workers_;
   std::unique_ptr<Console> console_;

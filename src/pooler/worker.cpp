@@ -32,7 +32,7 @@ constexpr int64_t kAcceptPause = 5'000'000;   // without descriptors
 
 }  // namespace
 
-Worker::Worker(ClientDirectory& directory, Limits& limits, Resolver& resolver,
+Worker::Worker(ClientDirectory& directory, Limits& limits, net::Resolver& resolver,
                const std::vector<std::unique_ptr<Worker>>& colleagues, size_t number)
     : directory_(directory),
       limits_(limits),

@@ -28,6 +28,10 @@ namespace pgdba::conf {
 struct PeerEntry;
 }
 
+namespace pgdba::net {
+class Resolver;
+}
+
 namespace pgdba::pooler {
 
 // Where a server connection goes.
@@ -41,13 +45,12 @@ struct Target {
 class ClientDirectory;
 class Console;
 class Limits;
-class Resolver;
 class ProcessControl;
 
 class Worker : public pool::Host {
  public:
   // `colleagues`: all workers, this one among them at `number`; filled before any of them runs.
-  Worker(ClientDirectory& directory, Limits& limits, Resolver& resolver, const std::vector<std::unique_ptr<Worker>>& colleagues, size_t number);
+  Worker(ClientDirectory& directory, Limits& limits, net::Resolver& resolver, const std::vector<std::unique_ptr<Worker>>& colleagues, size_t number);
   ~Worker() override;
 
   // A listening socket, non-blocking; owned from now on. `shared`: its clients are given to all workers in turn.
@@ -59,7 +62,7 @@ class Worker : public pool::Host {
 
   [[nodiscard]] pool::Core& core() { return core_; }
   [[nodiscard]] const Limits& limits() const { return limits_; }
-  [[nodiscard]] const Resolver& resolver() const { return resolver_; }
+  [[nodiscard]] const net::Resolver& resolver() const { return resolver_; }
   [[nodiscard]] ClientDirectory& directory() { return directory_; }
   [[nodiscard]] size_t number() const { return number_; }
 
@@ -161,7 +164,7 @@ class Worker : public pool::Host {
 
   ClientDirectory& directory_;
   Limits& limits_;
-  Resolver& resolver_;
+  net::Resolver& resolver_;
   const std::vector<std::unique_ptr<Worker>>& colleagues_;
   const size_t number_;
   Console* console_ = nullptr;

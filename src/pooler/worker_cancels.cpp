@@ -5,10 +5,10 @@
 #include <sys/socket.h>
 
 #include "net/log.h"
+#include "net/resolver.h"
 #include "pooler/address.h"
 #include "pooler/directory.h"
 #include "pooler/limits.h"
-#include "pooler/resolver.h"
 #include "pooler/worker.h"
 #include "wire/pg_startup.h"
 
@@ -134,7 +134,7 @@ void Worker::pass_to_peer(uint64_t requester, const wire::CancelKey& key, const 
   };
   Address ready;
   if (make_address(entry.host, entry.port, ready)) return forward({entry.host});
-  resolver_.resolve(entry.host, [this, forward](Resolver::Answer answer) {
+  resolver_.resolve(entry.host, [this, forward](net::Resolver::Answer answer) {
     post([forward, addresses = std::move(answer.addresses)] { forward(addresses); });
   });
 }

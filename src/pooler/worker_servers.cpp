@@ -5,11 +5,11 @@
 #include <sys/socket.h>
 #include <utility>
 
+#include "net/resolver.h"
 #include "pooler/address.h"
 #include "pooler/directory.h"
 #include "pooler/listeners.h"
 #include "pooler/log_line.h"
-#include "pooler/resolver.h"
 #include "pooler/worker.h"
 #include "wire/pg_startup.h"
 
@@ -44,7 +44,7 @@ void Worker::connect(pool::Server& server) {
     post([this, id, host = target->host, port = target->port] { connect_to(id, host, {host}, port, ""); });
     return;
   }
-  resolver_.resolve(target->host, [this, id, host = target->host, port = target->port](Resolver::Answer answer) {
+  resolver_.resolve(target->host, [this, id, host = target->host, port = target->port](net::Resolver::Answer answer) {
     post([this, id, host, port, answer = std::move(answer)] { connect_to(id, host, answer.addresses, port, answer.problem); });
   });
 }

@@ -168,7 +168,7 @@ void lists(Exposition& out, const Snapshot& snapshot) {
   gauge("used_servers", "Servers", snapshot.used_servers);
   gauge("cached_dns_names", "Cached host names", static_cast<int64_t>(snapshot.names.size()));
   gauge("cached_dns_zones", "Cached DNS zones; always 0 here", 0);
-  gauge("in_flight_dns_queries", "DNS lookups in progress", std::ranges::count_if(snapshot.names, &Resolver::Row::asking));
+  gauge("in_flight_dns_queries", "DNS lookups in progress", std::ranges::count_if(snapshot.names, &net::Resolver::Row::asking));
   gauge("config_max_client_connections", "max_client_conn", snapshot.settings.max_client_conn);
   gauge("config_max_user_connections", "max_user_connections", snapshot.settings.max_user_connections);
 }

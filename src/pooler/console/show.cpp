@@ -209,7 +209,7 @@ void lists(Table& table, const Snapshot& snapshot) {
   RowMaker(table) << "used_servers" << snapshot.used_servers;
   RowMaker(table) << "dns_names" << snapshot.names.size();
   RowMaker(table) << "dns_zones" << 0;  // zones are not asked for their serials
-  RowMaker(table) << "dns_queries" << std::ranges::count_if(snapshot.names, &Resolver::Row::asking);
+  RowMaker(table) << "dns_queries" << std::ranges::count_if(snapshot.names, &net::Resolver::Row::asking);
   RowMaker(table) << "dns_pending" << 0;  // PgBouncer does not use it
 }
 
@@ -282,7 +282,7 @@ Table table_of(Show show, const Snapshot& snapshot) {
     case Show::help:
     case Show::fds:
     case Show::dns_hosts:
-      for (const Resolver::Row& row : snapshot.names) RowMaker(table) << row.name << row.ttl_us / 1'000'000 << join(row.addresses, ",");
+      for (const net::Resolver::Row& row : snapshot.names) RowMaker(table) << row.name << row.ttl_us / 1'000'000 << join(row.addresses, ",");
       break;
     case Show::dns_zones: break;  // zones are not asked for their serials (dns_zone_check_period)
     case Show::version: RowMaker(table) << "PgBouncer " + std::string(kBouncerVersion); break;

@@ -13,10 +13,10 @@
 
 #include "conf/pooler_entries.h"
 #include "conf/pooler_settings.h"
+#include "net/resolver.h"
 #include "pool/conn.h"
 #include "pooler/leader_watch.h"
 #include "pooler/peer_pools.h"
-#include "pooler/resolver.h"
 
 namespace pgdba::pooler {
 
@@ -105,7 +105,7 @@ struct Snapshot {
   conf::PoolerSettings settings;
   std::vector<conf::PeerEntry> peers;
   std::map<int, PeerPools::Figures> peer_pools;  // by the peer's number
-  std::vector<Resolver::Row> names;  // of hosts, as the resolver remembers them
+  std::vector<net::Resolver::Row> names;  // of hosts, as the resolver remembers them
   ClusterFigures cluster;
 };
 

@@ -9,13 +9,13 @@
 
 #include "base/text.h"
 #include "conf/pooler_rules.h"
+#include "net/resolver.h"
 #include "pool/core.h"
 #include "pooler/console/blockers.h"
 #include "pooler/console/part.h"
 #include "pooler/directory.h"
 #include "pooler/limits.h"
 #include "pooler/process_control.h"
-#include "pooler/resolver.h"
 #include "pooler/worker.h"
 
 namespace pgdba::pooler {

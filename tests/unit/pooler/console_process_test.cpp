@@ -10,10 +10,10 @@
 #include <mutex>
 #include <thread>
 
+#include "net/resolver.h"
 #include "pooler/console/console.h"
 #include "pooler/directory.h"
 #include "pooler/limits.h"
-#include "pooler/resolver.h"
 #include "pooler/process_control.h"
 #include "pooler/secrets.h"
 #include "pooler/worker.h"
@@ -139,7 +139,7 @@ class ConsoleProcess : public testing::Test {
   std::filesystem::path folder_;
   FakeProcess process_;
   Limits limits_;
-  Resolver resolver_{Resolver::system_lookup, [] { return int64_t{0}; }};
+  pgdba::net::Resolver resolver_{pgdba::net::Resolver::system_lookup, [] { return int64_t{0}; }};
   SecretCache secrets_;
   std::vector<std::unique_ptr<ClientDirectory>> directories_;
   std::vector<std::unique_ptr<Worker>> workers_;

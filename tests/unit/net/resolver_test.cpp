@@ -1,10 +1,10 @@
-#include "pooler/resolver.h"
+#include "net/resolver.h"
 
 #include <atomic>
 #include <condition_variable>
 #include <gtest/gtest.h>
 
-using namespace pgdba::pooler;
+using namespace pgdba::net;
 using namespace std::chrono_literals;
 
 namespace {

@@ -1,6 +1,6 @@
-// The addresses of servers' names, remembered: an answer for dns_max_ttl, a failure for dns_nxdomain_ttl.
+// The DNS cache. Results and failures have separate TTLs, which are zero until set_ttl() is called.
 //
-// One for all workers. getaddrinfo runs on helper threads; questions for the same name share one. Invariant: each question
+// Thread-safe. getaddrinfo runs on helper threads; questions for the same name share one. Invariant: each question
 // is answered once, on some thread, never from within resolve() itself unless the answer is remembered. Addresses of a name
 // take turns: each answer begins with another one.
 #pragma once
@@ -15,19 +15,21 @@
 
 #include "net/helpers.h"
 
-namespace pgdba::pooler {
+namespace pgdba::net {
 
 class Resolver {
  public:
   struct Answer {
     std::vector<std::string> addresses;
     std::string problem;  // why there are none
+    bool not_found = false;  // the name does not exist, as opposed to a temporary failure
   };
   using Done = std::function<void(Answer)>;
   using Lookup = std::function<Answer(const std::string& name)>;
   using Clock = std::function<int64_t()>;  // microseconds
 
-  static Answer system_lookup(const std::string& name);
+  static Answer lookup_with_flags(const std::string& name, int ai_flags);
+  static Answer system_lookup(const std::string& name) { return lookup_with_flags(name, 0); }
   Resolver(Lookup lookup, Clock clock);
   ~Resolver();
 
@@ -36,6 +38,8 @@ class Resolver {
   void on_change(std::function<void(const std::string& name, const std::vector<std::string>& addresses)> changed);
 
   void resolve(const std::string& name, Done done);
+  // The result of the last successful lookup in its original order, even if it has expired.
+  [[nodiscard]] std::vector<std::string> last_addresses(const std::string& name) const;
   void close();  // no Done is called after this has returned
 
   // For SHOW DNS_HOSTS and what counts names.
@@ -62,10 +66,10 @@ class Resolver {
   const Lookup lookup_;
   const Clock clock_;
   mutable std::mutex mutex_;
-  std::chrono::microseconds good_{15'000'000}, bad_{15'000'000};
+  std::chrono::microseconds good_{0}, bad_{0};
   std::function<void(const std::string&, const std::vector<std::string>&)> changed_;
   std::map<std::string, Name> names_;
-  net::Helpers helpers_;
+  Helpers helpers_;
 };
 
-}  // namespace pgdba::pooler
+}  // namespace pgdba::net

@@ -1,15 +1,13 @@
-#include "pooler/resolver.h"
+#include "net/resolver.h"
 
 #include <algorithm>
-#include <arpa/inet.h>
 #include <array>
 #include <memory>
 #include <netdb.h>
-#include <netinet/in.h>
 #include <sys/socket.h>
 #include <utility>
 
-namespace pgdba::pooler {
+namespace pgdba::net {
 
 namespace {
 
@@ -18,23 +16,23 @@ constexpr size_t kMaxHosts = 4096;
 
 }  // namespace
 
-Resolver::Answer Resolver::system_lookup(const std::string& name) {
+Resolver::Answer Resolver::lookup_with_flags(const std::string& name, int ai_flags) {
   Answer answer;
   addrinfo hints{};
   hints.ai_socktype = SOCK_STREAM;
+  hints.ai_flags = ai_flags;
   addrinfo* list = nullptr;
   if (const int code = ::getaddrinfo(name.c_str(), nullptr, &hints, &list); code != 0) {
     answer.problem = ::gai_strerror(code);
+    answer.not_found = code == EAI_NONAME;
     return answer;
   }
   for (const addrinfo* each = list; each != nullptr; each = each->ai_next) {
-    std::array<char, INET6_ADDRSTRLEN> text{};
-    const void* address = each->ai_family == AF_INET ? static_cast<const void*>(&reinterpret_cast<sockaddr_in*>(each->ai_addr)->sin_addr)
-                                                     : static_cast<const void*>(&reinterpret_cast<sockaddr_in6*>(each->ai_addr)->sin6_addr);
-    if (::inet_ntop(each->ai_family, address, text.data(), text.size()) != nullptr) answer.addresses.emplace_back(text.data());
+    std::array<char, NI_MAXHOST> text{};
+    if (::getnameinfo(each->ai_addr, each->ai_addrlen, text.data(), text.size(), nullptr, 0, NI_NUMERICHOST) == 0) answer.addresses.emplace_back(text.data());
   }
   ::freeaddrinfo(list);
-  if (answer.addresses.empty()) answer.problem = "it has no address";
+  if (answer.addresses.empty()) return {{}, "it has no address", true};
   return answer;
 }
 
@@ -102,6 +100,12 @@ void Resolver::answered(const std::string& name, Answer answer) {
   if (changed) changed(name, now);
 }
 
+std::vector<std::string> Resolver::last_addresses(const std::string& name) const {
+  std::lock_guard lock(mutex_);
+  const auto found = names_.find(name);
+  return found == names_.end() ? std::vector<std::string>() : found->second.last;
+}
+
 std::vector<Resolver::Row> Resolver::rows() const {
   std::lock_guard lock(mutex_);
   std::vector<Row> out;
@@ -109,4 +113,4 @@ std::vector<Resolver::Row> Resolver::rows() const {
   return out;
 }
 
-}  // namespace pgdba::pooler
+}  // namespace pgdba::net
