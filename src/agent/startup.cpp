@@ -17,6 +17,8 @@
 
 #include <fmt/format.h>
 
+#include "os/files.h"
+
 extern char** environ;
 
 namespace pgdba::agent {
@@ -51,7 +53,7 @@ Result<conf::SettingsReading> read_settings(const std::string& file, const std::
   std::vector<conf::YamlSource> sources;
   for (const std::string& name : names) {
     std::ifstream in(name, std::ios::binary);
-    if (!in) return fail(Errc::not_found, fmt::format("{}: {}", name, std::strerror(errno)));
+    if (!in) return os::fail_errno(Errc::not_found, name);
     std::string text(std::min<size_t>(conf::kMaxYaml + 1, 1 << 24), '\0');
     in.read(text.data(), static_cast<std::streamsize>(text.size()));
     text.resize(static_cast<size_t>(in.gcount()));
@@ -101,26 +103,17 @@ Result<std::string> leave_root(const std::string& data_dir) {
 
 Result<DataDirLock> DataDirLock::take(const std::string& state_dir) {
   const std::string path = state_dir + "/agent.lock";
-  const int fd = open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-  if (fd < 0) return fail(Errc::denied, fmt::format("{}: {}", path, std::strerror(errno)));
-  if (flock(fd, LOCK_EX | LOCK_NB) != 0) {
-    char pid[32] = {};
-    const ssize_t got = read(fd, pid, sizeof pid - 1);
-    close(fd);
-    const std::string holder(pid, got > 0 ? static_cast<size_t>(got) : 0);
+  os::Fd fd(open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
+  if (!fd) return os::fail_errno(Errc::denied, path);
+  if (flock(fd.get(), LOCK_EX | LOCK_NB) != 0) {
+    const std::string holder = os::read_prefix(path, 31);
     return fail(Errc::conflict, fmt::format("another pgdba agent{}{} is managing this data directory", holder.empty() ? "" : ", pid ", holder));
   }
   const std::string pid = std::to_string(getpid());
-  if (ftruncate(fd, 0) != 0 || pwrite(fd, pid.data(), pid.size(), 0) < 0) {
+  if (ftruncate(fd.get(), 0) != 0 || pwrite(fd.get(), pid.data(), pid.size(), 0) < 0) {
     // The lock counts, the pid is for people.
   }
-  return DataDirLock(fd);
+  return DataDirLock(std::move(fd));
 }
-
-DataDirLock::~DataDirLock() {
-  if (fd_ >= 0) close(fd_);
-}
-
-DataDirLock::DataDirLock(DataDirLock&& other) noexcept : fd_(std::exchange(other.fd_, -1)) {}
 
 }  // namespace pgdba::agent

@@ -8,6 +8,7 @@
 #include "base/error.h"
 #include "conf/agent_settings.h"
 #include "conf/patroni_yaml.h"
+#include "os/files.h"
 
 namespace pgdba::agent {
 
@@ -25,13 +26,10 @@ Result<std::string> leave_root(const std::string& data_dir);
 class DataDirLock {
  public:
   static Result<DataDirLock> take(const std::string& state_dir);
-  ~DataDirLock();
-  DataDirLock(DataDirLock&& other) noexcept;
-  DataDirLock& operator=(DataDirLock&&) = delete;
 
  private:
-  explicit DataDirLock(int fd) : fd_(fd) {}
-  int fd_ = -1;
+  explicit DataDirLock(os::Fd fd) : fd_(std::move(fd)) {}
+  os::Fd fd_;
 };
 
 }  // namespace pgdba::agent

@@ -3,12 +3,12 @@
 #include <fmt/format.h>
 
 #include <filesystem>
-#include <fstream>
 #include <iterator>
 
 #include "base/format.h"
 #include "net/log.h"
 #include "os/durable.h"
+#include "os/files.h"
 
 namespace pgdba::agent {
 
@@ -22,11 +22,7 @@ constexpr std::string_view kFileInData = "pgdba.format";  // travels with clones
 Result<void> check_file(const std::string& path) {
   std::error_code error;
   if (!std::filesystem::exists(path, error)) return {};
-  std::ifstream in(path, std::ios::binary);
-  std::string text(64, '\0');
-  in.read(text.data(), static_cast<std::streamsize>(text.size()));
-  text.resize(static_cast<size_t>(in.gcount()));
-  return check_format_text(path, text);
+  return check_format_text(path, os::read_prefix(path, 64));
 }
 
 }  // namespace

@@ -18,6 +18,7 @@
 
 #include "base/text.h"
 #include "net/asio_util.h"
+#include "os/process.h"
 #include "os/spawn.h"
 
 extern char** environ;
@@ -56,16 +57,11 @@ Result<std::string> find_program(const std::string& name) {
   return fail(Errc::not_found, fmt::format("cannot start {}: not found in PATH", name));
 }
 
-Error system_error(Errc code, std::string_view what, int error) {
-  return Error{code, fmt::format("{}: {}", what, strerror(error))};
-}
-
 int pidfd_open(pid_t pid) { return static_cast<int>(syscall(SYS_pidfd_open, pid, 0)); }
 
 Result<void> pidfd_signal(int pidfd, int signal) {
   if (syscall(SYS_pidfd_send_signal, pidfd, signal, nullptr, 0) == 0) return {};
-  return tl::unexpected(
-      system_error(errno == ESRCH ? Errc::not_found : Errc::denied, "cannot send a signal", errno));
+  return os::fail_errno(errno == ESRCH ? Errc::not_found : Errc::denied, "cannot send a signal");
 }
 
 bool readable_now(int fd) {
@@ -99,11 +95,11 @@ Result<os::Spawned> launch(const ProcessSpec& spec, os::Fd& read_end) {
     case ProcessSpec::Output::discard: plan.out = os::Fd(fcntl(plan.in.get(), F_DUPFD_CLOEXEC, 3)); break;
     case ProcessSpec::Output::append:
       plan.out = os::Fd(open(spec.append_to.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600));
-      if (!plan.out) return tl::unexpected(system_error(Errc::invalid, "cannot write " + spec.append_to, errno));
+      if (!plan.out) return os::fail_errno(Errc::invalid, "cannot write " + spec.append_to);
       break;
     case ProcessSpec::Output::capture: {
       int ends[2];
-      if (pipe2(ends, O_CLOEXEC) != 0) return tl::unexpected(system_error(Errc::unavailable, "could not create a pipe", errno));
+      if (pipe2(ends, O_CLOEXEC) != 0) return os::fail_errno(Errc::unavailable, "could not create a pipe");
       read_end = os::Fd(ends[0]);
       plan.out = os::Fd(ends[1]);
       break;
@@ -157,7 +153,7 @@ Result<os::SpawnPlan> plan_spawn(const ProcessSpec& spec) {
     plan.groups = spec.run_as->groups;
   }
   plan.in = os::Fd(open("/dev/null", O_RDWR | O_CLOEXEC));
-  if (!plan.in) return tl::unexpected(system_error(Errc::unavailable, "cannot open /dev/null", errno));
+  if (!plan.in) return os::fail_errno(Errc::unavailable, "cannot open /dev/null");
   return plan;
 }
 
@@ -319,7 +315,7 @@ Result<void> Process::signal(int signal) {
 Result<void> Process::kill_group(int signal) {
   if (!impl_->group) return fail(Errc::bug, "the process has no group of its own");
   if (kill(-impl_->pid, signal) == 0) return {};
-  return tl::unexpected(system_error(errno == ESRCH ? Errc::not_found : Errc::denied, "cannot signal a group", errno));
+  return os::fail_errno(errno == ESRCH ? Errc::not_found : Errc::denied, "cannot signal a group");
 }
 
 Task<Result<ProcessResult>> run_process(Loop& loop, ProcessSpec spec, BootTime deadline) {
@@ -336,21 +332,9 @@ Task<Result<ProcessResult>> run_process(Loop& loop, ProcessSpec spec, BootTime d
 // ---- ProcessWatch
 
 Result<uint64_t> process_start_time(pid_t pid) {
-  auto gone = [&] { return fail(Errc::not_found, fmt::format("process {} does not exist", pid)); };
-  os::Fd file(open(fmt::format("/proc/{}/stat", pid).c_str(), O_RDONLY | O_CLOEXEC));
-  if (!file) return gone();
-  std::array<char, 4096> buffer;
-  ssize_t size = read(file.get(), buffer.data(), buffer.size());
-  if (size <= 0) return gone();
-  std::string_view text(buffer.data(), static_cast<size_t>(size));
-  // The name in brackets may hold anything, also ")": the last one ends it.
-  size_t bracket = text.rfind(')');
-  if (bracket == std::string_view::npos) return gone();
-  std::vector<std::string> fields = split(trim(text.substr(bracket + 1)), ' ');  // from field 3, the state
-  if (fields.size() < 20 || fields[0] == "Z" || fields[0] == "X") return gone();
-  auto value = parse_int(fields[19]);
-  if (!value) return gone();
-  return static_cast<uint64_t>(*value);
+  const auto process = os::read_stat(pid);
+  if (!process || process->gone()) return fail(Errc::not_found, fmt::format("process {} does not exist", pid));
+  return process->id.start_ticks;
 }
 
 struct ProcessWatch::Impl {

@@ -12,8 +12,6 @@
 #include <cstdio>
 #include <cstring>
 
-#include "os/files.h"
-
 namespace pgdba::os {
 
 namespace {
@@ -34,10 +32,6 @@ std::string folder_of(const std::string& path) {
   auto slash = path.rfind('/');
   if (slash == std::string::npos) return ".";
   return slash == 0 ? "/" : path.substr(0, slash);
-}
-
-bool target_exists(const std::string& path) {
-  return ::access(path.c_str(), F_OK) == 0;
 }
 
 Result<void> fsync_folder(const std::string& path) {
@@ -117,28 +111,18 @@ Result<void> rename_durably(const std::string& from, const std::string& to) {
 
 FileSystem::FileSystem(const std::string& folder) : fd_(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC)), folder_(folder) {}
 
-FileSystem::~FileSystem() {
-  if (fd_ >= 0) ::close(fd_);
-}
-
 Result<void> FileSystem::sync() const {
-  if (fd_ >= 0 && ::syncfs(fd_) == 0) return {};
-  return fail(Errc::unavailable, fmt::format("cannot sync {}: {}", folder_, std::strerror(errno)));
+  if (fd_ && ::syncfs(fd_.get()) == 0) return {};
+  return fail_errno(Errc::unavailable, "cannot sync " + folder_);
 }
 
 Result<std::string> read_data_file(const std::string& path, size_t limit) {
   Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   if (!file) return system_error("open", path);
   std::string text;
-  char buffer[16384];
-  for (;;) {
-    ssize_t got = ::read(file.get(), buffer, sizeof buffer);
-    if (got < 0 && errno == EINTR) continue;
-    if (got < 0) return system_error("read", path);
-    if (got == 0) return text;
-    text.append(buffer, static_cast<size_t>(got));
-    if (text.size() > limit) return fail(Errc::invalid, fmt::format("{} is larger than {} bytes", path, limit));
-  }
+  if (!read_up_to(file, limit + 1, text)) return system_error("read", path);
+  if (text.size() > limit) return fail(Errc::invalid, fmt::format("{} is larger than {} bytes", path, limit));
+  return text;
 }
 
 }  // namespace pgdba::os

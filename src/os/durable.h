@@ -8,6 +8,7 @@
 #include <string_view>
 
 #include "base/error.h"
+#include "os/files.h"
 
 namespace pgdba::os {
 
@@ -38,18 +39,14 @@ Result<void> rename_durably(const std::string& from, const std::string& to);
 class FileSystem {
  public:
   explicit FileSystem(const std::string& folder);
-  ~FileSystem();
-  FileSystem(const FileSystem&) = delete;
-  FileSystem& operator=(const FileSystem&) = delete;
   Result<void> sync() const;
 
  private:
-  int fd_;
+  Fd fd_;
   std::string folder_;
 };
 
-bool target_exists(const std::string& path);
-// not_found: there is no such file.
+// Like read_file(), but an I/O error is Errc::unavailable.
 Result<std::string> read_data_file(const std::string& path, size_t limit = 16 << 20);
 std::string folder_of(const std::string& path);
 

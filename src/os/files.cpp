@@ -1,5 +1,6 @@
 #include "os/files.h"
 
+#include <dirent.h>
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/file.h>
@@ -35,24 +36,42 @@ Error errno_error(std::string_view what) {
   return Error{code, errno_text(what)};
 }
 
+tl::unexpected<Error> fail_errno(Errc code, std::string_view what) {
+  return fail(code, errno_text(what));
+}
+
 bool exists(const std::string& path) {
   struct stat info {};
   return ::lstat(path.c_str(), &info) == 0;
 }
 
-Result<std::string> read_file(const std::string& path, size_t limit) {
-  Fd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!fd) return tl::unexpected(errno_error("cannot read " + path));
-  std::string out;
+bool target_exists(const std::string& path) {
+  return ::access(path.c_str(), F_OK) == 0;
+}
+
+bool read_up_to(const Fd& file, size_t limit, std::string& out) {
   char buffer[16384];
-  for (;;) {
-    ssize_t n = ::read(fd.get(), buffer, sizeof buffer);
-    if (n < 0 && errno == EINTR) continue;
-    if (n < 0) return tl::unexpected(errno_error("cannot read " + path));
-    if (n == 0) return out;
-    out.append(buffer, static_cast<size_t>(n));
-    if (out.size() > limit) return fail(Errc::invalid, fmt::format("{} is longer than {} bytes", path, limit));
+  while (out.size() < limit) {
+    const ssize_t count = ::read(file.get(), buffer, std::min(sizeof buffer, limit - out.size()));
+    if (count < 0 && errno == EINTR) continue;
+    if (count <= 0) return count == 0;
+    out.append(buffer, static_cast<size_t>(count));
   }
+  return true;
+}
+
+std::string read_prefix(const std::string& path, size_t limit) {
+  std::string out;
+  if (const Fd file{::open(path.c_str(), O_RDONLY | O_CLOEXEC)}) read_up_to(file, limit, out);
+  return out;
+}
+
+Result<std::string> read_file(const std::string& path, size_t limit) {
+  const Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  std::string out;
+  if (!file || !read_up_to(file, limit + 1, out)) return tl::unexpected(errno_error("cannot read " + path));
+  if (out.size() > limit) return fail(Errc::invalid, fmt::format("{} is longer than {} bytes", path, limit));
+  return out;
 }
 
 Result<void> write_atomic(const std::string& path, std::string_view content, mode_t mode, bool lasting) {
@@ -80,18 +99,24 @@ Result<void> make_private_folder(const std::string& path) {
   return {};
 }
 
-Result<void> remove_tree(const std::string& path) {
+Result<void> remove_tree(const std::string& path, Errc on_failure) {
   std::error_code error;
   std::filesystem::remove_all(path, error);
-  if (error) return fail(Errc::denied, fmt::format("cannot remove {}: {}", path, error.message()));
+  if (error) return fail(on_failure, fmt::format("cannot remove {}: {}", path, error.message()));
   return {};
 }
 
-std::vector<std::string> list_folder(const std::string& path) {
+std::vector<std::string> list_folder(const std::string& path, int* error) {
   std::vector<std::string> out;
-  std::error_code error;
-  for (const auto& entry : std::filesystem::directory_iterator(path, error))
-    out.push_back(entry.path().filename().string());
+  DIR* directory = ::opendir(path.c_str());
+  while (directory != nullptr) {
+    errno = 0;
+    const dirent* entry = ::readdir(directory);
+    if (entry == nullptr) break;
+    if (const std::string_view name = entry->d_name; name != "." && name != "..") out.emplace_back(name);
+  }
+  if (error != nullptr) *error = errno;
+  if (directory != nullptr) ::closedir(directory);
   std::ranges::sort(out);
   return out;
 }

@@ -36,9 +36,14 @@ class Fd {
 
 std::string errno_text(std::string_view what);  // "what: Permission denied"
 Error errno_error(std::string_view what);       // with the code that fits errno
+tl::unexpected<Error> fail_errno(Errc code, std::string_view what);
 
 bool exists(const std::string& path);     // follows no link
+bool target_exists(const std::string& path);  // follows links
 bool is_folder(const std::string& path);  // follows links
+// Appends to `out` until the file ends or `out` has `limit` bytes. False: errno has the reason.
+bool read_up_to(const Fd& file, size_t limit, std::string& out);
+std::string read_prefix(const std::string& path, size_t limit);  // ignores errors
 Result<std::string> read_file(const std::string& path, size_t limit = 8 * 1024 * 1024);
 // The old content or the new one, whatever happens: a temporary file beside it, fsync, rename, fsync of the folder.
 // Not `lasting`: whole for every reader, but a power failure may leave it empty; for what is worthless after a reboot.
@@ -46,8 +51,9 @@ Result<void> write_atomic(const std::string& path, std::string_view content, mod
 // Makes the folder and those above it. One that is there must be a folder of this user that nobody else may write to.
 Result<void> make_private_folder(const std::string& path);
 // Removes everything below and the folder itself; follows no link. Nothing there is no error.
-Result<void> remove_tree(const std::string& path);
-std::vector<std::string> list_folder(const std::string& path);  // names, sorted; none when there is no such folder
+Result<void> remove_tree(const std::string& path, Errc on_failure = Errc::denied);
+// Sorted names, as far as they can be read. `error` receives errno, or 0 if the list is complete.
+std::vector<std::string> list_folder(const std::string& path, int* error = nullptr);
 std::string absolute(const std::string& path);                  // lexically; neither need exist
 std::string real_path(const std::string& path);                 // absolute, links of what exists resolved
 

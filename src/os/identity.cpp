@@ -19,6 +19,14 @@ std::optional<Identity> from_passwd(const passwd* entry) {
 
 }  // namespace
 
+std::string user_name(uid_t uid) {
+  char buffer[4096];
+  passwd entry{};
+  passwd* found = nullptr;
+  if (::getpwuid_r(uid, &entry, buffer, sizeof buffer, &found) != 0 || found == nullptr) return {};
+  return found->pw_name;
+}
+
 Identity current_identity() {
   uid_t uid = ::getuid();
   Identity out = from_passwd(::getpwuid(uid)).value_or(Identity{uid, ::getgid(), std::to_string(uid), "/", false});

@@ -26,6 +26,7 @@ struct Identity {
 // `folder`: of the cluster; its owner counts if it exists and is not root.
 Result<Identity> choose_identity(const std::string& folder);
 Identity current_identity();
+std::string user_name(uid_t uid);  // empty: no such account; thread-safe
 
 // While it lives, a root caller's effective ids are those of `identity`; nothing happens for anybody else.
 class ActAs {

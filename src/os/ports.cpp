@@ -1,7 +1,6 @@
 #include "os/ports.h"
 
 #include <arpa/inet.h>
-#include <dirent.h>
 #include <fmt/format.h>
 #include <netinet/in.h>
 #include <sys/socket.h>
@@ -39,20 +38,12 @@ std::set<std::string> listening_inodes(uint16_t port) {
 
 bool holds_socket(pid_t pid, const std::set<std::string>& inodes) {
   std::string folder = fmt::format("/proc/{}/fd", pid);
-  DIR* entries = ::opendir(folder.c_str());
-  if (!entries) return false;
-  bool found = false;
-  while (dirent* entry = ::readdir(entries)) {
+  return std::ranges::any_of(list_folder(folder), [&](const std::string& name) {
     char target[64];
-    ssize_t n = ::readlink((folder + "/" + entry->d_name).c_str(), target, sizeof target);
+    ssize_t n = ::readlink((folder + "/" + name).c_str(), target, sizeof target);
     std::string_view link(target, n > 0 ? static_cast<size_t>(n) : 0);
-    if (link.starts_with("socket:[") && inodes.contains(std::string(link.substr(8, link.size() - 9)))) {
-      found = true;
-      break;
-    }
-  }
-  ::closedir(entries);
-  return found;
+    return link.starts_with("socket:[") && inodes.contains(std::string(link.substr(8, link.size() - 9)));
+  });
 }
 
 }  // namespace

@@ -1,7 +1,5 @@
 #include "os/process.h"
 
-#include <dirent.h>
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <poll.h>
 #include <sys/syscall.h>
@@ -23,20 +21,8 @@ namespace pgdba::os {
 
 namespace {
 
-// /proc files have no size; one read of a page or two is enough for what is needed here.
 std::string read_proc(pid_t pid, const char* file, size_t limit) {
-  std::string path = fmt::format("/proc/{}/{}", pid, file);
-  Fd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!fd) return {};
-  std::string out(limit, '\0');
-  size_t used = 0;
-  while (used < limit) {
-    ssize_t n = ::read(fd.get(), out.data() + used, limit - used);
-    if (n <= 0) break;
-    used += static_cast<size_t>(n);
-  }
-  out.resize(used);
-  return out;
+  return read_prefix(fmt::format("/proc/{}/{}", pid, file), limit);
 }
 
 std::string read_link(pid_t pid, const char* file) {
@@ -58,10 +44,7 @@ bool has_variable(std::string_view environment, std::string_view variable) {
 bool is_postgres_of(pid_t pid, const std::string& data_dir) {
   if (data_dir.empty() || read_link(pid, "cwd") != data_dir) return false;
   // Not the shell of somebody who looks around in there.
-  std::string program = read_link(pid, "exe");
-  constexpr std::string_view deleted = " (deleted)";
-  if (program.ends_with(deleted)) program.resize(program.size() - deleted.size());
-  return program.ends_with("/postgres");
+  return executable_of(pid).ends_with("/postgres");
 }
 
 // It has PostgreSQL's environment, without the marker, and outlives the agent that was its parent.
@@ -89,17 +72,27 @@ std::optional<ProcessStat> read_stat(pid_t pid) {
   return out;
 }
 
+std::string executable_of(pid_t pid) {
+  std::string program = read_link(pid, "exe");
+  constexpr std::string_view deleted = " (deleted)";
+  if (program.ends_with(deleted)) program.resize(program.size() - deleted.size());
+  return program;
+}
+
+std::vector<pid_t> all_pids() {
+  std::vector<pid_t> out;
+  for (const std::string& name : list_folder("/proc")) {
+    if (auto pid = parse_int(name)) out.push_back(static_cast<pid_t>(*pid));
+  }
+  std::ranges::sort(out);
+  return out;
+}
+
 std::vector<ProcessStat> all_processes() {
   std::vector<ProcessStat> out;
-  DIR* folder = ::opendir("/proc");
-  if (!folder) return out;
-  while (dirent* entry = ::readdir(folder)) {
-    auto pid = parse_int(entry->d_name);
-    if (!pid || *pid <= 0) continue;
-    auto stat = read_stat(static_cast<pid_t>(*pid));
-    if (stat && !stat->gone()) out.push_back(std::move(*stat));
+  for (pid_t pid : all_pids()) {
+    if (auto stat = read_stat(pid); stat && !stat->gone()) out.push_back(std::move(*stat));
   }
-  ::closedir(folder);
   return out;
 }
 

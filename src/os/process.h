@@ -33,6 +33,8 @@ struct ProcessStat {
 };
 
 std::optional<ProcessStat> read_stat(pid_t pid);
+std::vector<pid_t> all_pids();  // ascending
+std::string executable_of(pid_t pid);  // its path, even if deleted; empty: not readable
 std::vector<ProcessStat> all_processes();  // without those that are gone
 bool alive(const ProcessId& id);
 std::string boot_id();                // changes with each boot; empty: not readable

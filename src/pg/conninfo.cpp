@@ -109,10 +109,10 @@ Result<void> usable_passfile(const std::string& path) {
     if (!S_ISREG(info.st_mode)) return fail(Errc::invalid, fmt::format("{} is not a regular file", path));
     if (info.st_uid != ::geteuid()) return fail(Errc::denied, fmt::format("{} is owned by uid {}, not by the current user (uid {})", path, info.st_uid, ::geteuid()));
   } else if (errno != ENOENT) {
-    return fail(Errc::denied, fmt::format("{}: {}", path, std::strerror(errno)));
+    return os::fail_errno(Errc::denied, path);
   }
   if (::access(os::folder_of(path).c_str(), W_OK | X_OK) != 0) {
-    return fail(Errc::denied, fmt::format("{}: {}", os::folder_of(path), std::strerror(errno)));
+    return os::fail_errno(Errc::denied, os::folder_of(path));
   }
   return {};
 }

@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "conf/pooler_checks.h"
+#include "os/files.h"
 
 namespace pgdba::pooler {
 
@@ -18,22 +19,11 @@ namespace {
 constexpr size_t kMaxFile = 64 << 20;
 
 Result<std::string> read_file(const std::string& path) {
-  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return fail(Errc::not_found, "could not open \"" + path + "\": " + std::strerror(errno));
+  const os::Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file) return os::fail_errno(Errc::not_found, "could not open \"" + path + "\"");
   std::string text;
-  char buffer[65536];
-  for (;;) {
-    const ssize_t got = ::read(fd, buffer, sizeof buffer);
-    if (got < 0 && errno == EINTR) continue;
-    if (got < 0 || text.size() > kMaxFile) {
-      const std::string why = got < 0 ? std::strerror(errno) : "it is too large";
-      ::close(fd);
-      return fail(Errc::invalid, "could not read \"" + path + "\": " + why);
-    }
-    if (got == 0) break;
-    text.append(buffer, static_cast<size_t>(got));
-  }
-  ::close(fd);
+  if (!os::read_up_to(file, kMaxFile + 1, text)) return os::fail_errno(Errc::invalid, "could not read \"" + path + "\"");
+  if (text.size() > kMaxFile) return fail(Errc::invalid, "could not read \"" + path + "\": it is too large");
   return text;
 }
 

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "net/notify.h"
+#include "os/files.h"
 
 namespace pgdba::pooler {
 
@@ -69,9 +70,9 @@ Background::~Background() {
 
 Result<void> Background::enter() {
   std::array<int, 2> ends{};
-  if (::pipe2(ends.data(), O_CLOEXEC) != 0) return fail(Errc::unavailable, std::string("pipe failed: ") + std::strerror(errno));
+  if (::pipe2(ends.data(), O_CLOEXEC) != 0) return os::fail_errno(Errc::unavailable, "pipe failed");
   const pid_t child = ::fork();
-  if (child < 0) return fail(Errc::unavailable, std::string("fork failed: ") + std::strerror(errno));
+  if (child < 0) return os::fail_errno(Errc::unavailable, "fork failed");
   if (child > 0) {
     ::close(ends[1]);
     char word = 0;
@@ -85,7 +86,7 @@ Result<void> Background::enter() {
   ::setsid();
   // Once more, so that no terminal ever becomes ours.
   const pid_t again = ::fork();
-  if (again < 0) return fail(Errc::unavailable, std::string("fork failed: ") + std::strerror(errno));
+  if (again < 0) return os::fail_errno(Errc::unavailable, "fork failed");
   if (again > 0) ::_exit(0);
   return {};
 }

@@ -17,6 +17,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "os/files.h"
+
 namespace pgdba::pooler {
 
 namespace {
@@ -195,7 +197,7 @@ Result<void> Listeners::open_unix(const conf::PoolerSettings& settings) {
     }
   }
   if (::chmod(path.c_str(), static_cast<mode_t>(settings.unix_socket_mode)) != 0) {
-    return fail(Errc::invalid, fmt::format("unix_socket_mode: {}: {}", path, std::strerror(errno)));
+    return os::fail_errno(Errc::invalid, "unix_socket_mode: " + path);
   }
   return {};
 }

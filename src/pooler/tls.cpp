@@ -1,13 +1,13 @@
 #include "pooler/tls.h"
 
 #include <cstring>
-#include <fstream>
 #include <iterator>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <openssl/x509.h>
 #include <string_view>
 
+#include "os/files.h"
 #include "pooler/digest.h"
 
 namespace pgdba::pooler {
@@ -177,9 +177,8 @@ std::array<uint8_t, 16> mark_of(const Side& side) {
   std::string all = std::to_string(static_cast<int>(side.mode));
   const auto add = [&all](std::string_view text) { all.append(std::to_string(text.size())).append(":").append(text); };
   for (const std::string* file : {&side.key_file, &side.cert_file, &side.ca_file}) {
-    std::ifstream in(*file, std::ios::binary);
     add(*file);
-    add(std::string(std::istreambuf_iterator<char>(in), {}));
+    add(os::read_prefix(*file, SIZE_MAX));
   }
   for (const std::string* text : {&side.protocols.text, &side.ciphers, &side.ciphers13}) add(*text);
   return statement_digest(all);

@@ -2,9 +2,9 @@
 #include <arpa/inet.h>
 #include <array>
 #include <netinet/in.h>
-#include <pwd.h>
 #include <sys/socket.h>
 
+#include "os/identity.h"
 #include "pooler/directory.h"
 #include "pooler/limits.h"
 #include "pooler/worker.h"
@@ -62,12 +62,7 @@ std::optional<Worker::PeerProcess> Worker::peer_process(const pool::Conn& conn) 
 
 std::string Worker::peer_user(const pool::Client& client) const {
   const std::optional<PeerProcess> who = peer_process(client);
-  if (!who) return {};
-  passwd entry{};
-  passwd* found = nullptr;
-  std::array<char, 4096> buffer;
-  if (::getpwuid_r(who->uid, &entry, buffer.data(), buffer.size(), &found) != 0 || found == nullptr) return {};
-  return entry.pw_name;
+  return who ? os::user_name(who->uid) : std::string();
 }
 
 const TlsStream* Worker::tls_of(const pool::Conn& conn) const {

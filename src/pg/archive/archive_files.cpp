@@ -1,5 +1,4 @@
 // The files of archive.h: set aside, listed, forgotten.
-#include <dirent.h>
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <signal.h>
@@ -37,13 +36,9 @@ std::string mark_of(const Layout& layout, const std::string& name, std::string_v
 
 std::vector<std::string> marked(const std::string& folder, std::string_view what = kReady) {
   std::vector<std::string> out;
-  DIR* open = ::opendir(folder.c_str());
-  if (open == nullptr) return out;
-  while (const dirent* entry = ::readdir(open)) {
-    std::string_view name(entry->d_name);
+  for (const std::string& name : os::list_folder(folder)) {
     if (name.ends_with(what)) out.emplace_back(name.substr(0, name.size() - what.size()));
   }
-  ::closedir(open);
   auto is_history = [](const std::string& name) { return name.ends_with(".history"); };
   std::ranges::sort(out, [&](const std::string& x, const std::string& y) {
     return std::pair(!is_history(x), x) < std::pair(!is_history(y), y);

@@ -1,6 +1,5 @@
 #include "pg/archive/archive_gap.h"
 
-#include <dirent.h>
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -40,19 +39,16 @@ std::vector<std::string> segments_before_fork(const Layout& layout, uint64_t seg
   if (!histories || histories->empty()) return {};
   const History& newest = histories->back();
   timeline = newest.timeline;
-  DIR* folder = ::opendir(layout.in_data("pg_wal").c_str());
-  if (folder == nullptr) return {};
-  while (const dirent* entry = ::readdir(folder)) {
+  for (const std::string& name : os::list_folder(layout.in_data("pg_wal"))) {
     Segment segment;
-    if (!parse_segment(entry->d_name, segment_size, segment)) continue;
+    if (!parse_segment(name, segment_size, segment)) continue;
     auto left = newest.ends.find(segment.timeline);
     if (left == newest.ends.end() || (segment.number + 1) * segment_size > left->second.bytes) continue;
     // On a timeline of before only from where that one began.
     auto before = left == newest.ends.begin() ? newest.ends.end() : std::prev(left);
     if (before != newest.ends.end() && (segment.number + 1) * segment_size <= before->second.bytes) continue;
-    found.emplace_back(segment.number, entry->d_name);
+    found.emplace_back(segment.number, name);
   }
-  ::closedir(folder);
   std::ranges::sort(found, std::greater<>());
   std::vector<std::string> names;
   for (auto& [number, name] : found) names.push_back(std::move(name));
@@ -60,16 +56,9 @@ std::vector<std::string> segments_before_fork(const Layout& layout, uint64_t seg
 }
 
 void mark_received(const Layout& layout, uint64_t segment_size, Lsn end) {
-  std::vector<std::string> names;
-  DIR* folder = ::opendir(layout.in_data("pg_wal").c_str());
-  if (folder == nullptr) return;
-  while (const dirent* entry = ::readdir(folder)) {
+  for (const std::string& name : os::list_folder(layout.in_data("pg_wal"))) {
     Segment segment;
-    if (parse_segment(entry->d_name, segment_size, segment) && (segment.number + 1) * segment_size <= end.bytes)
-      names.emplace_back(entry->d_name);
-  }
-  ::closedir(folder);
-  for (const std::string& name : names) {
+    if (!parse_segment(name, segment_size, segment) || (segment.number + 1) * segment_size > end.bytes) continue;
     const std::string mark = layout.in_data("pg_wal/archive_status/" + name);
     if (!os::target_exists(mark + ".ready") && !os::target_exists(mark + ".done")) std::ofstream(mark + ".done");
   }

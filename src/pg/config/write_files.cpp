@@ -1,11 +1,11 @@
 #include <fmt/format.h>
-#include <pwd.h>
 #include <unistd.h>
 
 #include "base/text.h"
 #include "net/log.h"
 #include "net/process.h"
 #include "os/durable.h"
+#include "os/identity.h"
 #include "pg/config/config_files.h"
 #include "pg/config/hba.h"
 #include "pg/config/ident.h"
@@ -19,14 +19,6 @@ namespace pgdba::pg {
 namespace {
 
 using model::PgConfig;
-
-std::string os_user() {
-  char buffer[4096];
-  passwd entry{};
-  passwd* found = nullptr;
-  if (::getpwuid_r(::geteuid(), &entry, buffer, sizeof buffer, &found) != 0 || found == nullptr) return {};
-  return found->pw_name;
-}
 
 // "name = value" or "name value"; comments and blank lines have no name.
 std::string setting_name(std::string_view line) {
@@ -88,7 +80,7 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
     if (!lines) return tl::unexpected(lines.error());
     if (inputs.pg_hba.empty()) inputs.pg_hba = std::move(*lines);
   }
-  const std::string peer_user = settings.use_peer ? os_user() : "";
+  const std::string peer_user = settings.use_peer ? os::user_name(::geteuid()) : "";
   RenderedFiles files = render(settings, inputs, config, install, peer_user);
   if (files.pg_ident.empty()) {
     auto existing = os::read_data_file(layout.ident_conf());

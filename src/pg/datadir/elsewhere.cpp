@@ -68,19 +68,14 @@ bool is_of_wal(const std::string& name) {
 }
 
 Result<std::vector<std::string>> names_in(const std::string& folder) {
-  std::vector<std::string> out;
-  std::error_code error;
-  for (const fs::directory_entry& entry : fs::directory_iterator(folder, error))
-    out.push_back(entry.path().filename().string());
-  if (error) return fail(Errc::denied, fmt::format("cannot read {}: {}", folder, error.message()));
+  int error = 0;
+  std::vector<std::string> out = os::list_folder(folder, &error);
+  if (error != 0) return fail(Errc::denied, fmt::format("cannot read {}: {}", folder, std::strerror(error)));
   return out;
 }
 
 Result<void> remove(const std::string& path) {
-  std::error_code error;
-  fs::remove_all(path, error);
-  if (error) return fail(Errc::unavailable, fmt::format("cannot remove {}: {}", path, error.message()));
-  return {};
+  return os::remove_tree(path, Errc::unavailable);
 }
 
 // Which folder this is, whatever came to bear its name since: inode numbers are given again, so with the time of its
@@ -324,7 +319,7 @@ Result<void> allow_tablespaces(const Layout& layout, bool allowed, bool recoveri
   const mode_t mode = info.st_mode & 07777;
   const mode_t wanted = allowed ? mode | S_IWUSR : mode & ~static_cast<mode_t>(S_IWUSR | S_IWGRP | S_IWOTH);
   if (mode == wanted || ::chmod(folder.c_str(), wanted) == 0) return {};
-  return fail(Errc::denied, fmt::format("cannot change the mode of {}: {}", folder, std::strerror(errno)));
+  return os::fail_errno(Errc::denied, "cannot change the mode of " + folder);
 }
 
 std::vector<std::string> mounted_below(const std::string& folder) {

@@ -1,6 +1,5 @@
 #include "pg/datadir/file_facts.h"
 
-#include <dirent.h>
 #include <fmt/format.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -20,17 +19,10 @@ namespace pgdba::pg {
 namespace {
 
 bool is_empty_folder(const std::string& path) {
-  DIR* folder = ::opendir(path.c_str());
-  if (folder == nullptr) return errno == ENOENT;
-  bool empty = true;
-  errno = 0;
-  while (const dirent* entry = ::readdir(folder)) {
-    std::string_view name(entry->d_name);
-    if (name != "." && name != ".." && name != "lost+found") empty = false;
-  }
-  if (errno != 0) empty = false;
-  ::closedir(folder);
-  return empty;
+  int error = 0;
+  std::vector<std::string> names = os::list_folder(path, &error);
+  std::erase(names, "lost+found");
+  return names.empty() && (error == 0 || error == ENOENT);
 }
 
 }  // namespace
@@ -38,7 +30,7 @@ bool is_empty_folder(const std::string& path) {
 Result<FileFacts> read_files(const Layout& layout, KnownHistories& known) {
   FileFacts out;
   for (const std::string& path : {layout.novote_mark(), layout.standby_signal(), layout.in_data("pg_wal")}) {
-    if (::access(path.c_str(), F_OK) != 0 && errno != ENOENT) return fail(Errc::unavailable, fmt::format("{}: {}", path, std::strerror(errno)));
+    if (::access(path.c_str(), F_OK) != 0 && errno != ENOENT) return os::fail_errno(Errc::unavailable, path);
   }
   auto histories = known.read(layout);
   if (!histories) return tl::unexpected(histories.error());

@@ -11,14 +11,6 @@ namespace pgdba::pg {
 
 namespace {
 
-std::vector<std::string> state_names(const Layout& layout) {
-  std::vector<std::string> out;
-  std::error_code error;
-  for (std::filesystem::directory_iterator at(layout.state_dir, error), end; !error && at != end; at.increment(error))
-    out.push_back(at->path().filename());
-  return out;
-}
-
 bool outlives_data(const std::string& name) {
   return name.starts_with("backup") || name.starts_with("postgresql.log") || name == "agent.lock" || name == "run" ||
          name == "format";
@@ -33,7 +25,7 @@ Result<void> keep_aside(const Layout& layout, const std::string& kept) {
   if (!os::target_exists(kept + "/data")) {
     if (auto moved = os::rename_durably(layout.data_dir, kept + "/data"); !moved) return moved;
   }
-  for (const std::string& name : state_names(layout)) {
+  for (const std::string& name : os::list_folder(layout.state_dir)) {
     if (outlives_data(name) || os::target_exists(fmt::format("{}/{}", kept, name))) continue;
     if (auto moved = os::rename_durably(layout.in_state(name), fmt::format("{}/{}", kept, name)); !moved) return moved;
   }
@@ -59,7 +51,7 @@ Result<void> replace_data(const Layout& layout, const std::string& id, bool sour
 }
 
 Result<void> discard_staged(const Layout& layout) {
-  for (const std::string& name : state_names(layout)) {
+  for (const std::string& name : os::list_folder(layout.state_dir)) {
     if (!layout.in_state(name).starts_with(staged_data(layout, ""))) continue;
     // Half of it must never stand under its name.
     const std::string rubbish = layout.in_state("backup.discarded");

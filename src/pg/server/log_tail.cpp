@@ -99,22 +99,21 @@ class Reading {
 enum class Outcome { read, absent, unreadable, shrank };
 
 Outcome read_log(const std::string& path, Reading& out) {
-  int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (file < 0) return errno == ENOENT ? Outcome::absent : Outcome::unreadable;
+  const os::Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file) return errno == ENOENT ? Outcome::absent : Outcome::unreadable;
   struct stat info {};
   Outcome outcome = Outcome::unreadable;
-  if (::fstat(file, &info) == 0) {
+  if (::fstat(file.get(), &info) == 0) {
     int64_t at = std::max<int64_t>(0, info.st_size - kMost);
     std::string chunk(kChunk, '\0');
     ssize_t got = 0;
-    while ((got = ::pread(file, chunk.data(), chunk.size(), at)) > 0) {
+    while ((got = ::pread(file.get(), chunk.data(), chunk.size(), at)) > 0) {
       out.take(std::string_view(chunk.data(), static_cast<size_t>(got)));
       at += got;
     }
     out.last();
-    if (got == 0 && ::fstat(file, &info) == 0) outcome = info.st_size < at ? Outcome::shrank : Outcome::read;
+    if (got == 0 && ::fstat(file.get(), &info) == 0) outcome = info.st_size < at ? Outcome::shrank : Outcome::read;
   }
-  ::close(file);
   return outcome;
 }
 
@@ -240,17 +239,16 @@ int64_t size_of(const std::string& path) {
 }
 
 std::string log_from(const std::string& path, int64_t offset, size_t limit) {
-  int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (file < 0) return {};
+  const os::Fd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file) return {};
   struct stat info {};
   std::string text;
-  if (::fstat(file, &info) == 0 && info.st_size > offset) {
+  if (::fstat(file.get(), &info) == 0 && info.st_size > offset) {
     offset = std::max<int64_t>(offset, info.st_size - static_cast<int64_t>(limit));
     text.resize(static_cast<size_t>(info.st_size - offset));
-    ssize_t got = ::pread(file, text.data(), text.size(), offset);
+    ssize_t got = ::pread(file.get(), text.data(), text.size(), offset);
     text.resize(got > 0 ? static_cast<size_t>(got) : 0);
   }
-  ::close(file);
   return text;
 }
 

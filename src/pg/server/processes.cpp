@@ -1,6 +1,5 @@
 #include "pg/server/processes.h"
 
-#include <dirent.h>
 #include <fmt/format.h>
 #include <signal.h>
 #include <sys/ipc.h>
@@ -8,12 +7,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <cctype>
-#include <cerrno>
-#include <cstdlib>
-
 #include "base/text.h"
 #include "os/durable.h"
+#include "os/process.h"
 
 namespace pgdba::pg {
 
@@ -21,12 +17,8 @@ namespace {
 
 // A DBA's shell may stand in the data directory as well: only these programs count.
 bool is_postgres_or_job(pid_t pid) {
-  char link[4096];
-  ssize_t length = ::readlink(fmt::format("/proc/{}/exe", pid).c_str(), link, sizeof link);
-  if (length <= 0) return false;
-  std::string_view name(link, static_cast<size_t>(length));
-  if (name.ends_with(" (deleted)")) name.remove_suffix(10);
-  name.remove_prefix(name.rfind('/') + 1);
+  const std::string program = os::executable_of(pid);
+  const std::string name = program.substr(program.rfind('/') + 1);
   for (std::string_view known : {"postgres", "pg_basebackup", "pg_rewind", "initdb"}) {
     if (name == known) return true;
   }
@@ -67,14 +59,9 @@ std::vector<pid_t> processes_in(const std::string& data_dir) {
   std::vector<pid_t> out;
   struct stat folder {};
   if (::stat(data_dir.c_str(), &folder) != 0) return out;
-  DIR* proc = ::opendir("/proc");
-  if (proc == nullptr) return out;
-  while (const dirent* entry = ::readdir(proc)) {
-    if (!std::isdigit(static_cast<unsigned char>(entry->d_name[0]))) continue;
-    pid_t pid = static_cast<pid_t>(std::atol(entry->d_name));
+  for (pid_t pid : os::all_pids()) {
     if (works_in(pid, folder) && is_postgres_or_job(pid)) out.push_back(pid);
   }
-  ::closedir(proc);
   return out;
 }
 

@@ -1,6 +1,5 @@
 #include "pg/wal/history.h"
 
-#include <dirent.h>
 #include <fmt/format.h>
 #include <unistd.h>
 
@@ -29,12 +28,9 @@ std::optional<uint32_t> timeline_of(std::string_view name) {
 
 std::vector<uint32_t> timelines_with_file(const Layout& layout) {
   std::vector<uint32_t> out;
-  DIR* folder = ::opendir(layout.in_data("pg_wal").c_str());
-  if (folder == nullptr) return out;
-  while (const dirent* entry = ::readdir(folder)) {
-    if (auto timeline = timeline_of(entry->d_name)) out.push_back(*timeline);
+  for (const std::string& name : os::list_folder(layout.in_data("pg_wal"))) {
+    if (auto timeline = timeline_of(name)) out.push_back(*timeline);
   }
-  ::closedir(folder);
   std::ranges::sort(out);
   return out;
 }
