@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "base/text.h"
+#include "base/time_parser.h"
 
 namespace pgdba::backup {
 
@@ -67,25 +68,6 @@ bool set_once(std::optional<int>& field, int value) {
   return !std::exchange(field, value).has_value();
 }
 
-size_t leading_digits(std::string_view text) {
-  return std::min(text.find_first_not_of(kDigits), text.size());
-}
-
-// Removes a number of `fewest` to `most` digits from the front.
-std::optional<int> take_number(std::string_view& text, size_t fewest, size_t most) {
-  const size_t digits = std::min(leading_digits(text), most);
-  if (digits < fewest) return std::nullopt;
-  const auto value = parse_int(text.substr(0, digits));
-  text.remove_prefix(digits);
-  return static_cast<int>(value.value_or(0));
-}
-
-bool take(std::string_view& text, std::string_view characters) {
-  if (text.empty() || characters.find(text.front()) == std::string_view::npos) return false;
-  text.remove_prefix(1);
-  return true;
-}
-
 template <size_t N>
 std::optional<int> index_of_name(const std::array<std::string_view, N>& names, const std::string& word) {
   for (size_t i = 0; i < N && word.size() >= 3; ++i) {
@@ -124,7 +106,7 @@ std::vector<std::string> time_words(std::string_view typed) {
 }
 
 bool starts_with_clock(std::string_view word) {
-  return take_number(word, 1, 2) && take(word, ":") && take_number(word, 2, 2);
+  return take_number(word, 1, 2) && take_any(word, ":") && take_number(word, 2, 2);
 }
 
 // Three numbers with "-", "/" or "." between them, of which the first or the last has four digits.
@@ -132,9 +114,9 @@ bool take_date(std::string_view& text, TimeFields& out) {
   std::string_view rest = text;
   const bool year_first = leading_digits(rest) == 4;
   const auto first = take_number(rest, 1, 4);
-  const auto second = first && take(rest, "-/.") ? take_number(rest, 1, 2) : std::nullopt;
+  const auto second = first && take_any(rest, "-/.") ? take_number(rest, 1, 2) : std::nullopt;
   const auto third =
-      second && take(rest, "-/.") ? take_number(rest, year_first ? 1 : 4, year_first ? 2 : 4) : std::nullopt;
+      second && take_any(rest, "-/.") ? take_number(rest, year_first ? 1 : 4, year_first ? 2 : 4) : std::nullopt;
   if (!third || out.year || out.month || out.day) return false;
   text = rest;
   out.year = year_first ? first : third;
@@ -147,21 +129,17 @@ bool take_date(std::string_view& text, TimeFields& out) {
 
 bool take_clock(std::string_view& text, TimeFields& out) {
   if (!starts_with_clock(text) || !set_once(out.hour, take_number(text, 1, 2).value_or(0))) return false;
-  take(text, ":");
+  take_any(text, ":");
   out.minute = take_number(text, 2, 2).value_or(0);
-  if (!take(text, ":")) return true;
+  if (!take_any(text, ":")) return true;
   const auto second = take_number(text, 2, 2);
   out.second = second.value_or(0);
-  if (!second || !take(text, ".,")) return second.has_value();
-  const size_t digits = leading_digits(text);
-  const std::string padded = std::string(text.substr(0, digits)) + "000000";
-  out.fraction = chrono::microseconds(parse_int(padded.substr(0, 6)).value_or(0));
-  text.remove_prefix(digits);
-  return digits > 0;
+  if (!second || !take_any(text, ".,")) return second.has_value();
+  return take_fraction(text, out.fraction);
 }
 
 bool read_time_word(std::string_view text, TimeFields& out) {
-  if (take_date(text, out) && !text.empty() && !(take(text, "Tt_") && starts_with_clock(text))) return false;
+  if (take_date(text, out) && !text.empty() && !(take_any(text, "Tt_") && starts_with_clock(text))) return false;
   if (starts_with_clock(text) && !take_clock(text, out)) return false;
   const std::string word = lower(text);
   if (word.empty() || word == "at") return true;
@@ -176,19 +154,6 @@ bool read_time_word(std::string_view text, TimeFields& out) {
     return text.empty() && digits != 3 && set_once(digits == 4 ? out.year : out.day, number);
   }
   return out.hour && std::exchange(out.zone, std::string(text)).empty();
-}
-
-// "Z", "UTC", "+1", "+0100" or "-03:30", as seconds east of Greenwich.
-std::optional<chrono::seconds> utc_offset(std::string_view text) {
-  if (iequals(text, "z") || iequals(text, "utc") || iequals(text, "gmt")) return 0s;
-  const bool east = text.starts_with('+');
-  if (!take(text, "+-") || leading_digits(text) == 3) return std::nullopt;
-  const auto hours = take_number(text, 1, 2);
-  take(text, ":");
-  const auto minutes = text.empty() ? std::optional<int>(0) : take_number(text, 2, 2);
-  if (!hours || !minutes || !text.empty() || *hours > 15 || *minutes > 59) return std::nullopt;
-  const chrono::seconds out = chrono::hours(*hours) + chrono::minutes(*minutes);
-  return east ? out : -out;
 }
 
 // The C library treats an unknown name as UTC.
@@ -258,7 +223,7 @@ Result<WallTime> in_current_zone(const TimeFields& fields, WallTime now, std::st
 Result<WallTime> resolve_time(const TimeFields& fields, WallTime now) {
   if (fields.day_or_month_first) return fail(Errc::invalid, "the order of day and month is ambiguous");
   if (!fields.hour) return fail(Errc::invalid, "it has no time of day");
-  if (const auto offset = utc_offset(fields.zone))
+  if (const auto offset = parse_utc_offset(fields.zone, TimeSyntax::free_form))
     return wall_clock_time(fields, now, *offset).map([&](WallTime time) { return time - *offset; });
   // An abbreviation such as CST has several meanings. It is accepted if it is the local zone's.
   auto local = in_current_zone(fields, now, fields.zone);

@@ -9,15 +9,11 @@
 #include <string>
 #include <string_view>
 
-#include "base/time.h"
+#include "base/time_parser.h"
 
 namespace pgdba::wire {
 
-struct Moment {
-  WallTime time;      // UTC when `zone`, else as written
-  bool zone = false;  // did the text name one?
-};
-std::optional<Moment> parse_moment(std::string_view text);
+std::optional<Timestamp> parse_moment(std::string_view text);
 
 // Python's isoformat() of a moment in UTC, "2026-11-23T13:01:02.146127+00:00": no fraction when it is zero. str() of a
 // Python datetime has a blank as separator.
