@@ -4,33 +4,20 @@
 
 #include "base/json_writer.h"
 #include "base/text.h"
+#include "wire/metrics_writer.h"
 
 namespace pgdba::wire {
 
 namespace {
 
-std::string escape_label(std::string_view text) {
-  std::string out;
-  for (char c : text) {
-    if (c == '\n') {
-      out += "\\n";
-      continue;
-    }
-    if (c == '"' || c == '\\') out += '\\';
-    out += c;
-  }
-  return out;
-}
-
-class Exposition {
+// Adds the member's labels to every value.
+class MemberMetrics {
  public:
-  explicit Exposition(std::string labels) : labels_(std::move(labels)) {}
+  explicit MemberMetrics(const NodeStatus& status) : labels_{{"scope", status.scope}, {"name", status.name}} {}
 
-  void add(std::string_view name, std::string_view type, std::string_view help, std::string_view value,
-           std::string_view comment = {}, std::string_view before_labels = {}) {
-    out_ += fmt::format("# HELP {} {}\n", name, help);
-    if (!comment.empty()) out_ += fmt::format("# {}\n", comment);
-    out_ += fmt::format("# TYPE {} {}\n{}{}{} {}\n", name, type, name, before_labels, labels_, value);
+  void add(std::string_view name, std::string_view type, std::string_view help, std::string_view value, std::string_view opening = "{") {
+    out_.family(name, help, type);
+    out_.value(labels_, value, opening);
   }
   void gauge(std::string_view name, std::string_view help, int64_t value) {
     add(name, "gauge", help, fmt::format("{}", value));
@@ -44,18 +31,16 @@ class Exposition {
     add(name, "gauge", help, time ? JsonWriter().number(seconds).str() : "0");
   }
   void own(const OwnMetric& metric) {
-    if (metric.name != last_own_) out_ += fmt::format("# HELP {} {}\n# TYPE {} {}\n", metric.name, metric.help, metric.name, metric.type);
-    last_own_ = metric.name;
-    std::string labels = labels_.substr(0, labels_.size() - 1);
-    for (const auto& [name, value] : metric.labels) labels += fmt::format(",{}=\"{}\"", name, escape_label(value));
-    out_ += fmt::format("{}{}}} {}\n", metric.name, labels, metric.value);
+    MetricsWriter::Labels labels = labels_;
+    for (const auto& [name, value] : metric.labels) labels.emplace_back(name, value);
+    out_.family(metric.name, metric.help, metric.type);
+    out_.value(labels, metric.value);
   }
-  std::string take() { return std::move(out_); }
+  std::string take() { return out_.take(); }
 
  private:
-  std::string labels_;  // with braces
-  std::string out_;
-  std::string last_own_;
+  MetricsWriter::Labels labels_;
+  MetricsWriter out_;
 };
 
 std::string state_words() {
@@ -68,7 +53,7 @@ std::optional<Lsn> replica_lsn(const NodeStatus& s, Lsn ReplicaXlog::*field) {
   return s.replica ? std::optional((*s.replica).*field) : std::nullopt;
 }
 
-void write_role(Exposition& e, const NodeStatus& s) {
+void write_role(MemberMetrics& e, const NodeStatus& s) {
   using model::Role;
   e.flag("patroni_primary", "Value is 1 if this node is the leader, 0 otherwise.", s.role == Role::primary);
   e.position("patroni_xlog_location",
@@ -83,7 +68,7 @@ void write_role(Exposition& e, const NodeStatus& s) {
          s.sync_role == SyncRole::quorum_standby);
 }
 
-void write_replay(Exposition& e, const NodeStatus& s) {
+void write_replay(MemberMetrics& e, const NodeStatus& s) {
   e.position("patroni_xlog_received_location",
              "Current location of the received Postgres transaction log, 0 if this node is not a replica.",
              replica_lsn(s, &ReplicaXlog::received));
@@ -114,7 +99,7 @@ std::string padded_version(std::string_view version) {
 
 std::string format_metrics(const MetricsInput& in) {
   const NodeStatus& s = *in.status;
-  Exposition e(fmt::format("{{scope=\"{}\",name=\"{}\"}}", escape_label(s.scope), escape_label(s.name)));
+  MemberMetrics e(s);
   e.add("patroni_version", "gauge", "Patroni semver without periods.", padded_version(s.patroni_version));
   e.flag("patroni_postgres_running", "Value is 1 if Postgres is running, 0 otherwise.",
          s.state == model::PgState::running);
@@ -123,7 +108,7 @@ std::string format_metrics(const MetricsInput& in) {
   write_replay(e, s);
   // The blank before the labels is Patroni's; scrapers accept it.
   e.add("patroni_postgres_server_version", "gauge", "Version of Postgres (if running), 0 otherwise.",
-        fmt::format("{}", s.server_version.value_or(0)), {}, " ");
+        fmt::format("{}", s.server_version.value_or(0)), " {");
   e.flag("patroni_cluster_unlocked", "Value is 1 if the cluster is unlocked, 0 if locked.", s.cluster_unlocked);
   e.flag("patroni_failsafe_mode_is_active", "Value is 1 if failsafe mode is active, 0 if inactive.",
          s.failsafe_mode_is_active);
@@ -137,8 +122,8 @@ std::string format_metrics(const MetricsInput& in) {
           s.dcs_last_seen.value_or(0));
   e.flag("patroni_pending_restart", "Value is 1 if the node needs a restart, 0 otherwise.", s.pending_restart);
   e.flag("patroni_is_paused", "Value is 1 if auto failover is disabled, 0 otherwise.", s.pause);
-  e.add("patroni_postgres_state", "gauge", "Numeric representation of Postgres state.",
-        fmt::format("{}", s.state ? static_cast<int>(*s.state) : -1), state_words());
+  e.add("patroni_postgres_state", "gauge", "Numeric representation of Postgres state.\n# " + state_words(),
+        fmt::format("{}", s.state ? static_cast<int>(*s.state) : -1));
   e.gauge("patroni_failover_priority", "Failover priority of this node, 0 if it may not become the leader.",
           in.failover_priority);
   for (const OwnMetric& own : in.own) e.own(own);

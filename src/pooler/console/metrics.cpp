@@ -8,50 +8,11 @@
 #include "base/json_writer.h"
 #include "base/version.h"
 #include "pooler/console/show.h"
-#include "wire/own_metrics.h"
+#include "wire/metrics_writer.h"
 
 namespace pgdba::pooler {
 
 namespace {
-
-using Labels = std::vector<std::pair<std::string_view, std::string>>;
-
-class Exposition {
- public:
-  // The name of the metrics that follow.
-  void family(std::string_view name, std::string_view help, std::string_view type = "gauge") {
-    name_ = name;
-    out_ += fmt::format("# HELP {} {}\n# TYPE {} {}\n", name, help, name, type);
-  }
-  void family(const wire::Metric& metric) { family(metric.name, metric.help, metric.type); }
-  template <class Number>
-  void value(const Labels& labels, Number number) {
-    out_ += name_;
-    for (size_t i = 0; i < labels.size(); ++i) {
-      out_ += i == 0 ? '{' : ',';
-      out_ += fmt::format("{}=\"{}\"", labels[i].first, escaped(labels[i].second));
-    }
-    if (!labels.empty()) out_ += '}';
-    out_ += fmt::format(" {}\n", number);
-  }
-  std::string take() { return std::move(out_); }
-
- private:
-  static std::string escaped(std::string_view text) {
-    std::string out;
-    for (const char c : text) {
-      if (c == '\n') {
-        out += "\\n";
-        continue;
-      }
-      if (c == '\\' || c == '"') out += '\\';
-      out += c;
-    }
-    return out;
-  }
-  std::string out_;
-  std::string name_;
-};
 
 template <class T>
 struct Figure {
@@ -59,7 +20,7 @@ struct Figure {
   T value;
 };
 
-void pools(Exposition& out, const Snapshot& snapshot) {
+void pools(wire::MetricsWriter& out, const Snapshot& snapshot) {
   using P = PoolFigures;
   static const Figure<std::function<double(const P&)>> figures[] = {
       {"client_active_connections", "Clients that are idle or have a server connection assigned", [](const P& p) { return p.cl_active; }},
@@ -86,7 +47,7 @@ void pools(Exposition& out, const Snapshot& snapshot) {
   }
 }
 
-void databases(Exposition& out, const Snapshot& snapshot) {
+void databases(wire::MetricsWriter& out, const Snapshot& snapshot) {
   using D = DatabaseFigures;
   static const Figure<std::function<int(const D&)>> figures[] = {
       {"pool_size", "Maximum server connections per pool", [](const D& d) { return d.pool_size; }},
@@ -108,18 +69,19 @@ void databases(Exposition& out, const Snapshot& snapshot) {
   for (const auto& figure : figures) {
     out.family("pgbouncer_databases_" + std::string(figure.name), figure.help);
     for (const auto& [name, database] : snapshot.databases) {
-      const Labels labels{{"name", name},
-                          {"host", database.host},
-                          {"port", std::to_string(database.port)},
-                          {"database", database.server_name},
-                          {"force_user", database.forced_user.value_or("")},
-                          {"pool_mode", mode(database)}};
+      const wire::MetricsWriter::Labels labels{
+          {"name", name},
+          {"host", database.host},
+          {"port", std::to_string(database.port)},
+          {"database", database.server_name},
+          {"force_user", database.forced_user.value_or("")},
+          {"pool_mode", mode(database)}};
       out.value(labels, figure.value ? figure.value(database) : servers[name]);
     }
   }
 }
 
-void stats(Exposition& out, const Snapshot& snapshot) {
+void stats(wire::MetricsWriter& out, const Snapshot& snapshot) {
   struct Counter {
     std::string_view name, help;
     uint64_t pool::Stats::*value;
@@ -153,7 +115,7 @@ void stats(Exposition& out, const Snapshot& snapshot) {
   }
 }
 
-void lists(Exposition& out, const Snapshot& snapshot) {
+void lists(wire::MetricsWriter& out, const Snapshot& snapshot) {
   const auto gauge = [&](std::string_view name, std::string_view help, int64_t value) {
     out.family("pgbouncer_" + std::string(name), help);
     out.value({}, value);
@@ -173,7 +135,7 @@ void lists(Exposition& out, const Snapshot& snapshot) {
   gauge("config_max_user_connections", "max_user_connections", snapshot.settings.max_user_connections);
 }
 
-void own(Exposition& out, const Snapshot& snapshot) {
+void own(wire::MetricsWriter& out, const Snapshot& snapshot) {
   using wire::own_metric;
   out.family(own_metric("pgdba_pooler_version_info"));
   out.value({{"version", std::string(kVersion)}}, 1);
@@ -208,7 +170,7 @@ void own(Exposition& out, const Snapshot& snapshot) {
 }  // namespace
 
 std::string metrics_text(const Snapshot& snapshot) {
-  Exposition out;
+  wire::MetricsWriter out;
   out.family("pgbouncer_up", "1 if the pooler is responding");
   out.value({}, 1);
   out.family("pgbouncer_version_info", "PgBouncer version that the admin console emulates");
