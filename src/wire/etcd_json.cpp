@@ -3,11 +3,14 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <charconv>
+#include <span>
+#include <stdexcept>
 
 #include "base/base64.h"
 #include "base/json_writer.h"
 #include "base/text.h"
-#include "wire/etcd_reader.h"
+#include "wire/json_tools.h"
 
 namespace pgdba::wire::etcd {
 namespace {
@@ -159,112 +162,154 @@ std::string format_authenticate(std::string_view user, std::string_view password
 
 namespace {
 
-Header header_of(const Reader& answer) {
-  Reader header = answer.child("header");
-  return {header.u64("cluster_id"), header.u64("member_id"), header.i64("revision"), header.u64("raft_term")};
+// In the JSON of protocol buffers, an absent or null field is zero, empty or false. For a field of the wrong type these
+// accessors throw, as those of boost::json do; parse_answer() catches the exception.
+const js::value& proto_field(const js::value& message, std::string_view name) {
+  static const js::value absent;
+  const js::value* value = &message == &absent ? nullptr : find(message.as_object(), name);
+  return value && !value->is_null() ? *value : absent;
 }
 
-// Every answer of a live member names its cluster: what does not is not etcd.
-Result<Header> need_header(const Reader& answer) {
-  Header header = header_of(answer);
-  if (header.cluster_id == 0) return fail(Errc::invalid, "not an etcd response: the header is missing");
-  return header;
+template <class T = int64_t>
+T proto_int(const js::value& message, std::string_view name) {
+  const js::value& value = proto_field(message, name);
+  if (value.is_null()) return 0;
+  if (value.is_int64() || value.is_uint64()) return value.to_number<T>();
+  const js::string& text = value.as_string();
+  T out = 0;
+  const auto [end, error] = std::from_chars(text.begin(), text.end(), out);
+  if (error != std::errc() || end != text.end()) throw std::invalid_argument("not an integer");
+  return out;
 }
 
-KeyValue key_value_of(const Reader& kv) {
+bool proto_bool(const js::value& message, std::string_view name) {
+  const js::value& value = proto_field(message, name);
+  return !value.is_null() && value.as_bool();
+}
+
+std::string proto_string(const js::value& message, std::string_view name) {
+  const js::value& value = proto_field(message, name);
+  return std::string(value.is_null() ? "" : view(value.as_string()));
+}
+
+std::span<const js::value> proto_list(const js::value& message, std::string_view name) {
+  const js::value& value = proto_field(message, name);
+  if (value.is_null()) return {};
+  return {value.as_array().data(), value.as_array().size()};
+}
+
+std::vector<std::string> proto_strings(const js::value& message, std::string_view name) {
+  std::vector<std::string> out;
+  for (const js::value& item : proto_list(message, name)) out.emplace_back(view(item.as_string()));
+  return out;
+}
+
+// {"error": "…" or "message": "…", "code" or "grpc_code": n}
+ErrorAnswer error_of(const js::object& object) {
+  ErrorAnswer out;
+  out.message = text_of(object, "message").value_or("");
+  if (out.message.empty()) out.message = text_of(object, "error").value_or("");
+  out.code = static_cast<int>(integer_of(object, "code").value_or(integer_of(object, "grpc_code").value_or(out.code)));
+  return out;
+}
+
+KeyValue key_value_of(const js::value& kv) {
   KeyValue out;
-  out.key = kv.bytes("key");
-  out.value = kv.bytes("value");
-  out.create = kv.i64("create_revision");
-  out.mod = kv.i64("mod_revision");
-  out.version = kv.i64("version");
-  out.lease = kv.i64("lease");
+  out.key = base64_decode(proto_string(kv, "key")).value();
+  out.value = base64_decode(proto_string(kv, "value")).value();
+  out.create = proto_int(kv, "create_revision");
+  out.mod = proto_int(kv, "mod_revision");
+  out.version = proto_int(kv, "version");
+  out.lease = proto_int(kv, "lease");
   return out;
 }
 
-std::vector<KeyValue> kvs_of(const Reader& range) {
+std::vector<KeyValue> kvs_of(const js::value& range) {
   std::vector<KeyValue> out;
-  range.each("kvs", [&](const Reader& kv) { out.push_back(key_value_of(kv)); });
+  for (const js::value& kv : proto_list(range, "kvs")) out.push_back(key_value_of(kv));
   return out;
 }
 
-template <class T, class Fill>
+// A streaming call wraps each message in "result" or "error".
+enum class Rpc { unary, streaming };
+
+template <class T, Rpc rpc = Rpc::unary, class Fill>
 Result<T> parse_answer(std::string_view text, Fill fill) {
-  auto document = Document::parse(text, kMaxEtcdAnswer);
+  const auto document = parse_json(text, kMaxEtcdAnswer);
   if (!document) return tl::unexpected(document.error());
-  Reader root = document->root();
-  auto header = need_header(root);
-  if (!header) return tl::unexpected(header.error());
-  T out;
-  out.header = *header;
-  fill(root, out);
-  if (root.broken()) return fail(Errc::invalid, "a field in the etcd response has the wrong type");
-  return out;
+  if (!document->is_object()) return fail(Errc::invalid, "not a JSON object");
+  if (const js::value& error = proto_field(*document, "error"); rpc == Rpc::streaming && !error.is_null()) {
+    const ErrorAnswer answer = error.is_object() ? error_of(error.get_object()) : ErrorAnswer{};
+    return fail(errc_of(answer), answer.message);
+  }
+  try {
+    const js::value& root = rpc == Rpc::streaming ? proto_field(*document, "result") : *document;
+    const js::value& header = proto_field(root, "header");
+    T out;
+    out.header = {proto_int<uint64_t>(header, "cluster_id"), proto_int<uint64_t>(header, "member_id"),
+                  proto_int(header, "revision"), proto_int<uint64_t>(header, "raft_term")};
+    if (out.header.cluster_id == 0) return fail(Errc::invalid, "not an etcd response: the header is missing");
+    fill(root, out);
+    return out;
+  } catch (const std::exception&) {
+    return fail(Errc::invalid, "a field in the etcd response has the wrong type");
+  }
+}
+
+void read_lease(const js::value& root, Lease& out) {
+  out.id = proto_int(root, "ID");
+  out.ttl_s = proto_int(root, "TTL");
 }
 
 }  // namespace
 
 Result<Range> parse_range(std::string_view text) {
-  return parse_answer<Range>(text, [](const Reader& root, Range& out) { out.kvs = kvs_of(root); });
+  return parse_answer<Range>(text, [](const js::value& root, Range& out) { out.kvs = kvs_of(root); });
 }
 
 Result<TxnResult> parse_txn(std::string_view text) {
-  return parse_answer<TxnResult>(text, [](const Reader& root, TxnResult& out) {
-    out.succeeded = root.boolean("succeeded");
-    root.each("responses", [&](const Reader& response) {
+  return parse_answer<TxnResult>(text, [](const js::value& root, TxnResult& out) {
+    out.succeeded = proto_bool(root, "succeeded");
+    for (const js::value& response : proto_list(root, "responses")) {
       OpResult result;
-      if (Reader removed = response.child("response_delete_range"); removed.present()) {
+      if (const js::value& removed = proto_field(response, "response_delete_range"); !removed.is_null()) {
         result.kind = Op::Kind::remove;
-        result.removed = removed.i64("deleted");
-      } else if (Reader range = response.child("response_range"); range.present()) {
+        result.removed = proto_int(removed, "deleted");
+      } else if (const js::value& range = proto_field(response, "response_range"); !range.is_null()) {
         result.kind = Op::Kind::range;
         result.kvs = kvs_of(range);
       }
       out.results.push_back(std::move(result));
-    });
+    }
   });
 }
 
 Result<Lease> parse_lease_grant(std::string_view text) {
-  return parse_answer<Lease>(text, [](const Reader& root, Lease& out) {
-    out.id = root.i64("ID");
-    out.ttl_s = root.i64("TTL");
-  });
+  return parse_answer<Lease>(text, read_lease);
 }
 
 Result<Lease> parse_lease_keepalive(std::string_view text) {
   text = trim(text);
   if (size_t line = text.rfind('\n'); line != std::string_view::npos) text.remove_prefix(line + 1);
-  auto document = Document::parse(text, kMaxEtcdAnswer);
-  if (!document) return tl::unexpected(document.error());
-  if (Reader error = document->root().child("error"); error.present()) {
-    ErrorAnswer answer = error_of(error);
-    return fail(errc_of(answer), answer.message);
-  }
-  Reader root = document->root().child("result");
-  auto header = need_header(root);
-  if (!header) return tl::unexpected(header.error());
-  Lease out{*header, root.i64("ID"), root.i64("TTL")};
-  if (root.broken()) return fail(Errc::invalid, "a field in the etcd response has the wrong type");
-  return out;
+  return parse_answer<Lease, Rpc::streaming>(text, read_lease);
 }
 
 Result<Header> parse_header_only(std::string_view text) {
   struct Only {
     Header header;
   };
-  auto out = parse_answer<Only>(text, [](const Reader&, Only&) {});
+  auto out = parse_answer<Only>(text, [](const js::value&, Only&) {});
   if (!out) return tl::unexpected(out.error());
   return out->header;
 }
 
 Result<Status> parse_status(std::string_view text) {
-  return parse_answer<Status>(text, [](const Reader& root, Status& out) {
-    out.version = root.text("version");
-    out.leader = root.u64("leader");
-    out.db_in_use = root.i64("dbSizeInUse");
-    out.db_quota = root.i64("dbSizeQuota");
-    out.errors = root.texts("errors");
+  return parse_answer<Status>(text, [](const js::value& root, Status& out) {
+    out.version = proto_string(root, "version");
+    out.leader = proto_int<uint64_t>(root, "leader");
+    out.db_in_use = proto_int(root, "dbSizeInUse");
+    out.db_quota = proto_int(root, "dbSizeQuota");
+    out.errors = proto_strings(root, "errors");
   });
 }
 
@@ -277,61 +322,49 @@ Result<std::vector<Member>> parse_members(std::string_view text) {
     Header header;
     std::vector<Member> list;
   };
-  auto out = parse_answer<Members>(text, [](const Reader& root, Members& members) {
-    root.each("members", [&](const Reader& member) {
-      members.list.push_back({member.u64("ID"), member.text("name"), member.texts("peerURLs"),
-                              member.texts("clientURLs"), member.boolean("isLearner")});
-    });
+  auto out = parse_answer<Members>(text, [](const js::value& root, Members& members) {
+    for (const js::value& member : proto_list(root, "members")) {
+      members.list.push_back({proto_int<uint64_t>(member, "ID"), proto_string(member, "name"), proto_strings(member, "peerURLs"),
+                              proto_strings(member, "clientURLs"), proto_bool(member, "isLearner")});
+    }
   });
   if (!out) return tl::unexpected(out.error());
   return std::move(out->list);
 }
 
 Result<std::string> parse_token(std::string_view text) {
-  auto document = Document::parse(text, kMaxEtcdAnswer);
+  auto document = parse_json_object(text, kMaxEtcdAnswer);
   if (!document) return tl::unexpected(document.error());
-  std::string token = document->root().text("token");
+  std::string token = text_of(*document, "token").value_or("");
   if (token.empty()) return fail(Errc::invalid, "the etcd response contains no token");
   return token;
 }
 
 Result<WatchMessage> parse_watch_message(std::string_view text) {
-  auto document = Document::parse(text, kMaxEtcdAnswer);
-  if (!document) return tl::unexpected(document.error());
-  if (Reader error = document->root().child("error"); error.present()) {
-    ErrorAnswer answer = error_of(error);
-    return fail(errc_of(answer), answer.message);
-  }
-  Reader root = document->root().child("result");
-  auto header = need_header(root);
-  if (!header) return tl::unexpected(header.error());
-  WatchMessage out;
-  out.header = *header;
-  out.watch_id = root.i64("watch_id");
-  out.created = root.boolean("created");
-  out.canceled = root.boolean("canceled");
-  out.compact_revision = root.i64("compact_revision");
-  out.cancel_reason = root.text("cancel_reason");
-  out.fragment = root.boolean("fragment");
-  root.each("events", [&](const Reader& event) {
-    KeyEvent change;
-    change.kind = event.text("type") == "DELETE" ? KeyEvent::Kind::remove : KeyEvent::Kind::put;
-    change.kv = key_value_of(event.child("kv"));
-    out.events.push_back(std::move(change));
+  return parse_answer<WatchMessage, Rpc::streaming>(text, [](const js::value& root, WatchMessage& out) {
+    out.watch_id = proto_int(root, "watch_id");
+    out.created = proto_bool(root, "created");
+    out.canceled = proto_bool(root, "canceled");
+    out.compact_revision = proto_int(root, "compact_revision");
+    out.cancel_reason = proto_string(root, "cancel_reason");
+    out.fragment = proto_bool(root, "fragment");
+    for (const js::value& event : proto_list(root, "events")) {
+      KeyEvent change;
+      change.kind = proto_string(event, "type") == "DELETE" ? KeyEvent::Kind::remove : KeyEvent::Kind::put;
+      change.kv = key_value_of(proto_field(event, "kv"));
+      out.events.push_back(std::move(change));
+    }
   });
-  if (root.broken()) return fail(Errc::invalid, "a field in the etcd response has the wrong type");
-  return out;
 }
 
 Result<ErrorAnswer> parse_error(std::string_view text) {
   text = trim(text);
   // The gateway appends its trailers after the object in some versions.
   if (size_t end = text.rfind('}'); end != std::string_view::npos) text = text.substr(0, end + 1);
-  auto document = Document::parse(text, kMaxEtcdAnswer);
+  auto document = parse_json_object(text, kMaxEtcdAnswer);
   if (!document) return tl::unexpected(document.error());
-  Reader root = document->root();
-  if (Reader nested = root.child("error"); nested.present() && nested.is_object()) return error_of(nested);
-  ErrorAnswer answer = error_of(root);
+  if (const js::object* nested = object_of(*document, "error")) return error_of(*nested);
+  ErrorAnswer answer = error_of(*document);
   if (answer.message.empty()) return fail(Errc::invalid, "not an etcd error response");
   return answer;
 }
