@@ -21,7 +21,7 @@ include(folders)
 # The folders and what each may include: the table of the architecture, as link lines.
 pgdba_folder(base)
 pgdba_folder(model MAY base)
-pgdba_folder(wire MAY model base USES Boost::json OpenSSL::Crypto PkgConfig::libidn)
+pgdba_folder(wire MAY model base USES Boost::json OpenSSL::Crypto PkgConfig::libidn yaml-cpp)
 pgdba_folder(conf MAY model base USES yaml-cpp)
 pgdba_folder(ha MAY model base)
 pgdba_folder(pool MAY wire base USES Boost::headers)

@@ -1,6 +1,7 @@
 #include "wire/json_value.h"
 
 #include <fmt/format.h>
+#include <yaml-cpp/emitter.h>
 
 #include <algorithm>
 #include <boost/json/parse.hpp>
@@ -49,46 +50,27 @@ bool plain_in_yaml(std::string_view text) {
   });
 }
 
-// Unlike JSON's, the escapes of YAML do not combine two surrogates: what is beyond ASCII stays as it is.
-std::string yaml_text(std::string_view text) {
-  if (plain_in_yaml(text)) return std::string(text);
-  std::string out = "\"";
-  for (char c : text) {
-    if (c == '"' || c == '\\') {
-      out += '\\';
-      out += c;
-    } else if (c == '\n') {
-      out += "\\n";
-    } else if (c == '\t') {
-      out += "\\t";
-    } else if (static_cast<unsigned char>(c) < 0x20 || c == 0x7F) {
-      out += fmt::format("\\x{:02x}", static_cast<unsigned char>(c));
-    } else {
-      out += c;
-    }
-  }
-  return out + '"';
-}
-
-void append_yaml(std::string& out, const JsonValue& value, size_t indent) {
-  if (const auto* object = value.as_object(); object && !object->empty()) {
+void emit_yaml(YAML::Emitter& out, const JsonValue& value) {
+  if (const auto* object = value.as_object()) {
+    out << (object->empty() ? YAML::Flow : YAML::Block) << YAML::BeginMap;
     for (const auto& [name, item] : *object) {
-      if (!out.empty() && out.back() == '\n') out.append(indent, ' ');
-      out += yaml_text(name) + ":";
-      bool nested_object = item.as_object() && !item.as_object()->empty();
-      bool nested_list = item.as_list() && !item.as_list()->empty();
-      out += nested_object || nested_list ? '\n' : ' ';
-      append_yaml(out, item, nested_object ? indent + 2 : indent);
+      emit_yaml(out, name);
+      emit_yaml(out, item);
     }
-  } else if (const auto* list = value.as_list(); list && !list->empty()) {
-    for (const JsonValue& item : *list) {
-      if (!out.empty() && out.back() == '\n') out.append(indent, ' ');
-      out += "- ";
-      append_yaml(out, item, indent + 2);
-    }
+    out << YAML::EndMap;
+  } else if (const auto* list = value.as_list()) {
+    out << (list->empty() ? YAML::Flow : YAML::Block) << YAML::BeginSeq;
+    for (const JsonValue& item : *list) emit_yaml(out, item);
+    out << YAML::EndSeq;
+  } else if (const std::string* text = value.as_text()) {
+    // By default, yaml-cpp neither quotes "on" or "012" nor escapes DEL, which YAML forbids.
+    if (!plain_in_yaml(*text)) out << YAML::DoubleQuoted;
+    if (text->find('\x7f') != std::string::npos) out << YAML::EscapeNonAscii;
+    out << *text;
+  } else if (value.is_null()) {
+    out << YAML::LowerNull << YAML::Null;
   } else {
-    const std::string* text = value.as_text();
-    out += (text ? yaml_text(*text) : format_json_value(value, JsonStyle::compact)) + "\n";
+    out << format_json_value(value, JsonStyle::compact);
   }
 }
 
@@ -190,9 +172,9 @@ std::string format_json_value(const JsonValue& value, JsonStyle style) {
 }
 
 std::string format_yaml_value(const JsonValue& value) {
-  std::string out;
-  append_yaml(out, value, 0);
-  return out;
+  YAML::Emitter out;
+  emit_yaml(out, value);
+  return std::string(out.c_str(), out.size()) + '\n';
 }
 
 }  // namespace pgdba::wire

@@ -25,4 +25,4 @@ auto-compaction-retention: "5m"
 logger: zap
 log-level: warn
 log-outputs:
-- stderr
+  - stderr

@@ -15,9 +15,9 @@ restapi:
     password: rest
 etcd3:
   hosts:
-  - "10.0.0.2:2379"
-  - "10.0.0.1:2379"
-  - "10.0.0.3:2379"
+    - "10.0.0.2:2379"
+    - "10.0.0.1:2379"
+    - "10.0.0.3:2379"
   protocol: https
   cacert: /etc/pgdba/prod/ca.crt
   cert: /etc/pgdba/prod/server.crt
@@ -54,11 +54,11 @@ postgresql:
     ssl_key_file: /etc/pgdba/prod/server.key
     ssl_ca_file: /etc/pgdba/prod/ca.crt
   pg_hba:
-  - "local all all scram-sha-256"
-  - "hostssl all all all scram-sha-256"
-  - "hostssl replication replicator all scram-sha-256"
+    - "local all all scram-sha-256"
+    - "hostssl all all all scram-sha-256"
+    - "hostssl replication replicator all scram-sha-256"
   basebackup:
-  - checkpoint: fast
+    - checkpoint: fast
   remove_data_directory_on_rewind_failure: true
   remove_data_directory_on_diverged_timelines: true
 ctl:

@@ -43,6 +43,12 @@ TEST(JsonValue, yaml) {
       R"({"name":"local-ha","n":3,"port":5432,"none":null,"yes":"no","time":"2026-01-02","e":[],"o":{},"list":[{"a":1,"b":[1,2]},"x y",[3]],"deep":{"er":{"x":true}}})");
   EXPECT_EQ(format_yaml_value(value),
             "name: local-ha\n\"n\": 3\nport: 5432\nnone: null\n\"yes\": \"no\"\ntime: \"2026-01-02\"\ne: []\no: "
-            "{}\nlist:\n- a: 1\n  b:\n  - 1\n  - 2\n"
-            "- \"x y\"\n- - 3\ndeep:\n  er:\n    x: true\n");
+            "{}\nlist:\n  - a: 1\n    b:\n      - 1\n      - 2\n"
+            "  - \"x y\"\n  -\n    - 3\ndeep:\n  er:\n    x: true\n");
+}
+
+TEST(JsonValue, yaml_quotes_strings_that_resemble_other_types) {
+  for (const std::string text : {"on", "no", "1.0", "null", "~", "0/4000", "012", "1:30", "2026-01-02", "", "ä"})
+    EXPECT_EQ(format_yaml_value(text), '"' + text + "\"\n");
+  EXPECT_EQ(format_yaml_value(JsonValue::List{"a\nb\x7f", "ä", "a", -1.5}), "- \"a\\nb\\x7f\"\n- \"ä\"\n- a\n- -1.5\n");
 }
