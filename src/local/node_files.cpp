@@ -11,139 +11,57 @@
 #include "local/monitoring.h"
 #include "local/pooler_files.h"
 #include "os/files.h"
-#include "wire/json_value.h"
 
 namespace pgdba::local {
 
 namespace {
 
-using wire::JsonValue;
-
-JsonValue user(const char* name, const Secret& password) {
-  JsonValue out;
-  return out.set("username", name).set("password", password.reveal());
-}
-
 std::string loopback(uint16_t port) {
   return fmt::format("127.0.0.1:{}", port);
 }
 
-// What every member reads from etcd; written there once, by the member that wins the bootstrap.
-JsonValue dynamic_configuration(const ClusterFile& cluster) {
-  bool fast = cluster.profile == Profile::fast;
-  // All nodes at once may clone (two connections each), and a few are for backups and people.
-  int senders = 10 + 2 * std::max(0, static_cast<int>(cluster.nodes.size()) - 4);
-  JsonValue parameters;
-  parameters.set("max_connections", 100)
-      .set("max_wal_senders", senders)
-      .set("max_replication_slots", senders)
-      .set("max_worker_processes", 8)
-      .set("wal_level", "replica")
-      .set("wal_log_hints", "on")
-      .set("wal_keep_size", "64MB")
-      .set("max_slot_wal_keep_size", "1GB")
-      .set("hot_standby", "on");
-  // Small: several of these share a developer's machine. Here and not in the nodes' files, which would win over whatever
-  // `cluster config set` says.
-  parameters.set("shared_buffers", "32MB")
-      .set("work_mem", "4MB")
-      .set("maintenance_work_mem", "32MB")
-      .set("autovacuum_max_workers", 2)
-      .set("max_parallel_workers", 2)
-      .set("jit", "off")
-      .set("huge_pages", "off")
-      .set("min_wal_size", "64MB")
-      .set("max_wal_size", "512MB")
-      .set("password_encryption", "scram-sha-256")
-      .set("log_timezone", "UTC")
-      .set("log_line_prefix", "%m [%p] %q%u@%d ")
-      .set("log_checkpoints", "on");
-  JsonValue postgresql;
-  postgresql.set("use_pg_rewind", true).set("use_slots", true).set("parameters", std::move(parameters));
-  JsonValue dcs;
-  dcs.set("ttl", fast ? 3 : 10)
-      .set("loop_wait", fast ? 1 : 3)
-      .set("retry_timeout", fast ? 1 : 3)
-      .set("maximum_lag_on_failover", 1048576)
-      .set("synchronous_mode", "quorum")
-      .set("synchronous_node_count", 1)
-      .set("postgresql", std::move(postgresql));
-  return dcs;
+}  // namespace
+
+deploy::CommonConfig common_config(const ClusterFile& cluster) {
+  std::vector<std::string> hosts;
+  for (const auto& member : cluster.etcd) hosts.push_back(loopback(member.client_port));
+  return {"Written by `pgdba up`, and again at each `up`.", cluster.name, hosts};
 }
 
-// What differs from node to node.
-JsonValue local_parameters(const ClusterFile& cluster, const ClusterFile::Node& node) {
-  JsonValue out;
-  out.set("unix_socket_directories", cluster.socket_dir(node.name))
-      .set("unix_socket_permissions", "0700");
+std::string patroni_yaml(const ClusterFile& cluster, const ClusterFile::Node& node, const Secrets& secrets, bool new_cluster) {
+  deploy::PatroniConfig config;
+  config.name = node.name;
+  config.log_dir = cluster.log_folder(node.name);
+  config.rest_listen = config.rest_address = loopback(node.rest_port);
+  config.postgres_listen = config.postgres_address = loopback(node.pg_port);
+  config.data_dir = cluster.data_dir(node.name);
+  config.bin_dir = cluster.bin_dir;
+  config.socket_dir = cluster.socket_dir(node.name);
+  config.pgpass = cluster.node_folder(node.name) + "/pgpass";
+  config.superuser = {kSuperuser, secrets.superuser};
+  config.replication = {kReplicator, secrets.replication};
+  config.rewind = {kRewinder, secrets.rewind};
+  config.rest = {kRestUser, secrets.rest};
+  config.create_tablespace = false;  // all nodes would share its directory
+  config.pg_hba = {{"local", "all", "all"}, {"host", "all", "all", "127.0.0.1/32"}, {"host", "all", "all", "::1/128"},
+                   {"local", "replication", kReplicator}, {"host", "replication", kReplicator, "127.0.0.1/32"}};
   // At logout, systemd-logind removes the POSIX shared memory of every user but system users (RemoveIPC), and PostgreSQL
   // then rejects all connections. Segments in the data directory are not affected.
   constexpr uid_t kFirstLoginUid = 500;  // 1000 on most systems
-  if (::geteuid() >= kFirstLoginUid) out.set("dynamic_shared_memory_type", "mmap");
-  return out;
-}
+  if (::geteuid() >= kFirstLoginUid) config.local_parameters.set("dynamic_shared_memory_type", "mmap");
 
-JsonValue access_rules() {
-  JsonValue out;
-  for (const char* line :
-       {"local all all scram-sha-256", "host all all 127.0.0.1/32 scram-sha-256", "host all all ::1/128 scram-sha-256",
-        "local replication replicator scram-sha-256", "host replication replicator 127.0.0.1/32 scram-sha-256"}) {
-    out.add(line);
-  }
-  return out;
-}
-
-}  // namespace
-
-std::string patroni_yaml(const ClusterFile& cluster, const ClusterFile::Node& node, const Secrets& secrets, bool new_cluster) {
-  JsonValue hosts;
-  for (const auto& member : cluster.etcd) hosts.add(loopback(member.client_port));
-  JsonValue initdb;
-  JsonValue encoding, locale, auth_host, auth_local;
-  initdb.add(encoding.set("encoding", "UTF8")).add(locale.set("locale", "C.UTF-8"));
-  initdb.add(auth_host.set("auth-host", "scram-sha-256")).add(auth_local.set("auth-local", "scram-sha-256"));
-  initdb.add("data-checksums");
-
-  JsonValue log, restapi, etcd3, bootstrap, postgresql, authentication, ctl, basebackup, checkpoint, watchdog;
-  log.set("level", "INFO")
-      .set("dir", cluster.log_folder(node.name))
-      .set("file_num", 2)
-      .set("file_size", 4 * 1024 * 1024);
-  restapi.set("listen", loopback(node.rest_port)).set("connect_address", loopback(node.rest_port));
-  restapi.set("authentication", user(kRestUser, secrets.rest));
-  etcd3.set("hosts", std::move(hosts));
-  bootstrap.set("dcs", dynamic_configuration(cluster)).set("initdb", std::move(initdb));
-  if (new_cluster) bootstrap.set("delay", 0);
-  authentication.set("superuser", user(kSuperuser, secrets.superuser));
-  authentication.set("replication", user(kReplicator, secrets.replication));
-  authentication.set("rewind", user(kRewinder, secrets.rewind));
-  basebackup.add(checkpoint.set("checkpoint", "fast"));
-  postgresql.set("listen", loopback(node.pg_port))
-      .set("connect_address", loopback(node.pg_port))
-      .set("data_dir", cluster.data_dir(node.name))
-      .set("bin_dir", cluster.bin_dir)
-      .set("pgpass", cluster.node_folder(node.name) + "/pgpass")
-      .set("use_unix_socket", true)
-      // All nodes would have the same folder for it: pg/datadir/elsewhere.h.
-      .set("create_tablespace", false)
-      .set("authentication", std::move(authentication))
-      .set("parameters", local_parameters(cluster, node))
-      .set("pg_hba", access_rules())
-      .set("basebackup", std::move(basebackup))
-      .set("remove_data_directory_on_rewind_failure", true)
-      .set("remove_data_directory_on_diverged_timelines", true);
-  ctl.set("authentication", user(kRestUser, secrets.rest));
-  watchdog.set("mode", "off");
-
-  JsonValue yaml;
-  yaml.set("scope", cluster.name).set("namespace", "/service").set("name", node.name);
-  yaml.set("log", std::move(log))
-      .set("restapi", std::move(restapi))
-      .set("etcd3", std::move(etcd3))
-      .set("bootstrap", std::move(bootstrap));
-  yaml.set("postgresql", std::move(postgresql)).set("ctl", std::move(ctl)).set("watchdog", std::move(watchdog));
-  return "# Written by `pgdba up`, and again at each `up`. Patroni reads this file as well.\n" +
-         wire::format_yaml_value(yaml);
+  auto& bootstrap = config.bootstrap.emplace();
+  if (cluster.profile == Profile::fast) bootstrap.ttl = 3;
+  if (new_cluster) bootstrap.delay = 0;
+  // Enough for all nodes to clone at once, with two connections each, and for backups.
+  const int senders = 10 + 2 * std::max(0, static_cast<int>(cluster.nodes.size()) - 4);
+  // The sizes are small because the nodes share one machine.
+  bootstrap.parameters = {{"max_connections", 100}, {"max_wal_senders", senders}, {"max_replication_slots", senders},
+                          {"max_worker_processes", 8}, {"wal_keep_size", "64MB"}, {"max_slot_wal_keep_size", "1GB"},
+                          {"shared_buffers", "32MB"}, {"work_mem", "4MB"}, {"maintenance_work_mem", "32MB"},
+                          {"autovacuum_max_workers", 2}, {"max_parallel_workers", 2}, {"jit", "off"},
+                          {"huge_pages", "off"}, {"min_wal_size", "64MB"}, {"max_wal_size", "512MB"}};
+  return deploy::generate_patroni_yaml(common_config(cluster), config);
 }
 
 std::string passfile_field(const Secret& password) {

@@ -7,12 +7,14 @@
 #include <string>
 #include <vector>
 
+#include "deploy/config/generator.h"
 #include "local/cluster_file.h"
 #include "local/secrets.h"
 #include "local/supervised.h"
 
 namespace pgdba::local {
 
+deploy::CommonConfig common_config(const ClusterFile& cluster);
 // `new_cluster`: no node has data, so nobody waits for one that does before a database is made.
 std::string patroni_yaml(const ClusterFile& cluster, const ClusterFile::Node& node, const Secrets& secrets, bool new_cluster);
 

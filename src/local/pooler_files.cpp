@@ -5,53 +5,20 @@
 #include <vector>
 
 #include "base/text.h"
+#include "local/node_files.h"
 #include "os/files.h"
 
 namespace pgdba::local {
 
 std::string pooler_ini_text(const ClusterFile& cluster) {
-  std::vector<std::string> etcd;
-  for (const auto& member : cluster.etcd) etcd.push_back(fmt::format("127.0.0.1:{}", member.client_port));
-  return fmt::format(
-      R"(; Written by `pgdba up`, and again at each `up`: put your changes in {2}/{6}.
-; PgBouncer settings. "role", "max_lag" and settings that begin with "cluster" or "failover" are pgdba extensions.
-[databases]
-; Routes every database to the current primary. Transactions wait while there is no primary.
-* = role=primary
-; NAME_ro routes to database NAME on a replica within max_lag, or on the primary if there is no such replica.
-; A database whose real name ends in _ro matches the entry above.
-*_ro = role=replica max_lag=16MB
-
-[pgbouncer]
-listen_addr = 127.0.0.1
-listen_port = {0}
-unix_socket_dir =
-pool_mode = transaction
-default_pool_size = 20
-max_client_conn = 1000
-max_prepared_statements = 200
-query_wait_timeout = 120
-; Sent by libpq's multi-host programs and by JDBC
-ignore_startup_parameters = extra_float_digits
-
-; Clients log in with their PostgreSQL passwords. {1} looks them up, which requires a database that always exists.
-auth_type = scram-sha-256
-auth_file = {2}/userlist.txt
-; Created at the first start. Gives nonexistent users salts that stay constant, like real salts.
-auth_seed_file = {2}/salt.seed
-auth_user = {1}
-auth_dbname = postgres
-auth_query = SELECT uname, phash FROM pgdba.user_lookup($1)
-admin_users = {3}
-
-cluster_dcs = etcd://{4}
-cluster_scope = {5}
-cluster_namespace = /service/
-{7}
-%include {2}/{6}
-)",
-      cluster.pooler_port, kPoolerUser, cluster.pooler_folder(), kSuperuser, join(etcd, ","), cluster.name, kOwnIni,
-      cluster.monitoring ? fmt::format("\n; For Prometheus\nhttp_listen = 127.0.0.1:{}\n", cluster.monitoring->pooler_port) : "");
+  deploy::PoolerIniConfig config;
+  config.listen_addr = "127.0.0.1";
+  config.listen_port = cluster.pooler_port;
+  if (cluster.monitoring) config.http_listen = fmt::format("127.0.0.1:{}", cluster.monitoring->pooler_port);
+  config.auth_file = cluster.pooler_folder() + "/userlist.txt";
+  config.auth_seed_file = cluster.pooler_folder() + "/salt.seed";
+  config.include = fmt::format("{}/{}", cluster.pooler_folder(), kOwnIni);
+  return deploy::generate_pooler_ini(common_config(cluster), config);
 }
 
 std::string own_ini_text(const std::vector<std::string>& databases) {

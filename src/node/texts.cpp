@@ -16,174 +16,60 @@ using wire::JsonValue;
 
 constexpr std::string_view kWritten = "Written by `pgdba node`, and again when servers join or leave.";
 
-// How a member logs in to another one. Whoever has a certificate of the cluster's own authority belongs to it, so the
-// name in it needs no check, which older versions of libpq cannot do for addresses.
-JsonValue login(const NodeFile& node, const char* user, const Secret& password) {
-  JsonValue out;
-  return out.set("username", user)
-      .set("password", password.reveal())
-      .set("sslmode", "verify-ca")
-      .set("sslrootcert", node.authority_certificate());
+deploy::CommonConfig common_config(const NodeFile& node) {
+  std::vector<std::string> hosts;
+  for (const std::string& url : node.etcd_urls()) hosts.push_back(url.substr(url.find("://") + 3));
+  return {std::string(kWritten), node.cluster, hosts, {{node.authority_certificate(), node.certificate(), node.key()}}};
 }
 
-JsonValue rest_login(const local::Secrets& secrets) {
-  JsonValue out;
-  return out.set("username", local::kRestUser).set("password", secrets.rest.reveal());
-}
-
-// Written to etcd once, by the server that makes the database. One that was there before keeps what it had more of.
-JsonValue dynamic_configuration(const NodeFile& node) {
-  const auto had = [&node](const char* name) {
-    const auto found = node.adopted.find(name);
-    return found == node.adopted.end() ? 0 : static_cast<int>(parse_int(found->second).value_or(0));
-  };
-  const auto level = node.adopted.find("wal_level");
-  JsonValue parameters, postgresql, dcs;
+// An adopted server keeps its higher limits and its logical WAL level.
+deploy::BootstrapConfig bootstrap_config(const NodeFile& node) {
+  const auto adopted = [&](const char* name) { return node.adopted.contains(name) ? node.adopted.at(name) : ""; };
+  const auto limit = [&](const char* name, int64_t min) { return std::max(min, parse_int(adopted(name)).value_or(0)); };
+  deploy::BootstrapConfig out;
+  out.delay = 0;
+  out.parameters = {{"max_connections", limit("max_connections", 200)},
+                    {"max_wal_senders", limit("max_wal_senders", 16)},
+                    {"max_replication_slots", 16},
+                    {"max_slot_wal_keep_size", "10GB"}};
   for (const char* name : {"max_worker_processes", "max_prepared_transactions", "max_locks_per_transaction"}) {
-    if (had(name) > 0) parameters.set(name, had(name));
+    if (const int64_t value = limit(name, 0); value > 0) out.parameters.emplace_back(name, value);
   }
-  parameters.set("max_connections", std::max(200, had("max_connections")))
-      .set("max_wal_senders", std::max(16, had("max_wal_senders")))
-      .set("max_replication_slots", 16)
-      .set("wal_level", level != node.adopted.end() && level->second == "logical" ? "logical" : "replica")
-      .set("wal_log_hints", "on")
-      .set("max_slot_wal_keep_size", "10GB")
-      .set("password_encryption", "scram-sha-256")
-      .set("log_timezone", "UTC")
-      .set("log_line_prefix", "%m [%p] %q%u@%d ")
-      .set("log_checkpoints", "on");
-  postgresql.set("use_pg_rewind", true).set("use_slots", true).set("parameters", std::move(parameters));
-  dcs.set("ttl", 10)
-      .set("loop_wait", 3)
-      .set("retry_timeout", 3)
-      .set("maximum_lag_on_failover", 1048576)
-      .set("synchronous_mode", "quorum")
-      .set("synchronous_node_count", 1)
-      .set("postgresql", std::move(postgresql));
-  return dcs;
-}
-
-JsonValue initdb_options() {
-  JsonValue out, encoding, locale, host, local;
-  out.add(encoding.set("encoding", "UTF8")).add(locale.set("locale", kLocale));
-  out.add(host.set("auth-host", "scram-sha-256")).add(local.set("auth-local", "scram-sha-256"));
-  return out.add("data-checksums");
-}
-
-JsonValue local_parameters(const NodeFile& node) {
-  JsonValue out;
-  return out.set("unix_socket_directories", node.in_state("run"))
-      .set("unix_socket_permissions", "0700")
-      .set("ssl", "on")
-      .set("ssl_min_protocol_version", "TLSv1.2")
-      .set("ssl_cert_file", node.certificate())
-      .set("ssl_key_file", node.key())
-      .set("ssl_ca_file", node.authority_certificate());
-}
-
-std::string listen(const NodeFile& node, uint16_t port) {
-  return fmt::format("{},127.0.0.1:{}", node.self.address, port);
+  if (adopted("wal_level") == "logical") out.parameters.emplace_back("wal_level", "logical");
+  return out;
 }
 
 }  // namespace
 
 std::string agent_text(const NodeFile& node, const local::Secrets& secrets, bool first) {
-  JsonValue hosts = JsonValue::list(), access = JsonValue::list(), checkpoint, basebackup;
-  for (const std::string& url : node.etcd_urls()) hosts.add(url.substr(url.find("://") + 3));
-  // Nothing leaves the machine without TLS.
-  for (const char* line : {"local all all scram-sha-256", "hostssl all all all scram-sha-256",
-                           "hostssl replication replicator all scram-sha-256"})
-    access.add(line);
-  basebackup.add(checkpoint.set("checkpoint", "fast"));
-
-  JsonValue log, restapi, etcd3, bootstrap, postgresql, authentication, ctl, watchdog, yaml;
-  log.set("level", "INFO");
-  restapi.set("listen", fmt::format("0.0.0.0:{}", kRestPort))
-      .set("connect_address", host_port(node.self.address, kRestPort))
-      .set("certfile", node.certificate())
-      .set("keyfile", node.key())
-      .set("cafile", node.authority_certificate())
-      .set("authentication", rest_login(secrets));
-  etcd3.set("hosts", std::move(hosts))
-      .set("protocol", "https")
-      .set("cacert", node.authority_certificate())
-      .set("cert", node.certificate())
-      .set("key", node.key());
-  bootstrap.set("dcs", dynamic_configuration(node)).set("initdb", initdb_options());
-  if (first) bootstrap.set("delay", 0);
-  authentication.set("superuser", login(node, local::kSuperuser, secrets.superuser))
-      .set("replication", login(node, local::kReplicator, secrets.replication))
-      .set("rewind", login(node, local::kRewinder, secrets.rewind));
-  postgresql.set("listen", listen(node, kPostgresPort))
-      .set("connect_address", host_port(node.self.address, kPostgresPort))
-      .set("data_dir", node.data())
-      .set("bin_dir", node.bin_dir)
-      .set("pgpass", node.in_state("pgpass.agent"))
-      .set("use_unix_socket", true)
-      .set("authentication", std::move(authentication))
-      .set("parameters", local_parameters(node))
-      .set("pg_hba", std::move(access))
-      .set("basebackup", std::move(basebackup))
-      .set("remove_data_directory_on_rewind_failure", true)
-      .set("remove_data_directory_on_diverged_timelines", true);
-  ctl.set("authentication", rest_login(secrets)).set("cacert", node.authority_certificate());
-  watchdog.set("mode", "off");
-  yaml.set("scope", node.cluster).set("namespace", "/service").set("name", node.self.name);
-  yaml.set("log", std::move(log)).set("restapi", std::move(restapi)).set("etcd3", std::move(etcd3));
-  // A server that joins never makes a database of its own.
-  if (first) yaml.set("bootstrap", std::move(bootstrap));
-  yaml.set("postgresql", std::move(postgresql)).set("ctl", std::move(ctl)).set("watchdog", std::move(watchdog));
-  return fmt::format("# {} Patroni reads this file as well.\n{}", kWritten, wire::format_yaml_value(yaml));
+  deploy::PatroniConfig config;
+  config.name = node.self.name;
+  config.rest_listen = fmt::format("0.0.0.0:{}", kRestPort);
+  config.rest_address = host_port(node.self.address, kRestPort);
+  config.postgres_listen = fmt::format("{},127.0.0.1:{}", node.self.address, kPostgresPort);
+  config.postgres_address = host_port(node.self.address, kPostgresPort);
+  config.data_dir = node.data();
+  config.bin_dir = node.bin_dir;
+  config.socket_dir = node.in_state("run");
+  config.pgpass = node.in_state("pgpass.agent");
+  config.superuser = {local::kSuperuser, secrets.superuser};
+  config.replication = {local::kReplicator, secrets.replication};
+  config.rewind = {local::kRewinder, secrets.rewind};
+  config.rest = {local::kRestUser, secrets.rest};
+  config.pg_hba = {
+      {"local", "all", "all"}, {"hostssl", "all", "all", "all"}, {"hostssl", "replication", local::kReplicator, "all"}};
+  if (first) config.bootstrap = bootstrap_config(node);
+  return deploy::generate_patroni_yaml(common_config(node), config);
 }
 
 std::string pooler_text(const NodeFile& node) {
-  std::vector<std::string> etcd;
-  for (const std::string& url : node.etcd_urls()) etcd.push_back(url.substr(url.find("://") + 3));
-  return fmt::format(
-      R"(; {0} Put your changes in {1}/pooler.local.ini.
-[databases]
-; Routes every database to the current primary. Transactions wait while there is no primary.
-* = role=primary
-; NAME_ro routes to database NAME on a replica within max_lag, or on the primary if there is no such replica.
-*_ro = role=replica max_lag=16MB
-
-[pgbouncer]
-listen_addr = *
-listen_port = {2}
-unix_socket_dir =
-pool_mode = transaction
-default_pool_size = 20
-max_client_conn = 1000
-max_prepared_statements = 200
-query_wait_timeout = 120
-ignore_startup_parameters = extra_float_digits
-
-; TLS is offered to clients; `require` instead of `prefer` rejects clients without TLS.
-client_tls_sslmode = prefer
-client_tls_cert_file = {1}/server.crt
-client_tls_key_file = {1}/server.key
-server_tls_sslmode = verify-ca
-server_tls_ca_file = {1}/ca.crt
-
-auth_type = scram-sha-256
-auth_file = {1}/userlist.txt
-auth_seed_file = {3}/salt.seed
-auth_user = {4}
-auth_dbname = postgres
-auth_query = SELECT uname, phash FROM pgdba.user_lookup($1)
-admin_users = {5}
-
-; Leader discovery through etcd. A planned switchover waits for this pooler's transactions.
-cluster_dcs = etcds://{6}
-cluster_scope = {7}
-cluster_dcs_ca_file = {1}/ca.crt
-cluster_dcs_cert_file = {1}/server.crt
-cluster_dcs_key_file = {1}/server.key
-
-%include {1}/pooler.local.ini
-)",
-      kWritten, node.folder(), kPoolerPort, node.state(), local::kPoolerUser, local::kSuperuser, join(etcd, ","),
-      node.cluster);
+  deploy::PoolerIniConfig config;
+  config.listen_addr = "*";
+  config.listen_port = kPoolerPort;
+  config.auth_file = node.in_folder("userlist.txt");
+  config.auth_seed_file = node.in_state("salt.seed");
+  config.include = node.in_folder("pooler.local.ini");
+  return deploy::generate_pooler_ini(common_config(node), config);
 }
 
 std::string passfile_text(const local::Secrets& secrets) {

@@ -4,13 +4,14 @@
 #include <string>
 #include <vector>
 
+#include "deploy/config/generator.h"
 #include "local/secrets.h"
 #include "local/supervised.h"
 #include "node/node_file.h"
 
 namespace pgdba::node {
 
-inline constexpr const char* kLocale = "C.UTF-8";  // of a new database
+inline constexpr const char* kLocale = deploy::kInitdbLocale;
 
 // patroni.yml. `first`: this server may make the database, and waits for nobody who has one.
 std::string agent_text(const NodeFile& node, const local::Secrets& secrets, bool first);

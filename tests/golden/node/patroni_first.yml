@@ -7,12 +7,12 @@ log:
 restapi:
   listen: "0.0.0.0:8008"
   connect_address: "10.0.0.2:8008"
-  certfile: /etc/pgdba/prod/server.crt
-  keyfile: /etc/pgdba/prod/server.key
-  cafile: /etc/pgdba/prod/ca.crt
   authentication:
     username: pgdba
     password: rest
+  certfile: /etc/pgdba/prod/server.crt
+  keyfile: /etc/pgdba/prod/server.key
+  cafile: /etc/pgdba/prod/ca.crt
 etcd3:
   hosts:
     - "10.0.0.2:2379"
@@ -34,16 +34,16 @@ bootstrap:
       use_pg_rewind: true
       use_slots: true
       parameters:
-        max_connections: 200
-        max_wal_senders: 16
-        max_replication_slots: 16
         wal_level: replica
         wal_log_hints: "on"
-        max_slot_wal_keep_size: "10GB"
         password_encryption: scram-sha-256
         log_timezone: UTC
         log_line_prefix: "%m [%p] %q%u@%d "
         log_checkpoints: "on"
+        max_connections: 200
+        max_wal_senders: 16
+        max_replication_slots: 16
+        max_slot_wal_keep_size: "10GB"
   initdb:
     - encoding: UTF8
     - locale: C.UTF-8
@@ -58,6 +58,7 @@ postgresql:
   bin_dir: /usr/lib/postgresql/15/bin
   pgpass: /var/lib/pgdba/prod/pgpass.agent
   use_unix_socket: true
+  create_tablespace: true
   authentication:
     superuser:
       username: postgres

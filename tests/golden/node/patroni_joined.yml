@@ -7,12 +7,12 @@ log:
 restapi:
   listen: "0.0.0.0:8008"
   connect_address: "10.0.0.2:8008"
-  certfile: /etc/pgdba/prod/server.crt
-  keyfile: /etc/pgdba/prod/server.key
-  cafile: /etc/pgdba/prod/ca.crt
   authentication:
     username: pgdba
     password: rest
+  certfile: /etc/pgdba/prod/server.crt
+  keyfile: /etc/pgdba/prod/server.key
+  cafile: /etc/pgdba/prod/ca.crt
 etcd3:
   hosts:
     - "10.0.0.2:2379"
@@ -29,6 +29,7 @@ postgresql:
   bin_dir: /usr/lib/postgresql/15/bin
   pgpass: /var/lib/pgdba/prod/pgpass.agent
   use_unix_socket: true
+  create_tablespace: true
   authentication:
     superuser:
       username: postgres

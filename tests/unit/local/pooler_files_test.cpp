@@ -12,6 +12,7 @@
 #include "local/machine.h"
 #include "local/node_files.h"
 #include "os/files.h"
+#include "unit/golden.h"
 
 namespace pgdba::local {
 
@@ -28,6 +29,18 @@ ClusterFile three_nodes(const std::string& root) {
 }
 
 }  // namespace
+
+TEST(UpConfig, matches_the_golden_files) {
+  ClusterFile cluster = three_nodes("/srv/demo");
+  cluster.bin_dir = "/usr/lib/postgresql/15/bin";
+  cluster.socket_root = "/srv/demo/run";
+  const Secrets secrets{Secret("super"), Secret("replication"), Secret("rewind"), Secret("rest"), Secret("pooler")};
+  std::string yaml = patroni_yaml(cluster, cluster.nodes.front(), secrets, true);
+  const std::string_view login_users_only = "    dynamic_shared_memory_type: mmap\n";
+  if (const size_t at = yaml.find(login_users_only); at != std::string::npos) yaml.erase(at, login_users_only.size());
+  expect_golden("process/patroni.yml", yaml);
+  expect_golden("process/pooler.ini", pooler_ini_text(cluster));
+}
 
 TEST(PoolerFiles, what_up_writes_is_understood_without_a_warning) {
   const ClusterFile cluster = three_nodes("/srv/demo");

@@ -2,21 +2,10 @@
 
 #include <gtest/gtest.h>
 
-#include <cstdlib>
-#include <fstream>
-#include <sstream>
+#include "unit/golden.h"
 
 namespace pgdba::node {
 namespace {
-
-// Compares with tests/golden/node/<name>; PGDBA_REWRITE=1 in the environment writes the file instead.
-void expect_golden(const std::string& name, const std::string& text) {
-  const std::string path = std::string(PGDBA_TESTS_DIR) + "/golden/node/" + name;
-  if (std::getenv("PGDBA_REWRITE") != nullptr) std::ofstream(path) << text;
-  std::stringstream wanted;
-  wanted << std::ifstream(path).rdbuf();
-  EXPECT_EQ(text, wanted.str()) << path;
-}
 
 NodeFile three_servers() {
   NodeFile out;
@@ -37,16 +26,26 @@ local::Secrets secrets() {
 
 TEST(NodeTexts, FilesOfTheFirstServerAndOfOneThatJoined) {
   const NodeFile node = three_servers();
-  expect_golden("patroni_first.yml", agent_text(node, secrets(), true));
-  expect_golden("patroni_joined.yml", agent_text(node, secrets(), false));
-  expect_golden("pooler.ini", pooler_text(node));
-  expect_golden("etcd.yml", etcd_text(node, {"db1=https://10.0.0.1:2380,db2=https://10.0.0.2:2380", true}));
+  expect_golden("node/patroni_first.yml", agent_text(node, secrets(), true));
+  expect_golden("node/patroni_joined.yml", agent_text(node, secrets(), false));
+  expect_golden("node/pooler.ini", pooler_text(node));
+  expect_golden("node/etcd.yml", etcd_text(node, {"db1=https://10.0.0.1:2380,db2=https://10.0.0.2:2380", true}));
+}
+
+TEST(NodeTexts, AnAdoptedServerKeepsItsHigherLimits) {
+  NodeFile node = three_servers();
+  node.adopted = {
+      {"max_connections", "500"}, {"max_wal_senders", "4"}, {"max_worker_processes", "12"}, {"wal_level", "logical"}};
+  const std::string text = agent_text(node, secrets(), true);
+  for (const char* line :
+       {"max_connections: 500\n", "max_wal_senders: 16\n", "max_worker_processes: 12\n", "wal_level: logical\n"})
+    EXPECT_NE(text.find(line), std::string::npos) << line;
 }
 
 TEST(NodeTexts, Units) {
   const NodeFile node = three_servers();
   for (const Service& service : services(node))
-    expect_golden(unit_name(node, service), unit_text(node, service, "/usr/bin/pgdba", "postgres"));
+    expect_golden("node/" + unit_name(node, service), unit_text(node, service, "/usr/bin/pgdba", "postgres"));
 }
 
 TEST(NodeTexts, AServersFileIsReadAsItWasWritten) {
