@@ -8,6 +8,7 @@
 #include "agent/main.h"
 #include "backup/main.h"
 #include "cli/main.h"
+#include "deploy/config/container.h"
 #include "guardian/guardian.h"
 #include "local/supervisor.h"
 #include "node/keeper.h"
@@ -31,6 +32,7 @@ int main(int argc, char** argv) {
   if (command == "guardian") return pgdba::guardian::main(argc, argv);
   if (command == "supervisor" && argc == 4) return pgdba::local::supervisor_main(argv[2], argv[3]);
   if (command == "keeper" && argc == 3) return pgdba::node::keeper_main(argv[2]);
+  if (command == "container-config" && argc == 3) return pgdba::deploy::container_config_main(argv[2]);
   if (command == "backup-job") return pgdba::backup::job_main();
   if (command == "agent") return pgdba::agent::agent_main(std::vector<std::string>(argv + 2, argv + argc));
   if (command == "pooler") return pgdba::pooler::pooler_main(std::vector<std::string>(argv + 2, argv + argc), "pgdba pooler");
