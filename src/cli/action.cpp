@@ -4,31 +4,27 @@
 
 #include <thread>
 
+#include "base/human.h"
 #include "base/text.h"
 
 namespace pgdba::cli {
 
-ClusterAction::ClusterAction(Context& c, Target t, std::optional<os::Identity> identity)
-    : context(c), target(std::move(t)), rest(c.loop, target.credentials, target.tls) {
-  if (identity) act.emplace(*identity);
+ClusterAction::ClusterAction(Context& c, std::shared_ptr<const Deployment> found)
+    : context(c), deployment(std::move(found)), target(deployment->target()), rest(c.loop, target.credentials, target.tls) {
+  act.emplace(deployment->identity());
 }
 
 Outcome<std::unique_ptr<ClusterAction>> ClusterAction::begin(Context& context, const TargetOptions& options) {
-  auto target = find_target(context, options);
-  if (!target) return tl::unexpected(target.error());
-  std::optional<os::Identity> identity;
-  if (target->managed) {
-    auto chosen = identity_of(*target);
-    if (!chosen) return tl::unexpected(chosen.error());
-    identity = *chosen;
-  }
-  auto out = std::make_unique<ClusterAction>(context, std::move(*target), identity);
+  auto found = find_deployment(context, options);
+  if (!found) return tl::unexpected(found.error());
+  auto out = std::make_unique<ClusterAction>(context, std::move(*found));
   // A little longer than status waits: what follows rests on it.
   out->before = out->look_again(2s);
   if (out->before.answers == 0) {
     std::vector<std::string> asked = out->target.endpoints();
+    const std::string start = out->deployment->hints("").start_cluster;
     return give_up(Exit::unreachable, "could not reach any member (tried: " + join(asked, ", ") + ")",
-                   out->target.managed ? "pgdba up --name " + out->target.name : out->status_command());
+                   start.empty() ? out->status_command() : start);
   }
   return out;
 }
@@ -59,15 +55,21 @@ Outcome<net::Response> ClusterAction::send(const std::string& endpoint, const st
     return tl::unexpected(as_failure(std::move(answer.error()).context(fmt::format("{} {}{}", method, endpoint, path)),
                                      status_command()));
   if (answer->status == 401 || answer->status == 403) {
-    std::string next = target.managed
-                           ? "pgdba up --name " + target.name + "   rewrites the credentials"
-                           : fmt::format(
-                                 "PGDBA_REST_USER=… PGDBA_REST_PASSWORD=… before the command, or a line "
-                                 "{}:USER:PASSWORD in {} (mode 0600)",
-                                 target.name.empty() ? "*" : target.name, context.registry.credentials_file());
+    std::string next = deployment->hints("").fix_credentials;
+    if (next.empty()) {
+      next = fmt::format("PGDBA_REST_USER=… PGDBA_REST_PASSWORD=… before the command, or a line {}:USER:PASSWORD in {} (mode 0600)",
+                         target.name.empty() ? "*" : target.name, context.registry.credentials_file());
+    }
     return give_up(Exit::refused, fmt::format("{} rejected the credentials: {}", endpoint, message_of(*answer)), next);
   }
   return *answer;
+}
+
+Outcome<std::string> ClusterAction::fetch_config() {
+  auto answer = send(best_endpoint(before), "GET", "/config", "", 5s);
+  if (!answer) return tl::unexpected(answer.error());
+  if (answer->status != 200) return give_up(Exit::failed, message_of(*answer), status_command());
+  return answer->body;
 }
 
 std::string gap_text(const WriteProbe* probe) {

@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
-#include "cli/commands.h"
-#include "cli/status_view.h"
+#include "cli/clusters.h"
+#include "cli/operations.h"
 #include "cli/write_probe.h"
 #include "os/identity.h"
 
@@ -19,12 +19,13 @@ class ClusterAction {
   static Outcome<std::unique_ptr<ClusterAction>> begin(Context& context, const TargetOptions& options);
 
   Context& context;
-  Target target;
+  std::shared_ptr<const Deployment> deployment;
+  const Target& target;
   std::optional<os::ActAs> act;
   Rest rest;
   Sight before;
 
-  [[nodiscard]] const Terminal& terminal() const { return context.terminal; }
+  [[nodiscard]] const Progress& progress() const { return context.progress; }
   Sight look_again(Duration patience = 400ms) {
     return observe(rest, target, std::max(patience, default_patience(target)));
   }
@@ -35,11 +36,12 @@ class ClusterAction {
   // Sends to one member; a refusal of its (4xx, 5xx) is an answer here, too.
   Outcome<net::Response> send(const std::string& endpoint, const std::string& method, const std::string& path,
                               const std::string& body, Duration patience);
+  Outcome<std::string> fetch_config();  // the dynamic configuration, as JSON
   [[nodiscard]] std::string status_command() const {
     return "pgdba cluster status" + (target.name.empty() ? std::string() : " --name " + target.name);
   }
 
-  ClusterAction(Context& c, Target t, std::optional<os::Identity> identity);
+  ClusterAction(Context& c, std::shared_ptr<const Deployment> found);
 };
 
 // 0.42 s in words for the end of a line: "; writes were unavailable for 0.42 s". Empty when it is not known.

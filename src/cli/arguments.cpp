@@ -88,7 +88,7 @@ void group_by_task(CLI::App& app) {
   group("Create and manage clusters", {"up", "down", "cluster", "node"});
   group("Monitor and diagnose", {"status", "doctor", "report", "ui", "logs"});
   group("Connect", {"env", "psql"});
-  group("Test failures on a local cluster", {"stop", "start", "kill", "freeze", "thaw"});
+  group("Stop and start services, and test failures", {"stop", "start", "kill", "freeze", "thaw"});
   group("Back up and restore", {"backup", "restore"});
 }
 
@@ -173,7 +173,7 @@ int explain(const CLI::App& app, const CLI::ParseError& error) {
   return usage_error(text, path + " --help");
 }
 
-int run_command(const Parsed& parsed, Context& context) {
+int run_command(const Parsed& parsed, CommandContext& context) {
   context.terminal.begin();
   Done done = parsed.run(context);
   if (done) {
@@ -186,7 +186,8 @@ int run_command(const Parsed& parsed, Context& context) {
 }
 
 int run(const Parsed& parsed) {
-  Context context{Terminal(parsed.terminal), Registry::of_caller(), {}};
+  Terminal terminal(parsed.terminal);
+  CommandContext context(terminal, Registry::of_caller());
   if (!parsed.watch_s) return run_command(parsed, context);
   for (;;) {
     if (context.terminal.tty_out() && context.terminal.table()) context.terminal.data("\x1b[H\x1b[2J");

@@ -18,7 +18,7 @@ namespace pgdba::cli {
 struct Parsed {
   TerminalOptions terminal;
   std::optional<double> watch_s;  // repeat until interrupted
-  std::function<Done(Context&)> run;
+  std::function<Done(CommandContext&)> run;
 };
 
 // Commands with their own argument parsers, dispatched in main.cpp. They must not be CLI11 subcommands: `pgdba kill pooler`

@@ -5,20 +5,11 @@
 #include <string>
 #include <vector>
 
+#include "cli/connections.h"
 #include "cli/observe.h"
 #include "net/pq.h"
-#include "node/node_file.h"
 
 namespace pgdba::cli {
-
-struct Door {
-  std::string member;
-  net::PgTarget target;
-  std::string psql;    // the same for a person to type, up to the options
-  std::string closed;  // why it need not be tried; empty: try
-};
-// `node`: what this server knows of the cluster, if it belongs to one of `pgdba node`.
-std::vector<Door> doors_of(const Target& target, const Sight& sight, const std::optional<node::NodeFile>& node);
 
 struct Told {
   std::vector<std::optional<net::Rows>> answers;  // one for each question

@@ -1,10 +1,13 @@
-// `pgdba backup …` and `pgdba restore`. As in commands.h.
+// `pgdba backup …` and `pgdba restore`.
 #pragma once
 
+#include <functional>
 #include <optional>
 #include <string>
 
-#include "cli/commands.h"
+#include "backup/catalog.h"
+#include "cli/context.h"
+#include "cli/options.h"
 
 namespace pgdba::cli {
 
@@ -16,6 +19,15 @@ struct RepositoryOptions {
   std::string credentials;  // "keys" or "instance-role"
 };
 
+struct BackupResult {
+  std::string cluster, flag;  // `flag` selects the cluster in a command
+  std::string repository, read_from;
+  backup::Backup backup;
+  double seconds = 0;
+};
+// Also receives a damaged backup, after which the operation fails.
+using OnBackup = std::function<void(const BackupResult&)>;
+
 struct BackupOptions {
   TargetOptions target;
   RepositoryOptions place;
@@ -25,11 +37,11 @@ struct BackupOptions {
   std::optional<int> keep;
   std::string every, at;
   int64_t most_waiting = 0;
+  OnBackup on_backup;
 };
 Done backup_now(Context& context, const BackupOptions& options);
 Done backup_enable(Context& context, const BackupOptions& options);
 Done backup_disable(Context& context, const BackupOptions& options);
-Done backup_list(Context& context, const BackupOptions& options);
 Done backup_drill(Context& context, const BackupOptions& options);
 
 struct RestoreOptions {
@@ -44,6 +56,8 @@ struct RestoreOptions {
   bool in_place = false;
   std::string confirm;       // the cluster's name, in place of typing it
   bool discard_old = false;  // of an earlier restore in place
+  OnReady on_ready;          // of the new cluster
+  OnBackup on_backup;        // the first backup after a restore in place
 };
 Done restore(Context& context, const RestoreOptions& options);
 

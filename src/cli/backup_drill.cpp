@@ -6,6 +6,7 @@
 
 #include <algorithm>
 
+#include "base/human.h"
 #include "cli/backup_parts.h"
 
 namespace pgdba::cli {
@@ -21,7 +22,7 @@ Outcome<wire::JsonValue> drill_somewhere(const BackupSite& site, const wire::Jso
     if (!member.status) continue;
     done = site.run(member, job("drill").set("xid", xid));
     if (done || done.error().exit != Exit::unreachable) break;
-    site.action->context.terminal.phase(done.error().text);
+    site.action->context.progress.phase(done.error().text);
   }
   return done;
 }
@@ -31,7 +32,7 @@ Outcome<wire::JsonValue> drill_somewhere(const BackupSite& site, const wire::Jso
 Done backup_drill(Context& context, const BackupOptions& options) {
   const auto site = BackupSite::find_enabled(context, options.target);
   if (!site) return tl::unexpected(site.error());
-  context.terminal.restart_clock();
+  context.progress.restart_clock();
   auto done = site->run_on_leader(job("flush"));
   if (done) done = drill_somewhere(*site, (*done)["xid"]);
   // Every member notes the result, since any may lead next. A drill that did not take place has none.
@@ -39,16 +40,16 @@ Done backup_drill(Context& context, const BackupOptions& options) {
   if (done || done.error().exit == Exit::failed) note.set("ok", done.has_value());
   site->action->before = site->action->look_again(2s);
   if (auto noted = site->run_on_all(note); !noted)
-    context.terminal.warn("could not record this restore test for `status`: " + noted.error().text);
+    context.progress.warn("could not record this restore test for `status`: " + noted.error().text);
   if (!done && done.error().exit == Exit::failed && done.error().next.empty())
     done.error().next =
         fmt::format("pgdba backup{} --full   takes a backup that does not depend on older ones", site->flag());
   if (!done) return tl::unexpected(done.error());
   if (!done->boolean("commit_verified"))
-    context.terminal.warn("the latest commit was not verified, because a member runs an earlier version of pgdba");
-  context.terminal.say(fmt::format("{} passed the restore test: {}, checked in {}", done->text("label"),
+    context.progress.warn("the latest commit was not verified, because a member runs an earlier version of pgdba");
+  context.progress.say(fmt::format("{} passed the restore test: {}, checked in {}", done->text("label"),
                                    human_bytes(static_cast<uint64_t>(done->integer("bytes"))),
-                                   human_seconds(context.terminal.elapsed_seconds())));
+                                   human_seconds(context.progress.elapsed_seconds())));
   return Exit::done;
 }
 

@@ -9,10 +9,8 @@
 
 #include "cli/backup_parts.h"
 #include "cli/backup_place.h"
-#include "cli/up_plan.h"
 #include "local/secrets.h"
 #include "node/certificates.h"
-#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -51,10 +49,10 @@ Outcome<Setup> plan_setup(Context& context, const BackupOptions& options, const 
   std::optional<backup::Repository> known;
   if (site.plan) {
     auto own = site.repository();
-    if (!own) context.terminal.warn("could not read the current keys: " + own.error().text);
+    if (!own) context.progress.warn("could not read the current keys: " + own.error().text);
     known = own.value_or(backup::Repository{*site.plan, {}, {}});
   }
-  auto named = name_repository(options.place, &site.action->target, known);
+  auto named = name_repository(context.progress, options.place, site.action->deployment.get(), known);
   if (!named) return tl::unexpected(named.error());
   if (auto detected = site.detect_uri_style(*named); !detected) return tl::unexpected(detected.error());
   Setup out{std::move(*named), !options.place.stanza.empty()};
@@ -89,7 +87,8 @@ Outcome<void> check_setup(const BackupSite& site, const Setup& setup) {
                      member.name + " is unreachable, and every member must test access to the repository",
                      action.status_command());
   }
-  if (action.target.local && (plan.repo + "/").starts_with(action.target.local->root + "/"))
+  const std::string purged = action.deployment->backup_environment().purged_dir;
+  if (!purged.empty() && (plan.repo + "/").starts_with(purged + "/"))
     return give_up(Exit::refused, plan.repo + " is inside the cluster directory, which `down --purge` deletes",
                    "another --repo DIR");
   if (site.plan && site.plan->enabled && (site.plan->repo != plan.repo || site.plan->stanza != plan.stanza))
@@ -123,11 +122,7 @@ Outcome<void> keep_what_is_there(const BackupSite& site, backup::Repository& rep
 
 // Members with a folder of their own each would leave a part of the archive on each leader.
 Outcome<void> check_one_folder(const BackupSite& site, const std::string& folder) {
-  if (const Target& target = site.action->target; target.local && !target.in_containers() && !os::exists(folder)) {
-    auto made =
-        identity_of(target).and_then([&](const os::Identity& identity) { return prepare_root(folder, identity); });
-    if (!made) return made;
-  }
+  if (auto made = site.action->deployment->create_repository(folder); !made) return made;
   wire::JsonValue mark = job("mark").set("folder", folder).set("word", backup::random_word());
   if (auto put = site.run(site.any_member(), mark.set("step", "put")); !put) return tl::unexpected(put.error());
   auto seen = site.run_on_all(mark.set("step", "find"));
@@ -135,13 +130,13 @@ Outcome<void> check_one_folder(const BackupSite& site, const std::string& folder
   return seen;
 }
 
-Outcome<void> begin_archiving(Terminal& terminal, const BackupSite& site, const Setup& setup) {
+Outcome<void> begin_archiving(Progress& progress, const BackupSite& site, const Setup& setup) {
   const wire::BackupPlan& plan = setup.repository.plan;
   if (auto shared = plan.in_s3() ? Outcome<void>() : check_one_folder(site, plan.repo); !shared) return shared;
   if (auto made = site.run(site.any_member(), job("create", setup.repository)); !made)
     return tl::unexpected(made.error());
   if (setup.new_key) {
-    terminal.say(
+    progress.say(
         fmt::format("The backups are encrypted. The key is shown only once. Store it outside these hosts: if they are "
                     "lost, nothing can be restored without it:\n\n  PGDBA_BACKUP_KEY={}\n",
                     setup.repository.keys.cipher.reveal()));
@@ -152,15 +147,13 @@ Outcome<void> begin_archiving(Terminal& terminal, const BackupSite& site, const 
   if (before["archive_mode"] != "always") parameters.set("archive_mode", "on");
   if (before["archive_timeout"].is_null()) parameters.set("archive_timeout", kArchiveTimeout);
   if (auto set = site.patch_config(archiving_patch(plan, std::move(parameters))); !set) return set;
-  terminal.phase(fmt::format("{} archives to {}; {}, and {} full backups are kept", site.name(), plan.repo,
+  progress.phase(fmt::format("{} archives to {}; {}, and {} full backups are kept", site.name(), plan.repo,
                              describe_schedule(plan), plan.keep));
   return {};
 }
 
 Done restart_for_archiving(Context& context, const TargetOptions& target) {
-  TerminalOptions agreed = context.terminal.options();
-  agreed.yes = true;  // it was asked for
-  context.terminal = Terminal(agreed);
+  context.progress.assume_yes();
   MembersOptions pending;
   pending.target = target;
   pending.pending = true;
@@ -182,40 +175,36 @@ Done backup_enable(Context& context, const BackupOptions& options) {
   const std::string what =
       fmt::format("{} to {}{}", site->name(), plan.repo,
                   setup->restarts ? ", and perform a rolling restart that changes the leader" : "");
-  if (context.terminal.options().dry_run) {
-    context.terminal.data(fmt::format("would archive {}, then take a backup; {}, and {} full backups are kept\n", what,
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would archive {}, then take a backup; {}, and {} full backups are kept\n", what,
                                       describe_schedule(plan), plan.keep));
     return Exit::done;
   }
   if (setup->restarts)
-    good = context.terminal.confirm(fmt::format("Archive {}? Pooler clients will wait briefly.", what));
-  context.terminal.restart_clock();
-  if (good) good = begin_archiving(context.terminal, *site, *setup);
+    good = context.progress.confirm(fmt::format("Archive {}? Pooler clients will wait briefly.", what));
+  context.progress.restart_clock();
+  if (good) good = begin_archiving(context.progress, *site, *setup);
   if (!good) return tl::unexpected(good.error());
   if (setup->restarts) {
     if (auto restarted = restart_for_archiving(context, options.target); !restarted) return restarted;
   }
-  auto made = backup_now(context, options);
-  if (made && context.terminal.table())
-    context.terminal.say(
-        fmt::format("Next: pgdba backup{0}   pgdba backup list{0}   pgdba backup drill{0}", site->flag()));
-  return made;
+  return backup_now(context, options);
 }
 
 Done backup_disable(Context& context, const BackupOptions& options) {
   const auto site = BackupSite::find(context, options.target);
   if (!site) return tl::unexpected(site.error());
   if (!site->plan || !site->plan->enabled) {
-    context.terminal.say(site->no_backups().text + "; nothing was changed");
+    context.progress.say(site->no_backups().text + "; nothing was changed");
     return Exit::done;
   }
   const std::string what = fmt::format("archiving {} to {}", site->name(), site->plan->repo);
-  if (context.terminal.options().dry_run) {
-    context.terminal.data(fmt::format("would stop {}; existing backups are kept\n", what));
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would stop {}; existing backups are kept\n", what));
     return Exit::done;
   }
   if (auto sure =
-          context.terminal.confirm(fmt::format("Stop {}? Later writes will not be recoverable from backups.", what));
+          context.progress.confirm(fmt::format("Stop {}? Later writes will not be recoverable from backups.", what));
       !sure)
     return tl::unexpected(sure.error());
   const wire::JsonValue& before = site->config["postgresql"]["parameters"];
@@ -228,7 +217,7 @@ Done backup_disable(Context& context, const BackupOptions& options) {
   auto set = site->patch_config(
       parameters_patch(std::move(parameters)).set(wire::kBackupKey, wire::JsonValue().set("enabled", false)));
   if (!set) return tl::unexpected(set.error());
-  context.terminal.say(
+  context.progress.say(
       fmt::format("WAL archiving is stopped for {0}. Existing backups remain in {1} and their keys on the members; "
                   "restore them with `pgdba restore --repo {1} --name {0} --to latest`",
                   site->name(), site->plan->repo));

@@ -1,7 +1,9 @@
-// `pgdba backup list`: from when to when the cluster can be restored, and by which backups.
+// Prints the results of `pgdba backup` and `pgdba restore`.
 #include <fmt/format.h>
 
 #include "cli/backup_origin.h"
+#include "cli/commands.h"
+#include "cli/status_view.h"
 
 namespace pgdba::cli {
 
@@ -19,6 +21,27 @@ Table table_of(const std::vector<backup::Backup>& backups, bool tsv) {
   return out;
 }
 
+void print_backup(const Terminal& terminal, const BackupResult& result) {
+  const backup::Backup& made = result.backup;
+  if (terminal.structured()) {
+    wire::JsonValue out;
+    out.set("schema_version", 1)
+        .set("cluster", result.cluster)
+        .set("repository", result.repository)
+        .set("label", made.label)
+        .set("type", made.type);
+    terminal.show(out.set("bytes", made.size)
+                      .set("stored_bytes", made.stored)
+                      .set("seconds", result.seconds)
+                      .set("damaged", made.damaged)
+                      .set("read_from", result.read_from));
+  } else {
+    terminal.data(fmt::format("{}: {} backup of {} ({}), read from {}, {} stored in {}, {}\n", made.label, made.type,
+                              result.cluster, human_bytes(made.size), result.read_from, human_bytes(made.stored),
+                              result.repository, human_seconds(result.seconds)));
+  }
+}
+
 std::string ranges(const std::vector<backup::Span>& spans) {
   std::string out;
   for (const backup::Span& span : spans) {
@@ -31,7 +54,7 @@ std::string ranges(const std::vector<backup::Span>& spans) {
 
 }  // namespace
 
-Done backup_list(Context& context, const BackupOptions& options) {
+Done backup_list(CommandContext& context, const BackupOptions& options) {
   const auto origin = find_origin(context, options.target, options.place, false);
   if (!origin) return tl::unexpected(origin.error());
   const Terminal& terminal = context.terminal;
@@ -55,6 +78,29 @@ Done backup_list(Context& context, const BackupOptions& options) {
     terminal.data(fmt::format("other stanzas with this cluster name (select with --stanza): {}\n",
                               fmt::join(catalog.earlier, ", ")));
   return Exit::done;
+}
+
+Done run_backup(CommandContext& context, BackupOptions options) {
+  options.on_backup = [&](const BackupResult& result) { print_backup(context.terminal, result); };
+  return backup_now(context, options);
+}
+
+Done run_backup_enable(CommandContext& context, BackupOptions options) {
+  std::optional<std::string> flag;
+  options.on_backup = [&](const BackupResult& result) {
+    print_backup(context.terminal, result);
+    flag = result.flag;
+  };
+  Done done = backup_enable(context, options);
+  if (done && flag && context.terminal.table())
+    context.terminal.say(fmt::format("Next: pgdba backup{0}   pgdba backup list{0}   pgdba backup drill{0}", *flag));
+  return done;
+}
+
+Done run_restore(CommandContext& context, RestoreOptions options) {
+  options.on_ready = ready_printer(context);
+  options.on_backup = [&](const BackupResult& result) { print_backup(context.terminal, result); };
+  return restore(context, options);
 }
 
 }  // namespace pgdba::cli

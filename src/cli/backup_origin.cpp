@@ -6,7 +6,6 @@
 
 #include "base/text.h"
 #include "cli/backup_place.h"
-#include "node/node_file.h"
 #include "os/files.h"
 
 namespace pgdba::cli {
@@ -14,10 +13,10 @@ namespace pgdba::cli {
 namespace {
 
 // What a member on this machine has kept.
-std::optional<backup::Repository> kept_here(const Target& target) {
+std::optional<backup::Repository> kept_here(const Deployment& deployment) {
   std::optional<backup::Repository> newest;
-  for (const std::string& data_dir : data_dirs_here(target)) {
-    auto found = backup::read_repository(data_dir + ".pgdba/backup");
+  for (const auto& data_dir : deployment.files().data_dirs) {
+    auto found = backup::read_repository(data_dir.path + ".pgdba/backup");
     if (found && (!newest || newest->plan.since < found->plan.since)) newest = std::move(*found);
   }
   return newest;
@@ -25,9 +24,8 @@ std::optional<backup::Repository> kept_here(const Target& target) {
 
 // The cluster's user, else the owner of the folder.
 Outcome<void> choose_reader(Origin& origin) {
-  const bool processes = origin.target && origin.target->local;
-  auto identity = processes ? identity_of(*origin.target)
-                            : identity_at(origin.repository.plan.in_s3() ? "" : origin.repository.plan.repo);
+  const auto reader = origin.deployment ? origin.deployment->backup_environment().reader : std::nullopt;
+  auto identity = reader ? *reader : identity_at(origin.repository.plan.in_s3() ? "" : origin.repository.plan.repo);
   return identity.map([&](const os::Identity& chosen) { origin.identity = chosen; });
 }
 
@@ -61,27 +59,18 @@ Outcome<Origin> ask_here(Context& context, Origin origin) {
 
 }  // namespace
 
-std::vector<std::string> data_dirs_here(const Target& target) {
-  std::vector<std::string> out;
-  if (target.local) {
-    for (const auto& member : target.local->nodes) out.push_back(target.local->data_dir(member.name));
-  } else if (const auto server = node::read_node_file(target.name)) {
-    out.push_back(server->data());
-  }
-  return out;
-}
-
 Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& place, bool flush) {
-  const Terminal& terminal = site.action->terminal();
+  const Progress& progress = site.action->progress();
   Origin out;
-  out.target = site.action->target;
+  out.deployment = site.action->deployment;
   auto own = site.repository();
   const bool plain = place.repo.empty() && place.stanza.empty();
   // A member can list the backups for a caller that has no access to the keys.
   const bool keyless = !own && site.plan && plain && !flush;
   if (keyless) own = backup::Repository{*site.plan, {}, {}};
   if (!own && place.repo.empty()) return tl::unexpected(own.error());
-  auto named = plain ? own : name_repository(place, &*out.target, own ? std::optional(*own) : std::nullopt);
+  auto named =
+      plain ? own : name_repository(progress, place, out.deployment.get(), own ? std::optional(*own) : std::nullopt);
   if (!named) return tl::unexpected(named.error());
   out.repository = std::move(*named);
   if (auto style = plain ? Outcome<void>() : site.detect_uri_style(out.repository); !style)
@@ -89,9 +78,9 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
   const bool its_own =
       own && own->plan.repo == out.repository.plan.repo && own->plan.stanza == out.repository.plan.stanza;
   out.grows = its_own && own->plan.enabled && site.action->before.leader_answers;
-  if (flush && out.grows && !terminal.options().dry_run) {
+  if (flush && out.grows && !progress.dry_run()) {
     const auto archived = site.run_on_leader(job("flush"));
-    if (!archived) terminal.warn("the newest writes may not be archived: " + archived.error().text);
+    if (!archived) progress.warn("the newest writes may not be archived: " + archived.error().text);
     out.grows = archived.has_value();
     out.lags = !archived;
   }
@@ -123,26 +112,26 @@ Outcome<Origin> find_origin(Context& context, const TargetOptions& target, const
   if (site && !elsewhere) return origin_for(*site, place, flush);
   std::optional<backup::Repository> known;
   if (!elsewhere) {
-    auto stopped = find_target(context, target);
-    if (stopped) known = kept_here(*stopped);
+    auto stopped = find_deployment(context, target);
+    if (stopped) known = kept_here(**stopped);
     if (!known) return tl::unexpected(site.error());
-    out.name = stopped->name;
-    out.target = std::move(*stopped);
+    out.name = (*stopped)->target().name;
+    out.deployment = std::move(*stopped);
   }
-  auto named = name_repository(place, nullptr, known);
+  auto named = name_repository(context.progress, place, nullptr, known);
   if (!named) return tl::unexpected(named.error());
   out.repository = std::move(*named);
   return ask_here(context, std::move(out));
 }
 
-Outcome<backup::Moment> read_moment(const Terminal& terminal, const RestoreOptions& options, WallTime now) {
+Outcome<backup::Moment> read_moment(const Progress& progress, const RestoreOptions& options, WallTime now) {
   if (options.to.empty()) return give_up(Exit::usage, "--to is required", "pgdba restore --help");
   auto moment = backup::parse_moment(options.to, now);
   if (!moment) return give_up(Exit::usage, "--to: " + moment.error().text, "pgdba restore --help");
   // Only reading all WAL could rule out a restore point of this name.
   const bool iso_date = options.to.find_first_not_of("0123456789") == 4 && options.to[4] == '-';
   if (moment->kind == backup::Moment::Kind::time && !iso_date && !options.to.ends_with(" ago"))
-    terminal.say(
+    progress.say(
         fmt::format("'{0}' is read as a time; for a restore point of that name, use --to 'name:{0}'", options.to));
   if (moment->kind == backup::Moment::Kind::time && moment->time > now)
     return give_up(Exit::usage, fmt::format("--to: {} is in the future", backup::describe(*moment)),

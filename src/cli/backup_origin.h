@@ -11,9 +11,9 @@
 namespace pgdba::cli {
 
 struct Origin {
-  std::string name;              // of the cluster that they were made of
-  std::optional<Target> target;  // if it is known here
-  os::Identity identity;         // who reads them on this machine
+  std::string name;                              // of the cluster that they were made of
+  std::shared_ptr<const Deployment> deployment;  // if it is known here
+  os::Identity identity;                         // who reads them on this machine
   backup::Repository repository;
   backup::Catalog catalog;
   bool grows = false;     // the cluster has just archived all that it has
@@ -27,11 +27,8 @@ Outcome<Origin> find_origin(Context& context, const TargetOptions& target, const
 Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& place, bool flush);
 
 // The moment of --to, and the backup that leads there.
-Outcome<backup::Moment> read_moment(const Terminal& terminal, const RestoreOptions& options, WallTime now);
+Outcome<backup::Moment> read_moment(const Progress& progress, const RestoreOptions& options, WallTime now);
 Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::Moment moment, const std::string& label);
 std::string describe(const Origin& origin, const backup::RestoreOrder& order);
-
-// Of the members on this host that `pgdba up` or `pgdba node` manages.
-std::vector<std::string> data_dirs_here(const Target& target);
 
 }  // namespace pgdba::cli

@@ -37,11 +37,10 @@ Outcome<wire::JsonValue> call_jobs(ClusterAction& action, const MemberSight& mem
   return std::move(*json);
 }
 
-// From the password file of a cluster that `pgdba up` manages.
-Secret stored_superuser_password(const Target& target) {
-  if (!target.local) return {};
+// From the password file on this machine, if there is one.
+Secret stored_superuser_password(const Deployment& deployment) {
   const std::string user = fmt::format(":*:{}:", local::kSuperuser);
-  for (const std::string& line : split(os::read_file(target.local->passfile()).value_or(""), '\n')) {
+  for (const std::string& line : split(os::read_file(deployment.files().passfile).value_or(""), '\n')) {
     const size_t at = line.find(user);
     if (at == std::string::npos) continue;
     std::string password;
@@ -53,8 +52,8 @@ Secret stored_superuser_password(const Target& target) {
 }
 
 // See backup/key_access.h. POSTGRES_PASSWORD is set inside the containers.
-wire::JsonValue key_access_proofs(const Target& target, const std::string& keys_name) {
-  std::vector<Secret> passwords = {stored_superuser_password(target)};
+wire::JsonValue key_access_proofs(const Deployment& deployment, const std::string& keys_name) {
+  std::vector<Secret> passwords = {stored_superuser_password(deployment)};
   for (const char* name : {"PGPASSWORD", "POSTGRES_PASSWORD"}) {
     if (const char* value = std::getenv(name)) passwords.emplace_back(value);
   }
@@ -103,10 +102,10 @@ Outcome<wire::JsonValue> BackupSite::run(const MemberSight& member, const wire::
     report = call_jobs(*action, member, id, order);
     const auto* said = report ? (*report)["said"].as_list() : nullptr;
     for (; said != nullptr && shown < said->size(); ++shown, spoke = context.loop.now()) {
-      if (const std::string* line = (*said)[shown].as_text()) context.terminal.phase(*line);
+      if (const std::string* line = (*said)[shown].as_text()) context.progress.phase(*line);
     }
     if (context.loop.now() < spoke + patience) continue;
-    context.terminal.phase(member.name + " is still working");
+    context.progress.phase(member.name + " is still working");
     patience *= 2;
   }
   if (!report) return report;
@@ -140,7 +139,7 @@ Outcome<wire::JsonValue> BackupSite::run_on_leader(const wire::JsonValue& order)
     if (done.error().next.empty()) done.error().next = "pgdba status" + flag();
     const bool same = sight && sight->leader == leader.name && sight->leader_sight()->timeline == leader.timeline;
     if (attempt == kLeaders || !sight || (same && done.error().exit != Exit::unreachable)) return done;
-    context.terminal.phase(fmt::format("{} is now the leader; retrying there", *sight->leader));
+    context.progress.phase(fmt::format("{} is now the leader; retrying there", *sight->leader));
   }
   return give_up(Exit::failed, "the cluster has no leader", "pgdba status" + flag());
 }
@@ -172,7 +171,7 @@ Outcome<void> BackupSite::patch_config(const wire::JsonValue& patch) const {
 
 Outcome<backup::Repository> BackupSite::repository() const {
   if (!plan) return tl::unexpected(no_backups());
-  const wire::JsonValue order = job("keys").set("proofs", key_access_proofs(action->target, plan->keys));
+  const wire::JsonValue order = job("keys").set("proofs", key_access_proofs(*action->deployment, plan->keys));
   return run(any_member(), order).map([&](const wire::JsonValue& keys) {
     return backup::Repository{*plan, backup::keys_of(keys), {}};
   });

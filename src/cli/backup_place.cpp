@@ -5,16 +5,15 @@
 #include <cstdlib>
 
 #include "backup/moment.h"
+#include "base/human.h"
 #include "base/text.h"
-#include "local/compose.h"
+#include "local/cluster_file.h"
 #include "local/supervised.h"
 #include "os/files.h"
 
 namespace pgdba::cli {
 
 namespace {
-
-constexpr const char* kVolume = "/backup";  // in the containers
 
 std::string first_of(std::initializer_list<std::string> values) {
   for (const std::string& value : values) {
@@ -23,17 +22,17 @@ std::string first_of(std::initializer_list<std::string> values) {
   return {};
 }
 
-std::string variable(const Target* target, const char* name) {
+std::string variable(const Deployment* deployment, const char* name) {
   if (const char* value = std::getenv(name)) return value;
-  if (target == nullptr || !target->in_containers()) return {};
-  const auto values = local::read_key_values(local::env_file_path(target->local->compose->folder));
+  if (deployment == nullptr) return {};
+  const auto values = local::read_key_values(deployment->backup_environment().env_file);
   const std::string value(trim(values ? local::value_of(*values, name) : ""));
   const bool quoted =
       value.size() >= 2 && value.front() == value.back() && (value.front() == '"' || value.front() == '\'');
   return quoted ? value.substr(1, value.size() - 2) : value;
 }
 
-Outcome<std::string> tidy_place(std::string repo, const Target* target) {
+Outcome<std::string> tidy_place(std::string repo, const Deployment* deployment) {
   if (repo.starts_with("s3://") && repo.size() > 5 && repo[5] != '/') {
     while (repo.ends_with('/')) repo.pop_back();
     return repo;
@@ -41,31 +40,31 @@ Outcome<std::string> tidy_place(std::string repo, const Target* target) {
   if (repo.empty() || repo.find("://") != std::string::npos)
     return give_up(Exit::usage, "--repo must be set to a directory or to s3://bucket/prefix",
                    "pgdba backup enable --repo /backup");
-  const bool here = target == nullptr || (target->local && !target->in_containers());
-  if (!here && !repo.starts_with('/'))
-    return give_up(Exit::usage, "--repo must be an absolute path, because it refers to a directory on the members");
-  repo = here ? os::real_path(repo) : os::absolute(repo);
+  auto resolved = deployment != nullptr ? deployment->resolve_repository(repo) : os::real_path(repo);
+  if (!resolved) return resolved;
+  repo = *resolved;
   if (auto problem = local::problem_with_root(repo))
     return give_up(Exit::refused, fmt::format("{} {}", repo, *problem), "another --repo DIR");
   return repo;
 }
 
-Outcome<void> name_store(const RepositoryOptions& options, const Target* target, backup::Repository& out) {
-  std::string endpoint = first_of({options.endpoint, variable(target, "PGDBA_S3_ENDPOINT"), out.plan.endpoint});
+Outcome<void> name_store(const Progress& progress, const RepositoryOptions& options, const Deployment* deployment,
+                         backup::Repository& out) {
+  std::string endpoint = first_of({options.endpoint, variable(deployment, "PGDBA_S3_ENDPOINT"), out.plan.endpoint});
   if (endpoint.starts_with("https://")) endpoint.erase(0, endpoint.find("//") + 2);
   if (endpoint.ends_with('/')) endpoint.pop_back();
   if (endpoint.find('/') != std::string::npos)
     return give_up(Exit::usage, "--endpoint must be HOST or HOST:PORT; pgBackRest supports S3 over TLS only");
-  const std::string style = first_of({options.uri_style, variable(target, "PGDBA_S3_URI_STYLE")});
+  const std::string style = first_of({options.uri_style, variable(deployment, "PGDBA_S3_URI_STYLE")});
   if (!style.empty() && style != "auto" && style != "host" && style != "path")
     return give_up(Exit::usage, "--uri-style must be auto, host or path");
   if (!style.empty() || endpoint != out.plan.endpoint) out.plan.uri_style = style == "auto" ? "" : style;
-  const std::string credentials = first_of({options.credentials, variable(target, "PGDBA_S3_CREDENTIALS")});
+  const std::string credentials = first_of({options.credentials, variable(deployment, "PGDBA_S3_CREDENTIALS")});
   if (!credentials.empty() && credentials != "keys" && credentials != "instance-role")
     return give_up(Exit::usage, "--credentials must be keys or instance-role");
   if (!credentials.empty()) out.plan.instance_role = credentials == "instance-role";
   out.plan.endpoint = endpoint;
-  out.plan.region = first_of({options.region, variable(target, "PGDBA_S3_REGION"), out.plan.region});
+  out.plan.region = first_of({options.region, variable(deployment, "PGDBA_S3_REGION"), out.plan.region});
   if (!options.store_ca.empty()) {
     auto text = os::read_file(options.store_ca, size_t{64} << 10);
     if (!text) return give_up(Exit::usage, "--store-ca: " + text.error().text);
@@ -77,8 +76,8 @@ Outcome<void> name_store(const RepositoryOptions& options, const Target* target,
   }
   for (const auto& [key, name, question] : {std::tuple{&out.keys.s3_key, "PGDBA_S3_KEY", "S3 access key: "},
                                             {&out.keys.s3_secret, "PGDBA_S3_SECRET", "S3 secret key: "}}) {
-    *key = Secret(first_of({variable(target, name), key->reveal()}));
-    if (key->empty()) *key = Secret(Terminal::ask(question, true).value_or(""));
+    *key = Secret(first_of({variable(deployment, name), key->reveal()}));
+    if (key->empty()) *key = Secret(progress.ask(question, true).value_or(""));
     if (key->empty())
       return give_up(Exit::usage, "the S3 credentials are missing",
                      "the same command with PGDBA_S3_KEY and PGDBA_S3_SECRET in its environment, or with "
@@ -89,12 +88,13 @@ Outcome<void> name_store(const RepositoryOptions& options, const Target* target,
 
 }  // namespace
 
-Outcome<backup::Repository> name_repository(const RepositoryOptions& options, const Target* target,
+Outcome<backup::Repository> name_repository(const Progress& progress, const RepositoryOptions& options,
+                                            const Deployment* deployment,
                                             const std::optional<backup::Repository>& known) {
-  const bool containers = target != nullptr && target->in_containers();
-  auto repo = tidy_place(first_of({options.repo, variable(target, "PGDBA_BACKUP_REPO"), known ? known->plan.repo : "",
-                                   containers ? kVolume : ""}),
-                         target);
+  auto repo =
+      tidy_place(first_of({options.repo, variable(deployment, "PGDBA_BACKUP_REPO"), known ? known->plan.repo : "",
+                           deployment != nullptr ? deployment->backup_environment().default_repository : ""}),
+                 deployment);
   if (!repo) return tl::unexpected(repo.error());
   backup::Repository out = known && known->plan.repo == *repo ? *known : backup::Repository();
   out.plan.repo = std::move(*repo);
@@ -102,8 +102,8 @@ Outcome<backup::Repository> name_repository(const RepositoryOptions& options, co
   if (out.plan.stanza.find_first_not_of("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-") !=
       std::string::npos)
     return give_up(Exit::usage, "--stanza may contain only letters, digits, '_', '.' and '-'");
-  out.keys.cipher = Secret(first_of({variable(target, "PGDBA_BACKUP_KEY"), out.keys.cipher.reveal()}));
-  if (out.plan.in_s3()) return name_store(options, target, out).map([&] { return out; });
+  out.keys.cipher = Secret(first_of({variable(deployment, "PGDBA_BACKUP_KEY"), out.keys.cipher.reveal()}));
+  if (out.plan.in_s3()) return name_store(progress, options, deployment, out).map([&] { return out; });
   if (!first_of({options.endpoint, options.region, options.store_ca, options.uri_style, options.credentials}).empty())
     return give_up(Exit::usage,
                    "--endpoint, --region, --store-ca, --uri-style and --credentials are for --repo s3://bucket/prefix");

@@ -7,11 +7,14 @@
 
 #include "backup/repository.h"
 #include "cli/backup_commands.h"
+#include "cli/deployment.h"
 
 namespace pgdba::cli {
 
-// `target`: nullptr where the cluster is gone. If that is the place of `known`, what nobody says stays as it is there.
-Outcome<backup::Repository> name_repository(const RepositoryOptions& options, const Target* target,
+// `deployment`: nullptr where the cluster is gone. If that is the place of `known`, what nobody says stays as it is
+// there.
+Outcome<backup::Repository> name_repository(const Progress& progress, const RepositoryOptions& options,
+                                            const Deployment* deployment,
                                             const std::optional<backup::Repository>& known = {});
 
 // --every and --at.

@@ -9,14 +9,14 @@ namespace pgdba::cli {
 
 namespace {
 
-using BackupCommand = Done (*)(Context&, const BackupOptions&);
+using BackupCommand = std::function<Done(CommandContext&, const BackupOptions&)>;
 
 std::shared_ptr<BackupOptions> add_one(CLI::App& command, Parsed& parsed, BackupCommand run) {
   auto options = std::make_shared<BackupOptions>();
   // CLI11 calls back the group as well, after the command in it.
   command.callback([options, run, &parsed, &command] {
     if (!command.get_subcommands().empty()) return;
-    parsed.run = [options, run](Context& context) {
+    parsed.run = [options, run](CommandContext& context) {
       log::set_level(log::Level::error);  // what it does, it says itself
       return run(context, *options);
     };
@@ -48,7 +48,7 @@ void add_origin(CLI::App& command, RepositoryOptions& place) {
 void add_enable(CLI::App& group, Parsed& parsed) {
   CLI::App* enable =
       group.add_subcommand("enable", "Start WAL archiving and take a first backup, or change the backup settings");
-  auto options = add_one(*enable, parsed, backup_enable);
+  auto options = add_one(*enable, parsed, run_backup_enable);
   add_place(*enable, options->place,
             "Directory shared by all members, or S3 bucket (default in containers: their volume)",
             "Adopt an existing pgBackRest stanza of this cluster");
@@ -83,7 +83,7 @@ void add_enable(CLI::App& group, Parsed& parsed) {
 
 void add_backup_group(CLI::App& app, Parsed& parsed) {
   CLI::App* group = app.add_subcommand("backup", "Manage pgBackRest backups; without a subcommand, take a backup now");
-  auto now = add_one(*group, parsed, backup_now);
+  auto now = add_one(*group, parsed, run_backup);
   group->add_flag("--full", now->full,
                   "Take a full backup instead of copying the changes since this week's last full backup");
   group->footer(
@@ -156,9 +156,9 @@ void add_backup_commands(CLI::App& app, Parsed& parsed) {
       "  pgdba restore --to '10 min ago' --in-place\n"
       "Without --in-place, a new cluster is created and the existing cluster is not changed.");
   command->callback([options, &parsed] {
-    parsed.run = [options](Context& context) {
+    parsed.run = [options](CommandContext& context) {
       log::set_level(log::Level::error);
-      return restore(context, *options);
+      return run_restore(context, *options);
     };
   });
 }

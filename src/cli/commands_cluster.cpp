@@ -39,11 +39,11 @@ void add_connect(CLI::App& group, Parsed& parsed) {
       "Credentials of the REST API come from PGDBA_REST_USER and PGDBA_REST_PASSWORD, or from ~/.pgdba/credentials\n"
       "(mode 0600, lines NAME:USER:PASSWORD, * for any cluster).");
   command->callback(
-      [options, &parsed] { parsed.run = [options](Context& context) { return connect(context, *options); }; });
+      [options, &parsed] { parsed.run = [options](CommandContext& context) { return connect(context, *options); }; });
 }
 
 void add_registry(CLI::App& group, Parsed& parsed) {
-  CLI::App* all = group.add_subcommand("list", "List the registered clusters");
+  CLI::App* all = group.add_subcommand("list", "List the registered clusters and those of this server");
   add_watch(*all, parsed);
   add_output(*all, parsed);
   all->callback([&parsed] { parsed.run = list; });
@@ -56,7 +56,7 @@ void add_registry(CLI::App& group, Parsed& parsed) {
   add_output(*command, parsed);
   command->callback([name, &parsed] {
     if (name->empty()) throw CLI::RequiredError("NAME");
-    parsed.run = [name](Context& context) { return forget(context, *name); };
+    parsed.run = [name](CommandContext& context) { return forget(context, *name); };
   });
 }
 
@@ -67,7 +67,7 @@ void add_history(CLI::App& group, Parsed& parsed) {
   add_watch(*command, parsed);
   add_output(*command, parsed);
   command->callback(
-      [target, &parsed] { parsed.run = [target](Context& context) { return history(context, *target); }; });
+      [target, &parsed] { parsed.run = [target](CommandContext& context) { return history(context, *target); }; });
 }
 
 void add_move(CLI::App& group, Parsed& parsed, bool failover) {
@@ -95,7 +95,7 @@ void add_move(CLI::App& group, Parsed& parsed, bool failover) {
                            : "Examples:\n  pgdba cluster switchover\n  pgdba cluster switchover --candidate "
                              "pg-replica-1 --yes\n  pgdba cluster switchover --dry-run");
   command->callback(
-      [options, &parsed] { parsed.run = [options](Context& context) { return move_leader(context, *options); }; });
+      [options, &parsed] { parsed.run = [options](CommandContext& context) { return run_leader_change(context, *options); }; });
 }
 
 void add_recover(CLI::App& group, Parsed& parsed) {
@@ -108,7 +108,7 @@ void add_recover(CLI::App& group, Parsed& parsed) {
   add_output(*command, parsed);
   command->footer("Shows the WAL position of each member before asking for confirmation.\nExamples:\n  pgdba cluster recover --dry-run\n"
                   "  pgdba cluster recover --leader pg-replica-1");
-  command->callback([options, &parsed] { parsed.run = [options](Context& context) { return recover(context, *options); }; });
+  command->callback([options, &parsed] { parsed.run = [options](CommandContext& context) { return run_recover(context, *options); }; });
 }
 
 struct MembersText {
@@ -136,7 +136,7 @@ void add_members(CLI::App& group, Parsed& parsed, const MembersText& text) {
   command->footer(text.footer);
   auto run = text.run;
   command->callback(
-      [options, run, &parsed] { parsed.run = [options, run](Context& context) { return run(context, *options); }; });
+      [options, run, &parsed] { parsed.run = [options, run](CommandContext& context) { return run(context, *options); }; });
 }
 
 void add_pause(CLI::App& group, Parsed& parsed, bool pause_it) {
@@ -151,7 +151,7 @@ void add_pause(CLI::App& group, Parsed& parsed, bool pause_it) {
   add_consent(*command, parsed);
   add_output(*command, parsed);
   command->callback(
-      [options, &parsed] { parsed.run = [options](Context& context) { return pause(context, *options); }; });
+      [options, &parsed] { parsed.run = [options](CommandContext& context) { return pause(context, *options); }; });
 }
 
 void add_set_password(CLI::App& group, Parsed& parsed) {
@@ -163,7 +163,7 @@ void add_set_password(CLI::App& group, Parsed& parsed) {
   add_output(*command, parsed);
   command->footer("Prompts for the password, or reads it from standard input. It does not change the password in PostgreSQL.\n"
                   "Examples:\n  pgdba cluster set-password postgres\n  pgdba cluster set-password replicator < password.txt");
-  command->callback([options, &parsed] { parsed.run = [options](Context& context) { return set_password(context, *options); }; });
+  command->callback([options, &parsed] { parsed.run = [options](CommandContext& context) { return set_password(context, *options); }; });
 }
 
 void add_config(CLI::App& group, Parsed& parsed) {
@@ -173,7 +173,7 @@ void add_config(CLI::App& group, Parsed& parsed) {
   add_target(*show, shown->target, true);
   add_watch(*show, parsed);
   add_output(*show, parsed);
-  show->callback([shown, &parsed] { parsed.run = [shown](Context& context) { return config_show(context, *shown); }; });
+  show->callback([shown, &parsed] { parsed.run = [shown](CommandContext& context) { return config_show(context, *shown); }; });
   auto options = std::make_shared<ConfigOptions>();
   CLI::App* set = config->add_subcommand("set", "Change settings for all members");
   set->add_option("assignment", options->assignments, "Settings to change; the value null removes a setting")->type_name("PATH=VALUE");
@@ -190,7 +190,7 @@ void add_config(CLI::App& group, Parsed& parsed) {
       "  pgdba cluster config set --file changes.yml --dry-run");
   config->allow_extras();
   set->callback(
-      [options, &parsed] { parsed.run = [options](Context& context) { return config_set(context, *options); }; });
+      [options, &parsed] { parsed.run = [options](CommandContext& context) { return config_set(context, *options); }; });
 }
 
 }  // namespace

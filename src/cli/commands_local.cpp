@@ -58,7 +58,7 @@ void add_up(CLI::App& app, Parsed& parsed) {
       "With --docker, ports, passwords and timings are read from .env next to docker-compose.yml. A missing .env is\n"
       "created with two random passwords.\n"
       "The command is safe to repeat, also after a reboot: it starts stopped processes and changes nothing else.");
-  command->callback([options, &parsed] { parsed.run = [options](Context& context) { return up(context, *options); }; });
+  command->callback([options, &parsed] { parsed.run = [options](CommandContext& context) { return run_up(context, *options); }; });
 }
 
 void add_down(CLI::App& app, Parsed& parsed) {
@@ -76,7 +76,7 @@ void add_down(CLI::App& app, Parsed& parsed) {
       "Examples:\n  pgdba down                  `pgdba up` starts it again\n  pgdba down --purge --yes    delete the cluster "
       "and its data");
   command->callback(
-      [options, &parsed] { parsed.run = [options](Context& context) { return down(context, *options); }; });
+      [options, &parsed] { parsed.run = [options](CommandContext& context) { return down(context, *options); }; });
 }
 
 // The cluster by its name alone, too, and how long to wait for who does not answer.
@@ -104,7 +104,7 @@ void add_doctor(CLI::App& app, Parsed& parsed) {
       "  pgdba doctor\n"
       "  pgdba doctor prod --json | jq '.findings[].text'\n"
       "The command is read-only. Exit codes: 0 no problems or only advice, 1 problems found, 5 no member responds.");
-  command->callback([options, &parsed] { parsed.run = [options](Context& context) { return doctor(context, *options); }; });
+  command->callback([options, &parsed] { parsed.run = [options](CommandContext& context) { return doctor(context, *options); }; });
 }
 
 void add_report(CLI::App& app, Parsed& parsed) {
@@ -118,7 +118,7 @@ void add_report(CLI::App& app, Parsed& parsed) {
       "  pgdba report prod --output /tmp/prod.tar.gz\n"
       "Passwords, keys and values in logged statements are replaced by ***. Host, database and role names are kept, so review\n"
       "the archive before sharing it.");
-  command->callback([options, &parsed] { parsed.run = [options](Context& context) { return report(context, *options); }; });
+  command->callback([options, &parsed] { parsed.run = [options](CommandContext& context) { return run_report(context, *options); }; });
 }
 
 void add_ui(CLI::App& app, Parsed& parsed) {
@@ -128,7 +128,7 @@ void add_ui(CLI::App& app, Parsed& parsed) {
   command->add_flag("--print", options->print, "Only print the URL");
   add_output(*command, parsed);
   command->footer("Example:\n  pgdba ui\nEach agent serves the page at /ui on its REST API port.");
-  command->callback([options, &parsed] { parsed.run = [options](Context& context) { return ui(context, *options); }; });
+  command->callback([options, &parsed] { parsed.run = [options](CommandContext& context) { return ui(context, *options); }; });
 }
 
 void add_env(CLI::App& app, Parsed& parsed) {
@@ -142,7 +142,7 @@ void add_env(CLI::App& app, Parsed& parsed) {
       "PGPASSWORD. psql and other libpq programs then connect to the leader.\n"
       "Applications use PGDBA_POOLER_URL. Through the pooler, database NAME_ro is database NAME on a replica.");
   command->callback(
-      [options, &parsed] { parsed.run = [options](Context& context) { return env(context, *options); }; });
+      [options, &parsed] { parsed.run = [options](CommandContext& context) { return env(context, *options); }; });
 }
 
 void add_psql(CLI::App& app, Parsed& parsed) {
@@ -155,13 +155,13 @@ void add_psql(CLI::App& app, Parsed& parsed) {
       "Examples:\n  pgdba psql\n  pgdba psql -- -c 'select pg_is_in_recovery()'\n  pgdba psql --replica -- -f "
       "report.sql");
   command->callback(
-      [options, &parsed] { parsed.run = [options](Context& context) { return psql(context, *options); }; });
+      [options, &parsed] { parsed.run = [options](CommandContext& context) { return psql(context, *options); }; });
 }
 
 void add_logs(CLI::App& app, Parsed& parsed) {
   auto options = make<LogsOptions>();
   CLI::App* command =
-      app.add_subcommand("logs", "Show the logs of all nodes, etcd, the pooler and the supervisor in time order");
+      app.add_subcommand("logs", "Show the logs of the nodes, etcd and the pooler on this machine in time order");
   command->add_option("source", options->sources, "Only these sources: a member, etcd, etcd1, pooler, supervisor")->type_name("SOURCE");
   add_target(*command, options->target, false);
   command->add_flag("-f,--follow", options->follow, "Keep printing new log lines");
@@ -170,7 +170,7 @@ void add_logs(CLI::App& app, Parsed& parsed) {
   add_output(*command, parsed);
   command->footer("Examples:\n  pgdba logs -f\n  pgdba logs pg-primary -n 50\n  pgdba logs etcd supervisor");
   command->callback(
-      [options, &parsed] { parsed.run = [options](Context& context) { return logs(context, *options); }; });
+      [options, &parsed] { parsed.run = [options](CommandContext& context) { return logs(context, *options); }; });
 }
 
 struct VerbText {
@@ -197,7 +197,7 @@ void add_verb(CLI::App& app, Parsed& parsed, const VerbText& text) {
   command->footer(text.footer);
   command->callback([options, no_wait, &parsed] {
     options->wait = !*no_wait;
-    parsed.run = [options](Context& context) { return act_on(context, *options); };
+    parsed.run = [options](CommandContext& context) { return act_on(context, *options); };
   });
 }
 
@@ -224,7 +224,7 @@ CLI::App* add_status(CLI::App& parent, Parsed& parsed) {
       "  pgdba cluster status --patroni-url http://db1:8008,http://db2:8008\n"
       "An unknown value is `-` in the table and null in JSON, never 0. Exit codes: 1 no leader, 5 no member responds.");
   command->callback(
-      [options, &parsed] { parsed.run = [options](Context& context) { return status(context, *options); }; });
+      [options, &parsed] { parsed.run = [options](CommandContext& context) { return status(context, *options); }; });
   return command;
 }
 

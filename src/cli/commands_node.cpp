@@ -9,14 +9,22 @@ namespace pgdba::cli {
 
 namespace {
 
-using Command = Done (*)(Context&, const NodeOptions&);
+using Command = std::function<Done(CommandContext&, const NodeOptions&)>;
+
+template <auto operation>
+Done print_join_command(CommandContext& context, const NodeOptions& options) {
+  const Outcome<std::string> line = operation(context, options);
+  if (!line) return tl::unexpected(line.error());
+  if (!line->empty()) context.terminal.data(*line + "\n");
+  return Exit::done;
+}
 
 std::shared_ptr<NodeOptions> add(CLI::App& group, Parsed& parsed, const char* name, const char* about, Command run,
                                  CLI::App*& command) {
   auto options = std::make_shared<NodeOptions>();
   command = group.add_subcommand(name, about);
   command->callback([options, run, &parsed] {
-    parsed.run = [options, run](Context& context) {
+    parsed.run = [options, run](CommandContext& context) {
       log::set_level(log::Level::error);  // what it waits for, it says itself
       return run(context, *options);
     };
@@ -58,8 +66,8 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
       "Three servers:\n  db1$ sudo pgdba node create --cluster prod     prints the join command for the other servers\n"
       "  db2$ sudo pgdba node join pgdba1.…\n  db3$ sudo pgdba node join pgdba1.…");
   CLI::App* command = nullptr;
-  auto create =
-      add(*group, parsed, "create", "Create a cluster with this server as its first node", node_create, command);
+  auto create = add(*group, parsed, "create", "Create a cluster with this server as its first node",
+                    print_join_command<node_create>, command);
   command->add_option("--cluster", create->cluster, "Cluster name")->type_name("NAME")->required();
   command
       ->add_option("--data-dir", create->data_dir,
@@ -73,8 +81,8 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
       ->type_name("TOKEN")
       ->required();
   add_self(*command, *join, parsed);
-  auto token =
-      add(*group, parsed, "token", "Print a join command for another server, valid for one hour", node_token, command);
+  auto token = add(*group, parsed, "token", "Print a join command for another server, valid for one hour",
+                   print_join_command<node_token>, command);
   command
       ->add_option("--servers", token->servers, "Number of servers that can join with the token, 1 to 20 (default: 1)")
       ->check(CLI::Range(1, 20))
@@ -94,11 +102,11 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
   command->add_option("server", leave->server, "Permanently lost server to remove (default: this server)")
       ->type_name("SERVER");
   auto replace = add(*group, parsed, "replace", "Remove a failed server and print the join command for its replacement",
-                     node_replace, command);
+                     print_join_command<node_replace>, command);
   command->add_option("server", replace->server, "Name of the failed server")->type_name("SERVER")->required();
   auto alone =
       add(*group, parsed, "recover", "Continue with only this server after permanently losing a majority of servers",
-          node_recover, command);
+          print_join_command<node_recover>, command);
   for (const auto& [name, options] : {std::pair{"leave", leave}, {"replace", replace}, {"recover", alone}}) {
     command = group->get_subcommand(name);
     add_cluster(*command, *options);

@@ -1,4 +1,4 @@
-// `pgdba cluster config show|set`: the dynamic configuration that all members read from etcd.
+// `pgdba cluster config set`: the dynamic configuration that all members read from etcd.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -22,13 +22,6 @@ namespace pgdba::cli {
 namespace {
 
 constexpr int kNewestPostgres = 180000;
-
-Outcome<std::string> fetch(ClusterAction& action) {
-  auto answer = action.send(best_endpoint(action.before), "GET", "/config", "", 5s);
-  if (!answer) return tl::unexpected(answer.error());
-  if (answer->status != 200) return give_up(Exit::failed, message_of(*answer), action.status_command());
-  return answer->body;
-}
 
 Outcome<std::string> read_document(const std::string& file) {
   std::string text;
@@ -99,28 +92,28 @@ bool changes_parameters(const std::vector<wire::ConfigChange>& changes) {
   return std::ranges::any_of(changes, [](const wire::ConfigChange& change) { return change.path.starts_with("postgresql.parameters"); });
 }
 
-void warn_of_lost_durability(const Terminal& terminal, const std::vector<wire::ConfigChange>& changes) {
+void warn_of_lost_durability(const Progress& progress, const std::vector<wire::ConfigChange>& changes) {
   for (const wire::ConfigChange& change : changes) {
     std::string value = lower(change.after);
     std::erase(value, '"');
     const bool off = parse_bool(value) == false;
     const std::string path = lower(change.path);
     if (path == "postgresql.parameters.synchronous_commit" && (off || value == "local" || value == "remote_write")) {
-      terminal.warn(fmt::format("with synchronous_commit = {}, a crash or failover can lose acknowledged commits", value));
+      progress.warn(fmt::format("with synchronous_commit = {}, a crash or failover can lose acknowledged commits", value));
     } else if (off && (path == "postgresql.parameters.fsync" || path == "postgresql.parameters.full_page_writes")) {
-      terminal.warn(fmt::format("with {} = off, a power failure can corrupt the data", path.substr(path.rfind('.') + 1)));
+      progress.warn(fmt::format("with {} = off, a power failure can corrupt the data", path.substr(path.rfind('.') + 1)));
     }
   }
 }
 
 Outcome<void> validate_on_members(ClusterAction& action, const std::string& config, bool force) {
   const ConfigVerdict verdict = check_config(action, action.before.names(), config);
-  for (const std::string& warning : verdict.warnings) action.terminal().warn(warning);
+  for (const std::string& warning : verdict.warnings) action.progress().warn(warning);
   if (!force && !verdict.errors.empty()) {
     return give_up(Exit::refused, "the configuration was not changed: " + join(verdict.errors, "; "),
                    "correct the value or install what is missing on those members; --force stores it anyway");
   }
-  for (const std::string& error : verdict.errors) action.terminal().warn(error);
+  for (const std::string& error : verdict.errors) action.progress().warn(error);
   return {};
 }
 
@@ -177,7 +170,7 @@ Sight look_when_reloaded(ClusterAction& action) {
   };
   auto sight = action.wait_until(reloaded, action.context.loop.after(3s));
   if (!sight && all_say) {
-    action.terminal().say("waiting for all members to receive the configuration");
+    action.progress().say("waiting for all members to receive the configuration");
     sight = action.wait_until(reloaded, action.context.loop.after(12s));
   }
   return sight ? std::move(*sight) : action.look_again();
@@ -191,37 +184,10 @@ void warn_of_pending_restart(ClusterAction& action) {
     if (member.pending_restart.value_or(false)) names.push_back(member.name);
   }
   if (!names.empty())
-    action.terminal().warn(fmt::format("takes effect after a restart of {}: pgdba cluster restart --pending", join(names, ", ")));
+    action.progress().warn(fmt::format("takes effect after a restart of {}: pgdba cluster restart --pending", join(names, ", ")));
 }
 
 }  // namespace
-
-Done config_show(Context& context, const ConfigOptions& options) {
-  auto begun = ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
-  auto text = fetch(**begun);
-  if (!text) return tl::unexpected(text.error());
-  auto value = wire::parse_json_value(*text);
-  if (!value) return give_up(Exit::failed, value.error().text);
-  // People read the settings themselves, as YAML that `config set --file` takes; scripts get the envelope of all commands.
-  const Terminal& terminal = context.terminal;
-  switch (terminal.options().format) {
-    case Format::table: terminal.data(wire::format_yaml_value(*value)); break;
-    case Format::tsv: {
-      Table table({"PATH", "VALUE"});
-      auto settings = wire::diff_config("{}", *text);
-      if (!settings) return give_up(Exit::failed, settings.error().text);
-      for (const auto& setting : *settings) table.row({{setting.path}, {setting.after}});
-      terminal.data(table.tsv());
-      break;
-    }
-    default: {
-      wire::JsonValue out;
-      terminal.show(out.set("schema_version", 1).set("scope", (*begun)->before.scope).set("config", std::move(*value)));
-    }
-  }
-  return Exit::done;
-}
 
 Done config_set(Context& context, const ConfigOptions& options) {
   if (options.assignments.empty() && options.file.empty())
@@ -231,15 +197,15 @@ Done config_set(Context& context, const ConfigOptions& options) {
   auto begun = ClusterAction::begin(context, options.target);
   if (!begun) return tl::unexpected(begun.error());
   ClusterAction& action = **begun;
-  Terminal& terminal = context.terminal;
-  auto current = fetch(action);
+  Progress& progress = context.progress;
+  auto current = action.fetch_config();
   if (!current) return tl::unexpected(current.error());
   *patch = qualify_parameters(*patch, *current);
   auto patched = wire::patch_config(*current, *patch);
   if (!patched) return give_up(Exit::failed, patched.error().text);
   if (!patched->changed) {
-    terminal.say("the configuration already has these values; nothing was changed");
-    if (terminal.options().dry_run) terminal.data("would change nothing\n");
+    progress.say("the configuration already has these values; nothing was changed");
+    if (progress.dry_run()) progress.plan("would change nothing\n");
     return Exit::done;
   }
   // What was wrong before is not this command's doing.
@@ -251,20 +217,20 @@ Done config_set(Context& context, const ConfigOptions& options) {
   if (!problems.empty()) return give_up(Exit::refused, join(problems, "; "), "pgdba cluster config show");
   auto changes = wire::diff_config(*current, patched->json);
   if (!changes) return give_up(Exit::failed, changes.error().text);
-  for (const std::string& idle : idle_changes(action.before, *current, patched->json, *changes)) terminal.warn(idle);
-  warn_of_lost_durability(terminal, *changes);
+  for (const std::string& idle : idle_changes(action.before, *current, patched->json, *changes)) progress.warn(idle);
+  warn_of_lost_durability(progress, *changes);
   if (changes_parameters(*changes)) {
     if (auto valid = validate_on_members(action, patched->json, options.force); !valid) return tl::unexpected(valid.error());
   }
-  if (terminal.options().dry_run) {
-    terminal.data("would change\n" + describe_changes(*changes));
+  if (progress.dry_run()) {
+    progress.plan("would change\n" + describe_changes(*changes));
     return Exit::done;
   }
-  terminal.say("changes for all members:\n" +
+  progress.say("changes for all members:\n" +
                std::string(trim(describe_changes(*changes)).empty()
                                ? ""
                                : describe_changes(*changes).substr(0, describe_changes(*changes).size() - 1)));
-  if (auto sure = terminal.confirm("Apply these changes?"); !sure) return tl::unexpected(sure.error());
+  if (auto sure = progress.confirm("Apply these changes?"); !sure) return tl::unexpected(sure.error());
   auto answer = action.send(best_endpoint(action.before), "PATCH", "/config", *patch, 10s);
   if (!answer) return tl::unexpected(answer.error());
   if (answer->status == 409)
@@ -275,13 +241,13 @@ Done config_set(Context& context, const ConfigOptions& options) {
                    "pgdba cluster config show");
   // Patroni answers by what its last round saw: for a moment still what was.
   auto in_force = [&](const Sight&) {
-    auto now = fetch(action);
+    auto now = action.fetch_config();
     auto rest = now ? wire::diff_config(patched->json, *now) : fail(Errc::unavailable, "");
     return rest && rest->empty();
   };
   if (!action.wait_until(in_force, context.loop.after(10s)))
     return give_up(Exit::failed, "the stored configuration differs from the submitted one", "pgdba cluster config show");
-  terminal.phase("configuration written; members apply the settings that PostgreSQL accepts");
+  progress.phase("configuration written; members apply the settings that PostgreSQL accepts");
   if (changes_parameters(*changes)) warn_of_pending_restart(action);
   return Exit::done;
 }

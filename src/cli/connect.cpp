@@ -10,7 +10,7 @@
 #include <set>
 
 #include "base/text.h"
-#include "cli/commands.h"
+#include "cli/clusters.h"
 #include "cli/observe.h"
 #include "local/cluster_file.h"
 #include "os/files.h"
@@ -51,7 +51,7 @@ std::vector<Found> ask_status(Rest& rest, const std::vector<std::string>& origin
 class Discovery {
  public:
   Discovery(Context& context, const ConnectOptions& options, Rest& rest)
-      : terminal_(context.terminal), options_(options), rest_(rest) {}
+      : progress_(context.progress), options_(options), rest_(rest) {}
 
   Outcome<Registered> run(const std::vector<std::string>& origins);
 
@@ -60,7 +60,7 @@ class Discovery {
   void learn_members(const std::vector<Found>& found);
   [[nodiscard]] std::vector<std::string> without_endpoint() const;
 
-  const Terminal& terminal_;
+  const Progress& progress_;
   const ConnectOptions& options_;
   Rest& rest_;
   Registered entry_;
@@ -107,7 +107,7 @@ Outcome<Registered> Discovery::run(const std::vector<std::string>& origins) {
   if (found.empty())
     return give_up(Exit::unreachable, "could not reach any member: " + join(problems, "; "),
                    "pgdba cluster connect … --patroni-url http://HOST:8008   with the address of a member");
-  for (const std::string& problem : problems) terminal_.warn(problem);
+  for (const std::string& problem : problems) progress_.warn(problem);
   entry_.name = options_.name;
   entry_.scope = found.front().status.scope;
   entry_.system_identifier = found.front().status.system_identifier;
@@ -147,7 +147,7 @@ Outcome<Registered> Discovery::run(const std::vector<std::string>& origins) {
 }  // namespace
 
 Done connect(Context& context, const ConnectOptions& options) {
-  Terminal& terminal = context.terminal;
+  Progress& progress = context.progress;
   if (auto problem = local::problem_with_name(options.name))
     return give_up(Exit::usage, fmt::format("--name {} {}", options.name, *problem));
   auto known = context.registry.read();
@@ -186,19 +186,19 @@ Done connect(Context& context, const ConnectOptions& options) {
                        : fmt::format("{} at {}",
                                      member.name.empty() ? "an unnamed member" : member.name,
                                      member.endpoint));
-  if (terminal.options().dry_run) {
-    terminal.data(fmt::format("would register {}: scope {}, {}\n", entry->name, entry->scope, join(reached, ", ")));
+  if (progress.dry_run()) {
+    progress.plan(fmt::format("would register {}: scope {}, {}\n", entry->name, entry->scope, join(reached, ", ")));
     return Exit::done;
   }
   if (auto done = context.registry.put(*entry); !done) return tl::unexpected(done.error());
-  terminal.say(fmt::format("{}: scope {}, system identifier {}", entry->name, entry->scope,
+  progress.say(fmt::format("{}: scope {}, system identifier {}", entry->name, entry->scope,
                            entry->system_identifier.empty() ? "unknown" : entry->system_identifier));
-  terminal.say("reached: " + join(reached, ", "));
+  progress.say("reached: " + join(reached, ", "));
   if (!unreached.empty())
-    terminal.warn(fmt::format("not reachable from here: {}; commands go through the others", join(unreached, ", ")));
+    progress.warn(fmt::format("not reachable from here: {}; commands go through the others", join(unreached, ", ")));
   if (reached.size() == 1 && entry->members.size() > 1)
-    terminal.warn("only one member is reachable: all commands will fail while it is down");
-  terminal.say(fmt::format("next: pgdba cluster status --name {}", entry->name));
+    progress.warn("only one member is reachable: all commands will fail while it is down");
+  progress.say(fmt::format("next: pgdba cluster status --name {}", entry->name));
   return Exit::done;
 }
 

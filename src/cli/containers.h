@@ -1,11 +1,9 @@
-// What the commands share that work on a compose project: what to do when `docker` fails, and who is meant by a name.
+// What the commands share that work on a compose project: what to do when `docker` fails.
 #pragma once
 
 #include <string>
-#include <vector>
 
 #include "cli/outcome.h"
-#include "cli/target.h"
 #include "local/compose.h"
 
 namespace pgdba::cli {
@@ -14,8 +12,5 @@ namespace pgdba::cli {
 Failure docker_failure(const Error& error, std::string next = {});
 // Runs it; progress goes to `on_lines`, or nowhere.
 Outcome<void> run_compose(const local::DockerCall& call);
-
-// The services of these names; "etcd" means all members, "pooler" whatever the service is called. None: all.
-Outcome<std::vector<std::string>> chosen_services(const local::ClusterFile& cluster, const std::vector<std::string>& wanted);
 
 }  // namespace pgdba::cli

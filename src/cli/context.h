@@ -1,14 +1,14 @@
-// What every command gets: the terminal, the registry, one loop for its requests. One command runs per process.
+// What every operation gets: progress reporting, the registry, one loop for its requests. One command runs per process.
 #pragma once
 
+#include "cli/progress.h"
 #include "cli/registry.h"
-#include "cli/terminal.h"
 #include "net/loop.h"
 
 namespace pgdba::cli {
 
 struct Context {
-  Terminal terminal;
+  Progress& progress;
   Registry registry;
   net::Loop loop;
 };

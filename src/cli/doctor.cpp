@@ -1,26 +1,85 @@
-// `pgdba doctor`: what is wrong or soon will be, the most urgent first, each with the command that mends it.
+// Prints the findings of `pgdba doctor`, and renders them for `pgdba report`.
+#include <fmt/format.h>
+
 #include "cli/commands.h"
 #include "cli/examine.h"
+#include "cli/report_parts.h"
+#include "cli/status_view.h"
 
 namespace pgdba::cli {
 
-Done doctor(Context& context, const DoctorOptions& options) {
-  auto target = find_target(context, options.target);
-  if (!target) return tl::unexpected(target.error());
-  std::optional<os::ActAs> act;
-  if (target->managed) {
-    auto identity = identity_of(*target);
-    if (!identity) return tl::unexpected(identity.error());
-    act.emplace(*identity);
+namespace {
+
+Tint urgency_tint(doctor::Urgency urgency) {
+  return urgency == doctor::Urgency::now ? Tint::bad : urgency == doctor::Urgency::soon ? Tint::warn : Tint::dim;
+}
+
+wire::JsonValue doctor_json(const Target& target, const Examination& seen,
+                            const std::vector<doctor::Finding>& findings) {
+  const auto text = [](const std::string& value) { return value.empty() ? wire::JsonValue() : wire::JsonValue(value); };
+  wire::JsonValue list = wire::JsonValue::list(), unknown = wire::JsonValue::list();
+  for (const doctor::Finding& finding : findings) {
+    wire::JsonValue one;
+    one.set("urgency", doctor::to_string(finding.urgency))
+        .set("check", finding.check)
+        .set("member", text(finding.member));
+    list.add(one.set("text", finding.text).set("command", text(to_type(finding.command))));
   }
-  Rest rest(context.loop, target->credentials, target->tls);
+  for (const Unknown& item : seen.unknown) {
+    wire::JsonValue one;
+    unknown.add(one.set("member", text(item.member)).set("text", item.text));
+  }
+  wire::JsonValue out;
+  out.set("schema_version", 1)
+      .set("name", text(target.name))
+      .set("healthy", !doctor::something_is_wrong(findings) && seen.full.sight.answers > 0)
+      .set("complete", seen.unknown.empty());
+  return out.set("findings", std::move(list)).set("unknown", std::move(unknown));
+}
+
+std::string doctor_text(const Terminal& terminal, const Target& target, const Examination& seen,
+                        const std::vector<doctor::Finding>& findings) {
+  std::string out;
+  for (const doctor::Finding& finding : findings) {
+    out += fmt::format(
+        "{}  {}\n",
+        terminal.tint(urgency_tint(finding.urgency), fmt::format("{:<6}", doctor::to_string(finding.urgency))),
+        finding.text);
+    if (!finding.command.empty())
+      out += fmt::format("        {}\n", terminal.tint(Tint::bold, to_type(finding.command)));
+  }
+  const bool no_problem = !doctor::something_is_wrong(findings) && seen.full.sight.answers > 0;
+  if (no_problem && !seen.unknown.empty()) {
+    out += "the completed checks passed, but some checks could not run:\n";
+  } else if (no_problem) {
+    out += fmt::format("{}  no problems found in {}{}\n", terminal.tint(Tint::good, "fine  "),
+                       target.name.empty() ? seen.full.sight.scope : target.name,
+                       findings.empty() ? "" : ", apart from the recommendations above");
+  }
+  for (const Unknown& item : seen.unknown) {
+    out += terminal.tint(Tint::dim,
+                         fmt::format("not known  {}{}", item.member.empty() ? "" : item.member + ": ", item.text)) +
+           "\n";
+  }
+  return out;
+}
+
+}  // namespace
+
+Done doctor(CommandContext& context, const DoctorOptions& options) {
+  const auto found = find_deployment(context, options.target);
+  if (!found) return tl::unexpected(found.error());
+  const Deployment& deployment = **found;
+  const Target& target = deployment.target();
+  const os::ActAs act(deployment.identity());
+  Rest rest(context.loop, target.credentials, target.tls);
   const Duration patience = patience_for(options.timeout_s);
-  const Examination seen = examine(context, rest, *target, patience);
+  const Examination seen = examine(context, rest, deployment, patience);
   const auto findings = doctor::judge(seen.facts);
   if (context.terminal.structured()) {
-    context.terminal.show(doctor_json(*target, seen, findings));
+    context.terminal.show(doctor_json(target, seen, findings));
   } else if (context.terminal.table()) {
-    context.terminal.data(doctor_text(context.terminal, *target, seen, findings));
+    context.terminal.data(doctor_text(context.terminal, target, seen, findings));
   } else {
     Table table({"urgency", "check", "member", "text", "command"});
     for (const doctor::Finding& finding : findings) {
@@ -34,6 +93,24 @@ Done doctor(Context& context, const DoctorOptions& options) {
   }
   if (seen.full.sight.answers == 0) return Exit::unreachable;
   return doctor::something_is_wrong(findings) ? Exit::failed : Exit::done;
+}
+
+Done run_report(CommandContext& context, const ReportOptions& options) {
+  const auto written = write_report(context, options, [&](const Deployment& deployment, const Examination& seen) {
+    const auto findings = doctor::judge(seen.facts);
+    const Target& target = deployment.target();
+    return std::vector<Part>{
+        {"status.json", wire::format_json_value(status_json(deployment, seen.full, context.loop.now())),
+         Part::Kind::json},
+        {"doctor.json", wire::format_json_value(doctor_json(target, seen, findings)), Part::Kind::json},
+        {"doctor.txt", doctor_text(Terminal({.colour = Colour::never}), target, seen, findings)}};
+  });
+  if (!written) return tl::unexpected(written.error());
+  context.terminal.data(written->path + "\n");
+  context.terminal.say(
+      fmt::format("{} files, {}, without passwords. The report contains host, database and role names: tar -tzf {}",
+                  written->files, human_bytes(written->bytes), written->path));
+  return Exit::done;
 }
 
 }  // namespace pgdba::cli

@@ -11,9 +11,6 @@
 #include "cli/doctor_remedies.h"
 #include "doctor/checks.h"
 #include "doctor/tables.h"
-#include "node/certificates.h"
-#include "node/setup.h"
-#include "os/files.h"
 #include "wire/backup_plan.h"
 #include "wire/config_json.h"
 
@@ -66,8 +63,9 @@ void problem_facts(const FullSight& full, const std::string& reason, const Comma
 // What members say of etcd they all say; members of `up`'s own have just been asked themselves.
 void warning_facts(const FullSight& full, const Commands& commands, Facts& facts) {
   std::set<std::string> etcd;
-  const bool asked =
-      full.machine && !full.machine->containers && std::ranges::any_of(full.machine->etcd, &EtcdSight::healthy);
+  const bool asked = full.machine && std::ranges::any_of(full.machine->etcd, [](const EtcdSight& member) {
+                       return member.healthy && !member.client_url.empty();
+                     });
   for (const MemberSight& member : full.sight.members) {
     if (!member.status || !member.status->pgdba) continue;
     for (const std::string& text : member.status->pgdba->warnings) {
@@ -166,40 +164,20 @@ void cluster_facts(const Sight& sight, const std::string& config, const Commands
 
 }  // namespace
 
-Commands::Commands(const Target& target, const Sight& sight, const std::optional<node::NodeFile>& node,
-                   const std::vector<Door>& doors)
-    : target_(target),
-      sight_(sight),
-      node_(node),
-      doors_(doors),
-      flag_(target.name.empty() ? " --patroni-url " + join(target.endpoints(), ",") : target.flag()) {}
-
-std::string Commands::start(const std::string& part) const {
-  if (target_.managed) return fmt::format("pgdba start {}{}", part, flag_);
-  return fmt::format("{}   (on {})", node_ ? "sudo pgdba node start" : "sudo systemctl start patroni", part);
-}
-
-std::string Commands::logs(const std::string& part) const {
-  const std::string whose = part.empty() ? sight_.leader.value_or("") : part;
-  if (target_.managed) return fmt::format("pgdba logs {}{}", whose, flag_);
-  return fmt::format("{}{}", node_ ? node::how_to_see_logs(*node_) : "journalctl -u patroni -n 50",
-                     whose.empty() ? "" : fmt::format("   (on {})", whose));
-}
-
-std::string Commands::look_at_etcd() const {
-  if (target_.managed) return "pgdba logs" + flag_;
-  return node_ ? "sudo pgdba node start   (on each server that is down; if none is, check the network)"
-               : "etcdctl endpoint health --cluster";
+Commands::Commands(const Deployment& deployment, const Sight& sight, const std::vector<Door>& doors)
+    : deployment_(deployment), sight_(sight), doors_(doors), flag_(deployment.target().flag()) {
+  if (deployment.target().name.empty()) flag_ = " --patroni-url " + join(deployment.target().endpoints(), ",");
 }
 
 doctor::Fact Commands::row(const std::string& part) const {
   Fact out(part);
-  out.set("flag", flag_).set("start", start(part)).set("logs", logs(part));
+  const Hints hints = deployment_.hints(part);
+  out.set("flag", flag_).set("start", hints.start);
+  out.set("logs", part.empty() ? deployment_.hints(sight_.leader.value_or("")).logs : hints.logs);
   auto door = std::ranges::find(doors_, part, &Door::member);
   if (door != doors_.end()) out.set("psql", door->psql);
   if (const MemberSight* member = sight_.find(part)) {
-    if (target_.local && !target_.in_containers()) out.set("data_dir", target_.local->data_dir(part));
-    if (node_) out.set("data_dir", node_->data());
+    if (!hints.data_dir.empty()) out.set("data_dir", hints.data_dir);
     out.set("neighbours", static_cast<double>(std::ranges::count(sight_.members, member->host, &MemberSight::host)));
   }
   return out;
@@ -247,23 +225,15 @@ void quorum_facts(const FullSight& full, WallTime now, const Commands& commands,
   });
 }
 
-void disk_facts(const Target& target, const std::optional<node::NodeFile>& node, const Commands& commands,
-                Facts& facts) {
-  std::vector<std::string> folders;
-  if (target.local && !target.in_containers()) {
-    folders.push_back(target.local->root);
-    for (const auto& member : target.local->nodes) folders.push_back(target.local->data_dir(member.name) + "/pg_wal");
-  } else if (node) {
-    folders = {node->state(), node->in_state("data/pg_wal")};
-  }
+void disk_facts(const LocalFiles& files, const Commands& commands, Facts& facts) {
   std::set<dev_t> seen;
-  for (const std::string& folder : folders) {
+  for (const auto& [member, folder] : files.disks) {
     struct stat info {};
     struct statvfs disk {};
     if (::stat(folder.c_str(), &info) != 0 || !seen.insert(info.st_dev).second || ::statvfs(folder.c_str(), &disk) != 0)
       continue;
     const double unit = static_cast<double>(disk.f_frsize);
-    Fact fact = commands.row(node ? node->self.name : "");
+    Fact fact = commands.row(member);
     fact.set("place", folder)
         .set("free", unit * static_cast<double>(disk.f_bavail))
         .set("total", unit * static_cast<double>(disk.f_blocks));
@@ -271,22 +241,14 @@ void disk_facts(const Target& target, const std::optional<node::NodeFile>& node,
   }
 }
 
-void certificate_facts(const node::NodeFile& node, WallTime now, const Commands& commands, Facts& facts) {
-  auto add = [&](const std::string& member, const char* whose, std::optional<WallTime> ends) {
-    if (!ends) return;
-    const double days = std::chrono::duration<double>(*ends - now).count() / 86400;
-    facts[doctor::kCertificates].push_back(commands.row(member).set("whose", whose).set("days", days));
-  };
-  auto ends_of = [](const std::string& path) {
-    auto text = os::read_file(path);
-    auto ends = text ? node::certificate_ends(*text) : tl::unexpected(text.error());
-    return ends ? std::optional(*ends) : std::nullopt;
-  };
-  for (const node::Server& server : node.servers) {
-    const auto own = server.name == node.self.name ? ends_of(node.certificate()) : std::nullopt;
-    add(server.name, "server", own ? own : parse_utc(server.certificate_ends));
+void certificate_facts(const std::vector<CertificateExpiry>& certificates, WallTime now, const Commands& commands,
+                       Facts& facts) {
+  for (const auto& [member, expiry] : certificates) {
+    if (!expiry) continue;
+    const double days = std::chrono::duration<double>(*expiry - now).count() / 86400;
+    facts[doctor::kCertificates].push_back(
+        commands.row(member).set("whose", member.empty() ? "authority" : "server").set("days", days));
   }
-  add("", "authority", ends_of(node.authority_certificate()));
 }
 
 // Against the one in the middle: the clock of whoever asks may be the wrong one.

@@ -7,8 +7,7 @@
 
 #include "backup/repository.h"
 #include "base/text.h"
-#include "cli/commands.h"
-#include "cli/status_view.h"
+#include "cli/process_deployment.h"
 #include "cli/up_plan.h"
 #include "local/machine.h"
 #include "local/monitoring.h"
@@ -43,36 +42,17 @@ bool nothing_made(const std::string& root) {
   return !os::exists(root) || (os::is_folder(root) && folder_is_free(root));
 }
 
-// A registered cluster whose folder is gone, or was never filled, has nothing to stop.
-Done forget_unmade(Context& context, const DownOptions& options, const Failure& not_found) {
-  Terminal& terminal = context.terminal;
-  auto known = options.purge ? context.registry.read() : Outcome<std::vector<Registered>>{};
-  if (!known) return tl::unexpected(not_found);
-  std::string name = options.target.name.empty() && known->size() == 1 ? known->front().name : options.target.name;
-  auto gone = std::ranges::find_if(
-      *known, [&](const Registered& r) { return r.managed && r.compose.empty() && r.name == name && nothing_made(r.root); });
-  if (gone == known->end()) return tl::unexpected(not_found);
-  if (terminal.options().dry_run) {
-    terminal.data(fmt::format("would remove {} from the cluster list\n", name));
-    return Exit::done;
-  }
-  if (auto done = os::remove_tree(gone->root); !done) return tl::unexpected(as_failure(done.error()));
-  if (auto done = context.registry.remove(name); !done) return tl::unexpected(done.error());
-  terminal.say(fmt::format("{} has no files left; removed it from the cluster list", name));
-  return Exit::done;
-}
-
-Outcome<void> end_in_order(Context& context, const DownOptions& options, const Target& target, const Machine& machine, bool ran) {
-  Terminal& terminal = context.terminal;
-  const local::ClusterFile& cluster = *target.local;
+Outcome<void> end_in_order(Context& context, const DownOptions& options, const Deployment& deployment, const Machine& machine, bool ran) {
+  Progress& progress = context.progress;
+  const local::ClusterFile& cluster = machine.cluster();
   // A node that is to stop cleanly asks etcd, and waits for the others.
   for (const std::string& name : options.purge ? std::vector<std::string>{} : machine.names()) {
     if (!machine.report(name).frozen) continue;
     if (auto thawed = machine.thaw(name); !thawed) return tl::unexpected(as_failure(thawed.error()));
-    terminal.say(fmt::format("{} was frozen: thawed", name));
+    progress.say(fmt::format("{} was frozen: thawed", name));
   }
-  Rest rest(context.loop, target.credentials, target.tls);
-  FullSight seen = look(rest, target, 400ms);
+  Rest rest(context.loop, deployment.target().credentials, deployment.target().tls);
+  FullSight seen = deployment.status(rest, 400ms);
   std::vector<std::string> replicas, leaders, etcd, etcd_leader;
   for (const auto& node : cluster.nodes) (seen.sight.leader == node.name ? leaders : replicas).push_back(node.name);
   // An etcd leader hands over before it ends, and waits for seconds if the others are just leaving, too.
@@ -91,19 +71,19 @@ Outcome<void> end_in_order(Context& context, const DownOptions& options, const T
     auto done = end_all(machine, names, !options.purge, from_seconds(options.timeout_s));
     if (!done) return tl::unexpected(done.error());
     killed.insert(killed.end(), done->begin(), done->end());
-    if (ran) terminal.phase("stopped " + join(names, ", "));
+    if (ran) progress.phase("stopped " + join(names, ", "));
   }
   if (auto done = machine.stop_supervisor(); !done) return tl::unexpected(as_failure(done.error()));
   for (const std::string& name : killed)
-    terminal.warn(fmt::format("{} did not stop within {:.0f} s and was killed; its next start recovers from its WAL",
+    progress.warn(fmt::format("{} did not stop within {:.0f} s and was killed; its next start recovers from its WAL",
                               name, options.timeout_s));
   return {};
 }
 
 Done delete_cluster(Context& context, const Target& target, const Machine& machine) {
-  Terminal& terminal = context.terminal;
-  const local::ClusterFile& cluster = *target.local;
-  terminal.phase("deleting " + cluster.root);
+  Progress& progress = context.progress;
+  const local::ClusterFile& cluster = machine.cluster();
+  progress.phase("deleting " + cluster.root);
   auto outside = local::remove_outside(cluster);
   if (!outside) return tl::unexpected(as_failure(outside.error()));
   auto left = machine.purge();
@@ -113,61 +93,72 @@ Done delete_cluster(Context& context, const Target& target, const Machine& machi
                    "pgdba down" + target.flag() + " --purge");
   if (auto done = context.registry.remove(cluster.name); !done) return tl::unexpected(done.error());
   if (!outside->empty())
-    terminal.warn(fmt::format("tablespaces or WAL of {} remain outside its directory, where other servers may use them: {}", cluster.name, join(*outside, ", ")));
-  terminal.say(fmt::format("{} was removed: no processes, open ports ({} checked) or files remain", cluster.name,
+    progress.warn(fmt::format("tablespaces or WAL of {} remain outside its directory, where other servers may use them: {}", cluster.name, join(*outside, ", ")));
+  progress.say(fmt::format("{} was removed: no processes, open ports ({} checked) or files remain", cluster.name,
                            cluster.ports().size()));
   return Exit::done;
 }
 
-void warn_of_backup_key(const Terminal& terminal, const Target& target) {
-  const local::ClusterFile& cluster = *target.local;
+void warn_of_backup_key(const Progress& progress, const local::ClusterFile& cluster) {
   const auto repository = backup::read_repository(cluster.data_dir(cluster.nodes.front().name) + ".pgdba/backup");
   if (!repository || repository->keys.cipher.empty()) return;
-  terminal.warn(fmt::format("the backups in {} are kept, but their encryption key is deleted with {}: restoring them will require your own copy of PGDBA_BACKUP_KEY",
+  progress.warn(fmt::format("the backups in {} are kept, but their encryption key is deleted with {}: restoring them will require your own copy of PGDBA_BACKUP_KEY",
                             repository->plan.repo, repository->settings_file()));
 }
 
 }  // namespace
 
-Done down(Context& context, const DownOptions& options) {
-  Terminal& terminal = context.terminal;
-  auto target = find_managed(context, options.target, "down");
-  if (!target) return forget_unmade(context, options, target.error());
-  if (target->in_containers()) return down_docker(context, options, *target);
-  auto identity = identity_of(*target);
-  if (!identity) return tl::unexpected(identity.error());
-  const local::ClusterFile& cluster = *target->local;
-  if (terminal.options().dry_run) {
-    terminal.data(fmt::format("would stop {}{}\n", cluster.name, options.purge ? " and delete " + cluster.root : ""));
+Done ProcessDeployment::down(Context& context, const DownOptions& options) const {
+  Progress& progress = context.progress;
+  const local::ClusterFile& cluster = this->cluster();
+  if (progress.dry_run()) {
+    progress.plan(fmt::format("would stop {}{}\n", cluster.name, options.purge ? " and delete " + cluster.root : ""));
     return Exit::done;
   }
   if (options.purge) {
-    warn_of_backup_key(terminal, *target);
-    auto sure = terminal.confirm(
+    warn_of_backup_key(progress, cluster);
+    auto sure = progress.confirm(
         fmt::format("This stops cluster {} and deletes all its data in {}. Continue?", cluster.name, cluster.root));
     if (!sure) return tl::unexpected(sure.error());
   }
-  os::ActAs act(*identity);
-  auto lock = os::FileLock::take(cluster.root + "/lock", 120s, [&](pid_t pid) {
-    terminal.say(fmt::format("waiting for another pgdba command (process {})", pid));
-  });
-  if (!lock) return tl::unexpected(as_failure(lock.error()));
+  os::ActAs act(identity());
+  auto lock = lock_cluster(context.progress, cluster.root, 120s);
+  if (!lock) return tl::unexpected(lock.error());
 
   Machine machine(cluster);
   bool ran = machine.anything_runs();
-  if (auto done = end_in_order(context, options, *target, machine, ran); !done) return tl::unexpected(done.error());
-  if (options.purge) return delete_cluster(context, *target, machine);
+  if (auto done = end_in_order(context, options, *this, machine, ran); !done) return tl::unexpected(done.error());
+  if (options.purge) return delete_cluster(context, target(), machine);
 
   for (const std::string& name : machine.names()) {
     auto left = machine.processes(name);
     if (!left.empty())
       return give_up(Exit::partly, fmt::format("{} still has {} processes", name, left.size()),
-                     "pgdba down" + target->flag());
+                     "pgdba down" + target().flag());
   }
   // `up` takes its default name, whatever other cluster is known.
   const std::string up = cluster.name == UpOptions{}.name ? "pgdba up" : "pgdba up --name " + cluster.name;
-  terminal.say(ran ? fmt::format("{} is down; its data is in {}, and `{}` starts it again", cluster.name, cluster.root, up)
+  progress.say(ran ? fmt::format("{} is down; its data is in {}, and `{}` starts it again", cluster.name, cluster.root, up)
                    : fmt::format("{} is already down", cluster.name));
+  return Exit::done;
+}
+
+// A registered cluster whose folder is gone, or was never filled, has nothing to stop.
+Done forget_unmade(Context& context, const DownOptions& options, const Failure& not_found) {
+  Progress& progress = context.progress;
+  auto known = options.purge ? context.registry.read() : Outcome<std::vector<Registered>>{};
+  if (!known) return tl::unexpected(not_found);
+  std::string name = options.target.name.empty() && known->size() == 1 ? known->front().name : options.target.name;
+  auto gone = std::ranges::find_if(
+      *known, [&](const Registered& r) { return r.managed && r.compose.empty() && r.name == name && nothing_made(r.root); });
+  if (gone == known->end()) return tl::unexpected(not_found);
+  if (progress.dry_run()) {
+    progress.plan(fmt::format("would remove {} from the cluster list\n", name));
+    return Exit::done;
+  }
+  if (auto done = os::remove_tree(gone->root); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = context.registry.remove(name); !done) return tl::unexpected(done.error());
+  progress.say(fmt::format("{} has no files left; removed it from the cluster list", name));
   return Exit::done;
 }
 

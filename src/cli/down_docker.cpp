@@ -6,9 +6,8 @@
 #include <algorithm>
 
 #include "base/text.h"
-#include "cli/commands.h"
+#include "cli/compose_deployment.h"
 #include "cli/containers.h"
-#include "cli/status_view.h"
 #include "os/files.h"
 #include "os/ports.h"
 
@@ -22,10 +21,10 @@ std::vector<std::string> with_patience(std::vector<std::string> command, double 
   return command;
 }
 
-Outcome<void> stop_in_order(Context& context, const Target& target, const std::vector<local::Container>& containers, double seconds) {
-  const local::ClusterFile& cluster = *target.local;
-  Rest rest(context.loop, target.credentials, target.tls);
-  Sight sight = look(rest, target, 400ms, false).sight;
+Outcome<void> stop_in_order(Context& context, const ComposeDeployment& deployment, const std::vector<local::Container>& containers, double seconds) {
+  const local::ClusterFile& cluster = deployment.cluster();
+  Rest rest(context.loop, deployment.target().credentials, deployment.target().tls);
+  Sight sight = deployment.quick_status(rest, 400ms).sight;
   std::vector<std::string> replicas, leaders, etcd, etcd_leader;
   for (const auto& node : cluster.nodes) (sight.leader == node.name ? leaders : replicas).push_back(node.name);
   for (const auto& member : cluster.etcd) etcd.push_back(member.name);
@@ -44,7 +43,7 @@ Outcome<void> stop_in_order(Context& context, const Target& target, const std::v
     local::DockerCall call = local::compose_call(cluster.compose->folder, cluster.compose->project, command);
     call.patience = from_seconds(seconds + 60);
     if (auto done = run_compose(call); !done) return done;
-    context.terminal.phase("stopped " + join(names, ", "));
+    context.progress.phase("stopped " + join(names, ", "));
   }
   return {};
 }
@@ -65,43 +64,41 @@ Outcome<std::vector<std::string>> look_for_rest(const local::ClusterFile& cluste
 
 }  // namespace
 
-Done down_docker(Context& context, const DownOptions& options, const Target& target) {
-  Terminal& terminal = context.terminal;
-  const local::ClusterFile& cluster = *target.local;
+Done ComposeDeployment::down(Context& context, const DownOptions& options) const {
+  Progress& progress = context.progress;
+  const local::ClusterFile& cluster = this->cluster();
   const std::string &folder = cluster.compose->folder, &project = cluster.compose->project;
   if (auto there = local::check_docker(); !there) return tl::unexpected(docker_failure(there.error()));
   auto containers = local::containers_of(cluster.compose->project);
   if (!containers) return tl::unexpected(docker_failure(containers.error()));
-  if (terminal.options().dry_run) {
-    terminal.data(fmt::format("would stop {} and remove its containers{}\n", cluster.name, options.purge ? " and its volumes with all data" : ""));
+  if (progress.dry_run()) {
+    progress.plan(fmt::format("would stop {} and remove its containers{}\n", cluster.name, options.purge ? " and its volumes with all data" : ""));
     return Exit::done;
   }
   if (options.purge) {
-    auto sure = terminal.confirm(
+    auto sure = progress.confirm(
         fmt::format("This stops cluster {} and deletes all its data in Docker's volumes, including backups stored there. Continue?", cluster.name));
     if (!sure) return tl::unexpected(sure.error());
   }
-  auto lock = os::FileLock::take(cluster.root + "/lock", 120s, [&](pid_t pid) {
-    terminal.say(fmt::format("waiting for another pgdba command (process {})", pid));
-  });
-  if (!lock) return tl::unexpected(as_failure(lock.error()));
+  auto lock = lock_cluster(context.progress, cluster.root, 120s);
+  if (!lock) return tl::unexpected(lock.error());
 
   bool ran = !containers->empty();
   for (const auto& container : *containers) {
     if (!container.paused() || options.purge) continue;
     if (auto done = run_compose(local::compose_call(folder, project, {"unpause", container.service})); !done) return tl::unexpected(done.error());
-    terminal.say(fmt::format("{} was frozen: thawed", container.service));
+    progress.say(fmt::format("{} was frozen: thawed", container.service));
   }
   // What is about to be deleted need not be closed first.
   if (!options.purge) {
-    if (auto done = stop_in_order(context, target, *containers, options.timeout_s); !done) return tl::unexpected(done.error());
+    if (auto done = stop_in_order(context, *this, *containers, options.timeout_s); !done) return tl::unexpected(done.error());
   }
   auto command = options.purge ? with_patience({"down", "--volumes"}, 0) : with_patience({"down"}, options.timeout_s);
   command.insert(command.begin(), {"--profile", "monitoring"});  // else its containers stay, and the network with them
   local::DockerCall call = local::compose_call(folder, project, command);
   call.patience = from_seconds(options.timeout_s + 120);
   if (auto done = run_compose(call); !done) return tl::unexpected(done.error());
-  if (ran) terminal.phase(options.purge ? "removed the containers, the network and the volumes" : "removed the containers and the network");
+  if (ran) progress.phase(options.purge ? "removed the containers, the network and the volumes" : "removed the containers and the network");
 
   auto left = look_for_rest(cluster, options.purge);
   if (!left) return tl::unexpected(left.error());
@@ -111,17 +108,17 @@ Done down_docker(Context& context, const DownOptions& options, const Target& tar
   }
   if (!left->empty()) {
     return give_up(Exit::partly, "could not remove everything: " + join(*left, "; "),
-                   fmt::format("pgdba down{}{}", target.flag(), options.purge ? " --purge" : ""));
+                   fmt::format("pgdba down{}{}", target().flag(), options.purge ? " --purge" : ""));
   }
   if (!options.purge) {
-    terminal.say(ran ? fmt::format("{} is down; its data is in Docker's volumes {}_*", cluster.name, cluster.compose->project)
+    progress.say(ran ? fmt::format("{} is down; its data is in Docker's volumes {}_*", cluster.name, cluster.compose->project)
                      : fmt::format("{} is already down", cluster.name));
     return Exit::done;
   }
   if (auto done = os::remove_tree(cluster.root); !done) return tl::unexpected(as_failure(done.error()));
   if (auto done = context.registry.remove(cluster.name); !done) return tl::unexpected(done.error());
   std::string env = local::env_file_path(folder);
-  terminal.say(fmt::format("{} was removed: no containers, networks, volumes or open ports ({} checked) remain{}", cluster.name,
+  progress.say(fmt::format("{} was removed: no containers, networks, volumes or open ports ({} checked) remain{}", cluster.name,
                            cluster.ports().size(), os::exists(env) ? "; " + env + " was kept" : ""));
   return Exit::done;
 }

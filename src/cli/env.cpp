@@ -4,7 +4,6 @@
 
 #include "base/text.h"
 #include "cli/commands.h"
-#include "cli/status_view.h"
 
 namespace pgdba::cli {
 
@@ -24,45 +23,22 @@ std::string shell_quoted(std::string_view text) {
 
 }  // namespace
 
-Done env(Context& context, const EnvOptions& options) {
-  auto target = find_target(context, options.target);
-  if (!target) return tl::unexpected(target.error());
-  std::vector<std::string> hosts, ports;
-  if (target->local) {
-    for (const auto& node : target->local->nodes) {
-      hosts.emplace_back("127.0.0.1");
-      ports.push_back(std::to_string(node.pg_port));
-    }
-  } else if (!target->pg_host.empty()) {
-    for (size_t i = 0; i < std::max<size_t>(1, target->members.size()); ++i) {
-      hosts.push_back(target->pg_host);
-      ports.push_back(std::to_string((target->pg_port ? target->pg_port : 5432) + i));
-    }
-  } else {
-    return give_up(Exit::failed,
-                   fmt::format("no PostgreSQL address is registered for {}",
-                               target->name.empty() ? "this cluster" : target->name),
-                   "pgdba cluster connect --replace … --pg-host HOST --pg-port PORT");
-  }
-  std::vector<std::pair<std::string, std::string>> variables;
-  const Urls urls = urls_of(*target, {});
-  if (!urls.pooler.libpq.empty()) {
-    variables = {{"PGDBA_POOLER_URL", urls.pooler.libpq},
-                 {"PGDBA_POOLER_RO_URL", urls.pooler_ro},
-                 {"PGDBA_POOLER_JDBC_URL", urls.pooler.jdbc}};
-  }
-  if (target->local) {
-    variables.emplace_back("PGDBA_DIRECT_URL", urls.libpq);
-    variables.emplace_back("PGDBA_DIRECT_JDBC_URL", urls.jdbc);
-    variables.emplace_back("PGDBA_REST_URLS", join(urls.rest, ","));
-    if (const auto& monitoring = target->local->monitoring)
-      variables.emplace_back("PGDBA_PROMETHEUS_URL", fmt::format("http://127.0.0.1:{}", monitoring->prometheus_port));
-  }
-  const std::vector<std::pair<std::string, std::string>> libpq = {
-      {"PGHOST", join(hosts, ",")}, {"PGPORT", join(ports, ",")},           {"PGUSER", "postgres"},
-      {"PGDATABASE", "postgres"},   {"PGTARGETSESSIONATTRS", "read-write"}, {"PGCONNECT_TIMEOUT", "3"}};
-  variables.insert(variables.end(), libpq.begin(), libpq.end());
-  if (target->local) variables.emplace_back("PGPASSFILE", target->local->passfile());
+Done env(CommandContext& context, const EnvOptions& options) {
+  const auto found = find_deployment(context, options.target);
+  if (!found) return tl::unexpected(found.error());
+  const Target& target = (*found)->target();
+  const auto connections = (*found)->connections();
+  if (!connections) return tl::unexpected(connections.error());
+
+  Variables variables;
+  const auto add = [&](const Variables& more) { variables.insert(variables.end(), more.begin(), more.end()); };
+  const Urls urls = connections->urls();
+  if (!urls.pooler.libpq.empty())
+    add({{"PGDBA_POOLER_URL", urls.pooler.libpq}, {"PGDBA_POOLER_RO_URL", urls.pooler_ro}, {"PGDBA_POOLER_JDBC_URL", urls.pooler.jdbc}});
+  add({{"PGDBA_DIRECT_URL", urls.libpq}, {"PGDBA_DIRECT_JDBC_URL", urls.jdbc}, {"PGDBA_REST_URLS", join(target.endpoints(), ",")}});
+  add(connections->extra_variables);
+  add(connections->libpq_variables());
+  add({{"PGUSER", "postgres"}, {"PGDATABASE", "postgres"}, {"PGTARGETSESSIONATTRS", "read-write"}, {"PGCONNECT_TIMEOUT", "3"}});
   const Terminal& terminal = context.terminal;
   if (terminal.options().format == Format::json || terminal.options().format == Format::yaml) {
     wire::JsonValue out;
@@ -73,7 +49,7 @@ Done env(Context& context, const EnvOptions& options) {
   }
   for (const auto& [name, value] : variables) terminal.data(fmt::format("export {}={}\n", name, shell_quoted(value)));
   if (terminal.tty_out())
-    terminal.say(fmt::format("# to set these variables, run:  eval \"$(pgdba env{})\"", target->flag()));
+    terminal.say(fmt::format("# to set these variables, run:  eval \"$(pgdba env{})\"", target.flag()));
   return Exit::done;
 }
 

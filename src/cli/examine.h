@@ -8,8 +8,7 @@
 #include <vector>
 
 #include "cli/ask_postgres.h"
-#include "cli/context.h"
-#include "cli/status_view.h"
+#include "cli/deployment.h"
 #include "doctor/checks.h"
 
 namespace pgdba::cli {
@@ -22,7 +21,7 @@ struct Unknown {
 struct Examination {
   FullSight full;
   std::string config;  // JSON; empty: nobody gave it
-  std::optional<node::NodeFile> node;
+  LocalFiles files;
   std::vector<Door> doors;
   doctor::Facts facts;
   std::vector<Unknown> unknown;
@@ -31,12 +30,6 @@ struct Examination {
 // Who looks for faults had rather wait for a busy member than call it silent: 2 s, or what was asked for.
 Duration patience_for(std::optional<double> seconds);
 // The caller acts as the cluster's user.
-Examination examine(Context& context, Rest& rest, const Target& target, Duration patience);
-
-// The same findings for people and for programs.
-wire::JsonValue doctor_json(const Target& target, const Examination& seen,
-                            const std::vector<doctor::Finding>& findings);
-std::string doctor_text(const Terminal& terminal, const Target& target, const Examination& seen,
-                        const std::vector<doctor::Finding>& findings);
+Examination examine(Context& context, Rest& rest, const Deployment& deployment, Duration patience);
 
 }  // namespace pgdba::cli

@@ -2,10 +2,11 @@
 #include <fmt/format.h>
 
 #include "cli/action.h"
+#include "cli/commands.h"
 
 namespace pgdba::cli {
 
-Done history(Context& context, const TargetOptions& target) {
+Done history(CommandContext& context, const TargetOptions& target) {
   auto action = ClusterAction::begin(context, target);
   if (!action) return tl::unexpected(action.error());
   Terminal& terminal = context.terminal;

@@ -4,9 +4,8 @@
 #include <algorithm>
 
 #include "base/text.h"
-#include "cli/commands.h"
+#include "cli/compose_deployment.h"
 #include "cli/containers.h"
-#include "cli/log_lines.h"
 
 namespace pgdba::cli {
 
@@ -21,11 +20,7 @@ local::DockerCall call_logs(const local::ClusterFile& cluster, std::vector<std::
 
 }  // namespace
 
-Done logs_docker(Context& context, const LogsOptions& options, const Target& target) {
-  const local::ClusterFile& cluster = *target.local;
-  auto services = chosen_services(cluster, options.sources);
-  if (!services) return tl::unexpected(services.error());
-  LogPrinter printer(context.terminal, *services);
+Outcome<void> ComposeDeployment::read_logs(const LogsOptions& options, const local::LogSink& sink) const {
   std::string newest;
   auto print = [&](const std::vector<std::string>& texts) {
     std::vector<local::ComposeLine> lines;
@@ -39,18 +34,18 @@ Done logs_docker(Context& context, const LogsOptions& options, const Target& tar
       newest = std::max(newest, line.moment);
       out.push_back({local::time_of_line(line.moment).value_or(WallTime{}), std::move(line.service), std::move(line.text)});
     }
-    printer.print(out);
+    sink(out);
   };
-  auto so_far = call_logs(cluster, {"--tail", options.lines > 0 ? std::to_string(options.lines) : "all"}, *services);
+  auto so_far = call_logs(cluster(), {"--tail", options.lines > 0 ? std::to_string(options.lines) : "all"}, options.sources);
   std::vector<std::string> all;
   so_far.on_lines = [&](const std::vector<std::string>& lines) { all.insert(all.end(), lines.begin(), lines.end()); };
   so_far.patience.reset();
   if (auto done = run_compose(so_far); !done) return tl::unexpected(done.error());
   print(all);
-  if (!options.follow) return Exit::done;
+  if (!options.follow) return {};
   // Docker gives what is as new as that again.
   const std::string last = newest;
-  local::DockerCall follow = call_logs(cluster, {"--follow", "--since", last.empty() ? "0s" : last}, *services);
+  local::DockerCall follow = call_logs(cluster(), {"--follow", "--since", last.empty() ? "0s" : last}, options.sources);
   follow.patience.reset();
   follow.on_lines = [&](std::vector<std::string> texts) {
     std::erase_if(texts, [&](const std::string& line) {
@@ -60,7 +55,15 @@ Done logs_docker(Context& context, const LogsOptions& options, const Target& tar
     print(texts);
   };
   if (auto done = run_compose(follow); !done) return tl::unexpected(done.error());
-  return Exit::done;
+  return {};
+}
+
+std::optional<CapturedLog> ComposeDeployment::capture_log() const {
+  CapturedLog out{"containers.log", {}};
+  local::DockerCall call = call_logs(cluster(), {"--tail", "3000"}, {});
+  call.on_lines = [&](const std::vector<std::string>& lines) { out.text += join(lines, "\n") + "\n"; };
+  if (auto done = run_compose(call); !done) out.text += done.error().text + "\n";
+  return out;
 }
 
 }  // namespace pgdba::cli

@@ -88,7 +88,7 @@ Outcome<void> write_text(const std::string& path, const std::string& text) {
   return {};
 }
 
-Done write_manual(Context& context, const CLI::App& app, const std::string& folder) {
+Done write_manual(CommandContext& context, const CLI::App& app, const std::string& folder) {
   std::vector<ManualCommand> all = describe(app);
   for (const auto& [name, about] : kServiceCommands) {
     auto program = describe_program(context.loop, name, about);
@@ -147,7 +147,7 @@ void add_manual(CLI::App& app, Parsed& parsed) {
   command->group("");  // for packages, not for people
   command->add_option("directory", *folder, "Output directory")->type_name("DIR")->required();
   command->callback([folder, &app, &parsed] {
-    parsed.run = [folder, &app](Context& context) { return write_manual(context, app, *folder); };
+    parsed.run = [folder, &app](CommandContext& context) { return write_manual(context, app, *folder); };
   });
 }
 

@@ -8,6 +8,7 @@
 
 #include <algorithm>
 
+#include "base/human.h"
 #include "base/text.h"
 #include "cli/node_common.h"
 #include "dcs/health.h"
@@ -133,19 +134,19 @@ Outcome<void> check_server(const node::NodeFile& node) {
 void warn_about_server(const Context& context, const node::NodeFile& node) {
   const std::string version = version_of_etcd(node);
   if (dcs::ends_renewed_leases(version)) {
-    context.terminal.warn(
+    context.progress.warn(
         fmt::format("etcd {} can revoke a healthy primary's leader lock after the etcd leader stalls; 3.4.31, "
                     "3.5.13 and later "
                     "are not affected",
                     version));
   }
-  if (auto hint = name_hint(node.self)) context.terminal.warn(*hint);
+  if (auto hint = name_hint(node.self)) context.progress.warn(*hint);
   timex kernel{};
   if (::adjtimex(&kernel) == TIME_ERROR)
-    context.terminal.warn(
+    context.progress.warn(
         "the clock of this server is not synchronized; certificate and token expiry depend on it: sudo apt-get install "
         "chrony");
-  if (auto hint = firewall_hint()) context.terminal.warn(*hint);
+  if (auto hint = firewall_hint()) context.progress.warn(*hint);
 }
 
 }  // namespace pgdba::cli

@@ -1,9 +1,11 @@
-// The commands of `pgdba node`, one server of a cluster that spans several. As in commands.h.
+// The commands of `pgdba node`, one server of a cluster that spans several.
 #pragma once
 
+#include <optional>
 #include <string>
+#include <vector>
 
-#include "cli/commands.h"
+#include "cli/context.h"
 
 namespace pgdba::cli {
 
@@ -18,14 +20,35 @@ struct NodeOptions {
   int servers = 1;       // token: so many may join with it
   double timeout_s = 90;
 };
-Done node_create(Context& context, const NodeOptions& options);
 Done node_join(Context& context, const NodeOptions& options);
-Done node_token(Context& context, const NodeOptions& options);
-Done node_list(Context& context, const NodeOptions& options);
-Done node_status(Context& context, const NodeOptions& options);
 Done node_start(Context& context, const NodeOptions& options);
 Done node_leave(Context& context, const NodeOptions& options);
-Done node_recover(Context& context, const NodeOptions& options);
-Done node_replace(Context& context, const NodeOptions& options);
+
+// These return the command with which other servers join. It is empty if no token was issued.
+Outcome<std::string> node_create(Context& context, const NodeOptions& options);
+Outcome<std::string> node_token(Context& context, const NodeOptions& options);
+Outcome<std::string> node_recover(Context& context, const NodeOptions& options);
+Outcome<std::string> node_replace(Context& context, const NodeOptions& options);
+
+struct ServerList {
+  struct Entry {
+    std::string name, address, postgresql;
+    std::optional<std::string> etcd;  // "voter", "learner" or "none"; unset if etcd could not be queried
+    bool authority = false;
+    std::string certificate_ends;
+  };
+  std::string cluster;
+  std::vector<Entry> servers;
+};
+Outcome<ServerList> list_servers(Context& context, const NodeOptions& options);
+
+struct ServerStatus {
+  std::string cluster, name, address, settings_dir, state_dir;
+  std::optional<std::string> etcd;
+  bool authority = false;
+  std::optional<WallTime> certificate_ends, authority_ends;
+  bool unfinished = false;  // `create` or `join` was interrupted
+};
+Outcome<ServerStatus> server_status(Context& context, const NodeOptions& options);
 
 }  // namespace pgdba::cli

@@ -138,6 +138,11 @@ std::vector<node::Server> newest_servers(Context& context, const node::NodeFile&
   return servers && !servers->empty() ? *servers : node.servers;
 }
 
+std::optional<WallTime> certificate_expiry(const std::string& path) {
+  const auto expiry = os::read_file(path).and_then(node::certificate_ends);
+  return expiry ? std::optional(*expiry) : std::nullopt;
+}
+
 bool half_made(const node::NodeFile& node) {
   return os::exists(node.in_folder("unfinished"));
 }
@@ -230,9 +235,9 @@ Outcome<std::string> join_line(const Context& context, const node::NodeFile& nod
 void print_connection(const Context& context, const node::NodeFile& node) {
   std::vector<std::string> poolers;
   for (const node::Server& server : node.servers) poolers.push_back(node::host_port(server.address, node::kPoolerPort));
-  context.terminal.say(fmt::format("applications: postgresql://USER@{}/DATABASE?sslmode=verify-ca&sslrootcert={}",
+  context.progress.say(fmt::format("applications: postgresql://USER@{}/DATABASE?sslmode=verify-ca&sslrootcert={}",
                                    join(poolers, ","), node.authority_certificate()));
-  context.terminal.say(fmt::format("superuser: sudo -u postgres PGPASSFILE={} psql -h 127.0.0.1 -p {} postgres",
+  context.progress.say(fmt::format("superuser: sudo -u postgres PGPASSFILE={} psql -h 127.0.0.1 -p {} postgres",
                                    node.passfile(), node::kPoolerPort));
 }
 

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "cli/node_commands.h"
+#include "cli/target.h"
 #include "node/node_file.h"
 #include "node/servers.h"
 #include "node/setup.h"
@@ -21,6 +22,8 @@ Target node_target(const node::NodeFile& node);
 
 // As etcd has them; what this server knew last where etcd does not answer.
 std::vector<node::Server> newest_servers(Context& context, const node::NodeFile& node);
+
+std::optional<WallTime> certificate_expiry(const std::string& path);  // none: the file is not readable
 
 // Name, address and programs of this server for a cluster that it is about to belong to.
 Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string& cluster);

@@ -47,7 +47,7 @@ void print_plan(const Context& context, const NodeFile& node, const os::Identity
     else
       out += fmt::format("\nwould run {} under pgdba's own supervisor: {}\n", service.name, join(service.argv, " "));
   }
-  context.terminal.data(out);
+  context.progress.plan(out);
 }
 
 Result<void> write_files(const NodeFile& node) {
@@ -85,9 +85,9 @@ Outcome<void> adopt(Context& context, const NodeFile& node, const os::Identity& 
       net::run_blocking(context.loop, node::let_members_in(context.loop, node, *secrets, identity, deadline), deadline);
   if (!old) return tl::unexpected(as_failure(old.error()));
   if (!old->empty())
-    context.terminal.warn(
+    context.progress.warn(
         fmt::format("MD5 password hashes cannot be used to log in: set the passwords of {} again", join(*old, ", ")));
-  context.terminal.phase(fmt::format("adopted the data directory {}", node.data_dir));
+  context.progress.phase(fmt::format("adopted the data directory {}", node.data_dir));
   return {};
 }
 
@@ -98,9 +98,9 @@ Outcome<void> finish(Context& context, NodeFile& node, BootTime deadline) {
   node.self.certificate_ends = format_utc(*ends);
   node.servers = {node.self};
   if (auto listed = enlist_self(context, node, deadline); !listed) return listed;
-  context.terminal.phase("etcd is reachable");
+  context.progress.phase("etcd is reachable");
   if (auto wrote = wait_write(context, node, deadline); !wrote) return wrote;
-  context.terminal.phase("a write through the pooler was acknowledged");
+  context.progress.phase("a write through the pooler was acknowledged");
   auto secrets = node::ensure_secrets(node);
   // From now on no server makes a database anew.
   auto done = secrets ? node::write_settings(node, *secrets, false) : Result<void>(tl::unexpected(secrets.error()));
@@ -111,7 +111,7 @@ Outcome<void> finish(Context& context, NodeFile& node, BootTime deadline) {
 
 }  // namespace
 
-Done node_create(Context& context, const NodeOptions& options) {
+Outcome<std::string> node_create(Context& context, const NodeOptions& options) {
   if (auto problem = local::problem_with_name(options.cluster))
     return give_up(Exit::usage, fmt::format("--cluster {} {}", options.cluster, *problem),
                    "sudo pgdba node create --cluster prod");
@@ -132,24 +132,24 @@ Done node_create(Context& context, const NodeOptions& options) {
     if (!settings) return tl::unexpected(as_failure(settings.error()));
     node->adopted = std::move(*settings);
   }
-  if (context.terminal.options().dry_run) {
+  if (context.progress.dry_run()) {
     print_plan(context, *node, *identity);
-    return Exit::done;
+    return std::string();
   }
   if (!node->data_dir.empty() && !again) {
-    auto sure = context.terminal.confirm(
+    auto sure = context.progress.confirm(
         fmt::format("Role {} in {} will get a new password, and clients will need TLS. Continue?", local::kSuperuser,
                     node->data_dir));
     if (!sure) return tl::unexpected(sure.error());
   }
-  const auto patience = std::chrono::duration_cast<Duration>(std::chrono::duration<double>(options.timeout_s));
+  const auto patience = from_seconds(options.timeout_s);
   const BootTime deadline = context.loop.after(patience);
   if (auto made = node::make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
   {
     const os::ActAs act(*identity);
     if (auto done = write_files(*node); !done) return tl::unexpected(as_failure(done.error()));
   }
-  context.terminal.phase(fmt::format("{}: files in {}, data in {}", node->cluster, node->folder(), node->state()));
+  context.progress.phase(fmt::format("{}: files in {}, data in {}", node->cluster, node->folder(), node->state()));
   if (!node->data_dir.empty() && !node::problem_with_data(node->data_dir)) {
     if (auto done = adopt(context, *node, *identity); !done) return tl::unexpected(done.error());
   }
@@ -160,12 +160,11 @@ Done node_create(Context& context, const NodeOptions& options) {
   auto line = join_line(context, *node, 2);
   if (!line) return tl::unexpected(line.error());
   print_connection(context, *node);
-  context.terminal.say("On each of two more servers, within an hour:");
-  context.terminal.data(*line + "\n");
-  return Exit::done;
+  context.progress.say("On each of two more servers, within an hour:");
+  return line;
 }
 
-Done node_token(Context& context, const NodeOptions& options) {
+Outcome<std::string> node_token(Context& context, const NodeOptions& options) {
   if (auto root = need_root("token"); !root) return tl::unexpected(root.error());
   auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
@@ -182,11 +181,10 @@ Done node_token(Context& context, const NodeOptions& options) {
   const os::ActAs act(*identity);
   auto line = join_line(context, *node, options.servers);
   if (!line) return tl::unexpected(line.error());
-  context.terminal.say(fmt::format("On {}, within an hour:", options.servers == 1
+  context.progress.say(fmt::format("On {}, within an hour:", options.servers == 1
                                                                  ? "the new server"
                                                                  : fmt::format("{} new servers", options.servers)));
-  context.terminal.data(*line + "\n");
-  return Exit::done;
+  return line;
 }
 
 }  // namespace pgdba::cli

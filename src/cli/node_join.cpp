@@ -6,6 +6,7 @@
 #include <cstdlib>
 #include <iostream>
 
+#include "base/human.h"
 #include "cli/node_common.h"
 #include "cli/observe.h"
 #include "node/etcd_members.h"
@@ -28,7 +29,7 @@ Outcome<node::Token> read_token(const Context& context, const std::string& text)
     return give_up(Exit::usage, token.error().text,
                    "sudo pgdba node token   on a server of the cluster creates a new token");
   // Else the server that made it decides, by its own clock, and has the attempt in its log.
-  if (context.terminal.options().dry_run && context.loop.wall_now() >= token->ends)
+  if (context.progress.dry_run() && context.loop.wall_now() >= token->ends)
     return give_up(Exit::refused, fmt::format("the token expired at {}", format_utc(token->ends)),
                    fmt::format("sudo pgdba node token   on {}", token->address));
   if (auto problem = local::problem_with_name(token->cluster))
@@ -174,22 +175,22 @@ Done node_join(Context& context, const NodeOptions& options) {
   }
   auto identity = os::choose_identity(node->state());
   if (!identity) return tl::unexpected(as_failure(identity.error()));
-  if (context.terminal.options().dry_run) {
-    context.terminal.data(fmt::format("would join cluster {} at {} as {} with the address {}\n", token->cluster,
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would join cluster {} at {} as {} with the address {}\n", token->cluster,
                                       token->address, node->self.name, node->self.address));
     return Exit::done;
   }
-  const auto patience = std::chrono::duration_cast<Duration>(std::chrono::duration<double>(options.timeout_s));
+  const auto patience = from_seconds(options.timeout_s);
   const BootTime deadline = context.loop.after(patience);
   auto admitted = ask(context, *token, *node);
   if (!admitted) return tl::unexpected(admitted.error());
   const auto apart = std::chrono::abs(context.loop.wall_now() - admitted->admission.now);
   if (apart > 5s)
-    context.terminal.warn(fmt::format("the clocks of {} and this server differ by {}: install chrony on both",
+    context.progress.warn(fmt::format("the clocks of {} and this server differ by {}: install chrony on both",
                                       token->address, human_seconds(std::chrono::duration<double>(apart).count())));
   node->self = admitted->admission.self;
   node->servers = admitted->admission.servers;
-  context.terminal.phase(fmt::format("{} accepted the join request of {}", token->address, node->self.name));
+  context.progress.phase(fmt::format("{} accepted the join request of {}", token->address, node->self.name));
 
   if (auto made = node::make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
   {
@@ -206,13 +207,13 @@ Done node_join(Context& context, const NodeOptions& options) {
       return *there ? Result<void>{} : fail(Errc::unavailable, "the membership change is still in progress");
     });
     if (!in) return tl::unexpected(in.error());
-    context.terminal.phase("this server is an etcd member");
+    context.progress.phase("this server is an etcd member");
   }
   const os::ActAs act(*identity);
   if (auto follows = wait_counted_on(context, *node, deadline); !follows) return tl::unexpected(follows.error());
-  context.terminal.phase("PostgreSQL follows the primary as a synchronous standby");
+  context.progress.phase("PostgreSQL follows the primary as a synchronous standby");
   if (auto wrote = wait_write(context, *node, deadline); !wrote) return tl::unexpected(wrote.error());
-  context.terminal.phase("a write through this server's pooler was acknowledged");
+  context.progress.phase("a write through this server's pooler was acknowledged");
   if (auto done = mark_half_made(*node, false); !done) return tl::unexpected(as_failure(done.error()));
   print_connection(context, *node);
   return Exit::done;

@@ -83,7 +83,7 @@ Outcome<Places> check_quorum(Context& context, node::EtcdMembers& etcd, const No
         "first start the other servers or add a new one: pgdba node list");
   }
   if (out.voters == 2) {
-    context.terminal.warn(
+    context.progress.warn(
         "etcd will have two voting members and need both: from then on the loss of either server stops writes, until "
         "another one joins "
         "(sudo pgdba node token)");
@@ -115,8 +115,8 @@ Outcome<void> forget(Context& context, node::EtcdMembers& etcd, dcs::Store& stor
 }
 
 bool only_looks(const Context& context, const Server& leaving, const NodeFile& node) {
-  if (!context.terminal.options().dry_run) return false;
-  context.terminal.data(fmt::format("would remove {} at {} from {}\n", leaving.name, leaving.address, node.cluster));
+  if (!context.progress.dry_run()) return false;
+  context.progress.plan(fmt::format("would remove {} at {} from {}\n", leaving.name, leaving.address, node.cluster));
   return true;
 }
 
@@ -130,19 +130,19 @@ Outcome<void> leave_here(Context& context, const NodeFile& node, const os::Ident
   if (only_looks(context, self, node)) return {};
   const std::string data =
       node.data_dir.empty() ? fmt::format("in {} will be deleted", node.state()) : "will be kept in " + node.data_dir;
-  if (auto sure = context.terminal.confirm(
+  if (auto sure = context.progress.confirm(
           fmt::format("{} will leave {}, and its copy of the data {}. Continue?", self.name, node.cluster, data));
       !sure)
     return sure;
   // The agent hands over before it ends, for which it needs etcd.
   if (auto done = node::stop_services(node, {"agent", "pooler", "keeper"}, identity, patience); !done)
     return tl::unexpected(as_failure(done.error()));
-  context.terminal.phase("PostgreSQL is stopped; another server is the leader");
+  context.progress.phase("PostgreSQL is stopped; another server is the leader");
   if (auto done = forget(context, etcd, **store, node, self, *places); !done) return done;
   if (auto done = node::stop_services(node, {"etcd"}, identity, 20s); !done)
     return tl::unexpected(as_failure(done.error()));
   if (auto done = node::remove_everything(node); !done) return tl::unexpected(as_failure(done.error()));
-  context.terminal.phase(fmt::format("{} has left {}", self.name, node.cluster));
+  context.progress.phase(fmt::format("{} has left {}", self.name, node.cluster));
   return {};
 }
 
@@ -159,12 +159,12 @@ Outcome<void> forget_dead(Context& context, const NodeFile& node, const Server& 
   auto places = check_quorum(context, etcd, node, dead);
   if (!places) return tl::unexpected(places.error());
   if (only_looks(context, dead, node)) return {};
-  if (auto sure = context.terminal.confirm(
+  if (auto sure = context.progress.confirm(
           fmt::format("Remove {} permanently? If it returns, it will have to join again.", dead.name));
       !sure)
     return sure;
   if (auto done = forget(context, etcd, **store, node, dead, *places); !done) return done;
-  context.terminal.phase(fmt::format("{} was removed from {}", dead.name, node.cluster));
+  context.progress.phase(fmt::format("{} was removed from {}", dead.name, node.cluster));
   return {};
 }
 
@@ -190,16 +190,17 @@ Done node_leave(Context& context, const NodeOptions& options) {
                    fmt::format("{} is the last server of {} and holds the only copy of the data", name, node->cluster),
                    "pgdba node --help");
   const Server server = *leaving;
-  const auto patience = std::chrono::duration_cast<Duration>(std::chrono::duration<double>(options.timeout_s));
+  const auto patience = from_seconds(options.timeout_s);
   auto done = name == node->self.name ? leave_here(context, *node, *identity, server, patience)
                                       : forget_dead(context, *node, server);
   if (!done) return tl::unexpected(done.error());
   return Exit::done;
 }
 
-Done node_replace(Context& context, const NodeOptions& options) {
+Outcome<std::string> node_replace(Context& context, const NodeOptions& options) {
   auto gone = node_leave(context, options);
-  if (!gone || context.terminal.options().dry_run) return gone;
+  if (!gone) return tl::unexpected(gone.error());
+  if (context.progress.dry_run()) return std::string();
   return node_token(context, options);
 }
 

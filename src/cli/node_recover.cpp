@@ -91,7 +91,7 @@ Result<void> restart_alone(const NodeFile& node, const os::Identity& identity, W
 
 Outcome<void> lead_alone(Context& context, const NodeFile& node, BootTime deadline) {
   if (auto listed = enlist_self(context, node, deadline); !listed) return listed;
-  context.terminal.phase("the new etcd cluster is reachable");
+  context.progress.phase("the new etcd cluster is reachable");
   const Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
   auto leads = wait_until(context, node, deadline, "this server to become the leader", [&]() -> Result<void> {
@@ -106,7 +106,7 @@ Outcome<void> lead_alone(Context& context, const NodeFile& node, BootTime deadli
 
 }  // namespace
 
-Done node_recover(Context& context, const NodeOptions& options) {
+Outcome<std::string> node_recover(Context& context, const NodeOptions& options) {
   if (auto root = need_root("recover"); !root) return tl::unexpected(root.error());
   auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
@@ -115,7 +115,7 @@ Done node_recover(Context& context, const NodeOptions& options) {
   auto gone = check_alone(context, *node);
   if (!gone) return tl::unexpected(gone.error());
   if (!node->self.authority)
-    context.terminal.warn(
+    context.progress.warn(
         "this server does not have the CA key: no server can join it, and its certificate will not be renewed");
   std::string plan = fmt::format("run with {} as the only server.", node->self.name);
   if (!gone->empty())
@@ -123,11 +123,11 @@ Done node_recover(Context& context, const NodeOptions& options) {
         " Writes stored only on {} will be lost. If a removed server is still running or restarts, there may be two "
         "primaries.",
         join(*gone, " and "));
-  if (context.terminal.options().dry_run) {
-    context.terminal.data(fmt::format("would {}\n", plan));
-    return Exit::done;
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would {}\n", plan));
+    return std::string();
   }
-  if (auto sure = context.terminal.confirm(fmt::format("{} will {} Continue?", node->cluster, plan)); !sure)
+  if (auto sure = context.progress.confirm(fmt::format("{} will {} Continue?", node->cluster, plan)); !sure)
     return tl::unexpected(sure.error());
   node->self.etcd = true;
   node->servers = {node->self};
@@ -137,13 +137,12 @@ Done node_recover(Context& context, const NodeOptions& options) {
   if (auto leads = lead_alone(context, *node, context.loop.after(from_seconds(options.timeout_s))); !leads)
     return tl::unexpected(leads.error());
   if (auto done = os::remove_tree(recovery_mark(*node)); !done) return tl::unexpected(as_failure(done.error()));
-  context.terminal.phase("a write through the pooler was acknowledged by this server only");
-  if (!node->self.authority) return Exit::done;
+  context.progress.phase("a write through the pooler was acknowledged by this server only");
+  if (!node->self.authority) return std::string();
   auto line = join_line(context, *node, 2);
   if (!line) return tl::unexpected(line.error());
-  context.terminal.say("On each of two new servers, within an hour:");
-  context.terminal.data(*line + "\n");
-  return Exit::done;
+  context.progress.say("On each of two new servers, within an hour:");
+  return line;
 }
 
 }  // namespace pgdba::cli

@@ -15,10 +15,10 @@ Done node_start(Context& context, const NodeOptions& options) {
   if (auto done = node::start_services(*node, node::kAllServices, *identity); !done)
     return tl::unexpected(as_failure(done.error()));
   const os::ActAs act(*identity);
-  const auto patience = std::chrono::duration_cast<Duration>(std::chrono::duration<double>(options.timeout_s));
+  const auto patience = from_seconds(options.timeout_s);
   if (auto wrote = wait_write(context, *node, context.loop.after(patience)); !wrote)
     return tl::unexpected(wrote.error());
-  context.terminal.phase("a write through this server's pooler was acknowledged");
+  context.progress.phase("a write through this server's pooler was acknowledged");
   return Exit::done;
 }
 

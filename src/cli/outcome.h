@@ -29,11 +29,21 @@ struct Failure {
 template <class T>
 using Outcome = tl::expected<T, Failure>;
 
+using Done = Outcome<Exit>;
+
 inline tl::unexpected<Failure> give_up(Exit exit, std::string text, std::string next = {}) {
   return tl::unexpected(Failure{exit, std::move(text), std::move(next)});
 }
 
 // The exit code that fits what a lower folder reported.
-Failure as_failure(const Error& error, std::string next = {});
+inline Failure as_failure(const Error& error, std::string next = {}) {
+  Exit exit = Exit::failed;
+  switch (error.code) {
+    case Errc::unavailable: exit = Exit::unreachable; break;
+    case Errc::timeout: exit = Exit::timed_out; break;
+    default: break;
+  }
+  return Failure{exit, error.text, std::move(next)};
+}
 
 }  // namespace pgdba::cli

@@ -12,18 +12,18 @@ Done pause(Context& context, const PauseOptions& options) {
   auto begun = ClusterAction::begin(context, options.target);
   if (!begun) return tl::unexpected(begun.error());
   ClusterAction& action = **begun;
-  Terminal& terminal = context.terminal;
+  Progress& progress = context.progress;
   auto seen_by_all = [&](const Sight& sight) {
     return sight.answers > 0 && std::ranges::all_of(sight.members, [&](const MemberSight& member) {
              return !member.status || member.status->pause == options.pause;
            });
   };
   if (seen_by_all(action.before) && action.before.pause == options.pause) {
-    terminal.say(options.pause ? "already paused; nothing was changed" : "not paused; nothing was changed");
+    progress.say(options.pause ? "already paused; nothing was changed" : "not paused; nothing was changed");
     return Exit::done;
   }
-  if (terminal.options().dry_run) {
-    terminal.data(options.pause ? "would pause: no automatic failover until `pgdba cluster resume`\n"
+  if (progress.dry_run()) {
+    progress.plan(options.pause ? "would pause: no automatic failover until `pgdba cluster resume`\n"
                                 : "would resume automatic failover\n");
     return Exit::done;
   }
@@ -44,9 +44,9 @@ Done pause(Context& context, const PauseOptions& options) {
   for (const MemberSight& member : after->members) {
     if (!member.status) silent.push_back(member.name);
   }
-  terminal.phase(options.pause ? "paused: no automatic failover until `pgdba cluster resume`"
+  progress.phase(options.pause ? "paused: no automatic failover until `pgdba cluster resume`"
                                : "resumed: failover is automatic again");
-  if (!silent.empty()) terminal.warn(fmt::format("{} could not be reached and will apply the change later", join(silent, ", ")));
+  if (!silent.empty()) progress.warn(fmt::format("{} could not be reached and will apply the change later", join(silent, ", ")));
   return Exit::done;
 }
 

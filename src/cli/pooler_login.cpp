@@ -34,18 +34,6 @@ Task<Result<void>> compare_and_set(net::Loop& loop, net::PgTarget target, Secret
 
 }  // namespace
 
-Result<void> ensure_pooler_login(net::Loop& loop, const local::ClusterFile& cluster, uint16_t port, Duration patience) {
-  auto password = local::read_pooler_secret(cluster);
-  if (!password) return tl::unexpected(password.error());
-  net::PgTarget target;
-  target.host = "127.0.0.1";
-  target.port = port;
-  target.user = local::kSuperuser;
-  target.passfile = cluster.passfile();
-  target.sslmode = "disable";
-  return ensure_pooler_login(loop, std::move(target), *password, patience);
-}
-
 Result<void> ensure_pooler_login(net::Loop& loop, net::PgTarget target, const Secret& password, Duration patience) {
   net::forget_libpq_environment();
   target.application_name = "pgdba_up";

@@ -5,15 +5,12 @@
 #pragma once
 
 #include "base/error.h"
-#include "local/cluster_file.h"
 #include "net/loop.h"
 #include "net/pq.h"
 
 namespace pgdba::cli {
 
-// On the primary, which listens at this port. unavailable: the role is not made yet; its agent does that within moments.
-Result<void> ensure_pooler_login(net::Loop& loop, const local::ClusterFile& cluster, uint16_t port, Duration patience);
-// The same where a superuser reaches the primary like this.
+// As a superuser on the primary. unavailable: the role is not made yet; its agent does that within moments.
 Result<void> ensure_pooler_login(net::Loop& loop, net::PgTarget target, const Secret& password, Duration patience);
 
 }  // namespace pgdba::cli

@@ -10,24 +10,14 @@
 
 namespace pgdba::cli {
 
-namespace {
-
-// Nobody leads yet: the plan, and who has which data.
-void show_plan(const Terminal& terminal, const std::string& plan, const Holder& leader, const wire::JsonValue& told) {
-  if (!terminal.structured()) return terminal.data(plan + "\n");
-  wire::JsonValue out;
-  out.set("schema_version", 1).set("dry_run", true).set("plan", plan).set("leader", leader.name);
-  terminal.show(out.set("members", told["members"]));
-}
-
-Done let_lead(ClusterAction& action, const Holder& leader, double timeout_s) {
-  Terminal& terminal = action.context.terminal;
+Outcome<Sight> let_lead(ClusterAction& action, const Holder& leader, double timeout_s) {
+  Progress& progress = action.context.progress;
   const MemberSight* member = action.before.find(leader.name);
   if (member == nullptr || member->endpoint.empty()) {
     return give_up(Exit::unreachable, fmt::format("{} is not reachable from this machine", leader.name),
                    action.status_command());
   }
-  terminal.restart_clock();
+  progress.restart_clock();
   const BootTime deadline = action.context.loop.after(from_seconds(timeout_s));
   auto done = action.send(member->endpoint, "POST", "/recovery", "{}", from_seconds(timeout_s));
   if (!done && done.error().exit != Exit::timed_out) return tl::unexpected(done.error());
@@ -40,14 +30,8 @@ Done let_lead(ClusterAction& action, const Holder& leader, double timeout_s) {
                    fmt::format("promotion of {} was requested, but it is not the primary yet", leader.name),
                    action.status_command());
   }
-  terminal.phase(fmt::format("{} is the leader", *after->leader));
-  if (terminal.structured()) {
-    wire::JsonValue out;
-    out.set("schema_version", 1).set("leader", after->leader).set("seconds", terminal.elapsed_seconds());
-    const std::string& id = after->system_identifier;
-    terminal.show(out.set("system_id", id.empty() ? wire::JsonValue() : wire::JsonValue(id)));
-  }
-  return Exit::done;
+  progress.phase(fmt::format("{} is the leader", *after->leader));
+  return *after;
 }
 
 Done nothing_to_recover(const ClusterAction& action, const std::string& leader, const std::string& wanted) {
@@ -56,11 +40,9 @@ Done nothing_to_recover(const ClusterAction& action, const std::string& leader, 
     return give_up(Exit::refused, fmt::format("{} is the leader: there is nothing to recover", leader),
                    fmt::format("pgdba cluster switchover{} --candidate {}", action.target.flag(), wanted));
   }
-  action.terminal().say(fmt::format("{} is the leader: there is nothing to recover; nothing was changed", leader));
+  action.progress().say(fmt::format("{} is the leader: there is nothing to recover; nothing was changed", leader));
   return Exit::done;
 }
-
-}  // namespace
 
 std::string why_nobody_leads(Rest& rest, const Target& target, const Sight& sight, Duration patience) {
   const std::string endpoint = best_endpoint(sight);
@@ -73,11 +55,7 @@ std::string why_nobody_leads(Rest& rest, const Target& target, const Sight& sigh
   return told ? why_none_leads(*told, target.flag()) : std::string();
 }
 
-Done recover(Context& context, const RecoverOptions& options) {
-  auto begun = ClusterAction::begin(context, options.target);
-  if (!begun) return tl::unexpected(begun.error());
-  ClusterAction& action = **begun;
-  Terminal& terminal = context.terminal;
+Outcome<wire::JsonValue> fetch_recovery(ClusterAction& action) {
   auto answer = action.send(best_endpoint(action.before), "GET", "/recovery", "", 5s);
   if (!answer) return tl::unexpected(answer.error());
   auto told = wire::parse_json_value(answer->body);
@@ -86,23 +64,7 @@ Done recover(Context& context, const RecoverOptions& options) {
                    "this member cannot report the members' WAL positions: it runs Patroni, or has not reached etcd yet",
                    action.status_command());
   }
-  const std::string leads = told->text("leader");
-  if (!leads.empty()) return nothing_to_recover(action, leads, options.leader);
-  const std::vector<Holder> holders = read_holders(*told);
-  terminal.say(holders_table(holders).render(terminal));
-  auto chosen = choose_leader(holders, options.leader, action.target.flag());
-  if (!chosen) return tl::unexpected(chosen.error());
-  const Holder& leader = **chosen;
-  const std::string cost = possible_cost(holders, leader);
-  const std::string upto = fmt::format("with its data up to {}", format_lsn(*leader.lsn));
-  if (terminal.options().dry_run) {
-    show_plan(terminal, fmt::format("would make {} the leader, {}.{}", leader.name, upto, cost), leader, *told);
-    return Exit::done;
-  }
-  if (auto sure = terminal.confirm(fmt::format("Make {} the leader, {}?{}", leader.name, upto, cost)); !sure) {
-    return tl::unexpected(sure.error());
-  }
-  return let_lead(action, leader, options.timeout_s);
+  return *told;
 }
 
 }  // namespace pgdba::cli

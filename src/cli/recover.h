@@ -3,8 +3,9 @@
 
 #include <string>
 
-#include "cli/commands.h"
+#include "cli/action.h"
 #include "cli/observe.h"
+#include "cli/recover_plan.h"
 
 namespace pgdba::cli {
 
@@ -13,7 +14,10 @@ struct RecoverOptions {
   std::string leader;  // empty: who has the newest data of those that told
   double timeout_s = 120;
 };
-Done recover(Context& context, const RecoverOptions& options);
+// The steps of the command. The operator sees the WAL positions and confirms before let_lead().
+Outcome<wire::JsonValue> fetch_recovery(ClusterAction& action);
+Done nothing_to_recover(const ClusterAction& action, const std::string& leader, const std::string& wanted);
+Outcome<Sight> let_lead(ClusterAction& action, const Holder& leader, double timeout_s);
 
 // For `status`, where nobody leads: why no member does by itself, and what to run. Empty: one will, or it is not known.
 std::string why_nobody_leads(Rest& rest, const Target& target, const Sight& sight, Duration patience);

@@ -16,12 +16,6 @@ bool of_different_databases(const Holder& a, const Holder& b) {
   return !a.system_id.empty() && !b.system_id.empty() && a.system_id != b.system_id;
 }
 
-bool one_database(const std::vector<Holder>& holders) {
-  return std::ranges::none_of(holders, [&](const Holder& a) {
-    return std::ranges::any_of(holders, [&](const Holder& b) { return of_different_databases(a, b); });
-  });
-}
-
 // By the term in which its timeline began, where that is known to all with this database; Patroni's members know none.
 bool newer(const std::vector<Holder>& holders, const Holder& a, const Holder& b) {
   const bool terms =
@@ -70,6 +64,12 @@ bool leads_by_itself(const std::vector<Holder>& holders) {
 
 }  // namespace
 
+bool one_database(const std::vector<Holder>& holders) {
+  return std::ranges::none_of(holders, [&](const Holder& a) {
+    return std::ranges::any_of(holders, [&](const Holder& b) { return of_different_databases(a, b); });
+  });
+}
+
 std::vector<Holder> read_holders(const wire::JsonValue& recovery) {
   std::vector<Holder> out;
   const auto* members = recovery["members"].as_list();
@@ -89,24 +89,6 @@ std::vector<Holder> read_holders(const wire::JsonValue& recovery) {
     out.push_back(std::move(holder));
   }
   return out;
-}
-
-Table holders_table(const std::vector<Holder>& holders) {
-  const bool several = !one_database(holders);
-  std::vector<std::string> header = {"MEMBER", "STATE", "TERM", "TIMELINE", "DATA UP TO"};
-  if (several) header.emplace_back("SYSTEM ID");
-  Table table(header);
-  for (const Holder& h : holders) {
-    const char* state = !h.running ? "missing" : h.lsn ? "ready" : "without data";
-    std::vector<Table::Cell> row = {{h.name},
-                                    {state, h.ready() ? Tint::good : Tint::bad},
-                                    {h.term ? fmt::format("{}", *h.term) : "?", Tint::none, true},
-                                    {h.timeline ? fmt::format("{}", *h.timeline) : "?", Tint::none, true},
-                                    {h.lsn ? format_lsn(*h.lsn) : "?"}};
-    if (several) row.push_back({h.system_id.empty() ? "?" : h.system_id});
-    table.row(std::move(row));
-  }
-  return table;
 }
 
 Outcome<const Holder*> choose_leader(const std::vector<Holder>& holders, const std::string& wanted,

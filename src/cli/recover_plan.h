@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "base/lsn.h"
-#include "cli/terminal.h"
+#include "cli/outcome.h"
 #include "wire/json_value.h"
 
 namespace pgdba::cli {
@@ -26,8 +26,7 @@ struct Holder {
 
 std::vector<Holder> read_holders(const wire::JsonValue& recovery);
 
-// With a column for the system identifier when there is more than one.
-Table holders_table(const std::vector<Holder>& holders);
+bool one_database(const std::vector<Holder>& holders);  // no two system identifiers differ
 
 // The member `wanted`, else the one with the newest data. Data of different databases cannot be compared: then it is
 // refused without `wanted`. `flag` names the cluster in the commands to run next.

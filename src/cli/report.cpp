@@ -4,7 +4,7 @@
 
 #include <cstdlib>
 
-#include "cli/commands.h"
+#include "cli/clusters.h"
 #include "cli/report_parts.h"
 #include "net/process.h"
 #include "os/files.h"
@@ -59,41 +59,34 @@ Result<std::string> pack(Context& context, const std::string& name, const std::v
 
 }  // namespace
 
-Done report(Context& context, const ReportOptions& options) {
-  auto target = find_target(context, options.target);
-  if (!target) return tl::unexpected(target.error());
+Outcome<WrittenReport> write_report(Context& context, const ReportOptions& options, const RenderViews& render) {
+  const auto found = find_deployment(context, options.target);
+  if (!found) return tl::unexpected(found.error());
+  const Deployment& deployment = **found;
+  const Target& target = deployment.target();
   std::vector<Part> parts;
   doctor::Redactor redactor;
   {
-    std::optional<os::ActAs> act;
-    if (target->managed) {
-      auto identity = identity_of(*target);
-      if (!identity) return tl::unexpected(identity.error());
-      act.emplace(*identity);
-    }
-    Rest rest(context.loop, target->credentials, target->tls);
+    const os::ActAs act(deployment.identity());
+    Rest rest(context.loop, target.credentials, target.tls);
     const Duration patience = patience_for(options.timeout_s);
     learn_environment(redactor);  // before libpq's variables are forgotten
-    const Examination seen = examine(context, rest, *target, patience);
-    add_states(context, rest, *target, seen, parts);
-    add_files(*target, seen, parts);
-    add_logs(context, *target, seen, parts);
-    learn_secrets(*target, seen, parts, redactor);
+    const Examination seen = examine(context, rest, deployment, patience);
+    parts = render(deployment, seen);
+    add_states(context, rest, seen, parts);
+    add_files(deployment, parts);
+    learn_secrets(target, seen, parts, redactor);
   }
   const std::string time = format_utc(context.loop.wall_now());
   const std::string name =
-      fmt::format("pgdba-{}-{}{}", as_file_name(target->name.empty() ? "cluster" : target->name), time.substr(0, 10),
+      fmt::format("pgdba-{}-{}{}", as_file_name(target.name.empty() ? "cluster" : target.name), time.substr(0, 10),
                   time.substr(10, 3) + time.substr(14, 2) + time.substr(17, 2));
   auto packed = pack(context, name, parts, redactor);
   if (!packed) return tl::unexpected(as_failure(packed.error()));
   const std::string file = options.file.empty() ? name + ".tar.gz" : options.file;
   if (auto written = os::write_atomic(os::absolute(file), *packed); !written)
     return tl::unexpected(as_failure(written.error(), "pgdba report --output FILE"));
-  context.terminal.data(file + "\n");
-  context.terminal.say(
-      fmt::format("{} files, {}, without passwords. The report contains host, database and role names: tar -tzf {}",
-                  parts.size(), human_bytes(packed->size()), file));
-  return Exit::done;
+  return WrittenReport{file, parts.size(), packed->size()};
 }
 
 }  // namespace pgdba::cli

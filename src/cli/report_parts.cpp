@@ -11,11 +11,6 @@
 #include <functional>
 
 #include "base/version.h"
-#include "cli/containers.h"
-#include "local/log_merge.h"
-#include "local/pooler_files.h"
-#include "net/process.h"
-#include "node/setup.h"
 #include "os/files.h"
 
 namespace pgdba::cli {
@@ -88,12 +83,6 @@ void add_file(const std::string& from, const std::string& to, std::vector<Part>&
     parts.push_back({to, std::move(*text), to.ends_with(".json") ? Part::Kind::json : Part::Kind::text});
 }
 
-void add_postgres_files(const std::string& data, const std::string& to, std::vector<Part>& parts) {
-  for (const char* name :
-       {"postgresql.conf", "postgresql.base.conf", "postgresql.auto.conf", "pg_hba.conf", "pg_ident.conf"})
-    add_file(data + "/" + name, to + name, parts);
-}
-
 // Its end, from a whole line on.
 void add_log(const std::string& from, const std::string& to, std::vector<Part>& parts) {
   const os::Fd fd(::open(from.c_str(), O_RDONLY | O_CLOEXEC));
@@ -107,20 +96,6 @@ void add_log(const std::string& from, const std::string& to, std::vector<Part>& 
   parts.push_back({to, std::move(text), Part::Kind::log});
 }
 
-std::string base_name(const std::string& path) {
-  return path.substr(path.rfind('/') + 1);
-}
-
-void add_output_of(Context& context, std::vector<std::string> command, const std::string& to,
-                   std::vector<Part>& parts) {
-  net::ProcessSpec spec;
-  spec.argv = std::move(command);
-  spec.capture_bytes = kMostOfALog;
-  const BootTime deadline = context.loop.after(15s);
-  auto done = net::run_blocking(context.loop, net::run_process(context.loop, std::move(spec), deadline), deadline + 1s);
-  parts.push_back({to, done ? done->output : done.error().text, Part::Kind::log});
-}
-
 }  // namespace
 
 std::string as_file_name(std::string text) {
@@ -131,19 +106,11 @@ std::string as_file_name(std::string text) {
   return text.empty() || text.front() == '.' ? "_" + text : text;
 }
 
-void add_states(Context& context, Rest& rest, const Target& target, const Examination& seen, std::vector<Part>& parts) {
+void add_states(Context& context, Rest& rest, const Examination& seen, std::vector<Part>& parts) {
   struct utsname machine {};
   ::uname(&machine);
   parts.push_back({"about.txt", fmt::format("pgdba {}\n{} {} {}\n{}\n", kVersion, machine.sysname, machine.release,
                                             machine.machine, format_utc(context.loop.wall_now()))});
-  parts.push_back(
-      {"status.json", wire::format_json_value(status_json(target, seen.full, context.loop.now())), Part::Kind::json});
-  const auto findings = doctor::judge(seen.facts);
-  parts.push_back({"doctor.json", wire::format_json_value(doctor_json(target, seen, findings)), Part::Kind::json});
-  parts.push_back(
-      {"doctor.txt",
-       doctor_text(Terminal({.format = Format::table, .colour = Colour::never, .yes = false, .dry_run = false}), target,
-                   seen, findings)});
   if (!seen.config.empty()) parts.push_back({"config.json", seen.config, Part::Kind::json});
   std::vector<Call> calls;
   std::vector<std::string> names;
@@ -163,47 +130,12 @@ void add_states(Context& context, Rest& rest, const Target& target, const Examin
   add_answers(context, seen, parts);
 }
 
-void add_files(const Target& target, const Examination& seen, std::vector<Part>& parts) {
-  if (target.local && !target.in_containers()) {
-    const local::ClusterFile& cluster = *target.local;
-    add_file(local::cluster_file_path(cluster.root), "files/cluster.json", parts);
-    for (const auto& node : cluster.nodes) {
-      add_file(cluster.yaml(node.name), "files/" + node.name + "/patroni.yml", parts);
-      add_postgres_files(cluster.data_dir(node.name), "files/" + node.name + "/", parts);
-    }
-    add_file(cluster.pooler_ini(), "files/pooler.ini", parts);
-    add_file(fmt::format("{}/{}", cluster.pooler_folder(), local::kOwnIni), "files/pooler.local.ini", parts);
-  }
-  if (seen.node) {
-    for (const char* name : {"node.json", "patroni.yml", "pooler.ini", "pooler.local.ini", "etcd.yml"})
-      add_file(seen.node->in_folder(name), std::string("files/") + name, parts);
-    add_postgres_files(seen.node->in_state("data"), "files/", parts);
-  }
-}
-
-void add_logs(Context& context, const Target& target, const Examination& seen, std::vector<Part>& parts) {
-  if (target.in_containers()) {
-    std::string text;
-    auto call = local::compose_call(target.local->compose->folder, target.local->compose->project,
-                                    {"logs", "--no-color", "--timestamps", "--tail", "3000"});
-    call.on_lines = [&](const std::vector<std::string>& lines) {
-      for (const std::string& line : lines) text += line + "\n";
-    };
-    if (auto done = run_compose(call); !done) text += done.error().text + "\n";
-    parts.push_back({"logs/containers.log", std::move(text), Part::Kind::log});
-  } else if (target.local) {
-    for (const std::string& source : local::log_sources(*target.local)) {
-      for (const std::string& file : local::log_files(*target.local, source))
-        add_log(file, "logs/" + source + "/" + base_name(file), parts);
-    }
-  } else if (seen.node) {
-    if (node::has_systemd())
-      add_output_of(context,
-                    {"journalctl", "--no-pager", "-n", "20000", "-u", fmt::format("pgdba-{}-*", seen.node->cluster)},
-                    "logs/journal.log", parts);
-    const std::string folder = seen.node->in_state("log");
-    for (const std::string& name : os::list_folder(folder)) add_log(folder + "/" + name, "logs/" + name, parts);
-  }
+void add_files(const Deployment& deployment, std::vector<Part>& parts) {
+  const LocalFiles files = deployment.files();
+  for (const auto& [name, path] : files.configs) add_file(path, "files/" + name, parts);
+  for (const auto& [name, path] : files.logs) add_log(path, "logs/" + name, parts);
+  if (auto log = deployment.capture_log())
+    parts.push_back({"logs/" + log->name, std::move(log->text), Part::Kind::log});
 }
 
 std::string redacted(const doctor::Redactor& redactor, const Part& part) {

@@ -1,10 +1,12 @@
 // What goes into `pgdba report`, as it is: nothing of this may be written before a Redactor has seen it.
 #pragma once
 
+#include <functional>
 #include <string>
 #include <vector>
 
 #include "cli/examine.h"
+#include "cli/operations.h"
 #include "doctor/redact.h"
 
 namespace pgdba::cli {
@@ -16,12 +18,17 @@ struct Part {
   Kind kind = Kind::text;
 };
 
-// `target` and `seen` are of one cluster; the caller acts as its user.
-void add_states(Context& context, Rest& rest, const Target& target, const Examination& seen,
-                std::vector<Part>& parts);  // what members say
-void add_files(const Target& target, const Examination& seen,
-               std::vector<Part>& parts);  // settings as they are on this machine
-void add_logs(Context& context, const Target& target, const Examination& seen, std::vector<Part>& parts);
+struct WrittenReport {
+  std::string path;
+  size_t files = 0, bytes = 0;
+};
+// Supplies the output of `status` and `doctor`.
+using RenderViews = std::function<std::vector<Part>(const Deployment&, const Examination&)>;
+Outcome<WrittenReport> write_report(Context& context, const ReportOptions& options, const RenderViews& render);
+
+// The caller acts as the cluster's user.
+void add_states(Context& context, Rest& rest, const Examination& seen, std::vector<Part>& parts);  // what members say
+void add_files(const Deployment& deployment, std::vector<Part>& parts);  // configuration and logs on this machine
 
 // Of whoever calls: PGPASSWORD and the like. Before anything connects, for then they are forgotten.
 void learn_environment(doctor::Redactor& redactor);

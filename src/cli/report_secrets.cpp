@@ -78,16 +78,9 @@ void learn_secrets(const Target& target, const Examination& seen, const std::vec
                    doctor::Redactor& redactor) {
   learn_home(redactor);
   redactor.know(target.credentials.password.reveal());
-  if (target.local) {
-    learn_folder(target.local->secrets(), redactor);
-    learn_passfile(target.local->passfile(), redactor);
-    if (!target.in_containers()) learn_pooler(target.local->pooler_ini(), redactor);
-  }
-  if (seen.node) {
-    learn_folder(seen.node->in_folder("secrets"), redactor);
-    learn_passfile(seen.node->passfile(), redactor);
-    learn_pooler(seen.node->pooler_ini(), redactor);
-  }
+  learn_folder(seen.files.secrets_dir, redactor);
+  learn_passfile(seen.files.passfile, redactor);
+  learn_pooler(seen.files.pooler_ini, redactor);
   for (const Part& part : parts) {
     if (part.kind == Part::Kind::text) redactor.learn(part.text);
   }

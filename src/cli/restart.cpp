@@ -9,7 +9,6 @@
 #include "cli/config_check.h"
 #include "cli/move.h"
 #include "cli/restart_plan.h"
-#include "local/tablespaces.h"
 #include "wire/patroni_rest.h"
 
 namespace pgdba::cli {
@@ -67,11 +66,7 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
   if (!endpoint) return tl::unexpected(endpoint.error());
   auto started = action.before.find(name)->status->postmaster_start_time;
   bool leads = action.before.leader == name;
-  std::optional<WriteProbe> probe;
-  if (leads && action.target.managed) {
-    probe.emplace(action.target);
-    probe->wait_acknowledged(3, 1s);
-  }
+  const auto probe = leads ? action.deployment->start_write_probe() : nullptr;
   BootTime deadline = action.context.loop.after(from_seconds(options.timeout_s));
   wire::RestartRequest request;
   request.restart_pending = options.pending;
@@ -91,8 +86,8 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
   if (!after)
     return give_up(Exit::timed_out, fmt::format("{} was restarted ({}), but has not rejoined the cluster", name, message_of(*answer)),
                    action.status_command());
-  action.context.terminal.phase(fmt::format("{} restarted{}{}", name, after->leader == name ? " and is the leader" : "",
-                                            gap_text(probe ? &*probe : nullptr)));
+  action.context.progress.phase(fmt::format("{} restarted{}{}", name, after->leader == name ? " and is the leader" : "",
+                                            gap_text(probe.get())));
   return {};
 }
 
@@ -103,7 +98,7 @@ Outcome<void> reload_one(ClusterAction& action, const MembersOptions& options, c
   if (!answer) return tl::unexpected(answer.error());
   if (answer->status >= 300)
     return give_up(Exit::failed, fmt::format("{}: {}", name, message_of(*answer)), action.status_command());
-  action.context.terminal.phase(fmt::format("{}: {}", name, message_of(*answer)));
+  action.context.progress.phase(fmt::format("{}: {}", name, message_of(*answer)));
   return {};
 }
 
@@ -125,7 +120,7 @@ Outcome<void> reinit_one(ClusterAction& action, const MembersOptions& options, c
       [&](const Sight& sight) {
         const MemberSight* member = sight.find(name);
         if (member != nullptr && member->state != "streaming" && std::exchange(told, member->state) != member->state) {
-          action.context.terminal.phase(fmt::format("{} is {}", name, told));
+          action.context.progress.phase(fmt::format("{} is {}", name, told));
         }
         return back_in(sight, name) && member->status->postmaster_start_time &&
                member->status->postmaster_start_time != started;
@@ -134,7 +129,7 @@ Outcome<void> reinit_one(ClusterAction& action, const MembersOptions& options, c
   if (!after)
     return give_up(Exit::timed_out, fmt::format("{} is not streaming yet: either cloning is still in progress, or its log shows the cause", name),
                    fmt::format("pgdba logs{} {}", action.target.flag(), name));
-  action.context.terminal.phase(fmt::format("{} was reinitialized and is streaming", name));
+  action.context.progress.phase(fmt::format("{} was reinitialized and is streaming", name));
   return {};
 }
 
@@ -148,7 +143,7 @@ Done for_each(ClusterAction& action, const MembersOptions& options, const std::v
     if (result) {
       ++done;
     } else if (last) {
-      action.terminal().failure(*last);
+      action.progress().failure(*last);
       last = result.error();
     } else {
       last = result.error();
@@ -202,7 +197,7 @@ Outcome<bool> hand_over(ClusterAction& action, const MembersOptions& options, co
   }
   if (auto found = find_leader(action, options); !found) return tl::unexpected(found.error());
   if (action.before.leader == leader && !left_to_restart(action.before, {leader}, true).empty()) {
-    action.terminal().say(fmt::format("no switchover ({}): {} restarts in place, and writes wait for it", why, leader));
+    action.progress().say(fmt::format("no switchover ({}): {} restarts in place, and writes wait for it", why, leader));
   }
   return false;
 }
@@ -222,7 +217,7 @@ Done restart_in_place(ClusterAction& action, const MembersOptions& options, std:
 }
 
 Done restart_as_planned(ClusterAction& action, const MembersOptions& options, const RestartPlan& plan) {
-  action.context.terminal.restart_clock();
+  action.context.progress.restart_clock();
   auto begun = for_each(action, options, plan.first, restart_one);
   if (!begun || plan.leader.empty()) return begun;
   // With something done already, whatever fails from here on leaves it half done.
@@ -251,7 +246,7 @@ void wait_for_words(ClusterAction& action) {
     });
   };
   if (all_wait(action.before)) return;
-  action.terminal().say("checking for pending restarts (up to 3 s)");
+  action.progress().say("checking for pending restarts (up to 3 s)");
   auto sight = action.wait_until(all_wait, action.context.loop.after(3s));
   action.before = sight ? *sight : action.look_again();
 }
@@ -260,7 +255,7 @@ void wait_for_words(ClusterAction& action) {
 void warn_of_missing(ClusterAction& action, const std::vector<std::string>& names) {
   for (const MemberSight& member : action.before.members) {
     if (member.name == action.before.leader || back_in(action.before, member.name) || names == std::vector{member.name}) continue;
-    action.terminal().warn(fmt::format("{} is {}: writes may have to wait while another member restarts", member.name, member.state));
+    action.progress().warn(fmt::format("{} is {}: writes may have to wait while another member restarts", member.name, member.state));
   }
 }
 
@@ -275,7 +270,7 @@ void warn_of_waiting(ClusterAction& action) {
     return names.empty();
   };
   if (action.wait_until(none_waits, action.context.loop.after(3s))) return;
-  action.terminal().warn(fmt::format("a restart is still pending on {}: pgdba cluster restart{} --pending", join(names, ", "), action.target.flag()));
+  action.progress().warn(fmt::format("a restart is still pending on {}: pgdba cluster restart{} --pending", join(names, ", "), action.target.flag()));
 }
 
 }  // namespace
@@ -288,18 +283,18 @@ Done restart(Context& context, const MembersOptions& options) {
   auto names = chosen(action, options, true);
   if (!names) return tl::unexpected(names.error());
   if (names->empty()) {
-    context.terminal.say("no member to restart");
+    context.progress.say("no member to restart");
     return Exit::done;
   }
   if (auto able = check_restartable(action, *names); !able) return tl::unexpected(able.error());
   warn_of_missing(action, *names);
   const RestartPlan plan = plan_restart(action.before, *names, options.pending);
-  if (context.terminal.options().dry_run) {
-    context.terminal.data(fmt::format("would restart {}\n", plan.describe()));
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would restart {}\n", plan.describe()));
     return Exit::done;
   }
   const char* cost = plan.leader.empty() ? "" : plan.hand_over ? " Another member will become the leader." : " This includes the leader: writes will wait while it restarts.";
-  auto sure = context.terminal.confirm(fmt::format("Restart PostgreSQL on {}?{}", plan.describe(), cost));
+  auto sure = context.progress.confirm(fmt::format("Restart PostgreSQL on {}?{}", plan.describe(), cost));
   if (!sure) return tl::unexpected(sure.error());
   auto done = restart_as_planned(action, options, plan);
   if (done && options.pending && options.members.empty() && options.role.empty()) warn_of_waiting(action);
@@ -311,11 +306,11 @@ Done reload(Context& context, const MembersOptions& options) {
   if (!begun) return tl::unexpected(begun.error());
   auto names = chosen(**begun, options, true);
   if (!names) return tl::unexpected(names.error());
-  if (context.terminal.options().dry_run) {
-    context.terminal.data(fmt::format("would reload {}\n", join(*names, ", ")));
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would reload {}\n", join(*names, ", ")));
     return Exit::done;
   }
-  context.terminal.restart_clock();
+  context.progress.restart_clock();
   return for_each(**begun, options, *names, reload_one);
 }
 
@@ -332,20 +327,16 @@ Done reinit(Context& context, const MembersOptions& options) {
   }
   if (!action.before.leader_answers)
     return give_up(Exit::refused, "there is no running leader to clone from", action.status_command());
-  const std::optional<local::ClusterFile>& here = action.target.local;
-  if (here && !here->compose && action.before.leader && local::clone_deletes_leaders(*here, *action.before.leader)) {
-    return give_up(Exit::refused, "the nodes share a tablespace directory, and the running agents would delete the leader's rows in it",
-                   fmt::format("pgdba down --name {0} && pgdba up --name {0}   gives each node its own directory", here->name));
-  }
-  if (context.terminal.options().dry_run) {
-    context.terminal.data(
+  if (auto safe = action.deployment->check_reinit(*action.before.leader); !safe) return tl::unexpected(safe.error());
+  if (context.progress.dry_run()) {
+    context.progress.plan(
         fmt::format("would delete the data of {} and clone it from the cluster\n", join(*names, ", ")));
     return Exit::done;
   }
   auto sure =
-      context.terminal.confirm(fmt::format("Delete the data directory of {} and clone it again?", join(*names, ", ")));
+      context.progress.confirm(fmt::format("Delete the data directory of {} and clone it again?", join(*names, ", ")));
   if (!sure) return tl::unexpected(sure.error());
-  context.terminal.restart_clock();
+  context.progress.restart_clock();
   return for_each(action, options, *names, reinit_one);
 }
 

@@ -2,8 +2,7 @@
 // volumes of its own. It begins empty, sees the first one's backups read-only, and is restored in place.
 #include <fmt/format.h>
 
-#include "cli/restore_parts.h"
-#include "cli/restore_plan.h"
+#include "cli/compose_deployment.h"
 #include "local/compose.h"
 #include "os/files.h"
 
@@ -88,55 +87,40 @@ struct SecondProject {
 
 }  // namespace
 
-Done restore_in_containers(Context& context, const RestoreOptions& options, const Origin& origin,
-                           const backup::RestoreOrder& order) {
-  const local::ClusterFile& first = *origin.target->local;
-  auto start = new_cluster(context, options, origin);
-  if (!start) return tl::unexpected(start.error());
-  if (!options.data_dir.empty())
+Outcome<backup::Restored> ComposeDeployment::restore_as_new(Context& context, RestoreRequest request) const {
+  UpOptions& start = request.cluster;
+  start.nodes = static_cast<int>(cluster().nodes.size());
+  if (auto placed = place_new_cluster(context, start); !placed) return tl::unexpected(placed.error());
+  if (!start.data_dir.empty())
     return give_up(Exit::usage, "--data-dir cannot be used with containers, which store their data in volumes");
-  const std::string folder = context.registry.docker_folder(start->name) + "/compose";
-  auto config = local::ask_docker(local::compose_call(first.compose->folder, "", {"config", "--format", "json"}))
+  const std::string folder = context.registry.docker_folder(start.name) + "/compose";
+  auto config = local::ask_docker(local::compose_call(cluster().compose->folder, "", {"config", "--format", "json"}))
                     .and_then(wire::parse_json_value);
   if (!config) return tl::unexpected(as_failure(config.error()));
   // Its name is new, so no volume of an earlier project is mistaken for an empty one.
-  SecondProject project{"pgdba-" + backup::random_word(), origin.repository.plan.repo, *start->port_offset,
+  SecondProject project{"pgdba-" + backup::random_word(), request.repository.plan.repo, *start.port_offset,
                         std::move(*config)};
-  const std::string what = fmt::format("{}, as the new cluster {} in containers", describe(origin, order), start->name);
-  if (context.terminal.options().dry_run) {
-    context.terminal.data(fmt::format("would restore {}\n", what));
-    return Exit::done;
+  const std::string what = fmt::format("{}, as the new cluster {} in containers", request.description, start.name);
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would restore {}\n", what));
+    return backup::Restored();
   }
-  context.terminal.say("restoring " + what);
-  auto written = os::make_private_folder(context.registry.docker_folder(start->name));
+  context.progress.say("restoring " + what);
+  auto written = os::make_private_folder(context.registry.docker_folder(start.name));
   if (written) written = os::make_private_folder(folder);
   if (written) written = os::write_atomic(folder + "/docker-compose.yml", wire::format_yaml_value(project.file()));
   if (written)
     written = os::write_atomic(local::env_file_path(folder), "# All values are set in docker-compose.yml.\n");
   if (!written) return tl::unexpected(as_failure(written.error()));
   UpOptions containers;
-  containers.name = start->name;
+  containers.name = start.name;
   containers.docker = true;
   containers.compose_dir = folder;
-  containers.timeout_s = options.timeout_s;
-  if (auto running = up_docker(context, containers); !running) return running;
-  context.terminal.phase(start->name + " is running but empty; restoring the backup");
-  TargetOptions target;
-  target.name = start->name;
-  Origin inside = origin;
-  if (!project.repo_inside.empty()) inside.repository.plan.repo = project.repo_inside;
-  auto site = BackupSite::find(context, target);
-  const auto staged = site.and_then(
-      [&](BackupSite& empty) { return replace_data(empty, inside, order, from_seconds(options.timeout_s), false); });
-  if (!staged && staged.error().exit == Exit::timed_out) return tl::unexpected(staged.error());
-  if (!staged)
-    return give_up(Exit::failed, staged.error().text,
-                   fmt::format("pgdba down --name {} --purge   removes the empty cluster", start->name));
-  (void)site->run_on_all(job("discard").set("kept", true));
-  take_settings(context, target, (*staged)["parameters"]);
-  say_how_to_fetch(context.terminal, start->name);
-  if (!staged->boolean("complete", true)) return tl::unexpected(incomplete_restore(start->name));
-  return Exit::done;
+  containers.timeout_s = start.timeout_s;
+  containers.on_ready = start.on_ready;
+  if (auto running = up_docker(context, containers); !running) return tl::unexpected(running.error());
+  context.progress.phase(start.name + " is running but empty; restoring the backup");
+  return request.restore_in_place(project.repo_inside.empty() ? project.repo : project.repo_inside);
 }
 
 }  // namespace pgdba::cli

@@ -1,7 +1,6 @@
 // `pgdba restore --in-place`: one member restores beside its data while the cluster serves. Only then, and after the
 // person has seen its last transaction, all members exchange their data (agent/replacement.h).
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include <algorithm>
 
@@ -49,7 +48,7 @@ Outcome<void> wait_replaced(BackupSite& site, const std::string& id, Duration pa
   };
   if (!action.wait_until(leads, action.context.loop.after(patience)))
     return late("no leader is running with the restored data");
-  action.context.terminal.phase(fmt::format("{} is the leader with the restored data", *action.before.leader));
+  action.context.progress.phase(fmt::format("{} is the leader with the restored data", *action.before.leader));
   const auto whole = [&](const Sight& sight) {
     return std::ranges::count_if(
                sight.members, [&](const MemberSight& m) { return m.state == "streaming" && !sight.soon_in_sync(m); }) +
@@ -66,7 +65,7 @@ Outcome<void> wait_replaced(BackupSite& site, const std::string& id, Duration pa
 
 Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order,
                                       Duration patience, bool ask) {
-  Terminal& terminal = site.action->context.terminal;
+  Progress& progress = site.action->context.progress;
   MemberSight source = site.any_member();
   for (const MemberSight& member : site.action->before.members) {
     if (member.status && source.status && !source.status->tags.may_lead()) source = member;
@@ -80,13 +79,13 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
   if (!staged)
     return give_up(staged.error().exit, staged.error().text + "; nothing was changed",
                    "pgdba backup list" + site.flag());
-  say_last_transaction(terminal, parse_utc(staged->text("last_transaction")));
+  say_last_transaction(progress, parse_utc(staged->text("last_transaction")));
   if (const auto* warnings = (*staged)["warnings"].as_list()) {
-    for (const wire::JsonValue& warning : *warnings) terminal.warn(warning.as_text() ? *warning.as_text() : "");
+    for (const wire::JsonValue& warning : *warnings) progress.warn(warning.as_text() ? *warning.as_text() : "");
   } else if (order.moment.kind != backup::Moment::Kind::backup) {
-    terminal.warn(source.name + " runs an older pgdba, which may replay a DROP DATABASE that follows the target");
+    progress.warn(source.name + " runs an older pgdba, which may replay a DROP DATABASE that follows the target");
   }
-  if (ask && Terminal::ask(fmt::format(
+  if (ask && progress.ask(fmt::format(
                  "All writes to {0} after the recovery target will be removed from it. Type {0} to continue: ",
                  site.name())) != site.name()) {
     (void)site.run(source, job("discard"));
@@ -109,17 +108,17 @@ Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, co
       source, job("replace").set("id", id).set("members", members).set("patch", patch_after(site, stanza, id)));
   // Without an answer it may have been ordered all the same.
   if (!ordered && ordered.error().exit == Exit::refused) return tl::unexpected(ordered.error());
-  terminal.phase(
+  progress.phase(
       "stopping all members; writes after the recovery target remain only in the old data directories, which are kept");
   return wait_replaced(site, id, patience).map([&] { return *staged; });
 }
 
 Done restore_in_place(Context& context, const RestoreOptions& options, const backup::Moment& moment) {
-  Terminal& terminal = context.terminal;
+  Progress& progress = context.progress;
   auto site = BackupSite::find(context, options.target);
   if (!site) return tl::unexpected(site.error());
   const bool ask = options.confirm != site->name();
-  if (ask && !terminal.options().dry_run && (!options.confirm.empty() || ::isatty(STDIN_FILENO) == 0))
+  if (ask && !progress.dry_run() && (!options.confirm.empty() || !progress.interactive()))
     return give_up(Exit::refused, "an in-place restore must be confirmed with the cluster name; nothing was changed",
                    "the same command with --confirm " + site->name());
   const auto origin = origin_for(*site, options.place, true);
@@ -133,12 +132,12 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
                    "pgdba backup list" + site->flag() + "   then pass a timestamp to --to");
   if (auto good = check_movable(*site, *origin, *order); !good) return tl::unexpected(good.error());
   const std::string what = fmt::format("{}, replacing the current data of {}", describe(*origin, *order), site->name());
-  if (terminal.options().dry_run) {
-    terminal.data(fmt::format("would restore {}\n", what));
+  if (progress.dry_run()) {
+    progress.plan(fmt::format("would restore {}\n", what));
     return Exit::done;
   }
-  terminal.say("restoring " + what);
-  terminal.restart_clock();
+  progress.say("restoring " + what);
+  progress.restart_clock();
   const auto before = site->plan;
   const auto staged = replace_data(*site, *origin, *order, from_seconds(options.timeout_s), ask);
   if (!staged) return tl::unexpected(staged.error());
@@ -146,18 +145,19 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
     take_settings(context, options.target, (*staged)["parameters"]);
   Done result = Exit::done;
   if (!staged->boolean("complete", true)) result = tl::unexpected(incomplete_restore(site->name()));
-  terminal.say(
+  progress.say(
       fmt::format("{} is restored. Each member keeps its old data until you run: pgdba restore{} --discard-old",
                   site->name(), site->flag()));
   if (before)
-    terminal.say(fmt::format("Earlier backups remain available: pgdba restore{} --stanza {} --to …", site->flag(),
+    progress.say(fmt::format("Earlier backups remain available: pgdba restore{} --stanza {} --to …", site->flag(),
                              before->stanza));
   if (!before || !before->enabled) {
-    terminal.warn(fmt::format("WAL archiving is disabled until you run: pgdba backup enable{}", site->flag()));
+    progress.warn(fmt::format("WAL archiving is disabled until you run: pgdba backup enable{}", site->flag()));
     return result;
   }
   BackupOptions first;
   first.target = options.target;
+  first.on_backup = options.on_backup;
   auto made = backup_now(context, first);
   if (!made)
     return give_up(Exit::partly, "the cluster is restored, but has no new backup yet: " + made.error().text,
@@ -170,11 +170,11 @@ Done discard_old_data(Context& context, const RestoreOptions& options) {
   if (!site) return tl::unexpected(site.error());
   const std::string what =
       fmt::format("the old data that the members of {} kept from an in-place restore", site->name());
-  if (context.terminal.options().dry_run) {
-    context.terminal.data(fmt::format("would delete {}\n", what));
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would delete {}\n", what));
     return Exit::done;
   }
-  auto done = context.terminal.confirm(fmt::format("Delete {}?", what));
+  auto done = context.progress.confirm(fmt::format("Delete {}?", what));
   if (done) done = site->run_on_all(job("discard").set("kept", true));
   if (!done) return tl::unexpected(done.error());
   for (const MemberSight& member : site->action->before.members) {
@@ -182,7 +182,7 @@ Done discard_old_data(Context& context, const RestoreOptions& options) {
       return give_up(Exit::partly, member.name + " is unreachable, so its old data was not deleted",
                      "the same command when the member is reachable");
   }
-  context.terminal.say("deleted " + what);
+  context.progress.say("deleted " + what);
   return Exit::done;
 }
 

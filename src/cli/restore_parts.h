@@ -1,4 +1,4 @@
-// The three ways of `pgdba restore`, and what they share.
+// What a restore in place and a restore into a new cluster share.
 #pragma once
 
 #include <optional>
@@ -15,16 +15,10 @@ Done discard_old_data(Context& context, const RestoreOptions& options);
 Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order,
                                       Duration patience, bool ask);
 
-// restore_containers.cpp: a new cluster beside one in containers.
-Done restore_in_containers(Context& context, const RestoreOptions& options, const Origin& origin,
-                           const backup::RestoreOrder& order);
-
 // restore.cpp
 // The order by which a member becomes a replica of the restored data from the same backup.
 wire::JsonValue origin_order(const Origin& origin, const backup::RestoreOrder& order, const std::string& history);
-void say_last_transaction(Terminal& terminal, const std::optional<WallTime>& time);
 Failure incomplete_restore(const std::string& cluster);  // see Restored::complete
 void take_settings(Context& context, const TargetOptions& cluster, const wire::JsonValue& wanted);
-void say_how_to_fetch(const Terminal& terminal, const std::string& cluster);
 
 }  // namespace pgdba::cli

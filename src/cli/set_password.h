@@ -5,7 +5,8 @@
 
 #include <string>
 
-#include "cli/commands.h"
+#include "cli/context.h"
+#include "cli/options.h"
 
 namespace pgdba::cli {
 

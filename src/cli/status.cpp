@@ -11,8 +11,8 @@ namespace pgdba::cli {
 namespace {
 
 // Nagios: 0 fine, 1 serves but something is wrong, 2 does not serve, 3 nobody could be asked.
-int check_code(const Target& target, const FullSight& full) {
-  if (full.sight.answers == 0) return target.managed ? 2 : 3;
+int check_code(const FullSight& full) {
+  if (full.sight.answers == 0) return full.down ? 2 : 3;
   if (!full.sight.leader || !full.sight.leader_answers) return 2;
   return full.sight.problems.empty() && !full.sight.pause ? 0 : 1;
 }
@@ -26,43 +26,40 @@ std::string check_line(const Target& target, const FullSight& full) {
                                       : join(parts, "; ");
   uint64_t worst = 0;
   for (const MemberSight& member : full.sight.members) worst = std::max(worst, member.lag_bytes.value_or(0));
-  return fmt::format("PGDBA {} - {}: {} | members={} answering={} max_lag_bytes={}\n", kWords[check_code(target, full)],
+  return fmt::format("PGDBA {} - {}: {} | members={} answering={} max_lag_bytes={}\n", kWords[check_code(full)],
                      target.name.empty() ? full.sight.scope : target.name, summary, full.sight.members.size(),
                      full.sight.answers, worst);
 }
 
 }  // namespace
 
-Done status(Context& context, const StatusOptions& options) {
-  auto target = find_target(context, options.target);
-  if (!target) {
+Done status(CommandContext& context, const StatusOptions& options) {
+  const auto found = find_deployment(context, options.target);
+  if (!found) {
     // A monitoring system must not take "no such cluster" for a warning.
-    if (!options.check) return tl::unexpected(target.error());
-    context.terminal.data("PGDBA UNKNOWN - " + target.error().text + "\n");
+    if (!options.check) return tl::unexpected(found.error());
+    context.terminal.data("PGDBA UNKNOWN - " + found.error().text + "\n");
     return static_cast<Exit>(3);
   }
-  std::optional<os::ActAs> act;
-  if (target->managed) {
-    auto identity = identity_of(*target);
-    if (!identity) return tl::unexpected(identity.error());
-    act.emplace(*identity);
-  }
-  Rest rest(context.loop, target->credentials, target->tls);
+  const Deployment& deployment = **found;
+  const Target& target = deployment.target();
+  const os::ActAs act(deployment.identity());
+  Rest rest(context.loop, target.credentials, target.tls);
   Duration patience = options.timeout_s
                           ? from_seconds(*options.timeout_s)
-                          : default_patience(*target);
-  FullSight full = look(rest, *target, patience);
-  if (auto why = why_nobody_leads(rest, *target, full.sight, patience); !why.empty()) {
+                          : default_patience(target);
+  FullSight full = deployment.status(rest, patience);
+  if (auto why = why_nobody_leads(rest, target, full.sight, patience); !why.empty()) {
     full.sight.problems.push_back(std::move(why));
   }
   if (options.check) {
-    context.terminal.data(check_line(*target, full));
-    return static_cast<Exit>(check_code(*target, full));
+    context.terminal.data(check_line(target, full));
+    return static_cast<Exit>(check_code(full));
   }
-  print_status(context.terminal, *target, full, context.loop.now());
+  print_status(context.terminal, deployment, full, context.loop.now());
   if (full.sight.answers > 0) return full.sight.leader ? Exit::done : Exit::failed;
-  std::string next = target->managed ? "pgdba up --name " + target->name
-                                     : "pgdba cluster status --patroni-url URL   with another address";
+  std::string next = deployment.hints("").start_cluster;
+  if (next.empty()) next = "pgdba cluster status --patroni-url URL   with another address";
   return give_up(Exit::unreachable, "no member is reachable", next);
 }
 

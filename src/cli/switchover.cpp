@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/human.h"
 #include "base/text.h"
 #include "cli/move.h"
 #include "wire/patroni_rest.h"
@@ -152,11 +153,11 @@ Outcome<void> check_safe_soon(ClusterAction& action, const MoveOptions& options)
   return check_safe(action, options);
 }
 
-Done move_leader(Context& context, const MoveOptions& options) {
+Outcome<LeaderChange> move_leader(Context& context, const MoveOptions& options) {
   auto begun = ClusterAction::begin(context, options.target);
   if (!begun) return tl::unexpected(begun.error());
   ClusterAction& action = **begun;
-  Terminal& terminal = context.terminal;
+  Progress& progress = context.progress;
   const Sight& before = action.before;
   if (options.failover && options.candidate.empty())
     return give_up(
@@ -167,45 +168,34 @@ Done move_leader(Context& context, const MoveOptions& options) {
   if (auto safe = check_safe_soon(action, options); !safe) return tl::unexpected(safe.error());
   std::string to = options.candidate.empty() ? "the best replica" : options.candidate;
   std::string from = before.leader.value_or("nobody");
-  if (terminal.options().dry_run) {
-    terminal.data(fmt::format("would {} from {} to {}\n", options.failover ? "fail over" : "switch over", from, to));
-    return Exit::done;
+  if (progress.dry_run()) {
+    progress.plan(fmt::format("would {} from {} to {}\n", options.failover ? "fail over" : "switch over", from, to));
+    return LeaderChange{};
   }
   std::string question = fmt::format("{} cluster {} from {} to {}?", options.failover ? "Fail over" : "Switch over",
                                      action.target.name.empty() ? before.scope : action.target.name, from, to);
   if (options.allow_data_loss) question += " Acknowledged writes may be lost.";
   if (options.terminate_clients) question += " Pooler clients with long transactions will be disconnected.";
-  if (auto sure = terminal.confirm(question); !sure) return tl::unexpected(sure.error());
+  if (auto sure = progress.confirm(question); !sure) return tl::unexpected(sure.error());
   auto leader = carry_out_move(action, options);
   if (!leader) return tl::unexpected(leader.error());
-  if (terminal.options().format == Format::json || terminal.options().format == Format::yaml) {
-    wire::JsonValue out;
-    terminal.show(out.set("schema_version", 1)
-                      .set("from", before.leader)
-                      .set("to", std::optional<std::string>(*leader))
-                      .set("seconds", terminal.elapsed_seconds()));
-  }
-  return Exit::done;
+  return LeaderChange{before.leader, *leader};
 }
 
 Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& options) {
   Context& context = action.context;
-  Terminal& terminal = context.terminal;
+  Progress& progress = context.progress;
   const Sight& before = action.before;
   // It may have gone since it was looked at last.
   if (auto leads = check_leader(action, options); !leads) return tl::unexpected(leads.error());
   const std::string from = before.leader.value_or("nobody");
-  std::optional<WriteProbe> probe;
-  if (action.target.managed) {
-    probe.emplace(action.target);
-    probe->wait_acknowledged(3, 1s);
-  }
+  auto probe = action.deployment->start_write_probe();
   wire::SwitchoverRequest request;
   request.switchover = !options.failover;
   request.leader = options.failover ? "" : *before.leader;
   request.candidate = options.candidate;
   request.terminate_clients = options.terminate_clients;
-  terminal.restart_clock();
+  progress.restart_clock();
   BootTime deadline = context.loop.after(from_seconds(options.timeout_s));
   auto answer = action.send(best_endpoint(before), "POST", options.failover ? "/failover" : "/switchover",
                             wire::format_switchover_request(request), from_seconds(options.timeout_s));
@@ -234,7 +224,7 @@ Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& op
                                answer && answer->status >= 400 ? ": " + message_of(*answer) : ""),
                    action.status_command());
   }
-  terminal.phase(fmt::format("{} is the leader{}", *after->leader, gap_text(probe ? &*probe : nullptr)));
+  progress.phase(fmt::format("{} is the leader{}", *after->leader, gap_text(probe.get())));
   probe.reset();
   const MemberSight* old = before.leader ? after->find(*before.leader) : nullptr;
   if (old != nullptr && old->status) {  // it answers: a member that is gone need not follow
@@ -245,7 +235,7 @@ Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& op
         },
         std::max(deadline, context.loop.after(10s)));
     if (!follows) return give_up(Exit::partly, fmt::format("{} is the leader, but {} is not following it yet", *after->leader, from), action.status_command());
-    terminal.phase(fmt::format("{} follows the new leader", from));
+    progress.phase(fmt::format("{} follows the new leader", from));
   }
   return *after->leader;
 }

@@ -84,16 +84,6 @@ std::string to_type(std::string_view text) {
   return out;
 }
 
-Failure as_failure(const Error& error, std::string next) {
-  Exit exit = Exit::failed;
-  switch (error.code) {
-    case Errc::unavailable: exit = Exit::unreachable; break;
-    case Errc::timeout: exit = Exit::timed_out; break;
-    default: break;
-  }
-  return Failure{exit, error.text, std::move(next)};
-}
-
 Terminal::Terminal(TerminalOptions options)
     : options_(options),
       tty_out_(::isatty(STDOUT_FILENO) == 1),
@@ -149,9 +139,13 @@ double Terminal::elapsed_seconds() const {
   return std::chrono::duration<double>(std::chrono::steady_clock::now() - began_).count();
 }
 
+bool Terminal::interactive() const {
+  return ::isatty(STDIN_FILENO) != 0;
+}
+
 Outcome<void> Terminal::confirm(const std::string& question) const {
   if (options_.yes) return {};
-  if (!::isatty(STDIN_FILENO)) {
+  if (!interactive()) {
     return give_up(Exit::refused, question + " Cannot prompt for confirmation (no terminal), so nothing was changed.",
                    "the same command with --yes");
   }
@@ -160,7 +154,7 @@ Outcome<void> Terminal::confirm(const std::string& question) const {
   return give_up(Exit::refused, "not confirmed; nothing was changed");
 }
 
-std::optional<std::string> Terminal::ask(const std::string& question, bool hidden) {
+std::optional<std::string> Terminal::ask(const std::string& question, bool hidden) const {
   termios before{};
   if (::tcgetattr(STDIN_FILENO, &before) != 0) return std::nullopt;
   termios silent = before;

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "base/human.h"
-#include "cli/outcome.h"
+#include "cli/context.h"
 #include "wire/json_value.h"
 
 namespace pgdba::cli {
@@ -25,7 +25,7 @@ struct TerminalOptions {
   bool dry_run = false;  // say what would be done, do nothing
 };
 
-class Terminal {
+class Terminal final : public Progress {
  public:
   explicit Terminal(TerminalOptions options);
 
@@ -38,18 +38,19 @@ class Terminal {
   // The end of a command that has shown nothing, for a program that asked for JSON or YAML.
   void begin() { shown_ = false; }
   void outcome(const std::optional<Failure>& failure) const;
-  void say(std::string_view line) const;          // stderr
-  void warn(std::string_view line) const;         // stderr, "warning: …"
-  void failure(const Failure& failure) const;     // stderr, "error: …" and "  next: …"
-  // "  0.42 s  three etcd members are healthy": elapsed since this Terminal was made, or since restart_clock().
-  void phase(std::string_view line);
-  void restart_clock();
-  [[nodiscard]] double elapsed_seconds() const;
 
-  // Asks on the terminal. Without one, and without --yes, nothing hangs: the answer is a refusal that says so.
-  Outcome<void> confirm(const std::string& question) const;
-  // A line that the person types; nullopt without a terminal.
-  [[nodiscard]] static std::optional<std::string> ask(const std::string& question, bool hidden = false);
+  void say(std::string_view line) const override;
+  void warn(std::string_view line) const override;
+  void failure(const Failure& failure) const override;
+  void phase(std::string_view line) override;
+  void restart_clock() override;
+  [[nodiscard]] double elapsed_seconds() const override;
+  [[nodiscard]] bool interactive() const override;
+  Outcome<void> confirm(const std::string& question) const override;
+  [[nodiscard]] std::optional<std::string> ask(const std::string& question, bool hidden = false) const override;
+  void assume_yes() override { options_.yes = true; }
+  [[nodiscard]] bool dry_run() const override { return options_.dry_run; }
+  void plan(std::string_view text) const override { data(text); }
 
   [[nodiscard]] std::string tint(Tint tint, std::string_view text, bool on_stderr = false) const;
   [[nodiscard]] bool colour_out() const { return colour_out_; }
@@ -63,6 +64,11 @@ class Terminal {
   bool colour_err_ = false;
   mutable bool shown_ = false;  // something went to stdout
   std::chrono::steady_clock::time_point began_;
+};
+
+struct CommandContext : Context {
+  CommandContext(Terminal& output, Registry clusters) : Context{output, std::move(clusters), {}}, terminal(output) {}
+  Terminal& terminal;
 };
 
 // Columns aligned by their widest cell. A cell's tint does not count for its width.

@@ -5,6 +5,7 @@
 #include <cstdlib>
 
 #include "cli/action.h"
+#include "cli/commands.h"
 #include "net/process.h"
 
 namespace pgdba::cli {
@@ -29,7 +30,7 @@ bool open_browser(std::string url) {
 
 }  // namespace
 
-Done ui(Context& context, const UiOptions& options) {
+Done ui(CommandContext& context, const UiOptions& options) {
   auto action = ClusterAction::begin(context, options.target);
   if (!action) return tl::unexpected(action.error());
   const std::string url = member_to_watch((*action)->before) + "/ui";

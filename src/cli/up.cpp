@@ -8,13 +8,13 @@
 #include <algorithm>
 
 #include "base/text.h"
-#include "cli/commands.h"
+#include "cli/process_deployment.h"
 #include "cli/up_monitoring.h"
 #include "cli/up_plan.h"
-#include "cli/up_ready.h"
 #include "cli/up_tablespaces.h"
 #include "cli/up_wait.h"
 #include "local/machine.h"
+#include "local/monitoring.h"
 #include "local/node_files.h"
 #include "local/programs.h"
 #include "os/files.h"
@@ -49,7 +49,7 @@ Outcome<std::vector<std::string>> want_all(const Context& context, const Machine
     auto report = machine.report(name);
     if (report.frozen) {
       if (auto thawed = machine.thaw(name); !thawed) return tl::unexpected(as_failure(thawed.error()));
-      context.terminal.say(fmt::format("{} was frozen: thawed", name));
+      context.progress.say(fmt::format("{} was frozen: thawed", name));
     }
     if (!report.id) {
       started.push_back(name);
@@ -71,34 +71,44 @@ Outcome<void> start_new_etcd(const Machine& machine, Waiting& waiting) {
 }
 
 Outcome<void> wait_ready(Context& context, const UpPlan& plan, const Machine& machine, Waiting& waiting) {
-  Terminal& terminal = context.terminal;
+  Progress& progress = context.progress;
   const ClusterFile& cluster = plan.cluster;
   if (plan.etcd_is_new) {
     if (auto done = start_new_etcd(machine, waiting); !done) return done;
   }
   if (auto done = waiting.etcd(); !done) return done;
-  terminal.phase("etcd: 3 members, leader elected");
+  progress.phase("etcd: 3 members, leader elected");
   if (plan.is_new) {
     // The node that wins the race makes the database; the others have nothing to do before that.
     if (auto done = waiting.first_node(cluster.nodes.front().name); !done) return done;
-    terminal.phase(fmt::format("{} is initializing the database", cluster.nodes.front().name));
+    progress.phase(fmt::format("{} is initializing the database", cluster.nodes.front().name));
   }
   if (plan.etcd_is_new) {
     if (auto done = local::write_specs(cluster, machine.names()); !done) return tl::unexpected(as_failure(done.error()));
   }
-  return wait_serving(terminal, waiting, cluster);
+  return wait_serving(progress, waiting, cluster);
 }
 
-// Asked for, or what the cluster of this name is.
-Outcome<bool> in_containers(const Context& context, const UpOptions& options) {
-  if (options.docker) return true;
-  auto known = context.registry.read();
-  if (!known) return tl::unexpected(known.error());
-  auto entry = std::ranges::find(*known, options.name, &Registered::name);
-  bool docker = entry != known->end() && !entry->compose.empty();
-  if (!docker && !options.compose_dir.empty())
-    return give_up(Exit::usage, "--compose-dir requires --docker", "pgdba up --docker --compose-dir " + options.compose_dir);
-  return docker;
+constexpr int64_t kTooOften = 4;
+
+std::string last_lines(const local::ClusterFile& cluster, const std::string& name) {
+  std::string out;
+  for (const local::LogLine& line : local::LogReader(local::log_files(cluster), {name}, 6).read()) out += "\n    " + line.text;
+  return out.empty() ? " (none)" : out;
+}
+
+std::optional<Failure> never_starts(const local::Machine& machine, const Target& target) {
+  const std::vector<std::string> monitors = local::monitors(machine.cluster());  // the cluster is well without them
+  for (const std::string& name : machine.names()) {
+    if (std::ranges::find(monitors, name) != monitors.end()) continue;
+    auto report = machine.report(name);
+    if (report.exits.restarts < kTooOften || report.id) continue;
+    return Failure{Exit::failed,
+                   fmt::format("{} {}, {} times so far. Last log lines:{}", name, report.exits.last,
+                               report.exits.restarts, last_lines(machine.cluster(), name)),
+                   fmt::format("pgdba logs{} {}", target.flag(), name)};
+  }
+  return std::nullopt;
 }
 
 Outcome<void> write_cluster(Context& context, const UpOptions& options, const UpPlan& plan, const Machine& machine, const std::string& root) {
@@ -115,7 +125,7 @@ Outcome<void> write_cluster(Context& context, const UpOptions& options, const Up
   }
   if (auto done = local::write_node_files(cluster); !done) return tl::unexpected(as_failure(done.error()));
   if (options.monitoring) tell_pooler(machine);
-  if (auto parted = part_tablespaces(context.terminal, machine); !parted) return tl::unexpected(parted.error());
+  if (auto parted = part_tablespaces(context.progress, machine); !parted) return tl::unexpected(parted.error());
   std::vector<std::string> first = {cluster.etcd.front().name, cluster.nodes.front().name};
   if (auto done = local::write_specs(cluster, plan.etcd_is_new ? first : machine.names()); !done) {
     return tl::unexpected(as_failure(done.error()));
@@ -123,10 +133,10 @@ Outcome<void> write_cluster(Context& context, const UpOptions& options, const Up
   return {};
 }
 
-Outcome<void> run_supervisor(Terminal& terminal, const Machine& machine, const os::Identity& identity) {
+Outcome<void> run_supervisor(Progress& progress, const Machine& machine, const os::Identity& identity) {
   const ClusterFile& cluster = machine.cluster();
   if (machine.supervisor_is_another_program()) {
-    terminal.warn(
+    progress.warn(
         fmt::format("{0} still runs the build of pgdba that started it; to update it: "
                     "pgdba down --name {0} && pgdba up --name {0}",
                     cluster.name));
@@ -143,26 +153,27 @@ Outcome<void> run_supervisor(Terminal& terminal, const Machine& machine, const o
 
 Done start_cluster(Context& context, const UpOptions& options, const UpPlan& plan, const Machine& machine, const std::string& root,
                    const os::Identity& identity) {
-  Terminal& terminal = context.terminal;
+  Progress& progress = context.progress;
   const ClusterFile& cluster = plan.cluster;
   auto started = want_all(context, machine);
   if (!started) return tl::unexpected(started.error());
-  Target target = managed_target(cluster);
+  ProcessDeployment deployment(cluster, identity);
+  Target& target = deployment.target();
   target.named_explicitly = several_known(context);
   bool had_supervisor = machine.supervisor().has_value();
-  if (auto done = run_supervisor(terminal, machine, identity); !done) return tl::unexpected(done.error());
+  if (auto done = run_supervisor(progress, machine, identity); !done) return tl::unexpected(done.error());
 
   auto patience = from_seconds(options.timeout_s);
-  Waiting waiting(context, target, [&] { return never_starts(machine, target); }, context.loop.after(patience));
+  Waiting waiting(context, deployment, [&] { return never_starts(machine, target); }, context.loop.after(patience));
   if (!plan.is_new) waiting.look_now();
   if (!plan.is_new && started->empty() && had_supervisor && waiting.full().sight.healthy()) {
     if (auto wrote = waiting.write(); !wrote) return tl::unexpected(wrote.error());
     if (auto wrote = waiting.pooler(); !wrote) return tl::unexpected(wrote.error());
-    terminal.say(fmt::format("{} is already running and healthy; nothing was changed", cluster.name));
-    print_ready(context, target, waiting.full());
+    progress.say(fmt::format("{} is already running and healthy; nothing was changed", cluster.name));
+    options.on_ready(deployment, waiting.full());
     return Exit::done;
   }
-  terminal.phase(plan.is_new        ? fmt::format("{}: {} PostgreSQL {} nodes and 3 etcd members in {}", cluster.name,
+  progress.phase(plan.is_new        ? fmt::format("{}: {} PostgreSQL {} nodes and 3 etcd members in {}", cluster.name,
                                                   cluster.nodes.size(), cluster.pg_major, root)
                  : started->empty() ? fmt::format("{}: waiting until it is healthy", cluster.name)
                                     : fmt::format("{}: starting {}", cluster.name, join(*started, ", ")));
@@ -172,20 +183,15 @@ Done start_cluster(Context& context, const UpOptions& options, const UpPlan& pla
   if (cluster.monitoring) {
     if (auto done = start_monitoring(context, machine, target, waiting.full().sight); !done) return tl::unexpected(done.error());
   }
-  if (plan.is_new) terminal.say(kNamesAreNoRoles);
-  print_ready(context, target, waiting.full());
+  if (plan.is_new) progress.say(kNamesAreNoRoles);
+  options.on_ready(deployment, waiting.full());
   return Exit::done;
 }
 
 }  // namespace
 
-Done up(Context& context, const UpOptions& options) {
-  Terminal& terminal = context.terminal;
-  auto containers = in_containers(context, options);
-  if (!containers) return tl::unexpected(containers.error());
-  if (*containers && options.monitoring)
-    return give_up(Exit::usage, "--monitoring is not supported for a cluster in containers", "in the directory of docker-compose.yml: docker compose --profile monitoring up -d");
-  if (*containers) return up_docker(context, options);
+Done up_processes(Context& context, const UpOptions& options) {
+  Progress& progress = context.progress;
   if (auto good = check_options(options); !good) return tl::unexpected(good.error());
   auto root = find_root(context, options);
   if (!root) return tl::unexpected(root.error());
@@ -195,14 +201,14 @@ Done up(Context& context, const UpOptions& options) {
   if (!identity) return tl::unexpected(as_failure(identity.error()));
 
   // Before anything is written: what refuses leaves no trace.
-  if (terminal.options().dry_run || !os::exists(local::cluster_file_path(*root))) {
+  if (progress.dry_run() || !os::exists(local::cluster_file_path(*root))) {
     os::ActAs act(*identity);
     auto plan = plan_up(context, options, *root, *identity);
     if (!plan) return tl::unexpected(plan.error());
     if (auto free = check_ports(Machine(plan->cluster)); !free) return tl::unexpected(free.error());
     const ClusterFile& cluster = plan->cluster;
-    if (terminal.options().dry_run) {
-      terminal.data(fmt::format(
+    if (progress.dry_run()) {
+      progress.plan(fmt::format(
           "would {} cluster {} in {} as user {}: {} nodes, PostgreSQL {} from {}, ports from {}, REST from {}\n",
           plan->is_new ? "create" : "start", cluster.name, *root, identity->user, cluster.nodes.size(), cluster.pg_major,
           cluster.bin_dir, cluster.nodes.front().pg_port, cluster.nodes.front().rest_port));
@@ -212,10 +218,8 @@ Done up(Context& context, const UpOptions& options) {
 
   if (auto done = prepare_root(*root, *identity); !done) return tl::unexpected(done.error());
   os::ActAs act(*identity);
-  auto lock = os::FileLock::take(*root + "/lock", 60s, [&](pid_t pid) {
-    terminal.say(fmt::format("waiting for another pgdba command (process {})", pid));
-  });
-  if (!lock) return tl::unexpected(as_failure(lock.error()));
+  auto lock = lock_cluster(context.progress, *root, 60s);
+  if (!lock) return tl::unexpected(lock.error());
   auto plan = plan_up(context, options, *root, *identity);
   if (!plan) return tl::unexpected(plan.error());
   const ClusterFile& cluster = plan->cluster;
@@ -223,7 +227,7 @@ Done up(Context& context, const UpOptions& options) {
   if (auto free = check_ports(machine); !free) return tl::unexpected(free.error());
 
   if (plan->is_new && !local::is_tested_major(cluster.pg_major)) {
-    terminal.warn(fmt::format("PostgreSQL {} is supported but untested; the tested versions are 15, 17 and 18", cluster.pg_major));
+    progress.warn(fmt::format("PostgreSQL {} is supported but untested; the tested versions are 15, 17 and 18", cluster.pg_major));
   }
   if (auto done = write_cluster(context, options, *plan, machine, *root); !done) return tl::unexpected(done.error());
   return start_cluster(context, options, *plan, machine, *root, *identity);

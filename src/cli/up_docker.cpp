@@ -10,11 +10,10 @@
 #include <algorithm>
 
 #include "base/text.h"
-#include "cli/commands.h"
+#include "cli/compose_deployment.h"
 #include "cli/containers.h"
 #include "cli/own_compose.h"
 #include "cli/up_docker_plan.h"
-#include "cli/up_ready.h"
 #include "cli/up_wait.h"
 #include "os/files.h"
 
@@ -63,9 +62,9 @@ std::string last_lines(const ComposeProject& project, const std::string& service
 }
 
 // `docker compose up -d`, which also makes anew what .env or an image changed.
-Outcome<void> start_containers(Terminal& terminal, const ComposeProject& project, Duration patience) {
+Outcome<void> start_containers(Progress& progress, const ComposeProject& project, Duration patience) {
   auto missing = missing_images(project);
-  if (!missing.empty()) terminal.phase("images: " + join(missing, ", ") + "; this takes several minutes");
+  if (!missing.empty()) progress.phase("images: " + join(missing, ", ") + "; this takes several minutes");
   const std::vector<std::string> services = project.services();
   local::DockerCall call = local::compose_call(project.folder, project.name, {"up", "-d"});
   // Pulling and building show what they do.
@@ -76,12 +75,12 @@ Outcome<void> start_containers(Terminal& terminal, const ComposeProject& project
   call.on_lines = [&](const std::vector<std::string>& lines) {
     std::vector<std::string> started;
     for (const std::string& line : lines) {
-      if (!missing.empty()) terminal.say(line);
+      if (!missing.empty()) progress.say(line);
       auto words = split(trim(line), ' ');
       bool is_started = words.size() >= 3 && words.front() == "Container" && words.back() == "Started";
       if (is_started && std::ranges::find(services, words[1]) != services.end()) started.push_back(words[1]);
     }
-    if (!started.empty()) terminal.phase("started " + join(started, ", "));
+    if (!started.empty()) progress.phase("started " + join(started, ", "));
   };
   auto done = run_compose(call);
   if (done) return done;
@@ -132,17 +131,17 @@ class Restarts {
   BootTime next_;
 };
 
-Outcome<void> thaw(const Terminal& terminal, const DockerPlan& plan) {
+Outcome<void> thaw(const Progress& progress, const DockerPlan& plan) {
   for (const Container& container : plan.containers) {
     if (!container.paused()) continue;
     if (auto done = run_compose(local::compose_call(plan.project.folder, plan.project.name, {"unpause", container.service})); !done) return done;
-    terminal.say(fmt::format("{} was frozen: thawed", container.service));
+    progress.say(fmt::format("{} was frozen: thawed", container.service));
   }
   return {};
 }
 
 Done start_project(Context& context, const UpOptions& options, const DockerPlan& plan, const local::ClusterFile& cluster, const std::string& folder) {
-  Terminal& terminal = context.terminal;
+  Progress& progress = context.progress;
   const ComposeProject& project = plan.project;
   // What stays: check-env, for one, ends when it has checked.
   auto running = [&](const std::vector<Container>& containers) {
@@ -156,39 +155,40 @@ Done start_project(Context& context, const UpOptions& options, const DockerPlan&
   const std::vector<std::string> before = running(plan.containers);
   bool is_new = plan.containers.empty() && !plan.has_data;
   if (before.size() < project.services().size()) {
-    terminal.phase(fmt::format("{}: {}{} PostgreSQL nodes, {} etcd members and the pooler in containers of {}", options.name,
+    progress.phase(fmt::format("{}: {}{} PostgreSQL nodes, {} etcd members and the pooler in containers of {}", options.name,
                                is_new ? "" : "starting ", project.nodes.size(), project.etcd.size(), folder));
   }
   auto patience = from_seconds(options.timeout_s);
-  if (auto done = thaw(terminal, plan); !done) return tl::unexpected(done.error());
-  if (auto done = start_containers(terminal, project, patience); !done) return tl::unexpected(done.error());
+  if (auto done = thaw(progress, plan); !done) return tl::unexpected(done.error());
+  if (auto done = start_containers(progress, project, patience); !done) return tl::unexpected(done.error());
   auto after = local::containers_of(project.name);
   if (!after) return tl::unexpected(docker_failure(after.error()));
 
-  Target target = managed_target(cluster);
+  ComposeDeployment deployment(cluster, os::current_identity());
+  Target& target = deployment.target();
   target.named_explicitly = several_known(context);
-  Waiting waiting(context, target, Restarts(context.loop, project, target), context.loop.after(patience));
+  Waiting waiting(context, deployment, Restarts(context.loop, project, target), context.loop.after(patience));
   if (before.size() == project.services().size() && running(*after) == before) {
     waiting.look_closely();
     if (waiting.full().sight.healthy()) {
       if (auto wrote = waiting.write(); !wrote) return tl::unexpected(wrote.error());
       if (auto wrote = waiting.pooler(); !wrote) return tl::unexpected(wrote.error());
-      terminal.say(fmt::format("{} is already running and healthy; nothing was changed", options.name));
-      print_ready(context, target, waiting.full());
+      progress.say(fmt::format("{} is already running and healthy; nothing was changed", options.name));
+      options.on_ready(deployment, waiting.full());
       return Exit::done;
     }
-    terminal.phase(fmt::format("{}: waiting until it is healthy", options.name));
+    progress.phase(fmt::format("{}: waiting until it is healthy", options.name));
   }
-  if (auto done = wait_serving(terminal, waiting, cluster); !done) return tl::unexpected(done.error());
-  if (is_new) terminal.say(kNamesAreNoRoles);
-  print_ready(context, target, waiting.full());
+  if (auto done = wait_serving(progress, waiting, cluster); !done) return tl::unexpected(done.error());
+  if (is_new) progress.say(kNamesAreNoRoles);
+  options.on_ready(deployment, waiting.full());
   return Exit::done;
 }
 
 }  // namespace
 
 Done up_docker(Context& context, const UpOptions& options) {
-  Terminal& terminal = context.terminal;
+  Progress& progress = context.progress;
   if (auto good = check_docker_options(options); !good) return tl::unexpected(good.error());
   auto known = context.registry.read();
   if (!known) return tl::unexpected(known.error());
@@ -203,15 +203,15 @@ Done up_docker(Context& context, const UpOptions& options) {
                    "pgdba up --docker --name OTHER");
   }
   auto folder = find_compose_folder(options, registered ? entry->compose : old && old->compose ? old->compose->folder : "");
-  if (folder) folder = own_compose_folder(context.registry, *folder, terminal.options().dry_run);
+  if (folder) folder = own_compose_folder(context.registry, *folder, progress.dry_run());
   if (!folder) return tl::unexpected(folder.error());
   auto plan = plan_up_docker(*folder);
   if (!plan) return tl::unexpected(plan.error());
   if (auto good = check_free_name(context, options, plan->project); !good) return tl::unexpected(good.error());
   if (auto free = check_published_ports(*plan, old ? old->ports() : std::vector<uint16_t>{}); !free) return tl::unexpected(free.error());
   if (auto good = check_passwords(context, *plan); !good) return tl::unexpected(good.error());
-  if (terminal.options().dry_run) {
-    terminal.data(fmt::format("would {} cluster {} in containers of {}{}: {} nodes, PostgreSQL from port {}, REST from {}, the pooler on {}\n",
+  if (progress.dry_run()) {
+    progress.plan(fmt::format("would {} cluster {} in containers of {}{}: {} nodes, PostgreSQL from port {}, REST from {}, the pooler on {}\n",
                               plan->has_data ? "start" : "create", options.name, *folder,
                               plan->makes_env ? ", and a .env with two random passwords" : "", plan->project.nodes.size(),
                               plan->project.nodes.front().pg_port, plan->project.nodes.front().rest_port, plan->project.pooler_port));
@@ -221,19 +221,17 @@ Done up_docker(Context& context, const UpOptions& options) {
   auto made = os::make_private_folder(root);
   ::umask(mask);
   if (!made) return tl::unexpected(as_failure(made.error()));
-  auto lock = os::FileLock::take(root + "/lock", 60s, [&](pid_t pid) {
-    terminal.say(fmt::format("waiting for another pgdba command (process {})", pid));
-  });
-  if (!lock) return tl::unexpected(as_failure(lock.error()));
+  auto lock = lock_cluster(context.progress, root, 60s);
+  if (!lock) return tl::unexpected(lock.error());
   if (plan->makes_env) {
     auto env = local::make_env_file(*folder);
     if (!env && env.error().code != Errc::conflict) return tl::unexpected(as_failure(env.error()));
-    if (env) terminal.say(fmt::format("created {} with two random passwords, readable only by you", local::env_file_path(*folder)));
+    if (env) progress.say(fmt::format("created {} with two random passwords, readable only by you", local::env_file_path(*folder)));
     plan = plan_up_docker(*folder);
     if (!plan) return tl::unexpected(plan.error());
   }
   const ComposeProject& project = plan->project;
-  if (!plan->overridden.empty()) terminal.warn(fmt::format("the environment overrides {} in .env", join(plan->overridden, ", ")));
+  if (!plan->overridden.empty()) progress.warn(fmt::format("the environment overrides {} in .env", join(plan->overridden, ", ")));
   const local::ClusterFile cluster =
       local::cluster_of(project, options.name, root, old ? old->created : context.loop.wall_now());
   if (auto done = local::write_compose_state(cluster, project); !done) return tl::unexpected(as_failure(done.error()));

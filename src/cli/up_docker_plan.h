@@ -5,7 +5,8 @@
 #include <string>
 #include <vector>
 
-#include "cli/commands.h"
+#include "cli/context.h"
+#include "cli/options.h"
 #include "local/compose.h"
 
 namespace pgdba::cli {

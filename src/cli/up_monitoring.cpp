@@ -3,11 +3,10 @@
 #include <fmt/format.h>
 
 #include <csignal>
-#include <set>
 #include <thread>
 
 #include "backup/runner.h"
-#include "cli/write_probe.h"
+#include "cli/local_deployment.h"
 #include "local/monitoring.h"
 #include "local/secrets.h"
 #include "net/password.h"
@@ -37,16 +36,7 @@ Result<std::string> role_sql(const local::ClusterFile& cluster) {
 
 Outcome<void> plan_monitoring(const Context& context, local::ClusterFile& cluster) {
   if (cluster.monitoring) return {};
-  std::set<uint16_t> avoid;
-  if (auto known = context.registry.read()) {
-    for (const Registered& entry : *known) {
-      if (!entry.managed || entry.name == cluster.name) continue;
-      if (auto other = local::read_cluster_file(entry.root)) {
-        for (const uint16_t port : other->ports()) avoid.insert(port);
-      }
-    }
-  }
-  if (auto chosen = local::choose_monitoring(cluster, avoid, os::port_is_free); !chosen)
+  if (auto chosen = local::choose_monitoring(cluster, registered_ports(context.registry), os::port_is_free); !chosen)
     return tl::unexpected(as_failure(chosen.error()));
   return {};
 }
@@ -75,7 +65,7 @@ Outcome<void> start_monitoring(Context& context, const local::Machine& machine, 
     return give_up(Exit::partly, "the cluster is up, but Prometheus did not start",
                    fmt::format("pgdba logs{} {}", target.flag(), local::kPrometheus));
   }
-  context.terminal.phase(fmt::format("Prometheus is listening on http://127.0.0.1:{}", port));
+  context.progress.phase(fmt::format("Prometheus is listening on http://127.0.0.1:{}", port));
   return {};
 }
 

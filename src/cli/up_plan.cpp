@@ -5,9 +5,9 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <set>
 
 #include "base/text.h"
+#include "cli/local_deployment.h"
 #include "cli/up_monitoring.h"
 #include "local/monitoring.h"
 #include "local/ports.h"
@@ -41,16 +41,7 @@ Outcome<ClusterFile> plan_new(const Context& context, const UpOptions& options, 
   auto random = local::generate_secret();  // not secret here: only another one each time
   if (!random) return tl::unexpected(as_failure(random.error()));
   plan.token = fmt::format("{}-{}", options.name, random->reveal().substr(0, 8));
-  std::set<uint16_t> avoid;
-  if (auto known = context.registry.read()) {
-    for (const Registered& entry : *known) {
-      if (!entry.managed) continue;
-      if (auto other = local::read_cluster_file(entry.root)) {
-        for (uint16_t port : other->ports()) avoid.insert(port);
-      }
-    }
-  }
-  if (auto done = local::choose_etcd_ports(plan, avoid); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = local::choose_etcd_ports(plan, registered_ports(context.registry)); !done) return tl::unexpected(as_failure(done.error()));
   return plan;
 }
 

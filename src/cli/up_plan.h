@@ -3,7 +3,8 @@
 
 #include <string>
 
-#include "cli/commands.h"
+#include "cli/context.h"
+#include "cli/options.h"
 #include "local/cluster_file.h"
 #include "local/machine.h"
 #include "os/identity.h"

@@ -1,9 +1,10 @@
-#include "cli/up_ready.h"
-
 #include <fmt/format.h>
 
 #include <algorithm>
 #include <utility>
+
+#include "cli/commands.h"
+#include "cli/status_view.h"
 
 namespace pgdba::cli {
 
@@ -29,15 +30,17 @@ std::string what_to_type(const Terminal& terminal, const Target& target, const U
 
 }  // namespace
 
-bool several_known(const Context& context) {
-  auto known = context.registry.read();
-  return known && known->size() > 1;
+OnReady ready_printer(const CommandContext& context) {
+  return [&context](const Deployment& deployment, const FullSight& full) {
+    const Terminal& terminal = context.terminal;
+    print_status(terminal, deployment, full, context.loop.now());
+    if (terminal.table()) terminal.data(what_to_type(terminal, deployment.target(), deployment.urls(full.sight)));
+  };
 }
 
-void print_ready(const Context& context, const Target& target, const FullSight& full) {
-  const Terminal& terminal = context.terminal;
-  print_status(terminal, target, full, context.loop.now());
-  if (terminal.table()) terminal.data(what_to_type(terminal, target, urls_of(target, full.sight)));
+Done run_up(CommandContext& context, UpOptions options) {
+  options.on_ready = ready_printer(context);
+  return up(context, options);
 }
 
 }  // namespace pgdba::cli

@@ -2,12 +2,12 @@
 #pragma once
 
 #include "cli/outcome.h"
-#include "cli/terminal.h"
+#include "cli/progress.h"
 #include "local/machine.h"
 
 namespace pgdba::cli {
 
 // Before anything is started. While a node runs only a warning: what it takes is `down` and `up`.
-Outcome<void> part_tablespaces(const Terminal& terminal, const local::Machine& machine);
+Outcome<void> part_tablespaces(const Progress& progress, const local::Machine& machine);
 
 }  // namespace pgdba::cli

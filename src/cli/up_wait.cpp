@@ -8,8 +8,6 @@
 #include "base/text.h"
 #include "cli/pooler_login.h"
 #include "cli/write_probe.h"
-#include "local/log_merge.h"
-#include "local/monitoring.h"
 #include "wire/config_json.h"
 
 namespace pgdba::cli {
@@ -17,21 +15,27 @@ namespace pgdba::cli {
 namespace {
 
 constexpr Duration kPoll = 20ms;
-constexpr int64_t kTooOften = 4;
 
-std::string last_lines(const local::ClusterFile& cluster, const std::string& name) {
-  std::string out;
-  for (const local::LogLine& line : local::LogReader(cluster, {name}, 6).read()) out += "\n    " + line.text;
-  return out.empty() ? " (none)" : out;
+// If a node refuses the stored password, the write goes through its socket.
+Result<void> write_at_port(net::Loop& loop, const local::ClusterFile& cluster, uint16_t port, Duration patience) {
+  net::PgTarget target = superuser_at(cluster, port);
+  auto written = write_once(loop, target, patience);
+  if (written || written.error().code != Errc::denied || cluster.compose) return written;
+  for (const auto& node : cluster.nodes) {
+    if (node.pg_port != port) continue;
+    target.host = cluster.socket_dir(node.name);
+    if (write_once(loop, target, patience)) return {};
+  }
+  return written;
 }
 
 }  // namespace
 
-Waiting::Waiting(Context& context, const Target& target, std::function<std::optional<Failure>()> hopeless, BootTime deadline)
+Waiting::Waiting(Context& context, const LocalDeployment& deployment, std::function<std::optional<Failure>()> hopeless, BootTime deadline)
     : context_(context),
-      target_(target),
+      deployment_(deployment),
       hopeless_(std::move(hopeless)),
-      rest_(context.loop, target.credentials, target.tls),
+      rest_(context.loop, deployment.target().credentials, deployment.target().tls),
       deadline_(deadline) {}
 
 Outcome<void> Waiting::peer(const local::ClusterFile::Etcd& member) {
@@ -66,10 +70,10 @@ Outcome<void> Waiting::leader() {
   auto done = until("a leader", [&] {
     look_now();
     if (full_.sight.leader && full_.sight.leader_answers) return true;
-    if (!target_.in_containers() || context_.loop.now() < next) return false;
+    if (!cluster().compose || context_.loop.now() < next) return false;
     next = context_.loop.after(1s);
     for (const auto& node : cluster().nodes) {
-      auto written = write_once(context_.loop, cluster(), node.pg_port, 500ms);
+      auto written = write_at_port(context_.loop, cluster(), node.pg_port, 500ms);
       if (!written && written.error().code == Errc::denied) denied = written.error().text;
     }
     return !denied.empty();
@@ -84,13 +88,13 @@ Outcome<void> Waiting::write() {
   auto done = until("the leader to acknowledge a write", [&] {
     const auto* node = full_.sight.leader ? cluster().find_node(*full_.sight.leader) : nullptr;
     auto patience = std::min<Duration>(deadline_ - context_.loop.now(), 5s);
-    auto written = node ? write_once(context_.loop, cluster(), node->pg_port, patience)
+    auto written = node ? write_at_port(context_.loop, cluster(), node->pg_port, patience)
                         : fail(Errc::unavailable, "no leader");
     if (!written) {
       why = written.error().text;
       look_now();
     }
-    denied = !written && written.error().code == Errc::denied && target_.in_containers();
+    denied = !written && written.error().code == Errc::denied && cluster().compose;
     return written.has_value() || denied;
   });
   if (denied) return tl::unexpected(wrong_password(why));
@@ -99,18 +103,21 @@ Outcome<void> Waiting::write() {
 }
 
 Outcome<void> Waiting::pooler() {
-  const local::ClusterFile& cluster = *target_.local;
+  const local::ClusterFile& cluster = deployment_.cluster();
   if (cluster.pooler_port == 0) return {};
   std::string why;
   bool outdated = false;  // a stored password; waiting does not help, and the status that follows has the command
-  bool may_ask = target_.in_containers();  // there the role got its password when the database was made
+  bool may_ask = cluster.compose.has_value();  // there the role got its password when the database was made
   auto done = until("the pooler to forward a write", [&] {
     const auto* node = full_.sight.leader ? cluster.find_node(*full_.sight.leader) : nullptr;
     auto patience = std::min<Duration>(deadline_ - context_.loop.now(), 5s);
     Result<void> step = fail(Errc::unavailable, "no leader");
-    if (node && !may_ask) step = ensure_pooler_login(context_.loop, cluster, node->pg_port, patience);
+    if (node && !may_ask) {
+      step = local::read_pooler_secret(cluster).and_then(
+          [&](const Secret& password) { return ensure_pooler_login(context_.loop, superuser_at(cluster, node->pg_port), password, patience); });
+    }
     may_ask = may_ask || step.has_value();
-    if (may_ask) step = write_once(context_.loop, cluster, cluster.pooler_port, patience);
+    if (may_ask) step = write_at_port(context_.loop, cluster, cluster.pooler_port, patience);
     if (!step) {
       why = step.error().text;
       look_now();
@@ -119,7 +126,7 @@ Outcome<void> Waiting::pooler() {
     return step.has_value() || outdated;
   });
   pooler_checked_ = !outdated;
-  if (outdated) context_.terminal.warn("the pooler could not be checked: " + why);
+  if (outdated) context_.progress.warn("the pooler could not be checked: " + why);
   if (!done) done.error().text += ": " + why;
   return done;
 }
@@ -156,13 +163,13 @@ Outcome<void> Waiting::synchronous() {
 
 void Waiting::settle() {
   // An engine from version 25 on asks a container that is starting each five seconds, whatever its interval.
-  BootTime enough = context_.loop.after(target_.in_containers() ? 7s : 1s);
+  BootTime enough = context_.loop.after(cluster().compose ? 7s : 1s);
   for (look_closely(); !full_.sight.healthy() && context_.loop.now() < enough; look_closely()) std::this_thread::sleep_for(kPoll);
 }
 
 Failure Waiting::wrong_password(const std::string& why) const {
   return {Exit::failed, "PostgreSQL rejected POSTGRES_PASSWORD from .env: " + why,
-          fmt::format("set the current database password in {}/.env, then: pgdba up{}", cluster().compose->folder, target_.flag())};
+          fmt::format("set the current database password in {}/.env, then: pgdba up{}", cluster().compose->folder, deployment_.target().flag())};
 }
 
 Outcome<void> Waiting::until(const std::string& what, const std::function<bool()>& holds) {
@@ -172,19 +179,19 @@ Outcome<void> Waiting::until(const std::string& what, const std::function<bool()
       std::string seen = full_.sight.problems.empty() ? "" : " Last status: " + join(full_.sight.problems, "; ") + ".";
       return give_up(Exit::timed_out,
                      fmt::format("timed out waiting for {}.{} The started processes keep running", what, seen),
-                     fmt::format("pgdba status{0}   pgdba logs{0}", target_.flag()));
+                     fmt::format("pgdba status{0}   pgdba logs{0}", deployment_.target().flag()));
     }
     std::this_thread::sleep_for(kPoll);
   }
   return {};
 }
 
-Outcome<void> wait_serving(Terminal& terminal, Waiting& waiting, const local::ClusterFile& cluster) {
+Outcome<void> wait_serving(Progress& progress, Waiting& waiting, const local::ClusterFile& cluster) {
   if (auto done = waiting.leader(); !done) return done;
-  terminal.phase(fmt::format("{} is the leader", *waiting.full().sight.leader));
+  progress.phase(fmt::format("{} is the leader", *waiting.full().sight.leader));
   if (auto done = waiting.replicas(); !done) return done;
   size_t others = cluster.nodes.size() - 1;
-  if (others > 0) terminal.phase(fmt::format("{} replica{} streaming", others, others == 1 ? " is" : "s are"));
+  if (others > 0) progress.phase(fmt::format("{} replica{} streaming", others, others == 1 ? " is" : "s are"));
   if (auto done = waiting.synchronous(); !done) return done;
   // Docker asks its members only each two seconds.
   if (cluster.compose) {
@@ -192,23 +199,9 @@ Outcome<void> wait_serving(Terminal& terminal, Waiting& waiting, const local::Cl
   }
   if (auto done = waiting.write(); !done) return done;
   if (auto done = waiting.pooler(); !done) return done;
-  if (waiting.pooler_checked()) terminal.phase("a write through the pooler was acknowledged: ready");
+  if (waiting.pooler_checked()) progress.phase("a write through the pooler was acknowledged: ready");
   waiting.settle();
   return {};
-}
-
-std::optional<Failure> never_starts(const local::Machine& machine, const Target& target) {
-  const std::vector<std::string> monitors = local::monitors(machine.cluster());  // the cluster is well without them
-  for (const std::string& name : machine.names()) {
-    if (std::ranges::find(monitors, name) != monitors.end()) continue;
-    auto report = machine.report(name);
-    if (report.exits.restarts < kTooOften || report.id) continue;
-    return Failure{Exit::failed,
-                   fmt::format("{} {}, {} times so far. Last log lines:{}", name, report.exits.last,
-                               report.exits.restarts, last_lines(machine.cluster(), name)),
-                   fmt::format("pgdba logs{} {}", target.flag(), name)};
-  }
-  return std::nullopt;
 }
 
 }  // namespace pgdba::cli

@@ -6,16 +6,17 @@
 #include <optional>
 #include <string>
 
-#include "cli/commands.h"
-#include "cli/status_view.h"
-#include "local/machine.h"
+#include "cli/local_deployment.h"
 
 namespace pgdba::cli {
+
+inline constexpr const char* kNamesAreNoRoles =
+    "A node's name reflects only its initial role: after a failover pg-primary may be a replica.";
 
 class Waiting {
  public:
   // `hopeless` says why waiting is of no use; asked at each look.
-  Waiting(Context& context, const Target& target, std::function<std::optional<Failure>()> hopeless, BootTime deadline);
+  Waiting(Context& context, const LocalDeployment& deployment, std::function<std::optional<Failure>()> hopeless, BootTime deadline);
 
   // The member answers its peers. Others that start only then need not wait a second for an answer of it.
   Outcome<void> peer(const local::ClusterFile::Etcd& member);
@@ -32,8 +33,8 @@ class Waiting {
   // For the picture at the end: a moment in which nothing is wrong, if there is one soon.
   void settle();
 
-  void look_now() { full_ = look(rest_, target_, 400ms, false); }
-  void look_closely() { full_ = look(rest_, target_, 400ms); }  // at the containers, too
+  void look_now() { full_ = deployment_.quick_status(rest_, 400ms); }
+  void look_closely() { full_ = deployment_.status(rest_, 400ms); }  // at the containers, too
   [[nodiscard]] const FullSight& full() const { return full_; }
 
   [[nodiscard]] bool pooler_checked() const { return pooler_checked_; }  // false: a stored password is outdated
@@ -42,10 +43,10 @@ class Waiting {
   bool pooler_checked_ = true;
   [[nodiscard]] Failure wrong_password(const std::string& why) const;
   Outcome<void> until(const std::string& what, const std::function<bool()>& holds);
-  [[nodiscard]] const local::ClusterFile& cluster() const { return *target_.local; }
+  [[nodiscard]] const local::ClusterFile& cluster() const { return deployment_.cluster(); }
 
   Context& context_;
-  const Target& target_;
+  const LocalDeployment& deployment_;
   std::function<std::optional<Failure>()> hopeless_;
   Rest rest_;
   BootTime deadline_;
@@ -53,9 +54,6 @@ class Waiting {
 };
 
 // The last phases, from a leader to a write through the pooler, with a line for each.
-Outcome<void> wait_serving(Terminal& terminal, Waiting& waiting, const local::ClusterFile& cluster);
-
-// A process of this machine that ended again and again.
-std::optional<Failure> never_starts(const local::Machine& machine, const Target& target);
+Outcome<void> wait_serving(Progress& progress, Waiting& waiting, const local::ClusterFile& cluster);
 
 }  // namespace pgdba::cli

@@ -5,8 +5,8 @@
 #include <array>
 
 #include "base/text.h"
+#include "cli/compose_deployment.h"
 #include "cli/containers.h"
-#include "cli/verb_parts.h"
 #include "os/files.h"
 
 namespace pgdba::cli {
@@ -15,10 +15,10 @@ namespace {
 
 using local::Container;
 
-class Containers : public Parts {
+class Containers : public ServiceControl {
  public:
-  Containers(const local::ClusterFile& cluster, double timeout_s, std::string flag)
-      : cluster_(cluster), timeout_s_(timeout_s), flag_(std::move(flag)) {}
+  Containers(const ComposeDeployment& deployment, os::FileLock lock, double timeout_s)
+      : cluster_(deployment.cluster()), names_(deployment.services()), lock_(std::move(lock)), timeout_s_(timeout_s), flag_(deployment.target().flag()) {}
 
   // Once before anything is asked, and after each change.
   Outcome<void> look() {
@@ -28,15 +28,16 @@ class Containers : public Parts {
     return {};
   }
 
-  [[nodiscard]] std::vector<std::string> names() const override { return *chosen_services(cluster_, {}); }
+  [[nodiscard]] std::vector<std::string> names() const override { return names_; }
   [[nodiscard]] bool is_down(const std::string& name) const override { return !is(name, {"running", "paused"}); }
   [[nodiscard]] bool is_frozen(const std::string& name) const override { return is(name, {"paused"}); }
-  [[nodiscard]] std::string etcd_leader() const override {
+  [[nodiscard]] Outcome<std::string> resolve(const std::string& name) const override {
+    if (name != "etcd-leader") return name == local::kPooler ? cluster_.compose->pooler : name;
     std::vector<std::string> members;
     for (const auto& member : cluster_.etcd) members.push_back(member.name);
-    return local::etcd_leader_of(containers_, members);
+    if (std::string leader = local::etcd_leader_of(containers_, members); !leader.empty()) return leader;
+    return give_up(Exit::failed, "etcd has no leader now", "pgdba status" + flag_);
   }
-  [[nodiscard]] bool wants_start(const std::string& name) const override { return is_down(name); }
   [[nodiscard]] double ttl_s() const override { return cluster_.compose->ttl_s; }
   Outcome<std::string> act(Verb verb, const std::string& name) override;
 
@@ -48,6 +49,8 @@ class Containers : public Parts {
   }
 
   const local::ClusterFile& cluster_;
+  std::vector<std::string> names_;
+  os::FileLock lock_;
   double timeout_s_;
   std::string flag_;
   std::vector<Container> containers_;
@@ -86,14 +89,12 @@ Outcome<std::string> Containers::act(Verb verb, const std::string& name) {
 
 }  // namespace
 
-Done act_on_docker(Context& context, const VerbOptions& options, const Target& target) {
-  auto lock = os::FileLock::take(target.local->root + "/lock", 120s, [&](pid_t pid) {
-    context.terminal.say(fmt::format("waiting for another pgdba command (process {})", pid));
-  });
-  if (!lock) return tl::unexpected(as_failure(lock.error()));
-  Containers parts(*target.local, options.timeout_s, target.flag());
-  if (auto seen = parts.look(); !seen) return tl::unexpected(seen.error());
-  return act_on_parts(context, options, target, parts);
+Outcome<std::unique_ptr<ServiceControl>> ComposeDeployment::control(Context& context, Verb, double timeout_s) const {
+  auto lock = lock_cluster(context.progress, cluster().root, 120s);
+  if (!lock) return tl::unexpected(lock.error());
+  auto containers = std::make_unique<Containers>(*this, std::move(*lock), timeout_s);
+  if (auto seen = containers->look(); !seen) return tl::unexpected(seen.error());
+  return containers;
 }
 
 }  // namespace pgdba::cli

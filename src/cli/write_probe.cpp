@@ -6,7 +6,6 @@
 #include <mutex>
 #include <thread>
 
-#include "local/secrets.h"
 #include "net/pq.h"
 #include "os/clock.h"
 #include "wire/probe_sql.h"
@@ -47,17 +46,6 @@ Task<Result<void>> connect_only(net::Loop& loop, net::PgTarget target, BootTime 
 
 }  // namespace
 
-net::PgTarget superuser_at(const local::ClusterFile& cluster, uint16_t port) {
-  net::PgTarget out;
-  out.host = "127.0.0.1";
-  out.port = port;
-  out.user = local::kSuperuser;
-  out.passfile = cluster.passfile();
-  out.application_name = "pgdba_probe";
-  out.sslmode = "disable";
-  return out;
-}
-
 struct WriteProbe::Impl {
   net::Loop loop;
   std::thread thread;
@@ -92,14 +80,13 @@ struct WriteProbe::Impl {
   }
 };
 
-WriteProbe::WriteProbe(const Target& target) : impl_(std::make_unique<Impl>()) {
+WriteProbe::WriteProbe(const std::vector<net::PgTarget>& poolers, const std::vector<net::PgTarget>& members) : impl_(std::make_unique<Impl>()) {
   net::forget_libpq_environment();  // PGPASSWORD of whoever calls would beat the passfile
-  const local::ClusterFile& cluster = *target.local;
   // Applications wait for the drain and for the pooler's new connections, too; a client of the nodes sees neither.
-  if (cluster.pooler_port != 0 && write_once(impl_->loop, cluster, cluster.pooler_port, 1s)) {
-    impl_->loop.spawn(impl_->write_on(superuser_at(cluster, cluster.pooler_port), 60s), "probe of the pooler");
+  if (!poolers.empty() && write_once(impl_->loop, poolers.front(), 1s)) {
+    impl_->loop.spawn(impl_->write_on(poolers.front(), 60s), "probe of the pooler");
   } else {
-    for (const auto& node : cluster.nodes) impl_->loop.spawn(impl_->write_on(superuser_at(cluster, node.pg_port), 2s), "probe of " + node.name);
+    for (const net::PgTarget& member : members) impl_->loop.spawn(impl_->write_on(member, 2s), "probe of " + member.describe());
   }
   impl_->thread = std::thread([impl = impl_.get()] { impl->loop.run(); });
 }
@@ -128,18 +115,6 @@ std::optional<Duration> WriteProbe::longest_gap() const {
   std::lock_guard guard(impl_->mutex);
   if (!impl_->last) return std::nullopt;
   return std::max(impl_->longest, os::boot_now() - *impl_->last);
-}
-
-Result<void> write_once(net::Loop& loop, const local::ClusterFile& cluster, uint16_t port, Duration patience) {
-  net::PgTarget target = superuser_at(cluster, port);
-  auto written = write_once(loop, target, patience);
-  if (written || written.error().code != Errc::denied || cluster.compose) return written;
-  for (const auto& node : cluster.nodes) {
-    if (node.pg_port != port) continue;
-    target.host = cluster.socket_dir(node.name);
-    if (write_once(loop, target, patience)) return {};
-  }
-  return written;
 }
 
 Result<void> write_once(net::Loop& loop, net::PgTarget target, Duration patience) {

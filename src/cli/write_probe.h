@@ -2,7 +2,7 @@
 // or, where none answers, to whichever node takes it, each 10 ms, from a thread of its own.
 // What counts is the longest time between two acknowledged ones.
 //
-// Works where this user has the cluster's password (made by `up`). It writes only WAL (wire/probe_sql.h).
+// Works where this user has the cluster's password in a file. It writes only WAL (wire/probe_sql.h).
 #pragma once
 
 #include <memory>
@@ -11,15 +11,14 @@
 #include <vector>
 
 #include "base/time.h"
-#include "cli/target.h"
 #include "net/pq.h"
 
 namespace pgdba::cli {
 
 class WriteProbe {
  public:
-  // Starts at once. `target` must be managed.
-  explicit WriteProbe(const Target& target);
+  // Starts at once. Only the first pooler is used.
+  WriteProbe(const std::vector<net::PgTarget>& poolers, const std::vector<net::PgTarget>& members);
   ~WriteProbe();
   WriteProbe(const WriteProbe&) = delete;
   WriteProbe& operator=(const WriteProbe&) = delete;
@@ -35,12 +34,7 @@ class WriteProbe {
   std::unique_ptr<Impl> impl_;
 };
 
-// As the superuser of a cluster of this machine, by its passfile.
-net::PgTarget superuser_at(const local::ClusterFile& cluster, uint16_t port);
-
-// One write on the node at this port, acknowledged by PostgreSQL (in synchronous mode that includes the standbys). If a
-// node refuses the stored password, the write goes through its socket.
-Result<void> write_once(net::Loop& loop, const local::ClusterFile& cluster, uint16_t port, Duration patience);
+// One write, acknowledged by PostgreSQL (in synchronous mode that includes the standbys).
 Result<void> write_once(net::Loop& loop, net::PgTarget target, Duration patience);
 
 // denied: the node at this port does not take this password of the user.

@@ -5,9 +5,9 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <thread>
 
 #include "base/text.h"
-#include "local/monitoring.h"
 #include "os/files.h"
 
 namespace pgdba::local {
@@ -47,29 +47,8 @@ std::optional<WallTime> time_of_line(std::string_view line) {
   return leading_time(line);
 }
 
-std::vector<std::string> log_sources(const ClusterFile& cluster) {
-  std::vector<std::string> out;
-  for (const auto& node : cluster.nodes) out.push_back(node.name);
-  for (const auto& member : cluster.etcd) out.push_back(member.name);
-  if (cluster.pooler_port != 0) out.emplace_back(kPooler);
-  for (std::string& name : monitors(cluster)) out.push_back(std::move(name));
-  out.emplace_back("supervisor");
-  return out;
-}
-
-std::vector<std::string> log_files(const ClusterFile& cluster, const std::string& source) {
-  std::vector<std::string> out;
-  bool node = cluster.find_node(source) != nullptr;
-  std::string folder = node ? cluster.log_folder(source) : cluster.root + "/log";
-  for (const std::string& name : os::list_folder(folder)) {
-    bool belongs = node || name == source + ".log" || name == source + ".log.1";
-    if (belongs) out.push_back(folder + "/" + name);
-  }
-  return out;
-}
-
-LogReader::LogReader(const ClusterFile& cluster, std::vector<std::string> sources, int lines)
-    : cluster_(cluster), sources_(std::move(sources)), lines_(lines) {}
+LogReader::LogReader(LogFiles files, std::vector<std::string> sources, int lines)
+    : files_(std::move(files)), sources_(std::move(sources)), lines_(lines) {}
 
 void LogReader::read_file_into(const std::string& path, const std::string& source, std::vector<LogLine>& out) {
   os::Fd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
@@ -102,7 +81,7 @@ std::vector<LogLine> LogReader::read() {
   std::vector<LogLine> out;
   for (const std::string& source : sources_) {
     std::vector<LogLine> lines;
-    for (const std::string& path : log_files(cluster_, source)) read_file_into(path, source, lines);
+    for (const std::string& path : files_(source)) read_file_into(path, source, lines);
     std::ranges::stable_sort(lines, {}, &LogLine::time);
     if (first_ && lines_ > 0 && lines.size() > static_cast<size_t>(lines_))
       lines.erase(lines.begin(), lines.end() - lines_);
@@ -111,6 +90,10 @@ std::vector<LogLine> LogReader::read() {
   std::ranges::stable_sort(out, {}, &LogLine::time);
   first_ = false;
   return out;
+}
+
+void LogReader::stream(bool follow, const LogSink& sink) {
+  for (sink(read()); follow; sink(read())) std::this_thread::sleep_for(200ms);
 }
 
 }  // namespace pgdba::local

@@ -4,6 +4,7 @@
 // line without one (a stack trace, a DETAIL) belongs to the line before it and stays with it.
 #pragma once
 
+#include <functional>
 #include <map>
 #include <optional>
 #include <string>
@@ -12,7 +13,6 @@
 
 #include "base/error.h"
 #include "base/time.h"
-#include "local/cluster_file.h"
 
 namespace pgdba::local {
 
@@ -27,15 +27,16 @@ struct LogLine {
 std::optional<WallTime> time_of_line(std::string_view line);
 
 // The files of one source (a node's agent and PostgreSQL, one etcd member, the supervisor), also rotated ones.
-std::vector<std::string> log_files(const ClusterFile& cluster, const std::string& source);
-std::vector<std::string> log_sources(const ClusterFile& cluster);
+using LogFiles = std::function<std::vector<std::string>(const std::string& source)>;
+using LogSink = std::function<void(const std::vector<LogLine>&)>;
 
 // Follows the files of several sources. read() gives what was appended since the last call, in order of time; the first
 // call gives at most `lines` lines of each source (0: all).
 class LogReader {
  public:
-  LogReader(const ClusterFile& cluster, std::vector<std::string> sources, int lines);
+  LogReader(LogFiles files, std::vector<std::string> sources, int lines);
   std::vector<LogLine> read();
+  void stream(bool follow, const LogSink& sink);  // with `follow`, until the process is interrupted
 
  private:
   struct Position {
@@ -45,7 +46,7 @@ class LogReader {
   };
   void read_file_into(const std::string& path, const std::string& source, std::vector<LogLine>& out);
 
-  const ClusterFile& cluster_;
+  LogFiles files_;
   std::vector<std::string> sources_;
   int lines_;
   bool first_ = true;

@@ -236,4 +236,22 @@ Result<std::vector<std::string>> Machine::purge() const {
   return left;
 }
 
+std::vector<std::string> log_sources(const ClusterFile& cluster) {
+  std::vector<std::string> out = Machine(cluster).names();
+  out.emplace_back(Supervised::supervisor);
+  return out;
+}
+
+LogFiles log_files(const ClusterFile& cluster) {
+  return [cluster](const std::string& source) {
+    std::vector<std::string> out;
+    const bool node = cluster.find_node(source) != nullptr;
+    const std::string folder = node ? cluster.log_folder(source) : cluster.root + "/log";
+    for (const std::string& name : os::list_folder(folder)) {
+      if (node || name == source + ".log" || name == source + ".log.1") out.push_back(folder + "/" + name);
+    }
+    return out;
+  };
+}
+
 }  // namespace pgdba::local

@@ -12,6 +12,7 @@
 #include "base/error.h"
 #include "base/time.h"
 #include "local/cluster_file.h"
+#include "local/log_merge.h"
 #include "local/supervised.h"
 #include "os/identity.h"
 #include "os/process.h"
@@ -25,10 +26,6 @@ struct ProcessReport {
   std::optional<os::ProcessId> id;  // of the agent, of etcd or of the pooler
   bool frozen = false;
   Exits exits;
-};
-
-struct NodePids {
-  std::optional<pid_t> agent, guardian, postmaster;
 };
 
 struct Reached {
@@ -83,5 +80,8 @@ class Machine {
   ClusterFile cluster_;
   Supervised supervised_;
 };
+
+std::vector<std::string> log_sources(const ClusterFile& cluster);
+LogFiles log_files(const ClusterFile& cluster);
 
 }  // namespace pgdba::local

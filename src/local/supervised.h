@@ -47,6 +47,10 @@ struct Exits {
   int64_t backoff_ms = 0;
 };
 
+struct NodePids {
+  std::optional<pid_t> agent, guardian, postmaster;
+};
+
 class Supervised {
  public:
   explicit Supervised(std::string folder) : folder_(std::move(folder)) {}

@@ -91,7 +91,8 @@ Result<void> stop_one(const local::Supervised& supervised, const std::string& na
   if (auto done = supervised.write_want(name, local::Want::stopped); !done) return done;
   const auto id = supervised.running(name);
   if (id) {
-    os::send_signal(*id, SIGTERM);
+    // On SIGTERM the pooler would wait for its idle clients too.
+    os::send_signal(*id, name == "pooler" ? SIGINT : SIGTERM);
     os::wait_gone({*id}, patience);
   }
   // A guardian follows its PostgreSQL within moments; what is left after that hangs.

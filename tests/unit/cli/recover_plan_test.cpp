@@ -41,14 +41,14 @@ TEST(RecoverPlan, TheNewestDataLeadsAndWhatIsMissingIsNamed) {
   EXPECT_EQ(possible_cost(holders, **chosen), " Writes stored only on c or d will be lost.");
   EXPECT_EQ(possible_cost(holders, holders[0]),
             " b has newer data, which will be lost. Writes stored only on c or d will be lost.");
-  EXPECT_FALSE(has(holders_table(holders).tsv(), "SYSTEM ID"));
+  EXPECT_TRUE(one_database(holders));
   EXPECT_EQ(choose_leader(holders, "c", "").error().exit, Exit::usage);
 }
 
 TEST(RecoverPlan, BetweenDatabasesAPersonChooses) {
   const auto holders = read_holders(recovery({member("a", kOurs, 2, "0/3000000"), member("b", kOurs, 2, "0/4000000"),
                                               member("stray", kOther, 9, "0/9000000")}));
-  EXPECT_TRUE(has(holders_table(holders).tsv(), "SYSTEM ID"));
+  EXPECT_FALSE(one_database(holders));
   auto refused = choose_leader(holders, "", " --name x");
   ASSERT_FALSE(refused);
   EXPECT_EQ(refused.error().exit, Exit::refused);

@@ -5,7 +5,8 @@
 
 #include <filesystem>
 
-#include "cli/target.h"
+#include "cli/clusters.h"
+#include "cli/compose_deployment.h"
 #include "local/compose.h"
 
 namespace pgdba::cli {
@@ -57,14 +58,13 @@ TEST_F(ThreeKinds, cluster_in_containers_is_reached_by_its_published_ports_and_i
   project.rest_password = Secret("Secret123456");
   auto cluster = local::cluster_of(project, "mine", folder_ + "/state", WallTime{});
   ASSERT_TRUE(local::write_compose_state(cluster, project));
-  Target target = managed_target(cluster);
-  EXPECT_TRUE(target.managed && target.in_containers());
+  const Target target = ComposeDeployment(cluster, os::current_identity()).target();
   EXPECT_EQ(target.scope, "elsewhere");
   EXPECT_EQ(target.endpoints(), (std::vector<std::string>{"http://127.0.0.1:18008", "http://127.0.0.1:18009"}));
   EXPECT_EQ(target.credentials.user, "operator");
   EXPECT_EQ(target.credentials.password.reveal(), "Secret123456");
   // Root drives containers as root: PostgreSQL's user has no part in it.
-  auto identity = identity_of(target);
+  auto identity = identity_at(cluster.root);
   ASSERT_TRUE(identity);
   EXPECT_FALSE(identity->dropped);
 }

@@ -6,12 +6,27 @@
 #include <filesystem>
 
 #include "base/text.h"
-#include "cli/commands.h"
+#include "cli/operations.h"
 #include "net/http_server.h"
 #include "wire/patroni_rest.h"
 
 namespace pgdba::cli {
 namespace {
+
+struct SilentProgress : Progress {
+  void say(std::string_view) const override {}
+  void warn(std::string_view) const override {}
+  void failure(const Failure&) const override {}
+  void phase(std::string_view) override {}
+  void restart_clock() override {}
+  double elapsed_seconds() const override { return 0; }
+  bool interactive() const override { return false; }
+  Outcome<void> confirm(const std::string&) const override { return {}; }
+  std::optional<std::string> ask(const std::string&, bool) const override { return {}; }
+  void assume_yes() override {}
+  bool dry_run() const override { return false; }
+  void plan(std::string_view) const override {}
+};
 
 struct Restart : ::testing::Test {
   struct Member {
@@ -21,7 +36,8 @@ struct Restart : ::testing::Test {
   };
   // Does not exist, so the registry is empty.
   std::string folder = std::filesystem::temp_directory_path() / ("pgdba-no-registry-" + std::to_string(::getpid()));
-  Context context{Terminal({.colour = Colour::never, .yes = true}), Registry(folder), {}};
+  SilentProgress progress;
+  Context context{progress, Registry(folder), {}};
   std::map<std::string, Member> members;
   std::string leader = "a";
   std::vector<std::string> restarted;

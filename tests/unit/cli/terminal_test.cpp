@@ -6,6 +6,7 @@
 #include <cstdlib>
 #include <filesystem>
 
+#include "cli/commands.h"
 #include "cli/registry.h"
 #include "os/files.h"
 
@@ -27,6 +28,14 @@ TEST(Table, tsv_keeps_one_line_for_each_row) {
   Table table({"a", "b"});
   table.row({{"x\ty"}, {"1\n2"}});
   EXPECT_EQ(table.tsv(), "a\tb\nx\\ty\t1\\n2\n");
+}
+
+TEST(Table, recovery_shows_system_identifiers_only_if_they_differ) {
+  std::vector<Holder> holders(2);
+  holders[0].system_id = holders[1].system_id = "1";
+  EXPECT_EQ(holders_table(holders).tsv().find("SYSTEM ID"), std::string::npos);
+  holders[1].system_id = "2";
+  EXPECT_NE(holders_table(holders).tsv().find("SYSTEM ID"), std::string::npos);
 }
 
 TEST(Human, bytes_and_seconds) {

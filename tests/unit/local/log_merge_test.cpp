@@ -5,6 +5,7 @@
 #include <filesystem>
 #include <fstream>
 
+#include "local/machine.h"
 #include "os/files.h"
 
 namespace pgdba::local {
@@ -47,7 +48,7 @@ TEST_F(LogReaderTest, interleaves_and_follows_also_through_a_rotation) {
   std::string node = cluster_.log_folder("pg-primary") + "/agent.log", etcd = cluster_.root + "/log/etcd1.log";
   append(node, "2026-01-01T00:00:01Z a1\n2026-01-01T00:00:03Z a3\n");
   append(etcd, "2026-01-01T00:00:02Z e2\n");
-  LogReader reader(cluster_, {"pg-primary", "etcd1"}, 0);
+  LogReader reader(log_files(cluster_), {"pg-primary", "etcd1"}, 0);
   EXPECT_EQ(texts(reader.read()), (std::vector<std::string>{"pg-primary: a1", "etcd1: e2", "pg-primary: a3"}));
   EXPECT_TRUE(reader.read().empty());
   append(etcd, "2026-01-01T00:00:04Z e");
@@ -68,7 +69,7 @@ TEST_F(LogReaderTest, a_line_without_a_time_stays_with_the_one_before) {
   std::string node = cluster_.log_folder("pg-primary") + "/output.log";
   append(node, "2026-01-01T00:00:01Z one\n                    DETAIL of one\n2026-01-01T00:00:03Z two\n");
   append(cluster_.root + "/log/etcd1.log", "2026-01-01T00:00:02Z e\n");
-  LogReader reader(cluster_, {"pg-primary", "etcd1"}, 0);
+  LogReader reader(log_files(cluster_), {"pg-primary", "etcd1"}, 0);
   EXPECT_EQ(texts(reader.read()),
             (std::vector<std::string>{"pg-primary: one", "pg-primary:DETAIL of one", "etcd1: e", "pg-primary: two"}));
 }
@@ -77,7 +78,7 @@ TEST_F(LogReaderTest, begins_with_the_last_lines_of_each) {
   for (int i = 0; i < 9; ++i)
     append(cluster_.root + "/log/etcd1.log",
            "2026-01-01T00:00:0" + std::to_string(i) + "Z " + std::to_string(i) + "\n");
-  LogReader reader(cluster_, {"etcd1"}, 2);
+  LogReader reader(log_files(cluster_), {"etcd1"}, 2);
   EXPECT_EQ(texts(reader.read()), (std::vector<std::string>{"etcd1: 7", "etcd1: 8"}));
 }
 

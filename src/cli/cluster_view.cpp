@@ -1,0 +1,112 @@
+// Prints the results of `pgdba cluster switchover`, `failover`, `recover` and `config show`.
+#include <fmt/format.h>
+
+#include "cli/commands.h"
+#include "wire/config_json.h"
+
+namespace pgdba::cli {
+
+namespace {
+
+// Nobody leads yet: the plan, and who has which data.
+void show_plan(const Terminal& terminal, const std::string& plan, const Holder& leader, const wire::JsonValue& told) {
+  if (!terminal.structured()) return terminal.data(plan + "\n");
+  wire::JsonValue out;
+  out.set("schema_version", 1).set("dry_run", true).set("plan", plan).set("leader", leader.name);
+  terminal.show(out.set("members", told["members"]));
+}
+
+}  // namespace
+
+Done run_leader_change(CommandContext& context, const MoveOptions& options) {
+  const auto change = move_leader(context, options);
+  if (!change) return tl::unexpected(change.error());
+  if (const Terminal& terminal = context.terminal; terminal.structured() && !terminal.dry_run()) {
+    wire::JsonValue out;
+    out.set("schema_version", 1).set("from", change->from).set("to", change->to);
+    terminal.show(out.set("seconds", terminal.elapsed_seconds()));
+  }
+  return Exit::done;
+}
+
+Table holders_table(const std::vector<Holder>& holders) {
+  const bool several = !one_database(holders);
+  std::vector<std::string> header = {"MEMBER", "STATE", "TERM", "TIMELINE", "DATA UP TO"};
+  if (several) header.emplace_back("SYSTEM ID");
+  Table table(header);
+  for (const Holder& h : holders) {
+    const char* state = !h.running ? "missing" : h.lsn ? "ready" : "without data";
+    std::vector<Table::Cell> row = {{h.name},
+                                    {state, h.ready() ? Tint::good : Tint::bad},
+                                    {h.term ? fmt::format("{}", *h.term) : "?", Tint::none, true},
+                                    {h.timeline ? fmt::format("{}", *h.timeline) : "?", Tint::none, true},
+                                    {h.lsn ? format_lsn(*h.lsn) : "?"}};
+    if (several) row.push_back({h.system_id.empty() ? "?" : h.system_id});
+    table.row(std::move(row));
+  }
+  return table;
+}
+
+Done run_recover(CommandContext& context, const RecoverOptions& options) {
+  auto begun = ClusterAction::begin(context, options.target);
+  if (!begun) return tl::unexpected(begun.error());
+  ClusterAction& action = **begun;
+  Terminal& terminal = context.terminal;
+  const auto told = fetch_recovery(action);
+  if (!told) return tl::unexpected(told.error());
+  const std::string leads = told->text("leader");
+  if (!leads.empty()) return nothing_to_recover(action, leads, options.leader);
+  const std::vector<Holder> holders = read_holders(*told);
+  terminal.say(holders_table(holders).render(terminal));
+  auto chosen = choose_leader(holders, options.leader, action.target.flag());
+  if (!chosen) return tl::unexpected(chosen.error());
+  const Holder& leader = **chosen;
+  const std::string cost = possible_cost(holders, leader);
+  const std::string upto = fmt::format("with its data up to {}", format_lsn(*leader.lsn));
+  if (terminal.options().dry_run) {
+    show_plan(terminal, fmt::format("would make {} the leader, {}.{}", leader.name, upto, cost), leader, *told);
+    return Exit::done;
+  }
+  if (auto sure = terminal.confirm(fmt::format("Make {} the leader, {}?{}", leader.name, upto, cost)); !sure) {
+    return tl::unexpected(sure.error());
+  }
+  const auto after = let_lead(action, leader, options.timeout_s);
+  if (!after) return tl::unexpected(after.error());
+  if (terminal.structured()) {
+    wire::JsonValue out;
+    out.set("schema_version", 1).set("leader", after->leader).set("seconds", terminal.elapsed_seconds());
+    const std::string& id = after->system_identifier;
+    terminal.show(out.set("system_id", id.empty() ? wire::JsonValue() : wire::JsonValue(id)));
+  }
+  return Exit::done;
+}
+
+Done config_show(CommandContext& context, const ConfigOptions& options) {
+  auto begun = ClusterAction::begin(context, options.target);
+  if (!begun) return tl::unexpected(begun.error());
+  auto text = (*begun)->fetch_config();
+  if (!text) return tl::unexpected(text.error());
+  auto value = wire::parse_json_value(*text);
+  if (!value) return give_up(Exit::failed, value.error().text);
+  // People read the settings themselves, as YAML that `config set --file` takes; scripts get the envelope of all
+  // commands.
+  const Terminal& terminal = context.terminal;
+  switch (terminal.options().format) {
+    case Format::table: terminal.data(wire::format_yaml_value(*value)); break;
+    case Format::tsv: {
+      Table table({"PATH", "VALUE"});
+      auto settings = wire::diff_config("{}", *text);
+      if (!settings) return give_up(Exit::failed, settings.error().text);
+      for (const auto& setting : *settings) table.row({{setting.path}, {setting.after}});
+      terminal.data(table.tsv());
+      break;
+    }
+    default: {
+      wire::JsonValue out;
+      terminal.show(out.set("schema_version", 1).set("scope", (*begun)->before.scope).set("config", std::move(*value)));
+    }
+  }
+  return Exit::done;
+}
+
+}  // namespace pgdba::cli

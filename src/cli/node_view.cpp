@@ -1,0 +1,77 @@
+// Prints `pgdba node list` and `pgdba node status`.
+#include "cli/commands.h"
+
+namespace pgdba::cli {
+
+namespace {
+
+constexpr std::chrono::hours kSoon{24 * 30};
+
+}  // namespace
+
+Done node_list(CommandContext& context, const NodeOptions& options) {
+  const auto node = list_servers(context, options);
+  if (!node) return tl::unexpected(node.error());
+  const bool human = context.terminal.table();  // scripts depend on the TSV headers
+  Table table({"server", "address", "postgresql", "etcd", human ? "issues tokens" : "lets join",
+               human ? "certificate expires" : "certificate until"});
+  wire::JsonValue list = wire::JsonValue::list();
+  for (const auto& server : node->servers) {
+    const std::string& state = server.postgresql;
+    const bool good = state == "primary" || state == "streaming";
+    const auto ends = parse_utc(server.certificate_ends);
+    const bool old = ends && *ends < context.loop.wall_now() + kSoon;
+    table.row({{server.name},
+               {server.address},
+               {state, good ? Tint::good : Tint::bad},
+               {server.etcd.value_or("-")},
+               {server.authority ? "yes" : "no"},
+               {server.certificate_ends.substr(0, 10), old ? Tint::bad : Tint::none}});
+    wire::JsonValue one;
+    one.set("name", server.name)
+        .set("address", server.address)
+        .set("postgresql", state)
+        .set("etcd", server.etcd)
+        .set("authority", server.authority);
+    list.add(one.set("certificate_ends", server.certificate_ends));
+  }
+  if (context.terminal.structured()) {
+    wire::JsonValue out;
+    context.terminal.show(out.set("cluster", node->cluster).set("servers", std::move(list)));
+  } else {
+    context.terminal.data(human ? table.render(context.terminal) : table.tsv());
+  }
+  return Exit::done;
+}
+
+Done node_status(CommandContext& context, const NodeOptions& options) {
+  const auto node = server_status(context, options);
+  if (!node) return tl::unexpected(node.error());
+  const auto utc = [](std::optional<WallTime> time) { return time ? std::optional(format_utc(*time)) : std::nullopt; };
+  wire::JsonValue out;
+  out.set("cluster", node->cluster)
+      .set("name", node->name)
+      .set("address", node->address)
+      .set("settings", node->settings_dir)
+      .set("data", node->state_dir);
+  out.set("etcd", node->etcd)
+      .set("authority", node->authority)
+      .set("certificate_ends", utc(node->certificate_ends))
+      .set("authority_ends", utc(node->authority_ends));
+  if (context.terminal.structured()) {
+    context.terminal.show(out);
+    return Exit::done;
+  }
+  Table table({"what", "is"});
+  for (const auto& [name, value] : *out.as_object()) {
+    const std::string* text = value.as_text();
+    table.row({{name}, {text != nullptr ? *text : value.as_boolean() ? (*value.as_boolean() ? "yes" : "no") : "-"}});
+  }
+  context.terminal.data(context.terminal.table() ? table.render(context.terminal) : table.tsv());
+  if (node->unfinished)
+    context.terminal.warn("`pgdba node create` or `join` has not finished on this server: rerun that command");
+  context.terminal.say("all servers: pgdba node list   PostgreSQL: pgdba status");
+  return Exit::done;
+}
+
+}  // namespace pgdba::cli
