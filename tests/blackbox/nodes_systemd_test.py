@@ -7,6 +7,7 @@ import time
 import pytest
 
 from harness.booted import Booted, install_package, shown, typed
+from harness.contract import check_contract
 from harness.lan import Switch
 from harness.manual import manual
 from harness.nodes import FOLDER, Writer, listed, write
@@ -111,6 +112,12 @@ def test_postgresql_writes_into_folders_that_are_named_later(db):
         closed = folder.startswith(("/usr", "/etc", "/home"))
         db[0].psql(f"copy t to '{folder}/t'", code=int(closed))
         db[0].command("test", "-e", f"{folder}/t", code=int(closed))
+
+
+def test_deployment_contract(db):
+    check_contract(lambda *words: db[1].command("pgdba", *words, code=None), "prod", "server", db[1].name, "/root")
+    followed = typed(db[1], "timeout 6 pgdba logs -f -n 1 keeper & sleep 2; pgdba stop keeper; pgdba start; wait")
+    assert "keeper | Stopped" in followed
 
 
 def test_what_the_manual_says_of_looking_and_settings(db):

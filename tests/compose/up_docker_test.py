@@ -3,6 +3,7 @@ import json
 import os
 import pathlib
 import re
+import shlex
 import shutil
 import signal
 import socket
@@ -12,6 +13,7 @@ import threading
 
 import pytest
 
+from harness.contract import check_contract
 from harness.waiting import wait_until
 from stack import ETCDS, NODES, WRITE, Stack, docker, http, images, password
 
@@ -260,6 +262,12 @@ def test_backups_go_to_a_volume_and_come_back_beside_the_cluster(cluster):
         pgdba(cluster, "down --name scratch --purge --yes", code=None)
     assert len(json.loads(pgdba(cluster, "backup list -o json").out)["backups"]) == 1
     pgdba(cluster, "backup disable --yes")
+
+
+def test_deployment_contract(cluster):
+    leader = json.loads(pgdba(cluster, "status -o json").out)["leader"]
+    replica = next(name for name in NODES if name != leader)
+    check_contract(lambda *words: pgdba(cluster, shlex.join(words), code=None), "local-ha", "docker", replica, cluster.folder)
 
 
 def test_down_keeps_data_and_purge_leaves_nothing(cluster):
