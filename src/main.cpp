@@ -9,9 +9,9 @@
 #include "backup/main.h"
 #include "cli/main.h"
 #include "deploy/config/container.h"
+#include "deploy/keeper.h"
+#include "deploy/supervisor/supervisor.h"
 #include "guardian/guardian.h"
-#include "local/supervisor.h"
-#include "node/keeper.h"
 #include "pooler/main.h"
 
 namespace {

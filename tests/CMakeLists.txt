@@ -3,7 +3,7 @@ find_package(GTest REQUIRED)
 include(GoogleTest)
 set(PGDBA_TEST_DATA ${CMAKE_CURRENT_SOURCE_DIR})
 
-foreach(folder base model wire conf ha pool doctor guardian os net dcs pg agent pooler local node backup cli sim)
+foreach(folder base model wire conf ha pool doctor guardian os net dcs pg agent pooler backup client deploy ops cli sim)
   file(GLOB sources CONFIGURE_DEPENDS unit/${folder}/*.cpp)
   if(sources AND TARGET pgdba_${folder})
     add_executable(unit_${folder} ${sources})

@@ -1,7 +1,7 @@
 """The one-way rule: a folder includes only the folders that its row of the architecture names.
 
 Reads every #include "folder/…" below src/ and sim/. Pure folders may also not include Asio, sockets,
-files, threads or clocks of the system.
+files, threads or clocks of the system. Only src/deploy/ may depend on the kind of a cluster.
 """
 import pathlib
 import re
@@ -23,13 +23,24 @@ MAY = {
     "pg": "net os wire model base",
     "agent": "ha guardian dcs pg conf net os wire model base",
     "pooler": "pool dcs conf net os wire model base",
-    "local": "pg dcs conf net os wire model base",
-    "node": "local pg dcs conf net os wire model base",
-    "backup": "node local pg net os wire model base",
-    "cli": "backup doctor node local dcs conf net os wire model base",
+    "backup": "pg net os wire model base",
+    "client": "net os wire model base",
+    "deploy": "client backup pg dcs conf net os wire model base",
+    "ops": "deploy client backup doctor conf net os wire model base",
+    "cli": "ops deploy client backup doctor net os wire model base",
     "sim": "ha pool wire model base",
 }
 IMPURE = re.compile(r"#include <(boost/asio|boost/beast|sys/|unistd|fcntl|netinet|arpa|poll|thread|mutex|filesystem|fstream|iostream|ctime|spdlog|libpq)")
+KIND_HEADER = re.compile(r'#include "deploy/(process|compose|server|external|common/local_deployment)[/.]')
+KIND_TEST = re.compile(r"\b(ClusterFile|NodeFile|\w+Deployment|node::\w+)\b|(\.|->)(managed|compose|kind\(\))(?!\w)")
+
+
+def depends_on_kind(name, line):
+    """The public headers of deploy/ must not expose a kind either. The registry stores it, and JSON output has a field `managed`."""
+    if name.startswith("src/deploy/"):
+        return re.fullmatch(r"src/deploy/\w+\.h", name) and KIND_HEADER.match(line)
+    code = re.sub(r'//.*|set\("managed", \w+\.managed\)', "", line)
+    return KIND_HEADER.match(line) or (name.startswith(("src/ops/", "src/cli/")) and KIND_TEST.search(code))
 
 
 def problems(root):
@@ -45,6 +56,8 @@ def problems(root):
                 found = re.match(r'\s*#include "([a-z_]+)/', line)
                 if found and found[1] not in allowed:
                     yield f'{path.relative_to(root)}:{number}: {folder}/ must not include {found[1]}/'
+                if depends_on_kind(str(path.relative_to(root)), line):
+                    yield f'{path.relative_to(root)}:{number}: use deploy/deployment.h instead of the kind of the cluster: {line.strip()}'
                 if folder in PURE and IMPURE.match(line):
                     yield f'{path.relative_to(root)}:{number}: {folder}/ is pure: {line.strip()}'
     if files == 0:

@@ -6,7 +6,7 @@
 
 #include "backup/job.h"
 #include "base/text.h"
-#include "node/certificates.h"
+#include "net/certificates.h"
 
 namespace pgdba::backup {
 
@@ -26,12 +26,12 @@ bool is_loopback(const std::string& host) {
 
 // A key, its certificate for `name` and the authority's, as the options that begin with `prefix`.
 Result<Arguments> certify(const Job& job, const Keys& keys, const std::string& name, const std::string& prefix) {
-  auto pair = node::make_key_pair();
+  auto pair = net::make_key_pair();
   if (!pair) return tl::unexpected(pair.error());
   const bool is_address =
       name.find(':') != std::string::npos || name.find_first_not_of("0123456789.") == std::string::npos;
   auto certificate =
-      node::sign_server({keys.authority_key, keys.authority}, pair->public_key, name, is_address ? name : "127.0.0.1");
+      net::sign_server({keys.authority_key, keys.authority}, pair->public_key, name, is_address ? name : "127.0.0.1");
   if (!certificate) return tl::unexpected(certificate.error());
   if (auto made = os::make_private_folder(job.scratch.path); !made) return tl::unexpected(made.error());
   Arguments out;

@@ -187,7 +187,7 @@ int run_command(const Parsed& parsed, CommandContext& context) {
 
 int run(const Parsed& parsed) {
   Terminal terminal(parsed.terminal);
-  CommandContext context(terminal, Registry::of_caller());
+  CommandContext context(terminal, client::Registry::of_caller());
   if (!parsed.watch_s) return run_command(parsed, context);
   for (;;) {
     if (context.terminal.tty_out() && context.terminal.table()) context.terminal.data("\x1b[H\x1b[2J");
@@ -261,7 +261,7 @@ void add_consent(CLI::App& command, Parsed& parsed) {
   command.add_flag("--dry-run", parsed.terminal.dry_run, "Run the checks and show the planned actions without changing anything");
 }
 
-void add_target(CLI::App& command, TargetOptions& target, bool by_url) {
+void add_target(CLI::App& command, deploy::TargetOptions& target, bool by_url) {
   command.add_option("--name", target.name, "Cluster name; optional if only one is registered")->type_name("NAME");
   if (!by_url) return;
   command

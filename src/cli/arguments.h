@@ -44,7 +44,7 @@ void add_backup_commands(CLI::App& app, Parsed& parsed);   // backup … and res
 void add_output(CLI::App& command, Parsed& parsed);                      // -o, --color
 void add_watch(CLI::App& command, Parsed& parsed);                       // --watch[=S], for commands that only read
 void add_consent(CLI::App& command, Parsed& parsed);                     // --yes, --dry-run
-void add_target(CLI::App& command, TargetOptions& target, bool by_url);  // --name, and --patroni-url, --cacert
+void add_target(CLI::App& command, deploy::TargetOptions& target, bool by_url);  // --name, and --patroni-url, --cacert
 CLI::App* add_status(CLI::App& parent, Parsed& parsed);                  // twice: `status` and `cluster status`
 
 }  // namespace pgdba::cli

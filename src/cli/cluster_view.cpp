@@ -9,7 +9,8 @@ namespace pgdba::cli {
 namespace {
 
 // Nobody leads yet: the plan, and who has which data.
-void show_plan(const Terminal& terminal, const std::string& plan, const Holder& leader, const wire::JsonValue& told) {
+void show_plan(const Terminal& terminal, const std::string& plan, const ops::Holder& leader,
+               const wire::JsonValue& told) {
   if (!terminal.structured()) return terminal.data(plan + "\n");
   wire::JsonValue out;
   out.set("schema_version", 1).set("dry_run", true).set("plan", plan).set("leader", leader.name);
@@ -18,8 +19,8 @@ void show_plan(const Terminal& terminal, const std::string& plan, const Holder& 
 
 }  // namespace
 
-Done run_leader_change(CommandContext& context, const MoveOptions& options) {
-  const auto change = move_leader(context, options);
+Done run_leader_change(CommandContext& context, const ops::MoveOptions& options) {
+  const auto change = ops::move_leader(context, options);
   if (!change) return tl::unexpected(change.error());
   if (const Terminal& terminal = context.terminal; terminal.structured() && !terminal.dry_run()) {
     wire::JsonValue out;
@@ -29,12 +30,12 @@ Done run_leader_change(CommandContext& context, const MoveOptions& options) {
   return Exit::done;
 }
 
-Table holders_table(const std::vector<Holder>& holders) {
-  const bool several = !one_database(holders);
+Table holders_table(const std::vector<ops::Holder>& holders) {
+  const bool several = !ops::one_database(holders);
   std::vector<std::string> header = {"MEMBER", "STATE", "TERM", "TIMELINE", "DATA UP TO"};
   if (several) header.emplace_back("SYSTEM ID");
   Table table(header);
-  for (const Holder& h : holders) {
+  for (const ops::Holder& h : holders) {
     const char* state = !h.running ? "missing" : h.lsn ? "ready" : "without data";
     std::vector<Table::Cell> row = {{h.name},
                                     {state, h.ready() ? Tint::good : Tint::bad},
@@ -47,21 +48,21 @@ Table holders_table(const std::vector<Holder>& holders) {
   return table;
 }
 
-Done run_recover(CommandContext& context, const RecoverOptions& options) {
-  auto begun = ClusterAction::begin(context, options.target);
+Done run_recover(CommandContext& context, const ops::RecoverOptions& options) {
+  auto begun = ops::ClusterAction::begin(context, options.target);
   if (!begun) return tl::unexpected(begun.error());
-  ClusterAction& action = **begun;
+  ops::ClusterAction& action = **begun;
   Terminal& terminal = context.terminal;
-  const auto told = fetch_recovery(action);
+  const auto told = ops::fetch_recovery(action);
   if (!told) return tl::unexpected(told.error());
   const std::string leads = told->text("leader");
-  if (!leads.empty()) return nothing_to_recover(action, leads, options.leader);
-  const std::vector<Holder> holders = read_holders(*told);
+  if (!leads.empty()) return ops::nothing_to_recover(action, leads, options.leader);
+  const std::vector<ops::Holder> holders = ops::read_holders(*told);
   terminal.say(holders_table(holders).render(terminal));
-  auto chosen = choose_leader(holders, options.leader, action.target.flag());
+  auto chosen = ops::choose_leader(holders, options.leader, action.target.flag());
   if (!chosen) return tl::unexpected(chosen.error());
-  const Holder& leader = **chosen;
-  const std::string cost = possible_cost(holders, leader);
+  const ops::Holder& leader = **chosen;
+  const std::string cost = ops::possible_cost(holders, leader);
   const std::string upto = fmt::format("with its data up to {}", format_lsn(*leader.lsn));
   if (terminal.options().dry_run) {
     show_plan(terminal, fmt::format("would make {} the leader, {}.{}", leader.name, upto, cost), leader, *told);
@@ -70,7 +71,7 @@ Done run_recover(CommandContext& context, const RecoverOptions& options) {
   if (auto sure = terminal.confirm(fmt::format("Make {} the leader, {}?{}", leader.name, upto, cost)); !sure) {
     return tl::unexpected(sure.error());
   }
-  const auto after = let_lead(action, leader, options.timeout_s);
+  const auto after = ops::let_lead(action, leader, options.timeout_s);
   if (!after) return tl::unexpected(after.error());
   if (terminal.structured()) {
     wire::JsonValue out;
@@ -81,8 +82,8 @@ Done run_recover(CommandContext& context, const RecoverOptions& options) {
   return Exit::done;
 }
 
-Done config_show(CommandContext& context, const ConfigOptions& options) {
-  auto begun = ClusterAction::begin(context, options.target);
+Done config_show(CommandContext& context, const ops::ConfigOptions& options) {
+  auto begun = ops::ClusterAction::begin(context, options.target);
   if (!begun) return tl::unexpected(begun.error());
   auto text = (*begun)->fetch_config();
   if (!text) return tl::unexpected(text.error());

@@ -2,17 +2,17 @@
 #include <memory>
 
 #include "cli/arguments.h"
-#include "cli/backup_commands.h"
 #include "net/log.h"
+#include "ops/backup/backup_commands.h"
 
 namespace pgdba::cli {
 
 namespace {
 
-using BackupCommand = std::function<Done(CommandContext&, const BackupOptions&)>;
+using BackupCommand = std::function<Done(CommandContext&, const ops::BackupOptions&)>;
 
-std::shared_ptr<BackupOptions> add_one(CLI::App& command, Parsed& parsed, BackupCommand run) {
-  auto options = std::make_shared<BackupOptions>();
+std::shared_ptr<ops::BackupOptions> add_one(CLI::App& command, Parsed& parsed, BackupCommand run) {
+  auto options = std::make_shared<ops::BackupOptions>();
   // CLI11 calls back the group as well, after the command in it.
   command.callback([options, run, &parsed, &command] {
     if (!command.get_subcommands().empty()) return;
@@ -26,7 +26,7 @@ std::shared_ptr<BackupOptions> add_one(CLI::App& command, Parsed& parsed, Backup
   return options;
 }
 
-void add_place(CLI::App& command, RepositoryOptions& place, const std::string& repo, const std::string& stanza) {
+void add_place(CLI::App& command, ops::RepositoryOptions& place, const std::string& repo, const std::string& stanza) {
   command.add_option("--repo", place.repo, repo)->type_name("DIR|s3://...");
   command.add_option("--stanza", place.stanza, stanza)->type_name("NAME");
   command.add_option("--endpoint", place.endpoint, "Endpoint of an S3-compatible store other than Amazon S3")
@@ -40,7 +40,7 @@ void add_place(CLI::App& command, RepositoryOptions& place, const std::string& r
       ->type_name("keys|instance-role");
 }
 
-void add_origin(CLI::App& command, RepositoryOptions& place) {
+void add_origin(CLI::App& command, ops::RepositoryOptions& place) {
   add_place(command, place, "Backup repository, if the cluster no longer exists",
             "Stanza in the repository (default: the cluster's current stanza)");
 }
@@ -96,7 +96,7 @@ void add_backup_group(CLI::App& app, Parsed& parsed) {
   add_enable(*group, parsed);
 
   CLI::App* disable = group->add_subcommand("disable", "Stop WAL archiving and keep existing backups");
-  add_one(*disable, parsed, backup_disable);
+  add_one(*disable, parsed, ops::backup_disable);
   add_consent(*disable, parsed);
 
   CLI::App* list = group->add_subcommand("list", "List the backups and the restorable time range");
@@ -104,14 +104,14 @@ void add_backup_group(CLI::App& app, Parsed& parsed) {
 
   CLI::App* drill = group->add_subcommand(
       "drill", "Test a restore: restore the newest backup to a temporary directory, verify the copy, and delete it");
-  add_one(*drill, parsed, backup_drill);
+  add_one(*drill, parsed, ops::backup_drill);
 }
 
 }  // namespace
 
 void add_backup_commands(CLI::App& app, Parsed& parsed) {
   add_backup_group(app, parsed);
-  auto options = std::make_shared<RestoreOptions>();
+  auto options = std::make_shared<ops::RestoreOptions>();
   CLI::App* command = app.add_subcommand("restore", "Restore to a point in time, as a new cluster or in place");
   command
       ->add_option("--to", options->to,

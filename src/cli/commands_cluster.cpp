@@ -2,15 +2,15 @@
 #include <memory>
 
 #include "cli/arguments.h"
-#include "cli/recover.h"
-#include "cli/set_password.h"
+#include "ops/recover.h"
+#include "ops/set_password.h"
 
 namespace pgdba::cli {
 
 namespace {
 
 void add_connect(CLI::App& group, Parsed& parsed) {
-  auto options = std::make_shared<ConnectOptions>();
+  auto options = std::make_shared<deploy::ConnectOptions>();
   CLI::App* command =
       group.add_subcommand("connect", "Register an existing pgdba or Patroni cluster by the URL of any member");
   command->add_option("--name", options->name, "Local name for the cluster")->type_name("NAME")->required();
@@ -39,7 +39,7 @@ void add_connect(CLI::App& group, Parsed& parsed) {
       "Credentials of the REST API come from PGDBA_REST_USER and PGDBA_REST_PASSWORD, or from ~/.pgdba/credentials\n"
       "(mode 0600, lines NAME:USER:PASSWORD, * for any cluster).");
   command->callback(
-      [options, &parsed] { parsed.run = [options](CommandContext& context) { return connect(context, *options); }; });
+      [options, &parsed] { parsed.run = [options](CommandContext& context) { return deploy::connect(context, *options); }; });
 }
 
 void add_registry(CLI::App& group, Parsed& parsed) {
@@ -56,12 +56,12 @@ void add_registry(CLI::App& group, Parsed& parsed) {
   add_output(*command, parsed);
   command->callback([name, &parsed] {
     if (name->empty()) throw CLI::RequiredError("NAME");
-    parsed.run = [name](CommandContext& context) { return forget(context, *name); };
+    parsed.run = [name](CommandContext& context) { return deploy::forget(context, *name); };
   });
 }
 
 void add_history(CLI::App& group, Parsed& parsed) {
-  auto target = std::make_shared<TargetOptions>();
+  auto target = std::make_shared<deploy::TargetOptions>();
   CLI::App* command = group.add_subcommand("history", "Show when and why the primary changed");
   add_target(*command, *target, true);
   add_watch(*command, parsed);
@@ -71,7 +71,7 @@ void add_history(CLI::App& group, Parsed& parsed) {
 }
 
 void add_move(CLI::App& group, Parsed& parsed, bool failover) {
-  auto options = std::make_shared<MoveOptions>();
+  auto options = std::make_shared<ops::MoveOptions>();
   options->failover = failover;
   CLI::App* command =
       failover ? group.add_subcommand("failover",
@@ -99,7 +99,7 @@ void add_move(CLI::App& group, Parsed& parsed, bool failover) {
 }
 
 void add_recover(CLI::App& group, Parsed& parsed) {
-  auto options = std::make_shared<RecoverOptions>();
+  auto options = std::make_shared<ops::RecoverOptions>();
   CLI::App* command = group.add_subcommand("recover", "Force a leader when automatic election is impossible after losing etcd data or members");
   add_target(*command, options->target, true);
   command->add_option("--leader", options->leader, "The new leader (default: the member with the newest data)")->type_name("MEMBER");
@@ -114,12 +114,12 @@ void add_recover(CLI::App& group, Parsed& parsed) {
 struct MembersText {
   const char* name;
   const char* about;
-  Done (*run)(Context&, const MembersOptions&);
+  Done (*run)(deploy::Context&, const ops::MembersOptions&);
   const char* footer;
 };
 
 void add_members(CLI::App& group, Parsed& parsed, const MembersText& text) {
-  auto options = std::make_shared<MembersOptions>();
+  auto options = std::make_shared<ops::MembersOptions>();
   CLI::App* command = group.add_subcommand(text.name, text.about);
   command->add_option("member", options->members, "Member names")->type_name("MEMBER");
   add_target(*command, options->target, true);
@@ -140,7 +140,7 @@ void add_members(CLI::App& group, Parsed& parsed, const MembersText& text) {
 }
 
 void add_pause(CLI::App& group, Parsed& parsed, bool pause_it) {
-  auto options = std::make_shared<PauseOptions>();
+  auto options = std::make_shared<ops::PauseOptions>();
   options->pause = pause_it;
   CLI::App* command = pause_it ? group.add_subcommand("pause", "Enter maintenance mode, which disables automatic failover")
                                : group.add_subcommand("resume", "Leave maintenance mode");
@@ -151,11 +151,11 @@ void add_pause(CLI::App& group, Parsed& parsed, bool pause_it) {
   add_consent(*command, parsed);
   add_output(*command, parsed);
   command->callback(
-      [options, &parsed] { parsed.run = [options](CommandContext& context) { return pause(context, *options); }; });
+      [options, &parsed] { parsed.run = [options](CommandContext& context) { return ops::pause(context, *options); }; });
 }
 
 void add_set_password(CLI::App& group, Parsed& parsed) {
-  auto options = std::make_shared<SetPasswordOptions>();
+  auto options = std::make_shared<ops::SetPasswordOptions>();
   CLI::App* command = group.add_subcommand("set-password", "Store the new password of a role that pgdba uses, after it was changed in PostgreSQL");
   command->add_option("role", options->role, "postgres, replicator, rewinder or pgdba_pooler")->type_name("ROLE")->required();
   add_target(*command, options->target, true);
@@ -163,18 +163,18 @@ void add_set_password(CLI::App& group, Parsed& parsed) {
   add_output(*command, parsed);
   command->footer("Prompts for the password, or reads it from standard input. It does not change the password in PostgreSQL.\n"
                   "Examples:\n  pgdba cluster set-password postgres\n  pgdba cluster set-password replicator < password.txt");
-  command->callback([options, &parsed] { parsed.run = [options](CommandContext& context) { return set_password(context, *options); }; });
+  command->callback([options, &parsed] { parsed.run = [options](CommandContext& context) { return ops::set_password(context, *options); }; });
 }
 
 void add_config(CLI::App& group, Parsed& parsed) {
   CLI::App* config = group.add_subcommand("config", "Show or change the dynamic configuration shared by all members");
-  auto shown = std::make_shared<ConfigOptions>();
+  auto shown = std::make_shared<ops::ConfigOptions>();
   CLI::App* show = config->add_subcommand("show", "Print the configuration as YAML, suitable for `config set --file`");
   add_target(*show, shown->target, true);
   add_watch(*show, parsed);
   add_output(*show, parsed);
   show->callback([shown, &parsed] { parsed.run = [shown](CommandContext& context) { return config_show(context, *shown); }; });
-  auto options = std::make_shared<ConfigOptions>();
+  auto options = std::make_shared<ops::ConfigOptions>();
   CLI::App* set = config->add_subcommand("set", "Change settings for all members");
   set->add_option("assignment", options->assignments, "Settings to change; the value null removes a setting")->type_name("PATH=VALUE");
   set->add_option("--file", options->file, "Merge in a YAML or JSON document (-: stdin)")->type_name("FILE");
@@ -190,7 +190,7 @@ void add_config(CLI::App& group, Parsed& parsed) {
       "  pgdba cluster config set --file changes.yml --dry-run");
   config->allow_extras();
   set->callback(
-      [options, &parsed] { parsed.run = [options](CommandContext& context) { return config_set(context, *options); }; });
+      [options, &parsed] { parsed.run = [options](CommandContext& context) { return ops::config_set(context, *options); }; });
 }
 
 }  // namespace
@@ -204,10 +204,10 @@ void add_cluster_commands(CLI::App& app, Parsed& parsed) {
   add_move(*group, parsed, false);
   add_move(*group, parsed, true);
   static constexpr MembersText kMembers[] = {
-      {"restart", "Restart PostgreSQL on members, replicas first and one at a time", restart,
+      {"restart", "Restart PostgreSQL on members, replicas first and one at a time", ops::restart,
        "Examples:\n  pgdba cluster restart pg-replica-1\n  pgdba cluster restart --pending --yes"},
-      {"reload", "Reload the configuration on members", reload, "Example:\n  pgdba cluster reload"},
-      {"reinit", "Delete a replica's data and clone it again", reinit, "Example:\n  pgdba cluster reinit pg-replica-1"}};
+      {"reload", "Reload the configuration on members", ops::reload, "Example:\n  pgdba cluster reload"},
+      {"reinit", "Delete a replica's data and clone it again", ops::reinit, "Example:\n  pgdba cluster reinit pg-replica-1"}};
   for (const MembersText& text : kMembers) add_members(*group, parsed, text);
   add_recover(*group, parsed);
   add_pause(*group, parsed, true);

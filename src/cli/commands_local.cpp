@@ -17,7 +17,7 @@ std::shared_ptr<Options> make(Options options = {}) {
 }
 
 void add_up(CLI::App& app, Parsed& parsed) {
-  auto options = make<UpOptions>();
+  auto options = make<deploy::UpOptions>();
   CLI::App* command = app.add_subcommand("up", "Create a cluster on this machine, or start an existing one");
   command->add_option("--name", options->name, "Cluster name (default: local-ha)")->type_name("NAME");
   command->add_option("--nodes", options->nodes, "Number of PostgreSQL nodes, 1 to 7 (default: 3); etcd always has 3 members")
@@ -62,7 +62,7 @@ void add_up(CLI::App& app, Parsed& parsed) {
 }
 
 void add_down(CLI::App& app, Parsed& parsed) {
-  auto options = make<DownOptions>();
+  auto options = make<deploy::DownOptions>();
   CLI::App* command = app.add_subcommand("down", "Stop a local cluster and keep its data");
   add_target(*command, options->target, false);
   command->add_flag("--purge", options->purge,
@@ -76,7 +76,7 @@ void add_down(CLI::App& app, Parsed& parsed) {
       "Examples:\n  pgdba down                  `pgdba up` starts it again\n  pgdba down --purge --yes    delete the cluster "
       "and its data");
   command->callback(
-      [options, &parsed] { parsed.run = [options](CommandContext& context) { return down(context, *options); }; });
+      [options, &parsed] { parsed.run = [options](CommandContext& context) { return deploy::down(context, *options); }; });
 }
 
 // The cluster by its name alone, too, and how long to wait for who does not answer.
@@ -108,7 +108,7 @@ void add_doctor(CLI::App& app, Parsed& parsed) {
 }
 
 void add_report(CLI::App& app, Parsed& parsed) {
-  auto options = make<ReportOptions>();
+  auto options = make<ops::ReportOptions>();
   CLI::App* command = app.add_subcommand("report", "Collect logs, status, settings and `doctor` findings in one archive, without passwords");
   add_examined(*command, *options);
   command->add_option("--output", options->file, "Output file (default: ./pgdba-CLUSTER-TIME.tar.gz)")->type_name("FILE");
@@ -159,7 +159,7 @@ void add_psql(CLI::App& app, Parsed& parsed) {
 }
 
 void add_logs(CLI::App& app, Parsed& parsed) {
-  auto options = make<LogsOptions>();
+  auto options = make<deploy::LogsOptions>();
   CLI::App* command =
       app.add_subcommand("logs", "Show the logs of the nodes, etcd and the pooler on this machine in time order");
   command->add_option("source", options->sources, "Only these sources: a member, etcd, etcd1, pooler, supervisor")->type_name("SOURCE");
@@ -174,14 +174,14 @@ void add_logs(CLI::App& app, Parsed& parsed) {
 }
 
 struct VerbText {
-  Verb verb;
+  deploy::Verb verb;
   const char* name;
   const char* about;
   const char* footer;
 };
 
 void add_verb(CLI::App& app, Parsed& parsed, const VerbText& text) {
-  auto options = make<VerbOptions>();
+  auto options = make<ops::VerbOptions>();
   options->verb = text.verb;
   CLI::App* command = app.add_subcommand(text.name, text.about);
   command->add_option("target", options->what, "A member, primary, replica, etcd1, etcd-leader, pooler, all")
@@ -197,7 +197,7 @@ void add_verb(CLI::App& app, Parsed& parsed, const VerbText& text) {
   command->footer(text.footer);
   command->callback([options, no_wait, &parsed] {
     options->wait = !*no_wait;
-    parsed.run = [options](CommandContext& context) { return act_on(context, *options); };
+    parsed.run = [options](CommandContext& context) { return ops::act_on(context, *options); };
   });
 }
 
@@ -239,15 +239,15 @@ void add_local_commands(CLI::App& app, Parsed& parsed) {
   add_psql(app, parsed);
   add_logs(app, parsed);
   static constexpr VerbText kVerbs[] = {
-      {Verb::stop, "stop", "Stop a node or an etcd member cleanly; it stays down until `start`",
+      {deploy::Verb::stop, "stop", "Stop a node or an etcd member cleanly; it stays down until `start`",
        "Examples:\n  pgdba stop primary         a replica takes over immediately\n  pgdba stop etcd-leader"},
-      {Verb::start, "start", "Start stopped or killed processes (default: all that are down)",
+      {deploy::Verb::start, "start", "Start stopped or killed processes (default: all that are down)",
        "Examples:\n  pgdba start\n  pgdba start pg-primary"},
-      {Verb::kill, "kill", "Send SIGKILL to all processes of a node at once: agent, guardian, PostgreSQL",
+      {deploy::Verb::kill, "kill", "Send SIGKILL to all processes of a node at once: agent, guardian, PostgreSQL",
        "Examples:\n  pgdba kill primary         simulate a power failure; then run: pgdba status\n  pgdba kill etcd1"},
-      {Verb::freeze, "freeze", "Send SIGSTOP to all processes of a node to simulate a hang; connections stay open",
+      {deploy::Verb::freeze, "freeze", "Send SIGSTOP to all processes of a node to simulate a hang; connections stay open",
        "Example:\n  pgdba freeze primary       `pgdba thaw` resumes it"},
-      {Verb::thaw, "thaw", "Send SIGCONT to frozen processes (default: all)",
+      {deploy::Verb::thaw, "thaw", "Send SIGCONT to frozen processes (default: all)",
        "Example:\n  pgdba thaw"}};
   for (const VerbText& text : kVerbs) add_verb(app, parsed, text);
 }

@@ -2,26 +2,26 @@
 #include <memory>
 
 #include "cli/arguments.h"
-#include "cli/node_commands.h"
+#include "deploy/node_commands.h"
 #include "net/log.h"
 
 namespace pgdba::cli {
 
 namespace {
 
-using Command = std::function<Done(CommandContext&, const NodeOptions&)>;
+using Command = std::function<Done(CommandContext&, const deploy::NodeOptions&)>;
 
 template <auto operation>
-Done print_join_command(CommandContext& context, const NodeOptions& options) {
+Done print_join_command(CommandContext& context, const deploy::NodeOptions& options) {
   const Outcome<std::string> line = operation(context, options);
   if (!line) return tl::unexpected(line.error());
   if (!line->empty()) context.terminal.data(*line + "\n");
   return Exit::done;
 }
 
-std::shared_ptr<NodeOptions> add(CLI::App& group, Parsed& parsed, const char* name, const char* about, Command run,
-                                 CLI::App*& command) {
-  auto options = std::make_shared<NodeOptions>();
+std::shared_ptr<deploy::NodeOptions> add(CLI::App& group, Parsed& parsed, const char* name, const char* about,
+                                         Command run, CLI::App*& command) {
+  auto options = std::make_shared<deploy::NodeOptions>();
   command = group.add_subcommand(name, about);
   command->callback([options, run, &parsed] {
     parsed.run = [options, run](CommandContext& context) {
@@ -33,13 +33,13 @@ std::shared_ptr<NodeOptions> add(CLI::App& group, Parsed& parsed, const char* na
   return options;
 }
 
-void add_timeout(CLI::App& command, NodeOptions& options) {
+void add_timeout(CLI::App& command, deploy::NodeOptions& options) {
   command.add_option("--timeout", options.timeout_s, "Seconds to wait for completion (default: 90)")
       ->check(CLI::Range(0.0, 1e6))
       ->type_name("S");
 }
 
-void add_self(CLI::App& command, NodeOptions& options, Parsed& parsed) {
+void add_self(CLI::App& command, deploy::NodeOptions& options, Parsed& parsed) {
   command.add_option("--name", options.name, "Name of this server (default: its host name)")->type_name("NAME");
   command
       .add_option("--address", options.address,
@@ -53,7 +53,7 @@ void add_self(CLI::App& command, NodeOptions& options, Parsed& parsed) {
   add_consent(command, parsed);
 }
 
-void add_cluster(CLI::App& command, NodeOptions& options) {
+void add_cluster(CLI::App& command, deploy::NodeOptions& options) {
   command.add_option("--cluster", options.cluster, "Cluster name; optional if the server belongs to only one")
       ->type_name("NAME");
 }
@@ -67,14 +67,15 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
       "  db2$ sudo pgdba node join pgdba1.…\n  db3$ sudo pgdba node join pgdba1.…");
   CLI::App* command = nullptr;
   auto create = add(*group, parsed, "create", "Create a cluster with this server as its first node",
-                    print_join_command<node_create>, command);
+                    print_join_command<deploy::node_create>, command);
   command->add_option("--cluster", create->cluster, "Cluster name")->type_name("NAME")->required();
   command
       ->add_option("--data-dir", create->data_dir,
                    "Data directory of a stopped PostgreSQL server to adopt as the first node, with its data")
       ->type_name("DIR");
   add_self(*command, *create, parsed);
-  auto join = add(*group, parsed, "join", "Add this server to the cluster that issued the token", node_join, command);
+  auto join =
+      add(*group, parsed, "join", "Add this server to the cluster that issued the token", deploy::node_join, command);
   command
       ->add_option("token", join->token,
                    "Token printed by `node create` or `node token`; - reads it from standard input")
@@ -82,7 +83,7 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
       ->required();
   add_self(*command, *join, parsed);
   auto token = add(*group, parsed, "token", "Print a join command for another server, valid for one hour",
-                   print_join_command<node_token>, command);
+                   print_join_command<deploy::node_token>, command);
   command
       ->add_option("--servers", token->servers, "Number of servers that can join with the token, 1 to 20 (default: 1)")
       ->check(CLI::Range(1, 20))
@@ -94,19 +95,19 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
   auto status = add(*group, parsed, "status", "Show this server's role and file locations", node_status, command);
   add_cluster(*command, *status);
   auto start = add(*group, parsed, "start", "Start the stopped services on this server; systemd does this at boot",
-                   node_start, command);
+                   deploy::node_start, command);
   add_cluster(*command, *start);
   add_timeout(*command, *start);
-  auto leave =
-      add(*group, parsed, "leave", "Remove this server, or a failed one, from its cluster", node_leave, command);
+  auto leave = add(*group, parsed, "leave", "Remove this server, or a failed one, from its cluster", deploy::node_leave,
+                   command);
   command->add_option("server", leave->server, "Permanently lost server to remove (default: this server)")
       ->type_name("SERVER");
   auto replace = add(*group, parsed, "replace", "Remove a failed server and print the join command for its replacement",
-                     print_join_command<node_replace>, command);
+                     print_join_command<deploy::node_replace>, command);
   command->add_option("server", replace->server, "Name of the failed server")->type_name("SERVER")->required();
   auto alone =
       add(*group, parsed, "recover", "Continue with only this server after permanently losing a majority of servers",
-          print_join_command<node_recover>, command);
+          print_join_command<deploy::node_recover>, command);
   for (const auto& [name, options] : {std::pair{"leave", leave}, {"replace", replace}, {"recover", alone}}) {
     command = group->get_subcommand(name);
     add_cluster(*command, *options);

@@ -2,9 +2,9 @@
 #include <fmt/format.h>
 
 #include "cli/commands.h"
-#include "cli/examine.h"
-#include "cli/report_parts.h"
 #include "cli/status_view.h"
+#include "ops/diagnosis/examine.h"
+#include "ops/diagnosis/report_parts.h"
 
 namespace pgdba::cli {
 
@@ -14,7 +14,7 @@ Tint urgency_tint(doctor::Urgency urgency) {
   return urgency == doctor::Urgency::now ? Tint::bad : urgency == doctor::Urgency::soon ? Tint::warn : Tint::dim;
 }
 
-wire::JsonValue doctor_json(const Target& target, const Examination& seen,
+wire::JsonValue doctor_json(const Target& target, const ops::Examination& seen,
                             const std::vector<doctor::Finding>& findings) {
   const auto text = [](const std::string& value) { return value.empty() ? wire::JsonValue() : wire::JsonValue(value); };
   wire::JsonValue list = wire::JsonValue::list(), unknown = wire::JsonValue::list();
@@ -25,7 +25,7 @@ wire::JsonValue doctor_json(const Target& target, const Examination& seen,
         .set("member", text(finding.member));
     list.add(one.set("text", finding.text).set("command", text(to_type(finding.command))));
   }
-  for (const Unknown& item : seen.unknown) {
+  for (const ops::Unknown& item : seen.unknown) {
     wire::JsonValue one;
     unknown.add(one.set("member", text(item.member)).set("text", item.text));
   }
@@ -37,7 +37,7 @@ wire::JsonValue doctor_json(const Target& target, const Examination& seen,
   return out.set("findings", std::move(list)).set("unknown", std::move(unknown));
 }
 
-std::string doctor_text(const Terminal& terminal, const Target& target, const Examination& seen,
+std::string doctor_text(const Terminal& terminal, const Target& target, const ops::Examination& seen,
                         const std::vector<doctor::Finding>& findings) {
   std::string out;
   for (const doctor::Finding& finding : findings) {
@@ -56,7 +56,7 @@ std::string doctor_text(const Terminal& terminal, const Target& target, const Ex
                        target.name.empty() ? seen.full.sight.scope : target.name,
                        findings.empty() ? "" : ", apart from the recommendations above");
   }
-  for (const Unknown& item : seen.unknown) {
+  for (const ops::Unknown& item : seen.unknown) {
     out += terminal.tint(Tint::dim,
                          fmt::format("not known  {}{}", item.member.empty() ? "" : item.member + ": ", item.text)) +
            "\n";
@@ -67,14 +67,14 @@ std::string doctor_text(const Terminal& terminal, const Target& target, const Ex
 }  // namespace
 
 Done doctor(CommandContext& context, const DoctorOptions& options) {
-  const auto found = find_deployment(context, options.target);
+  const auto found = deploy::find_deployment(context, options.target);
   if (!found) return tl::unexpected(found.error());
   const Deployment& deployment = **found;
   const Target& target = deployment.target();
   const os::ActAs act(deployment.identity());
-  Rest rest(context.loop, target.credentials, target.tls);
-  const Duration patience = patience_for(options.timeout_s);
-  const Examination seen = examine(context, rest, deployment, patience);
+  client::Rest rest(context.loop, target.credentials, target.tls);
+  const Duration patience = ops::patience_for(options.timeout_s);
+  const ops::Examination seen = ops::examine(context, rest, deployment, patience);
   const auto findings = doctor::judge(seen.facts);
   if (context.terminal.structured()) {
     context.terminal.show(doctor_json(target, seen, findings));
@@ -95,16 +95,17 @@ Done doctor(CommandContext& context, const DoctorOptions& options) {
   return doctor::something_is_wrong(findings) ? Exit::failed : Exit::done;
 }
 
-Done run_report(CommandContext& context, const ReportOptions& options) {
-  const auto written = write_report(context, options, [&](const Deployment& deployment, const Examination& seen) {
-    const auto findings = doctor::judge(seen.facts);
-    const Target& target = deployment.target();
-    return std::vector<Part>{
-        {"status.json", wire::format_json_value(status_json(deployment, seen.full, context.loop.now())),
-         Part::Kind::json},
-        {"doctor.json", wire::format_json_value(doctor_json(target, seen, findings)), Part::Kind::json},
-        {"doctor.txt", doctor_text(Terminal({.colour = Colour::never}), target, seen, findings)}};
-  });
+Done run_report(CommandContext& context, const ops::ReportOptions& options) {
+  const auto written =
+      ops::write_report(context, options, [&](const Deployment& deployment, const ops::Examination& seen) {
+        const auto findings = doctor::judge(seen.facts);
+        const Target& target = deployment.target();
+        return std::vector<ops::Part>{
+            {"status.json", wire::format_json_value(status_json(deployment, seen.full, context.loop.now())),
+             ops::Part::Kind::json},
+            {"doctor.json", wire::format_json_value(doctor_json(target, seen, findings)), ops::Part::Kind::json},
+            {"doctor.txt", doctor_text(Terminal({.colour = Colour::never}), target, seen, findings)}};
+      });
   if (!written) return tl::unexpected(written.error());
   context.terminal.data(written->path + "\n");
   context.terminal.say(

@@ -24,15 +24,15 @@ std::string shell_quoted(std::string_view text) {
 }  // namespace
 
 Done env(CommandContext& context, const EnvOptions& options) {
-  const auto found = find_deployment(context, options.target);
+  const auto found = deploy::find_deployment(context, options.target);
   if (!found) return tl::unexpected(found.error());
   const Target& target = (*found)->target();
   const auto connections = (*found)->connections();
   if (!connections) return tl::unexpected(connections.error());
 
-  Variables variables;
-  const auto add = [&](const Variables& more) { variables.insert(variables.end(), more.begin(), more.end()); };
-  const Urls urls = connections->urls();
+  deploy::Variables variables;
+  const auto add = [&](const deploy::Variables& more) { variables.insert(variables.end(), more.begin(), more.end()); };
+  const deploy::Urls urls = connections->urls();
   if (!urls.pooler.libpq.empty())
     add({{"PGDBA_POOLER_URL", urls.pooler.libpq}, {"PGDBA_POOLER_RO_URL", urls.pooler_ro}, {"PGDBA_POOLER_JDBC_URL", urls.pooler.jdbc}});
   add({{"PGDBA_DIRECT_URL", urls.libpq}, {"PGDBA_DIRECT_JDBC_URL", urls.jdbc}, {"PGDBA_REST_URLS", join(target.endpoints(), ",")}});

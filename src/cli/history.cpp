@@ -1,13 +1,13 @@
 // `pgdba cluster history`: one line for each time the primary changed.
 #include <fmt/format.h>
 
-#include "cli/action.h"
 #include "cli/commands.h"
+#include "ops/action.h"
 
 namespace pgdba::cli {
 
-Done history(CommandContext& context, const TargetOptions& target) {
-  auto action = ClusterAction::begin(context, target);
+Done history(CommandContext& context, const deploy::TargetOptions& target) {
+  auto action = ops::ClusterAction::begin(context, target);
   if (!action) return tl::unexpected(action.error());
   Terminal& terminal = context.terminal;
   Table table({"TL", "LSN", "TIME", "NEW LEADER", "REASON"});

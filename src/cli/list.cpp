@@ -5,12 +5,12 @@
 namespace pgdba::cli {
 
 Done list(CommandContext& context) {
-  auto known = list_clusters(context);
+  auto known = deploy::list_clusters(context);
   if (!known) return tl::unexpected(known.error());
   Terminal& terminal = context.terminal;
   wire::JsonValue clusters = wire::JsonValue::list();
   Table table({"NAME", "KIND", "SCOPE", "WHERE"});
-  for (const ClusterListing& entry : *known) {
+  for (const deploy::ClusterListing& entry : *known) {
     wire::JsonValue item;
     item.set("name", entry.name).set("kind", entry.kind).set("managed", entry.managed).set("scope", entry.scope);
     item.set("data_dir", entry.data_dir).set("endpoints", wire::JsonValue::List(entry.endpoints.begin(), entry.endpoints.end()));

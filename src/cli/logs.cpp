@@ -5,7 +5,7 @@
 #include <array>
 
 #include "cli/commands.h"
-#include "local/log_merge.h"
+#include "deploy/common/log_merge.h"
 
 namespace pgdba::cli {
 
@@ -39,13 +39,13 @@ void print_log_lines(const Terminal& terminal, const std::vector<std::string>& s
 
 }  // namespace
 
-Done logs(CommandContext& context, const LogsOptions& options) {
-  const auto found = find_deployment(context, options.target);
+Done logs(CommandContext& context, const deploy::LogsOptions& options) {
+  const auto found = deploy::find_deployment(context, options.target);
   if (!found) return tl::unexpected(found.error());
   const os::ActAs act((*found)->identity());
   const auto sources = (*found)->log_sources(options.sources);
   if (!sources) return tl::unexpected(sources.error());
-  LogsOptions selected = options;
+  deploy::LogsOptions selected = options;
   selected.sources = *sources;
   const auto print = [&](const std::vector<local::LogLine>& lines) { print_log_lines(context.terminal, *sources, lines); };
   return (*found)->read_logs(selected, print).map([] { return Exit::done; });

@@ -9,8 +9,8 @@ constexpr std::chrono::hours kSoon{24 * 30};
 
 }  // namespace
 
-Done node_list(CommandContext& context, const NodeOptions& options) {
-  const auto node = list_servers(context, options);
+Done node_list(CommandContext& context, const deploy::NodeOptions& options) {
+  const auto node = deploy::list_servers(context, options);
   if (!node) return tl::unexpected(node.error());
   const bool human = context.terminal.table();  // scripts depend on the TSV headers
   Table table({"server", "address", "postgresql", "etcd", human ? "issues tokens" : "lets join",
@@ -44,8 +44,8 @@ Done node_list(CommandContext& context, const NodeOptions& options) {
   return Exit::done;
 }
 
-Done node_status(CommandContext& context, const NodeOptions& options) {
-  const auto node = server_status(context, options);
+Done node_status(CommandContext& context, const deploy::NodeOptions& options) {
+  const auto node = deploy::server_status(context, options);
   if (!node) return tl::unexpected(node.error());
   const auto utc = [](std::optional<WallTime> time) { return time ? std::optional(format_utc(*time)) : std::nullopt; };
   wire::JsonValue out;

@@ -32,7 +32,7 @@ bool may_run(const std::string& program) {
 }  // namespace
 
 Done psql(CommandContext& context, const PsqlOptions& options) {
-  const auto found = find_deployment(context, options.target);
+  const auto found = deploy::find_deployment(context, options.target);
   if (!found) return tl::unexpected(found.error());
   const auto launch = (*found)->psql(context);
   if (!launch) return tl::unexpected(launch.error());

@@ -3,21 +3,21 @@
 
 #include "base/text.h"
 #include "cli/commands.h"
-#include "cli/recover.h"
 #include "cli/status_view.h"
+#include "ops/recover.h"
 
 namespace pgdba::cli {
 
 namespace {
 
 // Nagios: 0 fine, 1 serves but something is wrong, 2 does not serve, 3 nobody could be asked.
-int check_code(const FullSight& full) {
+int check_code(const deploy::FullSight& full) {
   if (full.sight.answers == 0) return full.down ? 2 : 3;
   if (!full.sight.leader || !full.sight.leader_answers) return 2;
   return full.sight.problems.empty() && !full.sight.pause ? 0 : 1;
 }
 
-std::string check_line(const Target& target, const FullSight& full) {
+std::string check_line(const Target& target, const deploy::FullSight& full) {
   static constexpr const char* kWords[] = {"OK", "WARNING", "CRITICAL", "UNKNOWN"};
   std::vector<std::string> parts = full.sight.problems;
   if (full.sight.pause) parts.emplace_back("paused");
@@ -34,7 +34,7 @@ std::string check_line(const Target& target, const FullSight& full) {
 }  // namespace
 
 Done status(CommandContext& context, const StatusOptions& options) {
-  const auto found = find_deployment(context, options.target);
+  const auto found = deploy::find_deployment(context, options.target);
   if (!found) {
     // A monitoring system must not take "no such cluster" for a warning.
     if (!options.check) return tl::unexpected(found.error());
@@ -44,12 +44,12 @@ Done status(CommandContext& context, const StatusOptions& options) {
   const Deployment& deployment = **found;
   const Target& target = deployment.target();
   const os::ActAs act(deployment.identity());
-  Rest rest(context.loop, target.credentials, target.tls);
+  client::Rest rest(context.loop, target.credentials, target.tls);
   Duration patience = options.timeout_s
                           ? from_seconds(*options.timeout_s)
-                          : default_patience(target);
-  FullSight full = deployment.status(rest, patience);
-  if (auto why = why_nobody_leads(rest, target, full.sight, patience); !why.empty()) {
+                          : client::default_patience(target);
+  deploy::FullSight full = deployment.status(rest, patience);
+  if (auto why = ops::why_nobody_leads(rest, target, full.sight, patience); !why.empty()) {
     full.sight.problems.push_back(std::move(why));
   }
   if (options.check) {

@@ -56,7 +56,7 @@ std::string backups_line(const JsonValue& figures) {
                      drill.is_null() ? "" : drill.boolean("ok") ? "passed " : "FAILED ", age(drill["at"]));
 }
 
-JsonValue member_json(const MemberSight& member, const MachineSight* machine) {
+JsonValue member_json(const MemberSight& member, const deploy::MachineSight* machine) {
   JsonValue out;
   out.set("name", member.name);
   out.set("host", member.host.empty() ? JsonValue() : JsonValue(member.host));
@@ -72,7 +72,7 @@ JsonValue member_json(const MemberSight& member, const MachineSight* machine) {
   out.set("pending_restart", member.pending_restart);
   if (const std::string situation = situation_of(member); !situation.empty()) out.set("situation", situation);
   if (!machine) return out;
-  auto node = std::ranges::find(machine->nodes, member.name, &MachineSight::Part::name);
+  auto node = std::ranges::find(machine->nodes, member.name, &deploy::MachineSight::Part::name);
   if (node == machine->nodes.end()) return out;
   if (!node->pids) return out.set("container", node->state);
   JsonValue pids;
@@ -87,10 +87,10 @@ JsonValue member_json(const MemberSight& member, const MachineSight* machine) {
 
 }  // namespace
 
-JsonValue status_json(const Deployment& deployment, const FullSight& full, BootTime now) {
+JsonValue status_json(const Deployment& deployment, const deploy::FullSight& full, BootTime now) {
   const Target& target = deployment.target();
   const Sight& sight = full.sight;
-  const MachineSight* machine = full.machine ? &*full.machine : nullptr;
+  const deploy::MachineSight* machine = full.machine ? &*full.machine : nullptr;
   JsonValue out;
   out.set("schema_version", 1).set("name", target.name.empty() ? JsonValue() : JsonValue(target.name));
   out.set("scope", sight.scope.empty() ? JsonValue() : JsonValue(sight.scope));
@@ -116,7 +116,7 @@ JsonValue status_json(const Deployment& deployment, const FullSight& full, BootT
   }
   if (machine) {
     JsonValue etcd = JsonValue::list(), supervisor;
-    for (const EtcdSight& member : machine->etcd) {
+    for (const deploy::EtcdSight& member : machine->etcd) {
       JsonValue item;
       item.set("name", member.name)
           .set("client_url", member.client_url.empty() ? JsonValue() : JsonValue(member.client_url))
@@ -136,7 +136,7 @@ JsonValue status_json(const Deployment& deployment, const FullSight& full, BootT
       out.set("pooler", pooler.set("restarts", !machine->pooler->pids ? JsonValue() : JsonValue(machine->pooler->restarts)));
     }
   }
-  Urls urls = deployment.urls(sight);
+  deploy::Urls urls = deployment.urls(sight);
   JsonValue links, rest = JsonValue::list();
   for (const std::string& url : target.endpoints()) rest.add(url);
   links.set("psql", urls.psql.empty() ? JsonValue() : JsonValue(urls.psql))
@@ -199,7 +199,7 @@ Table status_rows(const Sight& sight) {
   return table;
 }
 
-std::string status_text(const Terminal& terminal, const Deployment& deployment, const FullSight& full, BootTime now) {
+std::string status_text(const Terminal& terminal, const Deployment& deployment, const deploy::FullSight& full, BootTime now) {
   const Target& target = deployment.target();
   const Sight& sight = full.sight;
   std::string title = target.name.empty() ? sight.scope : target.name;
@@ -226,7 +226,7 @@ std::string status_text(const Terminal& terminal, const Deployment& deployment, 
   }
   if (full.machine) {
     std::vector<std::string> parts;
-    for (const EtcdSight& member : full.machine->etcd)
+    for (const deploy::EtcdSight& member : full.machine->etcd)
       parts.push_back(member.name + " " + (member.healthy ? (member.leader ? "leader" : "ok") : member.state));
     const auto& pooler = full.machine->pooler;
     out += fmt::format("etcd: {}   {}{}\n", join(parts, ", "),
@@ -254,7 +254,7 @@ std::string status_text(const Terminal& terminal, const Deployment& deployment, 
   return out;
 }
 
-void print_status(const Terminal& terminal, const Deployment& deployment, const FullSight& full, BootTime now) {
+void print_status(const Terminal& terminal, const Deployment& deployment, const deploy::FullSight& full, BootTime now) {
   switch (terminal.options().format) {
     case Format::table: terminal.data(status_text(terminal, deployment, full, now)); return;
     case Format::tsv: terminal.data(status_rows(full.sight).tsv()); return;

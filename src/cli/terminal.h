@@ -9,10 +9,15 @@
 #include <vector>
 
 #include "base/human.h"
-#include "cli/context.h"
+#include "deploy/deployment.h"
 #include "wire/json_value.h"
 
 namespace pgdba::cli {
+
+using client::Target;
+using deploy::Deployment;
+using wire::MemberSight;
+using wire::Sight;
 
 enum class Format { table, json, yaml, tsv };
 enum class Colour { automatic, always, never };
@@ -25,7 +30,7 @@ struct TerminalOptions {
   bool dry_run = false;  // say what would be done, do nothing
 };
 
-class Terminal final : public Progress {
+class Terminal final : public deploy::Progress {
  public:
   explicit Terminal(TerminalOptions options);
 
@@ -66,8 +71,8 @@ class Terminal final : public Progress {
   std::chrono::steady_clock::time_point began_;
 };
 
-struct CommandContext : Context {
-  CommandContext(Terminal& output, Registry clusters) : Context{output, std::move(clusters), {}}, terminal(output) {}
+struct CommandContext : deploy::Context {
+  CommandContext(Terminal& output, client::Registry clusters) : deploy::Context{output, std::move(clusters), {}}, terminal(output) {}
   Terminal& terminal;
 };
 

@@ -4,9 +4,9 @@
 #include <algorithm>
 #include <cstdlib>
 
-#include "cli/action.h"
 #include "cli/commands.h"
 #include "net/process.h"
+#include "ops/action.h"
 
 namespace pgdba::cli {
 
@@ -16,7 +16,7 @@ namespace {
 std::string member_to_watch(const Sight& sight) {
   auto streams = std::ranges::find_if(
       sight.members, [](const MemberSight& member) { return member.status && member.state == "streaming"; });
-  return streams != sight.members.end() ? streams->endpoint : best_endpoint(sight);
+  return streams != sight.members.end() ? streams->endpoint : client::best_endpoint(sight);
 }
 
 // Whether a browser was asked to; what it makes of it, it shows.
@@ -31,7 +31,7 @@ bool open_browser(std::string url) {
 }  // namespace
 
 Done ui(CommandContext& context, const UiOptions& options) {
-  auto action = ClusterAction::begin(context, options.target);
+  auto action = ops::ClusterAction::begin(context, options.target);
   if (!action) return tl::unexpected(action.error());
   const std::string url = member_to_watch((*action)->before) + "/ui";
   (*action)->act.reset();  // the browser is the caller's

@@ -10,7 +10,7 @@ namespace pgdba::cli {
 
 namespace {
 
-std::string what_to_type(const Terminal& terminal, const Target& target, const Urls& urls) {
+std::string what_to_type(const Terminal& terminal, const Target& target, const deploy::Urls& urls) {
   std::string flag = target.flag();
   auto bold = [&](const std::string& text) { return terminal.tint(Tint::bold, text); };
   std::string out = urls.pooler.libpq.empty()
@@ -30,17 +30,17 @@ std::string what_to_type(const Terminal& terminal, const Target& target, const U
 
 }  // namespace
 
-OnReady ready_printer(const CommandContext& context) {
-  return [&context](const Deployment& deployment, const FullSight& full) {
+deploy::OnReady ready_printer(const CommandContext& context) {
+  return [&context](const Deployment& deployment, const deploy::FullSight& full) {
     const Terminal& terminal = context.terminal;
     print_status(terminal, deployment, full, context.loop.now());
     if (terminal.table()) terminal.data(what_to_type(terminal, deployment.target(), deployment.urls(full.sight)));
   };
 }
 
-Done run_up(CommandContext& context, UpOptions options) {
+Done run_up(CommandContext& context, deploy::UpOptions options) {
   options.on_ready = ready_printer(context);
-  return up(context, options);
+  return deploy::up(context, options);
 }
 
 }  // namespace pgdba::cli

@@ -1,0 +1,147 @@
+#include "deploy/config/monitoring.h"
+
+#include <fmt/format.h>
+
+#include "deploy/common/programs.h"
+#include "deploy/common/secrets.h"
+#include "deploy/supervisor/supervised.h"
+#include "monitoring_texts.h"
+#include "os/files.h"
+
+namespace pgdba::local {
+
+namespace {
+
+constexpr uint32_t kFirstEphemeral = 32768;  // what the kernel hands out to clients
+
+std::string prometheus_folder(const ClusterFile& cluster) {
+  return cluster.node_folder(kPrometheus);
+}
+
+std::string target_line(uint16_t port, const ClusterFile& cluster, const std::string& name,
+                        std::string_view label = "member") {
+  return fmt::format("- targets: [\"127.0.0.1:{}\"]\n  labels: {{cluster: \"{}\", {}: \"{}\"}}\n", port, cluster.name,
+                     label, name);
+}
+
+Spec prometheus_spec(const ClusterFile& cluster) {
+  const std::string folder = prometheus_folder(cluster);
+  Spec spec;
+  spec.name = kPrometheus;
+  spec.argv = {cluster.monitoring->prometheus,
+               "--config.file=" + folder + "/prometheus.yml",
+               "--storage.tsdb.path=" + folder + "/data",
+               "--storage.tsdb.retention.time=15d",
+               "--storage.tsdb.retention.size=1GB",
+               fmt::format("--web.listen-address=127.0.0.1:{}", cluster.monitoring->prometheus_port),
+               "--log.level=warn"};
+  spec.folder = folder;
+  spec.log = cluster.root + "/log/" + spec.name + ".log";
+  return spec;
+}
+
+Spec exporter_spec(const ClusterFile& cluster, const ClusterFile::Node& node, uint16_t port) {
+  Spec spec;
+  spec.name = exporter_name(node);
+  spec.argv = {cluster.monitoring->exporter, fmt::format("--web.listen-address=127.0.0.1:{}", port),
+               "--extend.query-path=" + prometheus_folder(cluster) + "/queries.yml", "--log.level=warn"};
+  spec.variables = {fmt::format("DATA_SOURCE_URI=127.0.0.1:{}/postgres?sslmode=disable", node.pg_port),
+                    fmt::format("DATA_SOURCE_USER={}", kMonitorUser),
+                    "DATA_SOURCE_PASS_FILE=" + cluster.secrets() + "/monitor"};
+  spec.folder = cluster.node_folder(spec.name);
+  spec.log = cluster.root + "/log/" + spec.name + ".log";
+  return spec;
+}
+
+}  // namespace
+
+std::string exporter_name(const ClusterFile::Node& node) {
+  return "exporter-" + node.name;
+}
+
+std::vector<std::string> monitors(const ClusterFile& cluster) {
+  std::vector<std::string> out;
+  if (!cluster.monitoring) return out;
+  out.emplace_back(kPrometheus);
+  for (const auto& node : cluster.nodes) out.push_back(exporter_name(node));
+  return out;
+}
+
+Result<void> choose_monitoring(ClusterFile& cluster, const std::set<uint16_t>& avoid,
+                               const std::function<bool(uint16_t)>& is_free) {
+  ClusterFile::Monitoring out;
+  for (const auto& [name, path] :
+       {std::pair{"prometheus", &out.prometheus}, {"prometheus-postgres-exporter", &out.exporter}}) {
+    auto found = find_program(name);
+    if (!found)
+      return fail(Errc::not_found, fmt::format("no {} found in PATH. Install it: sudo apt-get install {}", name, name));
+    *path = *found;
+  }
+  std::set<uint16_t> taken = avoid;
+  for (const uint16_t port : cluster.ports()) taken.insert(port);
+  // The customary port, moved as the cluster's others are, or the next one that is free.
+  const auto take = [&](uint32_t port) -> uint16_t {
+    port += static_cast<uint32_t>(cluster.port_offset);
+    while (port < kFirstEphemeral &&
+           (taken.contains(static_cast<uint16_t>(port)) || !is_free(static_cast<uint16_t>(port))))
+      ++port;
+    if (port >= kFirstEphemeral) return 0;
+    taken.insert(static_cast<uint16_t>(port));
+    return static_cast<uint16_t>(port);
+  };
+  out.prometheus_port = take(9090);
+  out.pooler_port = take(9127);
+  for (size_t i = 0; i < cluster.nodes.size(); ++i) out.exporter_ports.push_back(take(9187));
+  if (out.prometheus_port == 0 || out.pooler_port == 0 || out.exporter_ports.back() == 0) {
+    return fail(Errc::invalid, fmt::format("no free port for Prometheus and its exporters below {}", kFirstEphemeral));
+  }
+  cluster.monitoring = std::move(out);
+  return {};
+}
+
+std::string targets_text(const ClusterFile& cluster, std::string_view job) {
+  std::string out;
+  for (size_t i = 0; i < cluster.nodes.size(); ++i) {
+    const auto& node = cluster.nodes[i];
+    if (job == "pgdba") out += target_line(node.rest_port, cluster, node.name);
+    if (job == "postgres") out += target_line(cluster.monitoring->exporter_ports.at(i), cluster, node.name);
+  }
+  // The pooler's own metrics have a label `member`.
+  if (job == "pooler") out += target_line(cluster.monitoring->pooler_port, cluster, kPooler, "pooler");
+  if (job == "etcd") {
+    for (const auto& member : cluster.etcd) out += target_line(member.client_port, cluster, member.name);
+  }
+  return out;
+}
+
+Result<void> write_monitoring_files(const ClusterFile& cluster) {
+  if (!cluster.monitoring) return {};
+  const std::string folder = prometheus_folder(cluster);
+  for (const std::string& name : monitors(cluster)) {
+    if (auto done = os::make_private_folder(cluster.node_folder(name)); !done) return done;
+  }
+  for (const char* below : {"/targets", "/data"}) {
+    if (auto done = os::make_private_folder(folder + below); !done) return done;
+  }
+  for (const auto& [name, text] :
+       {std::pair{"prometheus.yml", kPrometheusYaml}, {"rules.yml", kRulesYaml}, {"queries.yml", kQueriesYaml}}) {
+    if (auto done = os::write_atomic(folder + "/" + name, std::string(text)); !done) return done;
+  }
+  for (const char* job : {"pgdba", "pooler", "postgres", "etcd"}) {
+    if (auto done = os::write_atomic(fmt::format("{}/targets/{}.yml", folder, job), targets_text(cluster, job)); !done)
+      return done;
+  }
+  return {};
+}
+
+Result<void> write_monitoring_specs(const ClusterFile& cluster) {
+  if (!cluster.monitoring) return {};
+  const Supervised supervised(cluster.supervised());
+  for (size_t i = 0; i < cluster.nodes.size(); ++i) {
+    const Spec spec = exporter_spec(cluster, cluster.nodes[i], cluster.monitoring->exporter_ports.at(i));
+    if (auto done = supervised.write_spec(spec); !done) return done;
+  }
+  return supervised.write_spec(prometheus_spec(cluster));
+}
+
+}  // namespace pgdba::local

@@ -1,0 +1,50 @@
+// How clients connect to the PostgreSQL servers and poolers of a cluster.
+#pragma once
+
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "net/pq.h"
+
+namespace pgdba::deploy {
+
+using Variables = std::vector<std::pair<std::string, std::string>>;
+
+// The superuser's connection to one member.
+struct Door {
+  std::string member;
+  net::PgTarget target;
+  std::string psql;    // the same for a person to type, up to the options
+  std::string closed;  // why it need not be tried; empty: try
+};
+
+struct Url {
+  std::string psql;  // a command to paste
+  std::string libpq;
+  std::string jdbc;
+};
+
+struct Urls : Url {       // of the nodes, all of them in one
+  Url pooler;             // empty: external
+  std::string pooler_ro;  // libpq's, of a replica
+
+  std::string passfile;  // empty: external
+};
+
+struct Connections {
+  std::vector<net::PgTarget> members, poolers;  // as the superuser; all have the same passfile and TLS settings
+  Variables extra_variables{};
+
+  [[nodiscard]] Urls urls() const;
+  [[nodiscard]] Variables libpq_variables() const;  // addresses, passfile and TLS; requires a member
+};
+
+struct PsqlLaunch {
+  Connections connections;
+  std::string bin_dir{};  // empty: search PATH
+  int pg_major = 0;
+  std::string warning{};  // for an interactive session
+};
+
+}  // namespace pgdba::deploy

@@ -1,0 +1,27 @@
+#include "deploy/deployment.h"
+
+#include "os/files.h"
+
+namespace pgdba::deploy {
+
+void LocalFiles::add_member(const std::string& member, const std::string& data_dir, const std::string& report_prefix) {
+  data_dirs.push_back({member, data_dir});
+  for (const char* name :
+       {"postgresql.conf", "postgresql.base.conf", "postgresql.auto.conf", "pg_hba.conf", "pg_ident.conf"})
+    configs.push_back({report_prefix + name, data_dir + "/" + name});
+}
+
+std::unique_ptr<client::WriteProbe> Deployment::start_write_probe() const {
+  const auto found = connections();
+  if (!found || found->members.front().passfile.empty()) return nullptr;
+  auto probe = std::make_unique<client::WriteProbe>(found->poolers, found->members);
+  probe->wait_acknowledged(3, 1s);
+  return probe;
+}
+
+Outcome<std::string> Deployment::resolve_repository(const std::string& directory) const {
+  if (directory.starts_with('/')) return os::absolute(directory);
+  return give_up(Exit::usage, "--repo must be an absolute path, because it refers to a directory on the members");
+}
+
+}  // namespace pgdba::deploy

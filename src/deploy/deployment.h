@@ -1,0 +1,107 @@
+// Everything that depends on how a cluster is run: as processes of `pgdba up`, in containers, on servers of
+// `pgdba node`, or by other tools. An unsupported operation fails with the reason and the command to use instead.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "client/write_probe.h"
+#include "deploy/cluster_status.h"
+#include "deploy/common/log_merge.h"
+#include "deploy/common/secrets.h"
+#include "deploy/connections.h"
+#include "deploy/context.h"
+#include "deploy/new_cluster.h"
+#include "deploy/options.h"
+#include "deploy/service_control.h"
+#include "os/identity.h"
+
+namespace pgdba::deploy {
+
+// Commands to suggest in messages. An empty one does not exist for this cluster.
+struct Hints {
+  std::string start, logs, disk_usage, data_dir;  // of one service, on the machine where it runs
+  std::string start_cluster, check_etcd, fix_credentials;
+};
+
+// The files of the cluster on this machine.
+struct LocalFiles {
+  struct Entry {
+    std::string name, path;
+  };
+  std::vector<Entry> data_dirs, disks;  // by member; a disk that the members share has no name
+  std::vector<Entry> configs, logs;     // by their name in a report
+  std::string passfile, secrets_dir, pooler_ini;
+
+  void add_member(const std::string& member, const std::string& data_dir, const std::string& report_prefix);
+};
+
+struct CapturedLog {
+  std::string name, text;
+};
+
+struct CertificateExpiry {
+  std::string member;  // empty: the certificate authority
+  std::optional<WallTime> time;
+};
+
+struct PasswordStore {
+  os::Identity owner;
+  std::string member;  // the only member that reads this store; empty: all do
+  std::function<Result<local::Secrets>()> read;
+  std::function<Result<void>(const local::Secrets&)> write;  // also regenerates the files that contain them
+};
+
+struct BackupEnvironment {
+  std::string default_repository;
+  std::string env_file;                // supplies the variables that the environment lacks
+  std::string purged_dir;              // deleted with the cluster
+  std::optional<os::Identity> reader;  // of the repository on this machine; none: the repository's owner
+};
+
+class Deployment {
+ public:
+  Deployment(Target target, os::Identity identity) : target_(std::move(target)), identity_(std::move(identity)) {}
+  virtual ~Deployment() = default;
+
+  const Target& target() const { return target_; }
+  Target& target() { return target_; }
+  // The user that a command acts as (os::ActAs) while it inspects or controls the cluster.
+  const os::Identity& identity() const { return identity_; }
+
+  virtual FullSight status(Rest& rest, Duration timeout) const = 0;
+  virtual Hints hints(const std::string& service) const = 0;
+  virtual LocalFiles files() const = 0;
+  virtual std::vector<CertificateExpiry> certificates(Context&) const { return {}; }
+
+  virtual Urls urls(const Sight& sight) const = 0;  // as `status` shows them
+  virtual Outcome<Connections> connections() const = 0;
+  virtual Outcome<PsqlLaunch> psql(Context& context) const = 0;
+  virtual Door member_connection(const Sight& sight, size_t index) const = 0;
+  virtual Outcome<PasswordStore> password_store() const = 0;
+  // Returns null if the caller cannot read the superuser's password.
+  std::unique_ptr<client::WriteProbe> start_write_probe() const;
+
+  // Validates and expands the names for read_logs(). No name selects all sources.
+  virtual Outcome<std::vector<std::string>> log_sources(const std::vector<std::string>& wanted) const = 0;
+  virtual Outcome<void> read_logs(const LogsOptions& options, const local::LogSink& sink) const = 0;
+  virtual std::optional<CapturedLog> capture_log() const { return {}; }  // recent lines that are not in files()
+
+  virtual Outcome<std::unique_ptr<ServiceControl>> control(Context& context, Verb verb, double timeout_s) const = 0;
+  virtual Done down(Context& context, const DownOptions& options) const = 0;
+  virtual Outcome<void> check_reinit(const std::string& /*leader*/) const { return {}; }
+
+  virtual BackupEnvironment backup_environment() const { return {}; }
+  virtual Outcome<std::string> resolve_repository(const std::string& directory) const;  // as the members see it
+  virtual Outcome<void> create_repository(const std::string& /*directory*/) const { return {}; }
+  virtual Outcome<backup::Restored> restore_as_new(Context& context, RestoreRequest request) const = 0;
+
+ private:
+  Target target_;
+  os::Identity identity_;
+};
+
+}  // namespace pgdba::deploy

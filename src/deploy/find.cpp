@@ -1,0 +1,137 @@
+// The factory of Deployment.
+#include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "base/text.h"
+#include "deploy/clusters.h"
+#include "deploy/compose/compose_deployment.h"
+#include "deploy/process/process_deployment.h"
+#include "deploy/server/node_common.h"
+#include "deploy/server/server_deployment.h"
+
+namespace pgdba::deploy {
+
+namespace {
+
+using Opened = Outcome<std::shared_ptr<Deployment>>;
+
+Opened open_local(const Registered& entry) {
+  auto identity = identity_at(entry.root);
+  if (!identity) return tl::unexpected(identity.error());
+  os::ActAs act(*identity);
+  auto cluster = local::read_cluster_file(entry.root);
+  if (!cluster) {
+    bool gone = cluster.error().code == Errc::not_found;
+    return give_up(
+        Exit::failed,
+        gone ? fmt::format("cluster {} is registered, but {} contains no cluster", entry.name, entry.root)
+             : cluster.error().text,
+        gone ? fmt::format("pgdba up --name {}   or   pgdba cluster forget --name {}", entry.name, entry.name) : "");
+  }
+  if (cluster->compose) return std::make_shared<ComposeDeployment>(*cluster, *identity);
+  return std::make_shared<ProcessDeployment>(*cluster, *identity);
+}
+
+Opened open_external(const Context& context, const Registered& entry) {
+  auto credentials = context.registry.credentials(entry.name.empty() ? "*" : entry.name);
+  if (!credentials) return tl::unexpected(credentials.error());
+  ExternalDeployment external(
+      {entry.name, entry.scope, entry.system_identifier, entry.members, entry.cacert, *credentials, {}}, entry.pg_host,
+      entry.pg_port);
+  // The cluster of this server can be registered too. Its certificate authority identifies it.
+  if (const auto node = node::read_node_file(entry.scope)) {
+    const auto authority = os::read_file(node->authority_certificate());
+    if (authority && *authority == os::read_file(entry.cacert).value_or(""))
+      return std::make_shared<ServerDeployment>(*node, std::move(external));
+  }
+  return std::make_shared<ExternalDeployment>(std::move(external));
+}
+
+Opened with_tls(Opened opened, const std::string& cacert) {
+  if (!opened) return opened;
+  Target& target = (*opened)->target();
+  if (!cacert.empty()) target.cacert = cacert;
+  std::string problem;
+  target.tls = client::tls_for(target.endpoints(), target.cacert, problem);
+  if (!problem.empty()) return give_up(Exit::usage, problem);
+  return opened;
+}
+
+Opened by_name(const Context& context, const std::vector<Registered>& known, const std::string& name) {
+  auto found = std::ranges::find(known, name, &Registered::name);
+  if (found != known.end()) return found->managed ? open_local(*found) : open_external(context, *found);
+  // The registry may have been lost, or belong to another HOME: the folder says that the cluster exists.
+  std::string root = local::default_root(name);
+  if (!local::problem_with_name(name) && os::exists(local::cluster_file_path(root))) {
+    Registered entry;
+    entry.name = name;
+    entry.root = root;
+    return open_local(entry);
+  }
+  // A cluster that this server belongs to needs no registration.
+  const auto here = node::clusters_here();
+  if (std::ranges::find(here, name) != here.end()) {
+    auto node = node::read_node_file(name);
+    if (!node) return tl::unexpected(as_failure(node.error()));
+    return std::make_shared<ServerDeployment>(*node, ExternalDeployment(node_target(*node)));
+  }
+  std::vector<std::string> names = here;
+  for (const Registered& entry : known) names.push_back(entry.name);
+  auto guess = nearest(name, names);
+  std::string text = fmt::format("no cluster is named {}", name);
+  if (guess) text += fmt::format("; did you mean {}?", *guess);
+  return give_up(Exit::usage, text, names.empty() ? "pgdba up" : "pgdba cluster list");
+}
+
+}  // namespace
+
+Opened find_deployment(const Context& context, const TargetOptions& options) {
+  if (!options.patroni_url.empty()) {
+    if (!options.name.empty()) return give_up(Exit::usage, "--name and --patroni-url cannot be used together");
+    auto endpoints = client::parse_endpoints(options.patroni_url);
+    if (!endpoints) return tl::unexpected(endpoints.error());
+    Registered unnamed;
+    for (std::string& endpoint : *endpoints) unnamed.members.push_back({"", std::move(endpoint)});
+    return with_tls(open_external(context, unnamed), options.cacert);
+  }
+  auto known = context.registry.read();
+  if (!known) return tl::unexpected(known.error());
+  std::string name = options.name;
+  // A server means its own cluster, also while a restored one runs beside it.
+  const auto here = node::clusters_here();
+  if (name.empty() && here.size() == 1 && std::ranges::all_of(*known, &Registered::managed)) name = here.front();
+  if (name.empty() && known->size() == 1) name = known->front().name;
+  if (name.empty() && known->empty()) {
+    if (!os::exists(local::cluster_file_path(local::default_root(UpOptions().name)))) {
+      return give_up(
+          Exit::usage, "no cluster is registered",
+          "pgdba up   (creates one on this machine)   or   pgdba cluster connect --name N --patroni-url URL");
+    }
+    name = UpOptions().name;
+  }
+  if (name.empty()) {
+    std::vector<std::string> names;
+    for (const Registered& entry : *known) names.push_back(entry.name);
+    return give_up(Exit::usage, fmt::format("several clusters are registered ({}); specify one", join(names, ", ")),
+                   "the same command with --name " + names.front());
+  }
+  auto found = by_name(context, *known, name);
+  if (!found) return found;
+  (*found)->target().named_explicitly = known->size() + here.size() > 1;
+  return with_tls(std::move(found), options.cacert);
+}
+
+Outcome<os::Identity> identity_at(const std::string& root) {
+  // PostgreSQL's processes never run as root, so a cluster file of root's is of containers.
+  struct stat info {};
+  if (::getuid() == 0 && ::lstat(local::cluster_file_path(root).c_str(), &info) == 0 && info.st_uid == 0)
+    return os::current_identity();
+  auto identity = os::choose_identity(root);
+  if (!identity) return tl::unexpected(as_failure(identity.error()));
+  return *identity;
+}
+
+}  // namespace pgdba::deploy

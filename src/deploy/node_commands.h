@@ -1,0 +1,54 @@
+// The commands of `pgdba node`, one server of a cluster that spans several.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "deploy/context.h"
+
+namespace pgdba::deploy {
+
+struct NodeOptions {
+  std::string cluster;  // may be left out where the server belongs to one only
+  std::string name;     // of this server; empty: its host name
+  std::string address;  // that the others reach; empty: found out
+  std::string pg_bin_dir;
+  std::string data_dir;  // create: of a PostgreSQL that is there; empty: a new one is made
+  std::string token;     // join
+  std::string server;    // leave, replace: another one, which is gone
+  int servers = 1;       // token: so many may join with it
+  double timeout_s = 90;
+};
+Done node_join(Context& context, const NodeOptions& options);
+Done node_start(Context& context, const NodeOptions& options);
+Done node_leave(Context& context, const NodeOptions& options);
+
+// These return the command with which other servers join. It is empty if no token was issued.
+Outcome<std::string> node_create(Context& context, const NodeOptions& options);
+Outcome<std::string> node_token(Context& context, const NodeOptions& options);
+Outcome<std::string> node_recover(Context& context, const NodeOptions& options);
+Outcome<std::string> node_replace(Context& context, const NodeOptions& options);
+
+struct ServerList {
+  struct Entry {
+    std::string name, address, postgresql;
+    std::optional<std::string> etcd;  // "voter", "learner" or "none"; unset if etcd could not be queried
+    bool authority = false;
+    std::string certificate_ends;
+  };
+  std::string cluster;
+  std::vector<Entry> servers;
+};
+Outcome<ServerList> list_servers(Context& context, const NodeOptions& options);
+
+struct ServerStatus {
+  std::string cluster, name, address, settings_dir, state_dir;
+  std::optional<std::string> etcd;
+  bool authority = false;
+  std::optional<WallTime> certificate_ends, authority_ends;
+  bool unfinished = false;  // `create` or `join` was interrupted
+};
+Outcome<ServerStatus> server_status(Context& context, const NodeOptions& options);
+
+}  // namespace pgdba::deploy

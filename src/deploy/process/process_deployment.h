@@ -1,0 +1,31 @@
+// A cluster of `pgdba up`: processes on this machine, run by pgdba's supervisor.
+#pragma once
+
+#include "deploy/common/local_deployment.h"
+
+namespace pgdba::deploy {
+
+class ProcessDeployment final : public LocalDeployment {
+ public:
+  using LocalDeployment::LocalDeployment;
+
+  FullSight status(Rest& rest, Duration timeout) const override;
+  Hints hints(const std::string& service) const override;
+  LocalFiles files() const override;
+  Outcome<PsqlLaunch> psql(Context& context) const override;
+  Outcome<PasswordStore> password_store() const override;
+  Outcome<std::vector<std::string>> log_sources(const std::vector<std::string>& wanted) const override;
+  Outcome<void> read_logs(const LogsOptions& options, const local::LogSink& sink) const override;
+  Outcome<std::unique_ptr<ServiceControl>> control(Context& context, Verb verb, double timeout_s) const override;
+  Done down(Context& context, const DownOptions& options) const override;
+  Outcome<void> check_reinit(const std::string& leader) const override;
+  Outcome<std::string> resolve_repository(const std::string& directory) const override;
+  Outcome<void> create_repository(const std::string& directory) const override;
+  Outcome<backup::Restored> restore_as_new(Context& context, RestoreRequest request) const override;
+};
+
+Done up_processes(Context& context, const UpOptions& options);
+// `down --purge` of a registered cluster without files. In any other case it returns `not_found`.
+Done forget_unmade(Context& context, const DownOptions& options, const Failure& not_found);
+
+}  // namespace pgdba::deploy

@@ -1,0 +1,139 @@
+// pgBackRest restores the files into the first node's folder, a private PostgreSQL replays the WAL to the moment and
+// gets the new cluster's passwords, and what is left is a stopped server, which `up` brings in as it does any other
+// (docs/existing-server.md). Until then there is no cluster.json, so a restore that was killed is no cluster, and the
+// next one removes what it left. The other nodes fetch the same backup by themselves (backup/job_origin.cpp).
+#include <fmt/format.h>
+
+#include <ranges>
+
+#include "deploy/process/process_deployment.h"
+#include "deploy/process/up_plan.h"
+
+namespace pgdba::deploy {
+
+namespace {
+
+constexpr const char* kRestoreWork = "/restore";
+
+// A restore that was killed leaves no cluster, only its folder.
+void remove_leftover(const std::string& root, const std::string& work) {
+  if (!os::exists(work + "/pgbackrest.conf") || os::exists(local::cluster_file_path(root))) return;
+  auto lock = os::FileLock::take(root + "/lock", 1s);
+  if (!lock) return;
+  for (const std::string& name : os::list_folder(root)) {
+    if (name != "lock") (void)os::remove_tree(root + "/" + name);
+  }
+}
+
+Outcome<local::ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
+  UpOptions& wanted = request.cluster;
+  if (auto placed = place_new_cluster(context, wanted); !placed) return tl::unexpected(placed.error());
+  const std::string debian = fmt::format("/usr/lib/postgresql/{}/bin", request.postgres);
+  if (wanted.pg_bin_dir.empty() && os::is_folder(debian)) wanted.pg_bin_dir = debian;
+  auto root = find_root(context, wanted);
+  if (!root) return tl::unexpected(root.error());
+  if (auto problem = local::problem_with_root(*root))
+    return give_up(Exit::usage, fmt::format("{} {}", *root, *problem), "another --data-dir");
+  {
+    const os::ActAs act(request.identity);
+    if (os::exists(local::cluster_file_path(*root))) return name_is_taken(wanted.name);
+    if (!context.progress.dry_run()) remove_leftover(*root, *root + kRestoreWork);
+  }
+  // As the caller: it reads the caller's list of clusters.
+  auto made = plan_up(context, wanted, *root, request.identity);
+  if (!made) return tl::unexpected(made.error());
+  if (!made->is_new) return name_is_taken(wanted.name);
+  if (const std::string& postgres = request.postgres; std::to_string(made->cluster.pg_major) != postgres)
+    return give_up(Exit::failed,
+                   fmt::format("the backup is from PostgreSQL {}, but only version {} was found", postgres,
+                               made->cluster.pg_major),
+                   "sudo apt-get install postgresql-" + postgres);
+  if (auto free = check_ports(local::Machine(made->cluster)); !free)
+    return give_up(free.error().exit, free.error().text, "the same command without --port-offset");
+  return made->cluster;
+}
+
+// From an empty folder to a cluster that was never started.
+Result<backup::Restored> make_cluster(Context& context, const RestoreRequest& request,
+                                      const local::ClusterFile& cluster) {
+  backup::Repository repository = request.repository;
+  repository.work = cluster.root + kRestoreWork;
+  backup::RestoreOrder order = request.order;
+  order.data_dir = cluster.data_dir(cluster.nodes.front().name);
+  auto done = backup::write_settings(repository);
+  if (done) done = os::make_private_folder(cluster.node_folder(cluster.nodes.front().name));
+  const auto secrets = done.and_then([&] { return local::ensure_secrets(cluster); });
+  if (!secrets) return tl::unexpected(secrets.error());
+  const backup::NewHome home{cluster.bin_dir,
+                             cluster.socket_root + "/restore",
+                             {{local::kSuperuser, secrets->superuser, {}},
+                              {local::kReplicator, secrets->replication, {}},
+                              {local::kRewinder, secrets->rewind, {}},
+                              {local::kPoolerUser, secrets->pooler, {}}},
+                             {},
+                             request.neighbors};
+  backup::Runner runner(context.loop, request.identity);
+  auto restored = backup::restore_server(runner, repository, order, home,
+                                         [&](const std::string& line) { context.progress.phase(line); });
+  if (!restored) return restored;
+  for (const auto& replica : cluster.nodes | std::views::drop(1)) {
+    if (done) done = os::make_private_folder(cluster.node_folder(replica.name));
+    if (done)
+      done = backup::keep_origin(pg::Layout::beside(cluster.data_dir(replica.name)),
+                                 request.replica_job(restored->history));
+  }
+  if (done) done = local::write_cluster_file(cluster);
+  if (done) done = os::remove_tree(repository.work);
+  return done.and_then([&] { return restored; });
+}
+
+Failure why_no_recovery(const Error& error, const backup::Moment& moment) {
+  if (error.code != Errc::not_found) return {Exit::failed, error.text, "pgdba backup list"};
+  return {Exit::failed, error.text,
+          moment.kind == backup::Moment::Kind::name
+              ? "the same command with --backup LABEL of an older backup: pgdba backup list"
+              : "pgdba restore --to latest"};
+}
+
+}  // namespace
+
+Outcome<backup::Restored> restore_as_processes(Context& context, RestoreRequest request) {
+  Progress& progress = context.progress;
+  const auto cluster = plan_restore(context, request);
+  if (!cluster) return tl::unexpected(cluster.error());
+  const std::string what =
+      fmt::format("{}, as the new cluster {} in {} (ports {} and {} onward)", request.description, cluster->name,
+                  cluster->root, cluster->pooler_port, cluster->nodes.front().pg_port);
+  if (progress.dry_run()) {
+    progress.plan(fmt::format("would restore {}\n", what));
+    return backup::Restored();
+  }
+  progress.say("restoring " + what);
+  progress.restart_clock();
+  if (auto made = prepare_root(cluster->root, request.identity); !made) return tl::unexpected(made.error());
+  Result<backup::Restored> restored;
+  {
+    const os::ActAs act(request.identity);
+    auto lock = os::FileLock::take(cluster->root + "/lock", 1s);
+    if (!lock)
+      return give_up(Exit::refused, fmt::format("another pgdba command is running in {}", cluster->root),
+                     "the same command later");
+    if (os::exists(local::cluster_file_path(cluster->root)))
+      return give_up(Exit::refused, "another command has created a cluster in " + cluster->root);
+    restored = make_cluster(context, request, *cluster);
+    if (!restored) {
+      for (const std::string& name : os::list_folder(cluster->root)) (void)os::remove_tree(cluster->root + "/" + name);
+      return tl::unexpected(why_no_recovery(restored.error(), request.order.moment));
+    }
+  }
+  say_last_transaction(progress, restored->last_transaction);
+  for (const std::string& warning : restored->warnings) progress.warn(warning);
+  UpOptions start;
+  start.name = cluster->name;
+  start.data_dir = cluster->root;
+  start.timeout_s = request.cluster.timeout_s;
+  start.on_ready = request.cluster.on_ready;
+  return up_processes(context, start).map([&](Exit) { return *restored; });
+}
+
+}  // namespace pgdba::deploy

@@ -1,0 +1,72 @@
+#include "deploy/process/up_monitoring.h"
+
+#include <fmt/format.h>
+
+#include <csignal>
+#include <thread>
+
+#include "backup/runner.h"
+#include "deploy/common/local_deployment.h"
+#include "deploy/common/secrets.h"
+#include "deploy/config/monitoring.h"
+#include "net/password.h"
+#include "os/ports.h"
+#include "os/process.h"
+
+namespace pgdba::deploy {
+
+namespace {
+
+constexpr Duration kPrometheusStarts = 20s;
+
+// With the rights to read statistics, and no others. The server never sees its password.
+Result<std::string> role_sql(const local::ClusterFile& cluster) {
+  auto secret = local::ensure_monitor_secret(cluster);
+  if (!secret) return tl::unexpected(secret.error());
+  auto verifier = net::scram_verifier(*secret, local::kMonitorUser);
+  if (!verifier) return verifier;
+  return fmt::format(
+      "DO $$BEGIN IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = '{0}') THEN CREATE ROLE {0} LOGIN IN "
+      "ROLE pg_monitor; END IF; END$$;"
+      "ALTER ROLE {0} PASSWORD '{1}'",
+      local::kMonitorUser, *verifier);
+}
+
+}  // namespace
+
+Outcome<void> plan_monitoring(const Context& context, local::ClusterFile& cluster) {
+  if (cluster.monitoring) return {};
+  if (auto chosen = local::choose_monitoring(cluster, registered_ports(context.registry), os::port_is_free); !chosen)
+    return tl::unexpected(as_failure(chosen.error()));
+  return {};
+}
+
+void tell_pooler(const local::Machine& machine) {
+  if (auto pooler = machine.report(local::kPooler).id) os::send_signal(*pooler, SIGHUP);
+}
+
+Outcome<void> start_monitoring(Context& context, const local::Machine& machine, const Target& target,
+                               const Sight& sight) {
+  const local::ClusterFile& cluster = machine.cluster();
+  const auto* leader = sight.leader && sight.leader_answers ? cluster.find_node(*sight.leader) : nullptr;
+  if (leader == nullptr)
+    return give_up(Exit::partly, "could not start monitoring: the cluster has no leader",
+                   "pgdba up --monitoring" + target.flag());
+  net::forget_libpq_environment();  // PGPASSWORD of whoever calls would beat the passfile
+  backup::Runner runner(context.loop, os::current_identity());
+  const auto role = role_sql(cluster).and_then(
+      [&](const std::string& sql) { return runner.ask(superuser_at(cluster, leader->pg_port), sql, 10s); });
+  const auto made = role.and_then([&](const net::Rows&) { return local::write_monitoring_specs(cluster); });
+  if (!made) return tl::unexpected(as_failure(made.error()));
+  const uint16_t port = cluster.monitoring->prometheus_port;
+  const BootTime deadline = context.loop.after(kPrometheusStarts);
+  while (os::port_is_free(port) && context.loop.now() < deadline) std::this_thread::sleep_for(20ms);
+  if (os::port_is_free(port)) {
+    return give_up(Exit::partly, "the cluster is up, but Prometheus did not start",
+                   fmt::format("pgdba logs{} {}", target.flag(), local::kPrometheus));
+  }
+  context.progress.phase(fmt::format("Prometheus is listening on http://127.0.0.1:{}", port));
+  return {};
+}
+
+}  // namespace pgdba::deploy

@@ -1,0 +1,20 @@
+// `up --monitoring`: Prometheus and its exporters beside a cluster of processes.
+#pragma once
+
+#include "client/observe.h"
+#include "deploy/context.h"
+#include "deploy/process/machine.h"
+
+namespace pgdba::deploy {
+
+// Programs and ports; refuses before anything is written. Nothing where the cluster is monitored already.
+Outcome<void> plan_monitoring(const Context& context, local::ClusterFile& cluster);
+
+// The pooler that runs answers Prometheus from now on, without losing a client.
+void tell_pooler(const local::Machine& machine);
+
+// The cluster takes writes: makes the exporters' role, starts what is not there, and waits until Prometheus answers.
+Outcome<void> start_monitoring(Context& context, const local::Machine& machine, const Target& target,
+                               const Sight& sight);
+
+}  // namespace pgdba::deploy

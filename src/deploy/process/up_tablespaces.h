@@ -1,0 +1,13 @@
+// Private to `up`: a cluster of an earlier version whose nodes have tablespaces in one folder gets a folder for each.
+#pragma once
+
+#include "base/outcome.h"
+#include "deploy/process/machine.h"
+#include "deploy/progress.h"
+
+namespace pgdba::deploy {
+
+// Before anything is started. While a node runs only a warning: what it takes is `down` and `up`.
+Outcome<void> part_tablespaces(const Progress& progress, const local::Machine& machine);
+
+}  // namespace pgdba::deploy

@@ -1,0 +1,111 @@
+#include "deploy/server/etcd_members.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "deploy/common/etcd_status.h"
+#include "net/http_client.h"
+#include "wire/etcd_json.h"
+#include "wire/json_value.h"
+
+namespace pgdba::node {
+
+namespace {
+
+std::string name_member(uint64_t id) {
+  return fmt::format(R"({{"ID":"{}"}})", id);
+}
+
+}  // namespace
+
+EtcdStep next_step(const std::vector<EtcdMember>& members, const std::string& my_peer_url) {
+  const auto is_me = [&](const EtcdMember& member) {
+    return std::ranges::find(member.peer_urls, my_peer_url) != member.peer_urls.end();
+  };
+  const auto me = std::ranges::find_if(members, is_me);
+  const auto voters = std::ranges::count_if(members, [](const EtcdMember& member) { return !member.learner; });
+  const auto other =
+      std::ranges::find_if(members, [&](const EtcdMember& member) { return member.learner && !is_me(member); });
+  if (me == members.end()) {
+    if (other != members.end()) return {EtcdStep::Kind::promote_other, other->id};
+    return {EtcdStep::Kind::add_me, 0};
+  }
+  if (me->learner && voters % 2 == 0) return {EtcdStep::Kind::promote_me, me->id};
+  return {};
+}
+
+EtcdMembers::EtcdMembers(net::Loop& loop, const NodeFile& node) : loop_(loop), urls_(node.etcd_urls()) {
+  tls_.ca_file = node.authority_certificate();
+  tls_.cert_file = node.certificate();
+  tls_.key_file = node.key();
+}
+
+// Each address in turn, as long as nothing was sent or the member says that it cannot: a learner answers nothing of
+// this, and which one leads is etcd's own affair.
+Task<Result<std::string>> EtcdMembers::post(std::string target, std::string body, BootTime deadline) {
+  auto tls = net::TlsContext::client(tls_);
+  if (!tls) co_return tl::unexpected(tls.error());
+  Error last{Errc::unavailable, "no etcd member is known"};
+  for (const std::string& origin : urls_) {
+    auto url = net::parse_url(origin + target);
+    if (!url) co_return tl::unexpected(url.error());
+    const BootTime until = std::min(deadline, loop_.after(5s));
+    net::HttpConnection connection(loop_, *url, *tls);
+    if (auto open = co_await connection.connect(std::min(until, loop_.after(1s))); !open) {
+      last = std::move(open.error());
+      continue;
+    }
+    net::Request request;
+    request.method = "POST";
+    request.target = target;
+    request.headers = {{"Content-Type", "application/json"}};
+    request.body = body;
+    auto answer = co_await connection.request(std::move(request), until);
+    if (!answer) {
+      last = std::move(answer.error());
+      continue;
+    }
+    if (answer->status == 200) co_return std::move(answer->body);
+    auto said = wire::parse_json_value(answer->body);
+    last = {Errc::unavailable,
+            fmt::format("{} returned an error: {}", origin, said ? said->text("error", answer->body) : answer->body)};
+  }
+  co_return tl::unexpected(std::move(last));
+}
+
+Task<Result<std::vector<EtcdMember>>> EtcdMembers::list(BootTime deadline) {
+  auto answer = co_await post("/v3/cluster/member/list", "{}", deadline);
+  if (!answer) co_return tl::unexpected(answer.error());
+  co_return wire::etcd::parse_members(*answer);
+}
+
+Task<Result<std::vector<EtcdMember>>> EtcdMembers::add_learner(std::string peer_url, BootTime deadline) {
+  wire::JsonValue body, urls;
+  body.set("peerURLs", urls.add(std::move(peer_url))).set("isLearner", true);
+  auto answer = co_await post("/v3/cluster/member/add", wire::format_json_value(body, JsonStyle::compact), deadline);
+  if (!answer) co_return tl::unexpected(answer.error());
+  co_return wire::etcd::parse_members(*answer);
+}
+
+Task<Result<void>> EtcdMembers::promote(uint64_t id, BootTime deadline) {
+  auto answer = co_await post("/v3/cluster/member/promote", name_member(id), deadline);
+  if (!answer) co_return tl::unexpected(answer.error());
+  co_return Result<void>{};
+}
+
+Task<Result<void>> EtcdMembers::remove(uint64_t id, BootTime deadline) {
+  auto answer = co_await post("/v3/cluster/member/remove", name_member(id), deadline);
+  if (!answer) co_return tl::unexpected(answer.error());
+  co_return Result<void>{};
+}
+
+Task<bool> EtcdMembers::healthy(std::string address, BootTime deadline) {
+  const std::vector<std::string> all = std::exchange(urls_, {https(address, kEtcdPort)});
+  auto answer = co_await post(local::kEtcdStatusPath, "{}", deadline);
+  urls_ = all;
+  const auto status = answer ? local::parse_etcd_status(*answer) : fail(Errc::unavailable, "");
+  co_return status && status->leader_id != 0;
+}
+
+}  // namespace pgdba::node

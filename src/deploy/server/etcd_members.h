@@ -1,0 +1,50 @@
+// Members of etcd over its TLS, and the rule by which a new one gets its vote.
+//
+// An even number of voters survives no more losses than the odd number below it, and fails more easily. So a new member
+// stays a learner (it has all data, and no vote) while its vote would make the number even, and the next one that joins
+// brings both in. etcd allows one learner at a time.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "deploy/server/node_file.h"
+#include "net/loop.h"
+#include "net/tls.h"
+#include "wire/etcd.h"
+
+namespace pgdba::node {
+
+using EtcdMember = wire::etcd::Member;
+
+struct EtcdStep {
+  enum class Kind { add_me, promote_other, promote_me, done };
+  Kind kind = Kind::done;
+  uint64_t member = 0;  // whom to promote
+  bool operator==(const EtcdStep&) const = default;
+};
+// What brings the member with this peer address further.
+EtcdStep next_step(const std::vector<EtcdMember>& members, const std::string& my_peer_url);
+
+class EtcdMembers {
+ public:
+  EtcdMembers(net::Loop& loop, const NodeFile& node);
+
+  Task<Result<std::vector<EtcdMember>>> list(BootTime deadline);
+  // The answer: all members, the new one among them (it has no name yet).
+  Task<Result<std::vector<EtcdMember>>> add_learner(std::string peer_url, BootTime deadline);
+  Task<Result<void>> promote(uint64_t id, BootTime deadline);  // unavailable: it has not caught up yet
+  Task<Result<void>> remove(uint64_t id, BootTime deadline);
+  // Does the member at this server answer, with a leader?
+  Task<bool> healthy(std::string address, BootTime deadline);
+
+ private:
+  Task<Result<std::string>> post(std::string target, std::string body, BootTime deadline);
+
+  net::Loop& loop_;
+  std::vector<std::string> urls_;
+  net::TlsClientOptions tls_;
+};
+
+}  // namespace pgdba::node

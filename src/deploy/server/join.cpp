@@ -1,0 +1,164 @@
+#include "deploy/server/join.h"
+
+#include <arpa/inet.h>
+#include <fmt/format.h>
+
+#include "base/text.h"
+#include "net/http_client.h"
+#include "wire/json_value.h"
+
+namespace pgdba::node {
+
+namespace {
+
+using wire::JsonValue;
+
+struct NamedSecret {
+  const char* name;
+  Secret local::Secrets::*field;
+};
+constexpr NamedSecret kSecrets[] = {{"superuser", &local::Secrets::superuser},
+                                    {"replication", &local::Secrets::replication},
+                                    {"rewind", &local::Secrets::rewind},
+                                    {"rest", &local::Secrets::rest},
+                                    {"pooler", &local::Secrets::pooler}};
+
+Task<Result<net::Response>> exchange(net::Loop& loop, std::string address, net::TlsClientOptions tls,
+                                     net::Request request, BootTime deadline) {
+  auto context = net::TlsContext::client(tls);
+  if (!context) co_return tl::unexpected(context.error());
+  auto url = net::parse_url(https(address, kJoinPort));
+  if (!url) co_return tl::unexpected(url.error());
+  net::HttpConnection connection(loop, *url, *context);
+  if (auto open = co_await connection.connect(deadline); !open) co_return tl::unexpected(open.error());
+  co_return co_await connection.request(std::move(request), deadline);
+}
+
+net::Request post(const char* target, const JoinRequest& request) {
+  net::Request out;
+  out.method = "POST";
+  out.target = target;
+  out.headers = {{"Content-Type", "application/json"}};
+  out.body = format_request(request);
+  return out;
+}
+
+tl::unexpected<Error> refusal(const std::string& address, const net::Response& answer) {
+  auto said = wire::parse_json_value(answer.body);
+  return fail(Errc::denied, fmt::format("{} rejected the request: {}", address,
+                                        said ? said->text("error", answer.body) : answer.body));
+}
+
+}  // namespace
+
+std::string format_request(const JoinRequest& request) {
+  JsonValue out;
+  out.set("secret", request.secret.reveal()).set("name", request.name).set("address", request.address);
+  if (!request.locales.empty()) out.set("locales", join(request.locales, " "));
+  return wire::format_json_value(out.set("public_key", request.public_key).set("pg_major", request.pg_major),
+                                 JsonStyle::compact);
+}
+
+Result<JoinRequest> parse_request(std::string_view text) {
+  auto value = wire::parse_json_value(text);
+  if (!value) return tl::unexpected(value.error());
+  const std::string locales = value->text("locales");
+  return JoinRequest{Secret(value->text("secret")),
+                     value->text("name"),
+                     value->text("address"),
+                     value->text("public_key"),
+                     static_cast<int>(value->integer("pg_major")),
+                     locales.empty() ? std::vector<std::string>{} : split(locales, ' ')};
+}
+
+std::string format_admission(const Admission& admission) {
+  JsonValue out, servers = JsonValue::list(), secrets;
+  for (const Server& server : admission.servers) servers.add(json_of(server));
+  for (const NamedSecret& secret : kSecrets) secrets.set(secret.name, (admission.secrets.*secret.field).reveal());
+  out.set("self", json_of(admission.self)).set("servers", std::move(servers)).set("certificate", admission.certificate);
+  out.set("authority_key", admission.authority_key.reveal())
+      .set("secrets", std::move(secrets))
+      .set("now", format_utc(admission.now));
+  return wire::format_json_value(out, JsonStyle::compact);
+}
+
+Result<Admission> parse_admission(std::string_view text) {
+  auto value = wire::parse_json_value(text);
+  if (!value) return tl::unexpected(value.error());
+  Admission out;
+  out.self = server_of((*value)["self"]);
+  if (const auto* servers = (*value)["servers"].as_list()) {
+    for (const JsonValue& server : *servers) out.servers.push_back(server_of(server));
+  }
+  out.certificate = value->text("certificate");
+  out.authority_key = Secret(value->text("authority_key"));
+  for (const NamedSecret& secret : kSecrets) {
+    out.secrets.*secret.field = Secret((*value)["secrets"].text(secret.name));
+    if ((out.secrets.*secret.field).empty())
+      return fail(Errc::invalid, fmt::format("the response contains no password for {}", secret.name));
+  }
+  out.now = parse_utc(value->text("now")).value_or(WallTime{});
+  return out;
+}
+
+std::optional<std::string> problem_with_server_name(std::string_view name) {
+  const auto letter = [](char c) { return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9'); };
+  if (name.empty() || name.size() > 40) return "must have 1 to 40 characters";
+  if (!letter(name.front()) || !letter(name.back()) ||
+      !std::ranges::all_of(name, [&](char c) { return letter(c) || c == '-'; }))
+    return "may contain only lower-case letters, digits and '-' (not first or last)";
+  return std::nullopt;
+}
+
+std::optional<std::string> problem_with_address(const std::string& address) {
+  in_addr four{};
+  if (::inet_pton(AF_INET, address.c_str(), &four) != 1) return "is not an IPv4 address";
+  const uint32_t number = ntohl(four.s_addr);
+  if (number == 0 || (number >> 24) == 127) return "is not reachable from other servers";
+  return std::nullopt;
+}
+
+Task<Result<std::string>> fetch_authority(net::Loop& loop, Token token, BootTime deadline) {
+  // Nobody is trusted yet: only what the fingerprint fits is taken from this answer, and nothing secret is sent.
+  net::TlsClientOptions tls;
+  tls.verify = false;
+  net::Request request;
+  request.target = "/authority";
+  auto answer = co_await exchange(loop, token.address, std::move(tls), std::move(request), deadline);
+  if (!answer)
+    co_return tl::unexpected(
+        std::move(answer.error()).context(fmt::format("could not reach the join service at {}", token.address)));
+  auto found = net::fingerprint(answer->body);
+  if (!found || *found != token.fingerprint)
+    co_return fail(Errc::denied,
+                   fmt::format("{} is not the server that issued the token: its certificate authority does not match",
+                               token.address));
+  co_return std::move(answer->body);
+}
+
+Task<Result<Admission>> ask_to_join(net::Loop& loop, Token token, std::string ca_file, JoinRequest request,
+                                    BootTime deadline) {
+  net::TlsClientOptions tls;
+  tls.ca_file = std::move(ca_file);
+  auto answer = co_await exchange(loop, token.address, std::move(tls), post("/join", request), deadline);
+  if (!answer) co_return tl::unexpected(answer.error());
+  if (answer->status == 200) co_return parse_admission(answer->body);
+  co_return refusal(token.address, *answer);
+}
+
+Task<Result<std::string>> ask_to_renew(net::Loop& loop, NodeFile node, std::string address, std::string public_key,
+                                       BootTime deadline) {
+  net::TlsClientOptions tls;
+  tls.ca_file = node.authority_certificate();
+  tls.cert_file = node.certificate();
+  tls.key_file = node.key();
+  const JoinRequest request{Secret(), node.self.name, node.self.address, std::move(public_key), node.pg_major};
+  auto answer = co_await exchange(loop, address, std::move(tls), post("/renew", request), deadline);
+  if (!answer) co_return tl::unexpected(std::move(answer.error()).context(address));
+  if (answer->status != 200) co_return refusal(address, *answer);
+  auto said = wire::parse_json_value(answer->body);
+  if (!said) co_return tl::unexpected(said.error());
+  co_return said->text("certificate");
+}
+
+}  // namespace pgdba::node

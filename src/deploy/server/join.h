@@ -1,0 +1,59 @@
+// What a joining server and the keeper of another one say to each other, over TLS whose authority the token names.
+//
+//   GET  /authority   the authority's certificate, which the new server compares with the token's fingerprint
+//   POST /join        a JoinRequest; 200 with an Admission, or a refusal with its reason
+//   POST /renew       a JoinRequest without a secret, by a server that shows its certificate; 200 with a new one for
+//   its key
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "deploy/common/secrets.h"
+#include "deploy/server/node_file.h"
+#include "deploy/server/token.h"
+#include "net/certificates.h"
+#include "net/loop.h"
+
+namespace pgdba::node {
+
+struct JoinRequest {
+  Secret secret;  // the token's
+  std::string name;
+  std::string address;
+  std::string public_key;
+  int pg_major = 0;
+  std::vector<std::string> locales = {};  // that it has; empty: not known
+  bool operator==(const JoinRequest&) const = default;
+};
+
+struct Admission {
+  Server self;
+  std::vector<Server> servers;
+  std::string certificate;
+  Secret authority_key;  // empty: enough others have it
+  local::Secrets secrets;
+  WallTime now{};  // of the server that answers
+};
+
+std::string format_request(const JoinRequest& request);
+Result<JoinRequest> parse_request(std::string_view text);
+std::string format_admission(const Admission& admission);
+Result<Admission> parse_admission(std::string_view text);
+
+// Both end up in certificates and files. nullopt: good; else what is wrong.
+std::optional<std::string> problem_with_server_name(std::string_view name);
+std::optional<std::string> problem_with_address(const std::string& address);
+
+// The authority's certificate, once it is proved to be the token's. denied: it is another one.
+Task<Result<std::string>> fetch_authority(net::Loop& loop, Token token, BootTime deadline);
+// `ca_file` holds that certificate. denied: refused, with the reason.
+Task<Result<Admission>> ask_to_join(net::Loop& loop, Token token, std::string ca_file, JoinRequest request,
+                                    BootTime deadline);
+
+// A new certificate for the key of this server, by one that has the authority's key. The present one must still be
+// good.
+Task<Result<std::string>> ask_to_renew(net::Loop& loop, NodeFile node, std::string address, std::string public_key,
+                                       BootTime deadline);
+
+}  // namespace pgdba::node

@@ -1,0 +1,276 @@
+#include "deploy/keeper.h"
+
+#include <fmt/format.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <csignal>
+
+#include "deploy/server/join.h"
+#include "deploy/server/locales.h"
+#include "deploy/server/renewal.h"
+#include "deploy/server/servers.h"
+#include "deploy/server/setup.h"
+#include "net/http_server.h"
+#include "net/log.h"
+#include "net/notify.h"
+#include "os/files.h"
+#include "wire/json_value.h"
+
+namespace pgdba::node {
+
+namespace {
+
+constexpr Duration kLook = 5s;
+
+net::Response answer_json(int status, std::string body) {
+  net::Response out;
+  out.status = status;
+  out.headers = {{"Content-Type", "application/json"}};
+  out.body = std::move(body);
+  return out;
+}
+
+class Keeper {
+ public:
+  Keeper(net::Loop& loop, NodeFile node, dcs::Store& store)
+      : loop_(loop), node_(std::move(node)), store_(store), renewal_(loop, store) {}
+
+  Task<net::Response> answer(const net::Request& request, const net::PeerAddress& peer);
+  Task<void> keep_files();
+
+ private:
+  Task<Result<Admission>> admit(JoinRequest request);
+  Result<void> note_token(const JoinRequest& request) const;
+  Task<Result<std::vector<Server>>> enlist(Server& server);
+  [[nodiscard]] Result<std::string> renew(const net::Request& request, const net::PeerAddress& peer) const;
+  Task<void> keep_list();                          // of servers, the same here and in etcd
+  void note_servers(std::vector<Server> servers);  // in the files of this one
+
+  net::Loop& loop_;
+  NodeFile node_;
+  dcs::Store& store_;
+  Renewal renewal_;
+  bool busy_ = false;  // one joins at a time, so that each gets its own place
+};
+
+Result<void> Keeper::note_token(const JoinRequest& request) const {
+  auto lock = os::FileLock::take(node_.tokens() + ".lock", 0s);
+  if (!lock) return fail(Errc::unavailable, "another command is creating a token; try again");
+  auto text = os::read_file(node_.tokens());
+  auto tokens = text ? parse_issued(*text) : Result<std::vector<IssuedToken>>{};
+  if (!tokens) return tl::unexpected(tokens.error());
+  if (auto good = use_token(*tokens, request.secret, request.name, request.address, loop_.wall_now()); !good)
+    return good;
+  return os::write_atomic(node_.tokens(), format_issued(*tokens));
+}
+
+// Decides what the server gets beside PostgreSQL, and puts it among the others.
+Task<Result<std::vector<Server>>> Keeper::enlist(Server& server) {
+  auto servers = co_await read_servers(store_, node_.cluster, loop_.after(5s));
+  if (!servers) co_return tl::unexpected(std::move(servers.error()).context("etcd"));
+  for (const Server& other : *servers) {
+    if (other.name == server.name && other.address != server.address)
+      co_return fail(Errc::denied, fmt::format("{} is the name of the server at {}: join with another --name",
+                                               other.name, other.address));
+    if (other.name != server.name && other.address == server.address)
+      co_return fail(
+          Errc::denied,
+          fmt::format(
+              "{} is the address of {}: if that server no longer exists, run pgdba node leave {} on another server",
+              other.address, other.name, other.name));
+  }
+  std::erase_if(*servers, [&](const Server& other) { return other.name == server.name; });
+  server.etcd = std::ranges::count_if(*servers, &Server::etcd) < static_cast<std::ptrdiff_t>(kMostEtcd);
+  server.authority =
+      std::ranges::count_if(*servers, &Server::authority) < static_cast<std::ptrdiff_t>(kMostAuthorities);
+  if (auto put = co_await put_server(store_, node_.cluster, server, loop_.after(5s)); !put)
+    co_return tl::unexpected(put.error());
+  servers->push_back(server);
+  std::ranges::sort(*servers, {}, &Server::name);
+  co_return std::move(*servers);
+}
+
+Task<Result<Admission>> Keeper::admit(JoinRequest request) {
+  if (auto problem = problem_with_server_name(request.name))
+    co_return fail(Errc::invalid, "the server name " + *problem);
+  if (auto problem = problem_with_address(request.address)) co_return fail(Errc::invalid, "the address " + *problem);
+  if (auto good = note_token(request); !good) co_return tl::unexpected(good.error());
+  if (request.pg_major != node_.pg_major) {
+    co_return fail(Errc::invalid,
+                   fmt::format("this cluster has PostgreSQL {0}, not {1}: apt-get install postgresql-{0}",
+                               node_.pg_major, request.pg_major));
+  }
+  // A server may be needed most while this one's PostgreSQL is down.
+  auto locales = co_await locales_in_use(loop_, node_, loop_.after(3s));
+  if (!locales) {
+    log::warning("keeper", "could not check the locales of {}: {}", request.name, locales.error().text);
+  } else if (auto good = check_locales(*locales, request.locales); !good) {
+    co_return tl::unexpected(good.error());
+  }
+  auto authority = read_authority(node_);
+  if (!authority) co_return tl::unexpected(authority.error());
+  auto secrets = ensure_secrets(node_);
+  if (!secrets) co_return tl::unexpected(secrets.error());
+  auto certificate = net::sign_server(*authority, request.public_key, request.name, request.address);
+  if (!certificate) co_return tl::unexpected(certificate.error());
+  Admission out;
+  const auto ends = net::certificate_ends(*certificate);
+  out.self = {request.name, request.address, false, false, ends ? format_utc(*ends) : ""};
+  auto servers = co_await enlist(out.self);
+  if (!servers) co_return tl::unexpected(servers.error());
+  out.servers = std::move(*servers);
+  note_servers(out.servers);
+  out.certificate = std::move(*certificate);
+  if (out.self.authority) out.authority_key = authority->key;
+  out.secrets = std::move(*secrets);
+  out.now = loop_.wall_now();
+  co_return out;
+}
+
+Result<std::string> Keeper::renew(const net::Request& request, const net::PeerAddress& peer) const {
+  if (!peer.certificate_verified)
+    return fail(Errc::denied, "renewal requires the current certificate of a server in this cluster");
+  auto asked = parse_request(request.body);
+  if (!asked) return tl::unexpected(asked.error());
+  const auto known = std::ranges::find(node_.servers, asked->name, &Server::name);
+  if (known == node_.servers.end() || known->address != asked->address)
+    return fail(Errc::denied,
+                fmt::format("{} at {} does not belong to {}", asked->name, asked->address, node_.cluster));
+  auto authority = read_authority(node_);
+  if (!authority) return tl::unexpected(authority.error());
+  return net::sign_server(*authority, asked->public_key, asked->name, asked->address);
+}
+
+Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerAddress& peer) {
+  if (request.method == "GET" && request.path() == "/authority") {
+    auto text = os::read_file(node_.authority_certificate());
+    net::Response out;
+    out.status = text ? 200 : 500;
+    out.body = text ? *text : "";
+    co_return out;
+  }
+  wire::JsonValue error;
+  if (request.method == "POST" && request.path() == "/renew") {
+    auto certificate = renew(request, peer);
+    log::info("keeper", "certificate renewal requested from={} answer={}", peer.ip,
+              log::quoted(certificate ? "given" : certificate.error().text));
+    co_return certificate
+        ? answer_json(200, wire::format_json_value(wire::JsonValue().set("certificate", *certificate)))
+        : answer_json(403, wire::format_json_value(error.set("error", certificate.error().text)));
+  }
+  if (request.method != "POST" || request.path() != "/join")
+    co_return answer_json(
+        404, wire::format_json_value(error.set("error", "not found; this service handles `pgdba node join` requests")));
+  for (const BootTime give_up = loop_.after(20s); busy_ && loop_.now() < give_up;) co_await loop_.sleep_for(50ms);
+  auto asked = parse_request(request.body);
+  Result<Admission> admission = fail(Errc::invalid, "invalid `pgdba node join` request");
+  if (busy_) {
+    admission = fail(Errc::unavailable, "another server is joining; try again");
+  } else if (asked) {
+    busy_ = true;
+    admission = co_await admit(*asked);
+    busy_ = false;
+  }
+  if (!admission) {
+    log::warning("keeper", "join request rejected from={} name={} reason={}", peer.ip,
+                 log::quoted(asked ? asked->name : ""), log::quoted(admission.error().text));
+    co_return answer_json(403, wire::format_json_value(error.set("error", admission.error().text)));
+  }
+  log::info("keeper", "join request accepted name={} address={} etcd={} authority={}", admission->self.name,
+            admission->self.address, admission->self.etcd, admission->self.authority);
+  co_return answer_json(200, format_admission(*admission));
+}
+
+void Keeper::note_servers(std::vector<Server> servers) {
+  NodeFile changed = node_;
+  changed.servers = std::move(servers);
+  if (const auto self = std::ranges::find(changed.servers, node_.self.name, &Server::name);
+      self != changed.servers.end())
+    changed.self = *self;
+  auto secrets = ensure_secrets(node_);
+  auto written = secrets ? write_settings(changed, *secrets, false) : Result<void>(tl::unexpected(secrets.error()));
+  if (!written) {
+    log::error("keeper", "could not update the configuration files after a membership change: {}",
+               written.error().text);
+    return;
+  }
+  node_ = std::move(changed);
+  log::info("keeper", "configuration files updated for {} servers", node_.servers.size());
+}
+
+Task<void> Keeper::keep_files() {
+  for (;;) {
+    co_await renewal_.look(node_);
+    co_await keep_list();
+    co_await loop_.sleep_for(kLook);
+  }
+}
+
+Task<void> Keeper::keep_list() {
+  auto servers = co_await read_servers(store_, node_.cluster, loop_.after(5s));
+  if (!servers) co_return;
+  const auto self = std::ranges::find(*servers, node_.self.name, &Server::name);
+  if (self == servers->end()) co_return;  // it has left, or joins at this moment
+  auto certificate = os::read_file(node_.certificate());
+  const auto ends = certificate ? net::certificate_ends(*certificate) : tl::unexpected(certificate.error());
+  if (ends && self->certificate_ends != format_utc(*ends)) {
+    self->certificate_ends = format_utc(*ends);
+    if (!co_await put_server(store_, node_.cluster, *self, loop_.after(5s))) co_return;
+  }
+  if (*servers != node_.servers) note_servers(std::move(*servers));
+}
+
+Task<void> serve(net::Loop& loop, Keeper& keeper, net::HttpServer& server, bool listens, int& code) {
+  net::Signals signals(loop, {SIGTERM, SIGINT});
+  if (listens) {
+    if (auto open = co_await server.listen("0.0.0.0", kJoinPort, loop.after(5s)); !open) {
+      log::error("keeper", "{}", open.error().text);
+      code = 1;
+      loop.stop();
+      co_return;
+    }
+  }
+  net::notify_systemd("READY=1");
+  net::Job files = loop.start(keeper.keep_files(), "files");
+  while (!co_await signals.next(loop.after(24h))) {
+  }
+  co_await files.stop();
+  loop.stop();
+}
+
+}  // namespace
+
+int keeper_main(const std::string& cluster) {
+  ::umask(077);
+  net::ignore_sigpipe();
+  auto node = read_node_file(cluster);
+  if (!node) {
+    log::fatal("keeper", node.error().text);
+    return 1;
+  }
+  net::Loop loop;
+  auto store = open_store(loop, *node);
+  if (!store) {
+    log::fatal("keeper", store.error().text);
+    return 1;
+  }
+  net::HttpServerOptions options;
+  options.max_connections = 32;
+  options.body_bytes = 32 * 1024;  // a server may have 900 locales
+  options.tls.emplace();
+  options.tls->cert_file = node->certificate();
+  options.tls->key_file = node->key();
+  options.tls->ca_file = node->authority_certificate();
+  options.tls->client_certificate = net::TlsServerOptions::ClientCertificate::optional;
+  Keeper keeper(loop, *node, **store);
+  net::HttpServer server(loop, options, [&](const net::Request& request, const net::PeerAddress& peer) {
+    return keeper.answer(request, peer);
+  });
+  int code = 0;
+  loop.spawn(serve(loop, keeper, server, node->self.authority, code), "keeper");
+  loop.run();
+  return code;
+}
+
+}  // namespace pgdba::node

@@ -1,0 +1,22 @@
+// A server that lacks the locale of a database streams it well, and lets nobody into it. That would show at a failover,
+// so it is asked when the server joins.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "deploy/server/node_file.h"
+#include "net/loop.h"
+
+namespace pgdba::node {
+
+std::vector<std::string> installed_locales();  // empty: this machine does not tell
+
+// Of the databases and settings of this server's PostgreSQL.
+Task<Result<std::vector<std::string>>> locales_in_use(net::Loop& loop, NodeFile node, BootTime deadline);
+
+// invalid: it names those that are missing, and how to get them. "en_US.UTF-8" is "en_US.utf8"; nothing is missing
+// where nothing is known.
+Result<void> check_locales(const std::vector<std::string>& wanted, const std::vector<std::string>& installed);
+
+}  // namespace pgdba::node

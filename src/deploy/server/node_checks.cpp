@@ -1,0 +1,152 @@
+// What has to hold on a server before `pgdba node create` and `join` change anything, and what they warn about.
+#include <arpa/inet.h>
+#include <fmt/format.h>
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <sys/statvfs.h>
+#include <sys/timex.h>
+
+#include <algorithm>
+
+#include "base/human.h"
+#include "base/text.h"
+#include "dcs/health.h"
+#include "deploy/common/programs.h"
+#include "deploy/server/adopt.h"
+#include "deploy/server/locales.h"
+#include "deploy/server/node_common.h"
+#include "os/files.h"
+#include "os/ports.h"
+
+namespace pgdba::deploy {
+
+namespace {
+
+constexpr uint64_t kLeastDisk = 1024ull * 1024 * 1024;
+constexpr uint16_t kPorts[] = {node::kPostgresPort, node::kRestPort,     node::kPoolerPort,
+                               node::kEtcdPort,     node::kEtcdPeerPort, node::kJoinPort};
+
+bool can_listen(const std::string& address, uint16_t port) {
+  const os::Fd fd(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  const int on = 1;
+  sockaddr_in where{};
+  where.sin_family = AF_INET;
+  where.sin_port = htons(port);
+  ::inet_pton(AF_INET, address.c_str(), &where.sin_addr);
+  return fd && ::setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 &&
+         ::bind(fd.get(), reinterpret_cast<const sockaddr*>(&where), sizeof where) == 0;
+}
+
+std::string said_by(const std::vector<std::string>& command) {
+  auto output = local::run_for_output(command, local::kQuickProgram);
+  return output ? *output : "";
+}
+
+std::string version_of_etcd(const node::NodeFile& node) {
+  const std::string said = said_by({node.etcd_program, "--version"});  // "etcd Version: 3.4.23\n…"
+  constexpr std::string_view kBefore = "Version: ";
+  const size_t at = said.find(kBefore);
+  return at == std::string::npos ? "" : said.substr(at + kBefore.size(), said.find('\n', at) - at - kBefore.size());
+}
+
+// They came with 3.4. A version that cannot be read is no reason to refuse.
+bool lacks_learners(const std::string& version) {
+  const auto parts = split(version, '.');
+  return parts.size() >= 2 && std::pair(parse_int(parts[0]).value_or(3), parse_int(parts[1]).value_or(4)) <
+                                  std::pair<int64_t, int64_t>(3, 4);
+}
+
+// By a program, since the C library's own look-up has no deadline.
+std::vector<std::string> addresses_of_name(const std::string& name) {
+  std::vector<std::string> out;
+  for (const std::string& line : split(local::run_for_output({"getent", "ahostsv4", name}, 2s).value_or(""), '\n')) {
+    if (line.find("STREAM") != std::string::npos) out.push_back(line.substr(0, line.find(' ')));
+  }
+  return out;
+}
+
+// The servers call each other by address. The name is in the certificate, for applications and people.
+std::optional<std::string> name_hint(const node::Server& self) {
+  const auto found = addresses_of_name(self.name);
+  if (std::ranges::any_of(found, [](const std::string& address) { return can_listen(address, 0); }))
+    return std::nullopt;
+  return fmt::format("the name {0} {1}: clients must use {2} until DNS or /etc/hosts contains \"{2} {0}\"", self.name,
+                     found.empty() ? "does not resolve" : "resolves to another machine, " + join(found, ", "),
+                     self.address);
+}
+
+// The rules are the operator's; we only say what they have to let through.
+std::optional<std::string> firewall_hint() {
+  std::vector<std::string> ports;
+  for (uint16_t port : kPorts) ports.push_back(std::to_string(port));
+  if (said_by({"ufw", "status"}).find("Status: active") != std::string::npos)
+    return fmt::format(
+        "ufw is active. For each of the other servers: sudo ufw allow proto tcp from ADDRESS to any port {}",
+        join(ports, ","));
+  if (said_by({"firewall-cmd", "--state"}).starts_with("running"))
+    return fmt::format(
+        "firewalld is active. For the other servers: sudo firewall-cmd --add-port={{{}}}/tcp, and again with "
+        "--permanent",
+        join(ports, ","));
+  for (const std::string& line : split(said_by({"nft", "list", "ruleset"}), '\n')) {
+    if (line.find("hook input") != std::string::npos && line.find("policy drop") != std::string::npos)
+      return fmt::format("nftables drops incoming traffic by default: TCP ports {} must be open to the other servers",
+                         join(ports, ", "));
+  }
+  return std::nullopt;
+}
+
+}  // namespace
+
+Outcome<void> check_server(const node::NodeFile& node) {
+  std::vector<std::string> problems;
+  if (os::exists(node.in_folder("node.json"))) {
+    return give_up(Exit::refused, fmt::format("this server already belongs to cluster {}", node.cluster),
+                   "pgdba status   or   pgdba node --help");
+  }
+  for (const std::string& folder : {node.folder(), node.state()}) {
+    if (!os::list_folder(folder).empty()) problems.push_back(folder + " contains unrelated files");
+  }
+  if (auto problem = node.data_dir.empty() ? std::nullopt : node::problem_with_data(node.data_dir))
+    problems.push_back(*problem);
+  for (uint16_t port : kPorts) {
+    if (can_listen(node.self.address, port) && can_listen("127.0.0.1", port)) continue;
+    std::string text = os::describe_holder(os::find_holder(port));
+    if (port == node::kPostgresPort) text += " (Debian's own server: sudo systemctl disable --now postgresql)";
+    if (port == node::kEtcdPort) text += " (Debian's own etcd: sudo systemctl disable --now etcd)";
+    problems.push_back(std::move(text));
+  }
+  if (auto good = node::check_locales({node::kLocale}, node::installed_locales()); !good && node.data_dir.empty())
+    problems.push_back(good.error().text);
+  // Without it PostgreSQL before 15 collects no statistics, and so never vacuums.
+  if (local::run_for_output({"getent", "hosts", "localhost"}, 10s).value_or("").empty())
+    problems.emplace_back("the name localhost does not resolve (/etc/hosts needs \"127.0.0.1 localhost\")");
+  if (const std::string version = version_of_etcd(node); lacks_learners(version))
+    problems.push_back(fmt::format("{} is etcd {}, and 3.4 or later is needed", node.etcd_program, version));
+  struct statvfs disk {};
+  if (::statvfs("/var/lib", &disk) == 0 && disk.f_bavail * disk.f_frsize < kLeastDisk)
+    problems.push_back(fmt::format("/var/lib has only {} left", human_bytes(disk.f_bavail * disk.f_frsize)));
+  if (problems.empty()) return {};
+  return give_up(Exit::refused, join(problems, "; ") + ". Nothing was changed",
+                 "fix these problems, then rerun the command");
+}
+
+void warn_about_server(const Context& context, const node::NodeFile& node) {
+  const std::string version = version_of_etcd(node);
+  if (dcs::ends_renewed_leases(version)) {
+    context.progress.warn(
+        fmt::format("etcd {} can revoke a healthy primary's leader lock after the etcd leader stalls; 3.4.31, "
+                    "3.5.13 and later "
+                    "are not affected",
+                    version));
+  }
+  if (auto hint = name_hint(node.self)) context.progress.warn(*hint);
+  timex kernel{};
+  if (::adjtimex(&kernel) == TIME_ERROR)
+    context.progress.warn(
+        "the clock of this server is not synchronized; certificate and token expiry depend on it: sudo apt-get install "
+        "chrony");
+  if (auto hint = firewall_hint()) context.progress.warn(*hint);
+}
+
+}  // namespace pgdba::deploy

@@ -1,0 +1,244 @@
+#include "deploy/server/node_common.h"
+
+#include <arpa/inet.h>
+#include <fmt/format.h>
+#include <ifaddrs.h>
+#include <net/if.h>
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <thread>
+
+#include "base/text.h"
+#include "client/observe.h"
+#include "client/write_probe.h"
+#include "deploy/common/pooler_login.h"
+#include "deploy/common/programs.h"
+#include "deploy/server/adopt.h"
+#include "deploy/server/join.h"
+#include "deploy/server/servers.h"
+#include "os/files.h"
+
+namespace pgdba::deploy {
+
+namespace {
+
+std::string short_host_name() {
+  char text[256] = {};
+  ::gethostname(text, sizeof text - 1);
+  const std::string name = lower(text);
+  return name.substr(0, name.find('.'));
+}
+
+// Addresses of this machine that others could reach; bridges of containers are none.
+std::vector<std::string> own_addresses() {
+  std::vector<std::string> out;
+  ifaddrs* list = nullptr;
+  if (::getifaddrs(&list) != 0) return out;
+  for (const ifaddrs* entry = list; entry != nullptr; entry = entry->ifa_next) {
+    const std::string_view name = entry->ifa_name;
+    if (entry->ifa_addr == nullptr || entry->ifa_addr->sa_family != AF_INET || (entry->ifa_flags & IFF_LOOPBACK) != 0 ||
+        (entry->ifa_flags & IFF_UP) == 0 || name.starts_with("docker") || name.starts_with("br-")) {
+      continue;
+    }
+    char text[INET_ADDRSTRLEN] = {};
+    const auto* address = reinterpret_cast<const sockaddr_in*>(entry->ifa_addr);
+    if (::inet_ntop(AF_INET, &address->sin_addr, text, sizeof text) != nullptr) out.emplace_back(text);
+  }
+  ::freeifaddrs(list);
+  return out;
+}
+
+}  // namespace
+
+Outcome<void> need_root(std::string_view command) {
+  if (::getuid() == 0) return {};
+  return give_up(Exit::usage, "only root can manage the files and services of this server",
+                 fmt::format("sudo pgdba node {}", command));
+}
+
+Outcome<node::NodeFile> find_node(const NodeOptions& options) {
+  const auto known = node::clusters_here();
+  if (options.cluster.empty() && known.size() != 1) {
+    if (known.empty())
+      return give_up(Exit::usage, "this server does not belong to a cluster", "sudo pgdba node create --cluster NAME");
+    return give_up(Exit::usage, "this server belongs to several clusters: " + join(known, ", "),
+                   "the same command with --cluster " + known.front());
+  }
+  auto found = node::read_node_file(options.cluster.empty() ? known.front() : options.cluster);
+  if (!found) return tl::unexpected(as_failure(found.error(), "pgdba node list"));
+  return *found;
+}
+
+Target node_target(const node::NodeFile& node) {
+  Target out;
+  out.name = out.scope = node.cluster;
+  for (const node::Server& server : node.servers)
+    out.members.push_back({server.name, node::https(server.address, node::kRestPort)});
+  out.cacert = node.authority_certificate();
+  // Only root and the cluster's user may read it; everybody else may look, and change nothing.
+  if (auto password = os::read_file(node.folder() + "/secrets/rest", 4096))
+    out.credentials = {local::kRestUser, Secret(std::string(trim(*password)))};
+  std::string problem;
+  out.tls = client::tls_for(out.endpoints(), out.cacert, problem);
+  return out;
+}
+
+Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string& cluster) {
+  node::NodeFile node;
+  node.cluster = cluster;
+  node.self.name = options.name.empty() ? short_host_name() : options.name;
+  if (auto problem = node::problem_with_server_name(node.self.name))
+    return give_up(Exit::usage, fmt::format("the name of this server, {}, {}", node.self.name, *problem),
+                   "the same command with --name db1");
+  const auto own = own_addresses();
+  node.self.address = !options.address.empty() ? options.address : own.size() == 1 ? own.front() : "";
+  if (node.self.address.empty()) {
+    return give_up(Exit::usage,
+                   own.empty() ? "this machine has no address that other servers can reach"
+                               : "this machine has several addresses: " + join(own, ", "),
+                   "the same command with --address set to an address that the other servers can reach");
+  }
+  if (auto problem = node::problem_with_address(node.self.address))
+    return give_up(Exit::usage, fmt::format("--address {} {}", node.self.address, *problem));
+  if (std::ranges::find(own, node.self.address) == own.end())
+    return give_up(Exit::usage, fmt::format("this machine does not have the address {}; it has {}", node.self.address,
+                                            join(own, ", ")));
+  std::string bin_dir = options.pg_bin_dir;
+  const auto major = options.data_dir.empty() ? std::nullopt : node::data_major(options.data_dir);
+  if (!options.data_dir.empty()) {
+    node.data_dir = os::absolute(options.data_dir);
+    if (!major)
+      return give_up(Exit::usage, options.data_dir + " is not a PostgreSQL data directory",
+                     "show data_directory   in psql prints the path");
+    if (bin_dir.empty()) bin_dir = fmt::format("/usr/lib/postgresql/{}/bin", *major);
+  }
+  auto postgres = local::find_postgres(bin_dir);
+  if (!postgres) return tl::unexpected(as_failure(postgres.error()));
+  if (major && postgres->major != *major)
+    return give_up(Exit::usage,
+                   fmt::format("{} has PostgreSQL {}, but the data directory is from version {}", postgres->bin_dir,
+                               postgres->major, *major),
+                   "the same command with --pg-bin-dir");
+  auto etcd = local::find_etcd();
+  if (!etcd) return tl::unexpected(as_failure(etcd.error()));
+  node.bin_dir = postgres->bin_dir;
+  node.pg_major = postgres->major;
+  node.etcd_program = *etcd;
+  return node;
+}
+
+std::vector<node::Server> newest_servers(Context& context, const node::NodeFile& node) {
+  auto store = node::open_store(context.loop, node);
+  if (!store) return node.servers;
+  const BootTime deadline = context.loop.after(3s);
+  auto servers = net::run_blocking(context.loop, node::read_servers(**store, node.cluster, deadline), deadline);
+  return servers && !servers->empty() ? *servers : node.servers;
+}
+
+std::optional<WallTime> certificate_expiry(const std::string& path) {
+  const auto expiry = os::read_file(path).and_then(net::certificate_ends);
+  return expiry ? std::optional(*expiry) : std::nullopt;
+}
+
+bool half_made(const node::NodeFile& node) {
+  return os::exists(node.in_folder("unfinished"));
+}
+
+Result<void> mark_half_made(const node::NodeFile& node, bool half) {
+  const std::string path = node.in_folder("unfinished");
+  return half ? os::write_atomic(path, "`pgdba node create` or `join` has not finished; rerun the command to resume.\n")
+              : os::remove_tree(path);
+}
+
+Outcome<void> wait_until(Context& context, const node::NodeFile& node, BootTime deadline, const std::string& what,
+                         const std::function<Result<void>()>& holds) {
+  for (;;) {
+    auto done = holds();
+    if (done) return {};
+    if (context.loop.now() >= deadline) {
+      return give_up(
+          Exit::timed_out,
+          fmt::format("timed out waiting for {}: {}. Started services keep running; rerun the command to resume", what,
+                      done.error().text),
+          node::how_to_see_logs(node));
+    }
+    std::this_thread::sleep_for(50ms);
+  }
+}
+
+Outcome<void> enlist_self(Context& context, const node::NodeFile& node, BootTime deadline) {
+  auto store = node::open_store(context.loop, node);
+  if (!store) return tl::unexpected(as_failure(store.error()));
+  return wait_until(context, node, deadline, "etcd", [&] {
+    const BootTime soon = context.loop.after(2s);
+    return net::run_blocking(context.loop, node::put_server(**store, node.cluster, node.self, soon), soon + 100ms);
+  });
+}
+
+Outcome<void> wait_write(Context& context, const node::NodeFile& as_known, BootTime deadline) {
+  node::NodeFile node = as_known;
+  Target target = node_target(node);
+  Rest rest(context.loop, target.credentials, target.tls);
+  auto secrets = node::ensure_secrets(node);
+  if (!secrets) return tl::unexpected(as_failure(secrets.error()));
+  bool may_ask = false;
+  return wait_until(context, node, deadline, "a write through the pooler", [&]() -> Result<void> {
+    if (!may_ask) {
+      // The role's password is a matter of the database, so it is set where the primary is.
+      const Sight sight = client::observe(rest, target, 1s);
+      const auto leader =
+          std::ranges::find_if(node.servers, [&](const node::Server& server) { return sight.leader == server.name; });
+      if (leader == node.servers.end()) {
+        // Others may have joined since this server last heard of it.
+        node.servers = newest_servers(context, node);
+        target.members = node_target(node).members;
+        return fail(Errc::unavailable, sight.problems.empty() ? "no primary yet" : join(sight.problems, "; "));
+      }
+      if (auto set = ensure_pooler_login(context.loop, node::superuser_at(node, leader->address, node::kPostgresPort),
+                                         secrets->pooler, 3s);
+          !set)
+        return set;
+      may_ask = true;
+    }
+    return client::write_once(context.loop, node::superuser_at(node, "127.0.0.1", node::kPoolerPort), 5s);
+  });
+}
+
+Outcome<std::string> join_line(const Context& context, const node::NodeFile& node, int servers) {
+  auto lock = os::FileLock::take(node.tokens() + ".lock", 5s);
+  if (!lock) return tl::unexpected(as_failure(lock.error()));
+  std::vector<node::IssuedToken> tokens;
+  if (auto text = os::read_file(node.tokens())) {
+    auto read = node::parse_issued(*text);
+    if (!read) return tl::unexpected(as_failure(read.error()));
+    tokens = std::move(*read);
+  }
+  // Old ones are kept for a day, so that whoever comes late hears why.
+  const WallTime now = context.loop.wall_now();
+  std::erase_if(tokens, [&](const node::IssuedToken& token) { return token.ends + std::chrono::hours(24) < now; });
+  auto secret = local::generate_secret();
+  auto certificate = os::read_file(node.authority_certificate());
+  if (!secret) return tl::unexpected(as_failure(secret.error()));
+  if (!certificate) return tl::unexpected(as_failure(certificate.error()));
+  auto print = net::fingerprint(*certificate);
+  if (!print) return tl::unexpected(as_failure(print.error()));
+  const WallTime ends = std::chrono::floor<std::chrono::seconds>(now + node::kTokenLives);
+  tokens.push_back({net::sha256_hex(secret->reveal()), ends, servers, {}});
+  if (auto done = os::write_atomic(node.tokens(), node::format_issued(tokens)); !done)
+    return tl::unexpected(as_failure(done.error()));
+  return "sudo pgdba node join " + node::format_token({node.cluster, node.self.address, ends, *print, *secret});
+}
+
+void print_connection(const Context& context, const node::NodeFile& node) {
+  std::vector<std::string> poolers;
+  for (const node::Server& server : node.servers) poolers.push_back(node::host_port(server.address, node::kPoolerPort));
+  context.progress.say(fmt::format("applications: postgresql://USER@{}/DATABASE?sslmode=verify-ca&sslrootcert={}",
+                                   join(poolers, ","), node.authority_certificate()));
+  context.progress.say(fmt::format("superuser: sudo -u postgres PGPASSFILE={} psql -h 127.0.0.1 -p {} postgres",
+                                   node.passfile(), node::kPoolerPort));
+}
+
+}  // namespace pgdba::deploy

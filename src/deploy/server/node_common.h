@@ -1,0 +1,50 @@
+// What the commands of `pgdba node` share: which server and cluster, what has to hold before anything is changed, and
+// the proof that it works.
+#pragma once
+
+#include <functional>
+#include <string>
+
+#include "client/target.h"
+#include "deploy/node_commands.h"
+#include "deploy/server/node_file.h"
+#include "deploy/server/servers.h"
+#include "deploy/server/setup.h"
+#include "os/identity.h"
+
+namespace pgdba::deploy {
+
+Outcome<void> need_root(std::string_view command);
+// The cluster that this server belongs to.
+Outcome<node::NodeFile> find_node(const NodeOptions& options);
+// The cluster's members by the addresses that this server knows, with the authority and the password for changes.
+Target node_target(const node::NodeFile& node);
+
+// As etcd has them; what this server knew last where etcd does not answer.
+std::vector<node::Server> newest_servers(Context& context, const node::NodeFile& node);
+
+std::optional<WallTime> certificate_expiry(const std::string& path);  // none: the file is not readable
+
+// Name, address and programs of this server for a cluster that it is about to belong to.
+Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string& cluster);
+// A server whose `create` or `join` ended half-way goes on where it stopped.
+bool half_made(const node::NodeFile& node);
+Result<void> mark_half_made(const node::NodeFile& node, bool half);
+// Ports, disk, locale, names, etcd's version, and what is in the way. Every problem at once; nothing is changed.
+Outcome<void> check_server(const node::NodeFile& node);
+// What works today and may hurt later: etcd's version, the host name, the clock, a firewall.
+void warn_about_server(const Context& context, const node::NodeFile& node);
+
+// Asks again until it holds. A failure has the last reason, and where the logs are.
+Outcome<void> wait_until(Context& context, const node::NodeFile& node, BootTime deadline, const std::string& what,
+                         const std::function<Result<void>()>& holds);
+// Puts this server on the list in a new etcd, as soon as that answers.
+Outcome<void> enlist_self(Context& context, const node::NodeFile& node, BootTime deadline);
+// A write through this server's pooler, acknowledged; as the cluster's user.
+Outcome<void> wait_write(Context& context, const node::NodeFile& node, BootTime deadline);
+
+// A new token of this server, and the line to type elsewhere; as the cluster's user.
+Outcome<std::string> join_line(const Context& context, const node::NodeFile& node, int servers);
+void print_connection(const Context& context, const node::NodeFile& node);
+
+}  // namespace pgdba::deploy

@@ -1,0 +1,190 @@
+// `pgdba node create`: the first server of a cluster that can grow. Checks, files, services, then the proof: an
+// acknowledged write through the pooler. It ends with the line that the next servers need.
+#include <fmt/format.h>
+
+#include "base/text.h"
+#include "deploy/server/adopt.h"
+#include "deploy/server/node_common.h"
+#include "os/files.h"
+
+namespace pgdba::deploy {
+
+namespace {
+
+using node::NodeFile;
+
+std::string first_member(const NodeFile& node) {
+  return fmt::format("{}={}", node.self.name, node::https(node.self.address, node::kEtcdPeerPort));
+}
+
+// Everything that would be written, with *** for what is secret.
+void print_plan(const Context& context, const NodeFile& node, const os::Identity& identity) {
+  local::Secrets hidden;
+  for (Secret* secret : {&hidden.superuser, &hidden.replication, &hidden.rewind, &hidden.rest, &hidden.pooler})
+    *secret = Secret("***");
+  std::string out =
+      fmt::format("would create cluster {} with this server, {} at {}, as user {}; PostgreSQL {} from {}\n",
+                  node.cluster, node.self.name, node.self.address, identity.user, node.pg_major, node.bin_dir);
+  if (!node.data_dir.empty()) {
+    out += fmt::format("would start PostgreSQL with the data in {}, after setting new passwords for {}, {} and {}\n",
+                       node.data_dir, local::kSuperuser, local::kReplicator, local::kRewinder);
+  }
+  out += fmt::format(
+      "would create in {}: a CA (ca.crt, ca.key), this server's server.crt and server.key, passwords in "
+      "secrets/, and the derived files "
+      "userlist.txt and pgpass\n",
+      node.folder());
+  const auto file = [&](const std::string& path, const std::string& text) {
+    out += fmt::format("\n==> {} <==\n{}", path, text);
+  };
+  file(node.yaml(), node::agent_text(node, hidden, true));
+  file(node.pooler_ini(), node::pooler_text(node));
+  file(node.etcd_yaml(), node::etcd_text(node, {first_member(node), false}));
+  for (const node::Service& service : node::services(node)) {
+    if (node::has_systemd())
+      file("/etc/systemd/system/" + node::unit_name(node, service),
+           node::unit_text(node, service, "pgdba", identity.user));
+    else
+      out += fmt::format("\nwould run {} under pgdba's own supervisor: {}\n", service.name, join(service.argv, " "));
+  }
+  context.progress.plan(out);
+}
+
+Result<void> write_files(const NodeFile& node) {
+  if (auto done = mark_half_made(node, true); !done) return done;
+  auto secrets = node::ensure_secrets(node);
+  if (!secrets) return tl::unexpected(secrets.error());
+  auto authority = node::read_authority(node);
+  if (!authority && authority.error().code == Errc::not_found) {
+    authority = net::make_authority(node.cluster);
+    if (!authority) return tl::unexpected(authority.error());
+    if (auto done = os::write_atomic(node.authority_certificate(), authority->certificate, 0644); !done) return done;
+    if (auto done = os::write_atomic(node.authority_key(), authority->key.reveal()); !done) return done;
+  }
+  if (!authority) return tl::unexpected(authority.error());
+  auto pair = net::make_key_pair();
+  if (!pair) return tl::unexpected(pair.error());
+  auto certificate = net::sign_server(*authority, pair->public_key, node.self.name, node.self.address);
+  if (!certificate) return tl::unexpected(certificate.error());
+  if (auto done = node::write_certificates(node, authority->certificate, *certificate, pair->private_key); !done)
+    return done;
+  if (auto done = os::write_atomic(node.etcd_yaml(), node::etcd_text(node, {first_member(node), false})); !done)
+    return done;
+  return node::write_settings(node, *secrets, true);
+}
+
+// A server that was there before: its roles for the cluster get their passwords, while nothing else runs on its data.
+Outcome<void> adopt(Context& context, const NodeFile& node, const os::Identity& identity) {
+  auto secrets = [&] {
+    const os::ActAs act(identity);
+    return node::ensure_secrets(node);
+  }();
+  if (!secrets) return tl::unexpected(as_failure(secrets.error()));
+  const BootTime deadline = context.loop.after(5min);  // it may have to recover from a crash
+  auto old =
+      net::run_blocking(context.loop, node::let_members_in(context.loop, node, *secrets, identity, deadline), deadline);
+  if (!old) return tl::unexpected(as_failure(old.error()));
+  if (!old->empty())
+    context.progress.warn(
+        fmt::format("MD5 password hashes cannot be used to log in: set the passwords of {} again", join(*old, ", ")));
+  context.progress.phase(fmt::format("adopted the data directory {}", node.data_dir));
+  return {};
+}
+
+Outcome<void> finish(Context& context, NodeFile& node, BootTime deadline) {
+  auto certificate = os::read_file(node.certificate());
+  const auto ends = certificate ? net::certificate_ends(*certificate) : tl::unexpected(certificate.error());
+  if (!ends) return tl::unexpected(as_failure(ends.error()));
+  node.self.certificate_ends = format_utc(*ends);
+  node.servers = {node.self};
+  if (auto listed = enlist_self(context, node, deadline); !listed) return listed;
+  context.progress.phase("etcd is reachable");
+  if (auto wrote = wait_write(context, node, deadline); !wrote) return wrote;
+  context.progress.phase("a write through the pooler was acknowledged");
+  auto secrets = node::ensure_secrets(node);
+  // From now on no server makes a database anew.
+  auto done = secrets ? node::write_settings(node, *secrets, false) : Result<void>(tl::unexpected(secrets.error()));
+  if (done) done = mark_half_made(node, false);
+  if (!done) return tl::unexpected(as_failure(done.error()));
+  return {};
+}
+
+}  // namespace
+
+Outcome<std::string> node_create(Context& context, const NodeOptions& options) {
+  if (auto problem = local::problem_with_name(options.cluster))
+    return give_up(Exit::usage, fmt::format("--cluster {} {}", options.cluster, *problem),
+                   "sudo pgdba node create --cluster prod");
+  if (auto root = need_root("create --cluster " + options.cluster); !root) return tl::unexpected(root.error());
+  auto node = plan_node(options, options.cluster);
+  if (!node) return tl::unexpected(node.error());
+  node->self.etcd = node->self.authority = true;
+  node->servers = {node->self};
+  const bool again = half_made(*node);
+  if (!again) {
+    if (auto good = check_server(*node); !good) return tl::unexpected(good.error());
+    warn_about_server(context, *node);
+  }
+  auto identity = os::choose_identity(node->data());  // its owner, if it is there
+  if (!identity) return tl::unexpected(as_failure(identity.error()));
+  if (!node->data_dir.empty()) {
+    auto settings = node::settings_of_data(*node);
+    if (!settings) return tl::unexpected(as_failure(settings.error()));
+    node->adopted = std::move(*settings);
+  }
+  if (context.progress.dry_run()) {
+    print_plan(context, *node, *identity);
+    return std::string();
+  }
+  if (!node->data_dir.empty() && !again) {
+    auto sure = context.progress.confirm(
+        fmt::format("Role {} in {} will get a new password, and clients will need TLS. Continue?", local::kSuperuser,
+                    node->data_dir));
+    if (!sure) return tl::unexpected(sure.error());
+  }
+  const auto patience = from_seconds(options.timeout_s);
+  const BootTime deadline = context.loop.after(patience);
+  if (auto made = node::make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
+  {
+    const os::ActAs act(*identity);
+    if (auto done = write_files(*node); !done) return tl::unexpected(as_failure(done.error()));
+  }
+  context.progress.phase(fmt::format("{}: files in {}, data in {}", node->cluster, node->folder(), node->state()));
+  if (!node->data_dir.empty() && !node::problem_with_data(node->data_dir)) {
+    if (auto done = adopt(context, *node, *identity); !done) return tl::unexpected(done.error());
+  }
+  if (auto done = node::start_services(*node, node::kAllServices, *identity); !done)
+    return tl::unexpected(as_failure(done.error()));
+  const os::ActAs act(*identity);
+  if (auto done = finish(context, *node, deadline); !done) return tl::unexpected(done.error());
+  auto line = join_line(context, *node, 2);
+  if (!line) return tl::unexpected(line.error());
+  print_connection(context, *node);
+  context.progress.say("On each of two more servers, within an hour:");
+  return line;
+}
+
+Outcome<std::string> node_token(Context& context, const NodeOptions& options) {
+  if (auto root = need_root("token"); !root) return tl::unexpected(root.error());
+  auto node = find_node(options);
+  if (!node) return tl::unexpected(node.error());
+  if (!node->self.authority) {
+    std::vector<std::string> able;
+    for (const node::Server& server : node->servers) {
+      if (server.authority) able.push_back(server.name);
+    }
+    return give_up(Exit::refused, "this server does not have the CA key",
+                   fmt::format("sudo pgdba node token   on {}", join(able, " or ")));
+  }
+  auto identity = os::choose_identity(node->state());
+  if (!identity) return tl::unexpected(as_failure(identity.error()));
+  const os::ActAs act(*identity);
+  auto line = join_line(context, *node, options.servers);
+  if (!line) return tl::unexpected(line.error());
+  context.progress.say(fmt::format("On {}, within an hour:", options.servers == 1
+                                                                 ? "the new server"
+                                                                 : fmt::format("{} new servers", options.servers)));
+  return line;
+}
+
+}  // namespace pgdba::deploy

@@ -1,0 +1,118 @@
+#include "deploy/server/node_file.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "os/files.h"
+
+namespace pgdba::node {
+
+using wire::JsonValue;
+
+JsonValue json_of(const Server& server) {
+  JsonValue out;
+  return out.set("name", server.name)
+      .set("address", server.address)
+      .set("etcd", server.etcd)
+      .set("authority", server.authority)
+      .set("certificate_ends", server.certificate_ends);
+}
+
+Server server_of(const JsonValue& value) {
+  return {value.text("name"), value.text("address"), value.boolean("etcd"), value.boolean("authority"),
+          value.text("certificate_ends")};
+}
+
+std::string host_port(const std::string& address, uint16_t port) {
+  return address.find(':') == std::string::npos ? fmt::format("{}:{}", address, port)
+                                                : fmt::format("[{}]:{}", address, port);
+}
+
+std::string https(const std::string& address, uint16_t port) {
+  return "https://" + host_port(address, port);
+}
+
+std::string NodeFile::folder() const {
+  return fmt::format("{}/{}", kSettingsRoot, cluster);
+}
+std::string NodeFile::state() const {
+  return fmt::format("{}/{}", kStateRoot, cluster);
+}
+
+std::vector<std::string> NodeFile::etcd_urls() const {
+  std::vector<std::string> out;
+  if (self.etcd) out.push_back(https(self.address, kEtcdPort));
+  for (const Server& server : servers) {
+    if (server.etcd && server.name != self.name) out.push_back(https(server.address, kEtcdPort));
+  }
+  return out;
+}
+
+std::string format_node_file(const NodeFile& node) {
+  JsonValue servers = JsonValue::list();
+  for (const Server& server : node.servers) servers.add(json_of(server));
+  JsonValue out;
+  out.set("format", kFormat)
+      .set("cluster", node.cluster)
+      .set("self", json_of(node.self))
+      .set("servers", std::move(servers))
+      .set("bin_dir", node.bin_dir)
+      .set("pg_major", node.pg_major)
+      .set("etcd_program", node.etcd_program);
+  if (!node.data_dir.empty()) out.set("data_dir", node.data_dir);
+  return wire::format_json_value(out) + "\n";
+}
+
+Result<NodeFile> parse_node_file(std::string_view text, const std::string& path) {
+  auto value = wire::parse_json_value(text);
+  if (!value) return tl::unexpected(std::move(value.error()).context(path));
+  if (value->integer("format", 1) > kFormat) {
+    return fail(Errc::invalid,
+                fmt::format("{} has format {}, and this pgdba supports format {}: use the newer pgdba that wrote it",
+                            path, value->integer("format"), kFormat));
+  }
+  NodeFile out;
+  out.cluster = value->text("cluster");
+  out.self = server_of((*value)["self"]);
+  if (const auto* servers = (*value)["servers"].as_list()) {
+    for (const JsonValue& server : *servers) out.servers.push_back(server_of(server));
+  }
+  out.bin_dir = value->text("bin_dir");
+  out.pg_major = static_cast<int>(value->integer("pg_major"));
+  out.etcd_program = value->text("etcd_program");
+  out.data_dir = value->text("data_dir");
+  if (out.cluster.empty() || out.self.name.empty() || out.self.address.empty())
+    return fail(Errc::invalid, path + " is missing the cluster name, server name or address");
+  return out;
+}
+
+Result<NodeFile> read_node_file(const std::string& cluster) {
+  const std::string path = fmt::format("{}/{}/node.json", kSettingsRoot, cluster);
+  auto text = os::read_file(path);
+  if (!text) return tl::unexpected(text.error());
+  return parse_node_file(*text, path);
+}
+
+Result<void> write_node_file(const NodeFile& node) {
+  return os::write_atomic(node.in_folder("node.json"), format_node_file(node), 0644);
+}
+
+std::vector<std::string> clusters_here() {
+  std::vector<std::string> out = os::list_folder(kSettingsRoot);
+  std::erase_if(
+      out, [](const std::string& name) { return !os::exists(fmt::format("{}/{}/node.json", kSettingsRoot, name)); });
+  return out;
+}
+
+std::string format_server(const Server& server) {
+  return wire::format_json_value(json_of(server), JsonStyle::compact);
+}
+
+Result<Server> parse_server(std::string_view text) {
+  auto value = wire::parse_json_value(text);
+  if (!value) return tl::unexpected(value.error());
+  return server_of(*value);
+}
+
+}  // namespace pgdba::node

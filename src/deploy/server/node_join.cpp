@@ -1,0 +1,222 @@
+// `pgdba node join TOKEN`: this server becomes one of the cluster that made the token. Nothing is changed here before
+// that cluster has proved who it is and has let this server in.
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <cstdlib>
+#include <iostream>
+
+#include "base/human.h"
+#include "client/observe.h"
+#include "deploy/server/etcd_members.h"
+#include "deploy/server/join.h"
+#include "deploy/server/locales.h"
+#include "deploy/server/node_common.h"
+#include "os/files.h"
+
+namespace pgdba::deploy {
+
+namespace {
+
+using node::EtcdStep;
+using node::NodeFile;
+
+Outcome<node::Token> read_token(const Context& context, const std::string& text) {
+  std::string line = text;
+  if (text == "-") std::getline(std::cin, line);  // not for everybody to see in the list of processes
+  auto token = node::parse_token(line);
+  if (!token)
+    return give_up(Exit::usage, token.error().text,
+                   "sudo pgdba node token   on a server of the cluster creates a new token");
+  // Else the server that made it decides, by its own clock, and has the attempt in its log.
+  if (context.progress.dry_run() && context.loop.wall_now() >= token->ends)
+    return give_up(Exit::refused, fmt::format("the token expired at {}", format_utc(token->ends)),
+                   fmt::format("sudo pgdba node token   on {}", token->address));
+  if (auto problem = local::problem_with_name(token->cluster))
+    return give_up(Exit::usage, "the token's cluster " + *problem);
+  return *token;
+}
+
+// A file for as long as this lives: TLS wants the authority's certificate in one, and this server has no folder yet.
+class Temporary {
+ public:
+  explicit Temporary(const std::string& text) {
+    const os::Fd fd(::mkstemp(path_.data()));
+    good_ = fd && ::write(fd.get(), text.data(), text.size()) == static_cast<ssize_t>(text.size());
+  }
+  ~Temporary() { ::unlink(path_.c_str()); }
+  Temporary(const Temporary&) = delete;
+  Temporary& operator=(const Temporary&) = delete;
+  [[nodiscard]] bool good() const { return good_; }
+  [[nodiscard]] const std::string& path() const { return path_; }
+
+ private:
+  std::string path_ = "/tmp/pgdba-authority-XXXXXX";
+  bool good_ = false;
+};
+
+struct Admitted {
+  std::string authority;
+  Secret key;
+  node::Admission admission;
+};
+
+Outcome<Admitted> ask(Context& context, const node::Token& token, const NodeFile& node) {
+  const BootTime deadline = context.loop.after(25s);
+  const auto refused = [&](const Error& error) {
+    return tl::unexpected(
+        as_failure(error, fmt::format("sudo pgdba node token   on {} creates a new token", token.address)));
+  };
+  auto authority = net::run_blocking(context.loop, node::fetch_authority(context.loop, token, deadline), deadline);
+  if (!authority) return refused(authority.error());
+  const Temporary file(*authority);
+  auto pair = net::make_key_pair();
+  if (!file.good() || !pair) return give_up(Exit::failed, "could not write to /tmp or generate a key");
+  node::JoinRequest request{token.secret,     node.self.name, node.self.address,
+                            pair->public_key, node.pg_major,  node::installed_locales()};
+  auto admission = net::run_blocking(
+      context.loop, node::ask_to_join(context.loop, token, file.path(), std::move(request), deadline), deadline);
+  if (!admission) return refused(admission.error());
+  return Admitted{std::move(*authority), std::move(pair->private_key), std::move(*admission)};
+}
+
+Result<void> write_files(const NodeFile& node, const Admitted& admitted) {
+  if (auto done = mark_half_made(node, true); !done) return done;
+  if (auto done = node::write_certificates(node, admitted.authority, admitted.admission.certificate, admitted.key);
+      !done)
+    return done;
+  if (!admitted.admission.authority_key.empty()) {
+    if (auto done = os::write_atomic(node.authority_key(), admitted.admission.authority_key.reveal()); !done)
+      return done;
+  }
+  if (auto done = node::write_secrets(node, admitted.admission.secrets); !done) return done;
+  return node::write_settings(node, admitted.admission.secrets, false);
+}
+
+std::string initial_members(const std::vector<node::EtcdMember>& members, const NodeFile& node) {
+  std::string out;
+  for (const node::EtcdMember& member : members) {
+    for (const std::string& url : member.peer_urls)
+      out += fmt::format("{}{}={}", out.empty() ? "" : ",", member.name.empty() ? node.self.name : member.name, url);
+  }
+  return out;
+}
+
+// One step at a time, each seen before the next: who else joins at this moment finds its own turn.
+class EtcdEntry {
+ public:
+  EtcdEntry(Context& context, const NodeFile& node, const os::Identity& identity)
+      : context_(context), node_(node), identity_(identity), members_(context.loop, node) {}
+
+  // True: this member is there and has the place that it should have now.
+  Result<bool> advance() {
+    const BootTime deadline = context_.loop.after(6s);
+    auto members = net::run_blocking(context_.loop, members_.list(deadline), deadline);
+    if (!members) return tl::unexpected(members.error());
+    const std::string me = node::https(node_.self.address, node::kEtcdPeerPort);
+    const EtcdStep step = node::next_step(*members, me);
+    if (step.kind == EtcdStep::Kind::add_me) {
+      members = net::run_blocking(context_.loop, members_.add_learner(me, deadline), deadline);
+      if (!members) return tl::unexpected(members.error());
+    } else if (step.kind == EtcdStep::Kind::promote_other) {
+      return ended(net::run_blocking(context_.loop, members_.promote(step.member, deadline), deadline));
+    }
+    if (!started_) {
+      const os::ActAs act(identity_);
+      if (auto done =
+              os::write_atomic(node_.etcd_yaml(), node::etcd_text(node_, {initial_members(*members, node_), true}));
+          !done)
+        return ended(done);
+    }
+    if (!started_) {
+      if (auto done = node::start_services(node_, {"etcd"}, identity_); !done) return ended(done);
+      started_ = true;
+    }
+    if (step.kind == EtcdStep::Kind::promote_me)
+      return ended(net::run_blocking(context_.loop, members_.promote(step.member, deadline), deadline));
+    return step.kind == EtcdStep::Kind::done;
+  }
+
+ private:
+  static Result<bool> ended(const Result<void>& step) {
+    return step ? Result<bool>(false) : tl::unexpected(step.error());
+  }
+
+  Context& context_;
+  const NodeFile& node_;
+  const os::Identity& identity_;
+  node::EtcdMembers members_;
+  bool started_ = false;
+};
+
+Outcome<void> wait_counted_on(Context& context, const NodeFile& node, BootTime deadline) {
+  const Target target = node_target(node);
+  Rest rest(context.loop, target.credentials, target.tls);
+  return wait_until(context, node, deadline, "this server to follow the primary", [&]() -> Result<void> {
+    const Sight sight = client::observe(rest, target, 1s);
+    const MemberSight* self = sight.find(node.self.name);
+    if (self != nullptr && (self->in_sync() || sight.leader == self->name)) return {};
+    return fail(Errc::unavailable,
+                self == nullptr ? "its agent has not registered yet" : fmt::format("it is {}", self->state));
+  });
+}
+
+}  // namespace
+
+Done node_join(Context& context, const NodeOptions& options) {
+  if (auto root = need_root("join TOKEN"); !root) return tl::unexpected(root.error());
+  auto token = read_token(context, options.token);
+  if (!token) return tl::unexpected(token.error());
+  auto node = plan_node(options, token->cluster);
+  if (!node) return tl::unexpected(node.error());
+  if (!half_made(*node)) {
+    if (auto good = check_server(*node); !good) return tl::unexpected(good.error());
+    warn_about_server(context, *node);
+  }
+  auto identity = os::choose_identity(node->state());
+  if (!identity) return tl::unexpected(as_failure(identity.error()));
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would join cluster {} at {} as {} with the address {}\n", token->cluster,
+                                      token->address, node->self.name, node->self.address));
+    return Exit::done;
+  }
+  const auto patience = from_seconds(options.timeout_s);
+  const BootTime deadline = context.loop.after(patience);
+  auto admitted = ask(context, *token, *node);
+  if (!admitted) return tl::unexpected(admitted.error());
+  const auto apart = std::chrono::abs(context.loop.wall_now() - admitted->admission.now);
+  if (apart > 5s)
+    context.progress.warn(fmt::format("the clocks of {} and this server differ by {}: install chrony on both",
+                                      token->address, human_seconds(std::chrono::duration<double>(apart).count())));
+  node->self = admitted->admission.self;
+  node->servers = admitted->admission.servers;
+  context.progress.phase(fmt::format("{} accepted the join request of {}", token->address, node->self.name));
+
+  if (auto made = node::make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
+  {
+    const os::ActAs act(*identity);
+    if (auto done = write_files(*node, *admitted); !done) return tl::unexpected(as_failure(done.error()));
+  }
+  if (auto done = node::start_services(*node, {"agent", "pooler", "keeper"}, *identity); !done)
+    return tl::unexpected(as_failure(done.error()));
+  if (node->self.etcd) {
+    EtcdEntry entry(context, *node, *identity);
+    auto in = wait_until(context, *node, deadline, "etcd to add this server", [&]() -> Result<void> {
+      auto there = entry.advance();
+      if (!there) return tl::unexpected(there.error());
+      return *there ? Result<void>{} : fail(Errc::unavailable, "the membership change is still in progress");
+    });
+    if (!in) return tl::unexpected(in.error());
+    context.progress.phase("this server is an etcd member");
+  }
+  const os::ActAs act(*identity);
+  if (auto follows = wait_counted_on(context, *node, deadline); !follows) return tl::unexpected(follows.error());
+  context.progress.phase("PostgreSQL follows the primary as a synchronous standby");
+  if (auto wrote = wait_write(context, *node, deadline); !wrote) return tl::unexpected(wrote.error());
+  context.progress.phase("a write through this server's pooler was acknowledged");
+  if (auto done = mark_half_made(*node, false); !done) return tl::unexpected(as_failure(done.error()));
+  print_connection(context, *node);
+  return Exit::done;
+}
+
+}  // namespace pgdba::deploy

@@ -1,0 +1,118 @@
+// Starts and stops the services of this server, with systemd or pgdba's supervisor.
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <thread>
+
+#include "base/text.h"
+#include "deploy/common/programs.h"
+#include "deploy/server/server_deployment.h"
+#include "deploy/server/setup.h"
+#include "os/clock.h"
+
+namespace pgdba::deploy {
+
+namespace {
+
+class ServerServices : public ServiceControl {
+ public:
+  ServerServices(const ServerDeployment& deployment, const node::NodeFile& node, os::Identity owner, Verb verb,
+                 Duration timeout)
+      : deployment_(deployment), node_(node), owner_(std::move(owner)), verb_(verb), timeout_(timeout) {}
+
+  // etcd starts first and stops last, because the agent needs it for the switchover.
+  std::vector<std::string> names() const override {
+    std::vector<std::string> out = deployment_.service_names();
+    if (verb_ == Verb::stop) std::ranges::reverse(out);
+    return out;
+  }
+  Outcome<std::string> resolve(const std::string& name) const override {
+    if (name != "etcd-leader") return deployment_.resolve_service(name, infinitive(verb_));
+    return give_up(Exit::refused, "only the etcd member of this server can be selected",
+                   fmt::format("sudo pgdba {}{} etcd", infinitive(verb_), deployment_.target().flag()));
+  }
+  bool is_down(const std::string& name) const override { return main_pid(name).value_or(0) == 0; }
+  bool is_frozen(const std::string&) const override { return false; }
+  double ttl_s() const override { return 10; }
+
+  Outcome<std::string> act(Verb verb, const std::string& name) override {
+    const bool start = verb == Verb::start;
+    if (start && !is_down(name)) return name + " is already running";
+    const std::string logs = fmt::format("sudo pgdba logs{} {}", deployment_.target().flag(), name);
+    const BootTime deadline = os::boot_now() + timeout_;
+    if (auto done = request(verb, name); !done) return tl::unexpected(as_failure(done.error(), logs));
+    for (;; std::this_thread::sleep_for(50ms)) {
+      const auto pid = main_pid(name);
+      if (!pid) return tl::unexpected(as_failure(pid.error(), logs));
+      if (start && *pid != 0) return fmt::format("started {} (process {})", name, *pid);
+      if (!start && *pid == 0) return "stopped " + name;
+      if (os::boot_now() >= deadline)
+        return give_up(Exit::timed_out, fmt::format("{} has not {} yet", name, past(verb)), logs);
+    }
+  }
+
+ private:
+  // 0: the service is not running.
+  Result<int64_t> main_pid(const std::string& name) const {
+    if (!node::has_systemd())
+      return local::Supervised(node_.supervised()).running(deployment_.service_of(name)).value_or(os::ProcessId()).pid;
+    const auto output = local::run_for_output(
+        {"systemctl", "show", "--property=MainPID", "--value", deployment_.unit_of(name)}, local::kQuickProgram);
+    if (!output) return tl::unexpected(output.error());
+    if (const auto pid = parse_int(trim(*output))) return *pid;
+    return fail(Errc::invalid, "unexpected output of systemctl: " + *output);
+  }
+
+  // A unit stays enabled, so a stopped service starts again at boot.
+  Result<void> request(Verb verb, const std::string& name) const {
+    if (node::has_systemd())
+      return local::run_for_output({"systemctl", infinitive(verb), "--no-block", deployment_.unit_of(name)})
+          .map([](const std::string&) {});
+    const std::vector<std::string> service = {deployment_.service_of(name)};
+    return verb == Verb::start ? node::start_services(node_, service, owner_)
+                               : node::stop_services(node_, service, owner_, timeout_);
+  }
+
+  const ServerDeployment& deployment_;
+  const node::NodeFile& node_;
+  os::Identity owner_;
+  Verb verb_;
+  Duration timeout_;
+};
+
+}  // namespace
+
+std::vector<std::string> ServerDeployment::service_names() const {
+  std::vector<std::string> out;
+  for (const node::Service& service : node::services(node_))
+    out.push_back(service.name == "agent" ? node_.self.name : service.name);
+  return out;
+}
+
+std::string ServerDeployment::unit_of(const std::string& name) const {
+  return node::unit_name(node_, {service_of(name), {}, {}});
+}
+
+Outcome<std::string> ServerDeployment::resolve_service(const std::string& name, const char* command) const {
+  if (name == "agent" || name == node_.self.name) return node_.self.name;
+  if (std::ranges::count(node_.servers, name, &node::Server::name) == 0) return name;
+  return give_up(Exit::refused,
+                 fmt::format("`{}` works only on the services of this server, {}", command, node_.self.name),
+                 fmt::format("sudo pgdba {0}{1} {2}   (on {2})", command, target().flag(), name));
+}
+
+Outcome<std::unique_ptr<ServiceControl>> ServerDeployment::control(Context&, Verb verb, double timeout_s) const {
+  if (verb != Verb::stop && verb != Verb::start)
+    return give_up(
+        Exit::refused,
+        fmt::format("`{}` is for failure tests and works only on clusters created by `pgdba up`", infinitive(verb)),
+        fmt::format("sudo pgdba {}{} {}", verb == Verb::thaw ? "start" : "stop", target().flag(), node_.self.name));
+  if (::getuid() != 0)
+    return give_up(Exit::refused, "only root can manage the services of this server", "the same command with sudo");
+  const auto user = owner();
+  if (!user) return tl::unexpected(user.error());
+  return std::make_unique<ServerServices>(*this, node_, *user, verb, from_seconds(timeout_s));
+}
+
+}  // namespace pgdba::deploy

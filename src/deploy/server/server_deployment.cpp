@@ -1,0 +1,104 @@
+#include "deploy/server/server_deployment.h"
+
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "deploy/server/node_common.h"
+#include "os/files.h"
+
+namespace pgdba::deploy {
+
+Outcome<os::Identity> ServerDeployment::owner() const {
+  return os::choose_identity(node_.state()).map_error([](const Error& error) { return as_failure(error); });
+}
+
+Hints ServerDeployment::hints(const std::string& service) const {
+  const std::string where = service.empty() ? "" : fmt::format("   (on {})", service);
+  const std::string start = "sudo pgdba node start" + (target().named_explicitly ? " --cluster " + node_.cluster : "");
+  Hints out = ExternalDeployment::hints(service);
+  out.start = start + where;
+  out.logs = "sudo pgdba logs" + target().flag() + where;
+  out.data_dir = node_.data();
+  out.start_cluster = out.check_etcd = start + "   (on each server that is down; if none is, check the network)";
+  if (::getuid() != 0 && target().name == node_.cluster) out.fix_credentials = "the same command with sudo";
+  return out;
+}
+
+LocalFiles ServerDeployment::files() const {
+  LocalFiles out;
+  out.passfile = node_.passfile();
+  out.secrets_dir = node_.in_folder("secrets");
+  out.pooler_ini = node_.pooler_ini();
+  out.add_member(node_.self.name, node_.data(), "");
+  out.disks = {{node_.self.name, node_.state()}, {node_.self.name, node_.data() + "/pg_wal"}};
+  for (const char* name : {"node.json", "patroni.yml", "pooler.ini", "pooler.local.ini", "etcd.yml"})
+    out.configs.push_back({name, node_.in_folder(name)});
+  for (const std::string& name : os::list_folder(node_.in_state("log")))
+    out.logs.push_back({name, node_.in_state("log/") + name});
+  return out;
+}
+
+std::vector<CertificateExpiry> ServerDeployment::certificates(Context& context) const {
+  std::vector<CertificateExpiry> out;
+  for (const node::Server& server : newest_servers(context, node_)) {
+    const auto own = server.name == node_.self.name ? certificate_expiry(node_.certificate()) : std::nullopt;
+    out.push_back({server.name, own ? own : parse_utc(server.certificate_ends)});
+  }
+  out.push_back({"", certificate_expiry(node_.authority_certificate())});
+  return out;
+}
+
+Outcome<Connections> ServerDeployment::connections() const {
+  if (auto registered = ExternalDeployment::connections()) return registered;
+  if (::access(node_.passfile().c_str(), R_OK) != 0)
+    return give_up(
+        Exit::failed, os::errno_text("could not read the superuser's password from " + node_.passfile()),
+        ::getuid() != 0 ? "the same command with sudo" : "sudo pgdba cluster set-password postgres" + target().flag());
+  // This server comes first, because a failed server delays each connection by the timeout.
+  std::vector<std::string> addresses = {node_.self.address};
+  for (const node::Server& server : node_.servers) {
+    if (server.name != node_.self.name) addresses.push_back(server.address);
+  }
+  Connections out;
+  for (const std::string& host : addresses) {
+    out.members.push_back(node::superuser_at(node_, host, node::kPostgresPort));
+    out.poolers.push_back(node::superuser_at(node_, host, node::kPoolerPort));
+  }
+  return out;
+}
+
+Outcome<PsqlLaunch> ServerDeployment::psql(Context&) const {
+  return connections().map([&](const Connections& found) { return PsqlLaunch{found, node_.bin_dir, node_.pg_major}; });
+}
+
+Door ServerDeployment::member_connection(const Sight& sight, size_t index) const {
+  const MemberSight& member = sight.members[index];
+  Door out{member.name, node::superuser_at(node_, member.host, member.port.value_or(node::kPostgresPort)), {}, {}};
+  out.psql =
+      fmt::format("sudo -u postgres PGPASSFILE={} psql -h {} -p {}", node_.passfile(), member.host, out.target.port);
+  if (::access(node_.passfile().c_str(), R_OK) != 0) out.closed = "only root can query PostgreSQL: sudo pgdba doctor";
+  if (member.host.empty()) out.closed = "its address is not known";
+  return out;
+}
+
+Outcome<PasswordStore> ServerDeployment::password_store() const {
+  if (::getuid() != 0)
+    return give_up(Exit::usage, "only root can change the files of this server", "the same command with sudo");
+  const auto write = [this](const local::Secrets& secrets) {
+    return node::write_secrets(node_, secrets).and_then([&] { return node::write_settings(node_, secrets, false); });
+  };
+  return owner().map([&](const os::Identity& user) {
+    return PasswordStore{user, node_.self.name, [this] { return node::ensure_secrets(node_); }, write};
+  });
+}
+
+Done ServerDeployment::down(Context&, const DownOptions& options) const {
+  return give_up(
+      Exit::refused, fmt::format("`down` cannot stop {}: each of its servers manages its own services", target().name),
+      options.purge ? fmt::format("sudo pgdba node leave --cluster {}   removes this server", node_.cluster)
+                    : fmt::format("sudo pgdba stop{} all   on each server, the leader last", target().flag()));
+}
+
+}  // namespace pgdba::deploy

@@ -1,0 +1,73 @@
+#include "deploy/server/servers.h"
+
+#include <fmt/format.h>
+
+#include "dcs/etcd.h"
+#include "deploy/common/secrets.h"
+
+namespace pgdba::node {
+
+namespace {
+
+std::string key_prefix(const std::string& cluster) {
+  return fmt::format("/pgdba/{}/servers/", cluster);
+}
+
+Task<Result<void>> change(dcs::Store& store, dcs::Op op, BootTime deadline) {
+  dcs::Txn txn;
+  txn.then_ops.push_back(std::move(op));
+  auto done = co_await store.txn(std::move(txn), deadline);
+  if (!done) co_return tl::unexpected(done.error());
+  co_return Result<void>{};
+}
+
+}  // namespace
+
+net::PgTarget superuser_at(const NodeFile& node, const std::string& host, uint16_t port) {
+  net::PgTarget out;
+  out.host = host;
+  out.port = port;
+  out.user = local::kSuperuser;
+  out.passfile = node.passfile();
+  out.application_name = "pgdba_node";
+  out.sslmode = "verify-ca";
+  out.sslrootcert = node.authority_certificate();
+  // Else libpq looks for one in root's home, which is closed to the cluster's user, and gives up.
+  out.sslcert = node.certificate();
+  out.sslkey = node.key();
+  return out;
+}
+
+Result<std::unique_ptr<dcs::Store>> open_store(net::Loop& loop, const NodeFile& node) {
+  dcs::EtcdOptions options;
+  options.endpoints = node.etcd_urls();
+  options.tls.ca_file = node.authority_certificate();
+  options.tls.cert_file = node.certificate();
+  options.tls.key_file = node.key();
+  options.connect_timeout = 1s;
+  return dcs::make_etcd_store(loop, std::move(options));
+}
+
+Task<Result<std::vector<Server>>> read_servers(dcs::Store& store, std::string cluster, BootTime deadline) {
+  auto range = co_await store.range_prefix(key_prefix(cluster), dcs::Read::linearizable, deadline);
+  if (!range) co_return tl::unexpected(range.error());
+  std::vector<Server> out;
+  for (const auto& entry : range->kvs) {
+    auto server = parse_server(entry.value);
+    if (!server) co_return tl::unexpected(std::move(server.error()).context(entry.key));
+    out.push_back(std::move(*server));
+  }
+  co_return out;
+}
+
+Task<Result<void>> put_server(dcs::Store& store, std::string cluster, Server server, BootTime deadline) {
+  dcs::Op op = dcs::Op::put(key_prefix(cluster) + server.name, format_server(server));
+  co_return co_await change(store, std::move(op), deadline);
+}
+
+Task<Result<void>> remove_server(dcs::Store& store, std::string cluster, std::string name, BootTime deadline) {
+  dcs::Op op = dcs::Op::remove(key_prefix(cluster) + name);
+  co_return co_await change(store, std::move(op), deadline);
+}
+
+}  // namespace pgdba::node

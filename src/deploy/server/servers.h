@@ -1,0 +1,23 @@
+// The servers of a cluster, as all of them see it: one key each below /pgdba/CLUSTER/servers/ in etcd.
+#pragma once
+
+#include <memory>
+#include <vector>
+
+#include "dcs/store.h"
+#include "deploy/server/node_file.h"
+#include "net/loop.h"
+#include "net/pq.h"
+
+namespace pgdba::node {
+
+// As the superuser, with the authority's word that it is the right server. Wants who may read the passfile.
+net::PgTarget superuser_at(const NodeFile& node, const std::string& host, uint16_t port);
+
+Result<std::unique_ptr<dcs::Store>> open_store(net::Loop& loop, const NodeFile& node);
+Task<Result<std::vector<Server>>> read_servers(dcs::Store& store, std::string cluster,
+                                               BootTime deadline);  // sorted by name
+Task<Result<void>> put_server(dcs::Store& store, std::string cluster, Server server, BootTime deadline);
+Task<Result<void>> remove_server(dcs::Store& store, std::string cluster, std::string name, BootTime deadline);
+
+}  // namespace pgdba::node

@@ -1,0 +1,206 @@
+#include "deploy/server/setup.h"
+
+#include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <csignal>
+#include <filesystem>
+
+#include "base/text.h"
+#include "deploy/common/cluster_file.h"
+#include "deploy/common/programs.h"
+#include "deploy/config/pooler_files.h"
+#include "deploy/supervisor/supervised.h"
+#include "deploy/supervisor/supervisor.h"
+#include "os/files.h"
+
+namespace pgdba::node {
+
+namespace {
+
+constexpr const char* kUnits = "/etc/systemd/system/";
+
+// secrets.h keeps the passwords of a cluster below its root; here that is the folder of the settings.
+local::ClusterFile as_cluster(const NodeFile& node) {
+  local::ClusterFile out;
+  out.name = node.cluster;
+  out.root = node.folder();
+  return out;
+}
+
+Result<void> give_folder(const std::string& path, mode_t mode, const os::Identity& identity) {
+  std::error_code error;
+  std::filesystem::create_directories(path.substr(0, path.rfind('/')), error);
+  if (error)
+    return fail(Errc::denied, fmt::format("cannot create the parent directory of {}: {}", path, error.message()));
+  if (::mkdir(path.c_str(), mode) != 0 && errno != EEXIST)
+    return tl::unexpected(os::errno_error("cannot create " + path));
+  if (::lchown(path.c_str(), identity.uid, identity.gid) != 0 || ::chmod(path.c_str(), mode) != 0)
+    return tl::unexpected(os::errno_error("cannot change the owner of " + path));
+  return {};
+}
+
+Result<void> systemctl(std::vector<std::string> arguments) {
+  arguments.insert(arguments.begin(), "systemctl");
+  auto done = local::run_for_output(arguments);
+  if (!done) return tl::unexpected(std::move(done.error()).context(join(arguments, " ")));
+  return {};
+}
+
+Result<void> start_units(const NodeFile& node, const std::vector<Service>& wanted, const os::Identity& identity) {
+  std::error_code error;
+  const std::string program = std::filesystem::read_symlink("/proc/self/exe", error).string();
+  std::vector<std::string> command = {"enable", "--now", "--no-block"};
+  for (const Service& service : wanted) {
+    const std::string unit = unit_name(node, service);
+    if (auto done = os::write_atomic(kUnits + unit, unit_text(node, service, program, identity.user), 0644); !done)
+      return done;
+    command.push_back(unit);
+  }
+  if (auto done = systemctl({"daemon-reload"}); !done) return done;
+  return systemctl(std::move(command));
+}
+
+Result<void> start_supervised(const NodeFile& node, const std::vector<Service>& wanted, const os::Identity& identity) {
+  const local::Supervised supervised(node.supervised());
+  {
+    const os::ActAs act(identity);
+    for (const Service& service : wanted) {
+      const local::Spec spec = supervised_spec(node, service);
+      if (auto done = os::make_private_folder(spec.folder); !done) return done;
+      if (auto done = supervised.write_spec(spec); !done) return done;
+      if (auto done = supervised.write_want(spec.name, local::Want::up); !done) return done;
+    }
+    if (supervised.running(local::Supervised::supervisor)) return {};
+  }
+  auto started = local::start_supervisor(supervised, node.in_state("log/supervisor.log"), identity, "");
+  if (!started) return tl::unexpected(started.error());
+  return {};
+}
+
+std::vector<Service> wanted_services(const NodeFile& node, const std::vector<std::string>& names) {
+  std::vector<Service> out = services(node);
+  std::erase_if(out, [&](const Service& service) { return std::ranges::find(names, service.name) == names.end(); });
+  return out;
+}
+
+Result<void> stop_one(const local::Supervised& supervised, const std::string& name, const std::string& data,
+                      Duration patience) {
+  if (auto done = supervised.write_want(name, local::Want::stopped); !done) return done;
+  const auto id = supervised.running(name);
+  if (id) {
+    // On SIGTERM the pooler would wait for its idle clients too.
+    os::send_signal(*id, name == "pooler" ? SIGINT : SIGTERM);
+    os::wait_gone({*id}, patience);
+  }
+  // A guardian follows its PostgreSQL within moments; what is left after that hangs.
+  auto killed = os::kill_node(
+      {local::node_marker(supervised.read_spec(name) ? supervised.read_spec(name)->folder : name), data}, 10s);
+  if (!killed) return tl::unexpected(killed.error());
+  return {};
+}
+
+}  // namespace
+
+Result<void> make_folders(const NodeFile& node, const os::Identity& identity) {
+  // The certificate of the authority is for everybody; what is secret has a mode of its own.
+  if (auto done = give_folder(node.folder(), 0755, identity); !done) return done;
+  if (auto done = give_folder(node.state(), 0700, identity); !done) return done;
+  const os::ActAs act(identity);
+  for (const char* name : {"run", "log", "work", "supervised"}) {
+    if (auto done = os::make_private_folder(node.in_state(name)); !done) return done;
+  }
+  return {};
+}
+
+Result<local::Secrets> ensure_secrets(const NodeFile& node) {
+  return local::ensure_secrets(as_cluster(node));
+}
+
+Result<void> write_secrets(const NodeFile& node, const local::Secrets& secrets) {
+  return local::write_secrets(as_cluster(node), secrets);
+}
+
+Result<net::Authority> read_authority(const NodeFile& node) {
+  auto certificate = os::read_file(node.authority_certificate());
+  if (!certificate) return tl::unexpected(certificate.error());
+  auto key = os::read_file(node.authority_key());
+  if (!key) return tl::unexpected(key.error());
+  return net::Authority{Secret(std::move(*key)), std::move(*certificate)};
+}
+
+Result<void> write_certificates(const NodeFile& node, const std::string& authority, const std::string& certificate,
+                                const Secret& key) {
+  if (auto done = os::write_atomic(node.authority_certificate(), authority, 0644); !done) return done;
+  if (auto done = os::write_atomic(node.key(), key.reveal()); !done) return done;
+  return os::write_atomic(node.certificate(), certificate, 0644);
+}
+
+Result<void> write_settings(const NodeFile& node, const local::Secrets& secrets, bool first) {
+  const std::string own = node.in_folder("pooler.local.ini");
+  if (!os::exists(own)) {
+    const std::string text = "; Your settings. They override pooler.ini, and pgdba never overwrites this file.\n";
+    if (auto done = os::write_atomic(own, text, 0644); !done) return done;
+  }
+  for (const auto& [path, text] : {std::pair{node.yaml(), agent_text(node, secrets, first)},
+                                   {node.pooler_ini(), pooler_text(node)},
+                                   {node.in_folder("userlist.txt"), local::userlist_text(secrets)},
+                                   {node.passfile(), passfile_text(secrets)}}) {
+    if (auto done = os::write_atomic(path, text); !done) return done;
+  }
+  return write_node_file(node);
+}
+
+bool has_systemd() {
+  return os::exists("/run/systemd/system");
+}
+
+Result<void> start_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity) {
+  const std::vector<Service> wanted = wanted_services(node, names);
+  return has_systemd() ? start_units(node, wanted, identity) : start_supervised(node, wanted, identity);
+}
+
+Result<void> stop_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity,
+                           Duration patience) {
+  std::vector<Service> all = wanted_services(node, names);
+  std::ranges::reverse(all);
+  if (has_systemd()) {
+    for (const Service& service : all) {
+      const std::string unit = unit_name(node, service);
+      if (!os::exists(kUnits + unit)) continue;
+      if (auto done = systemctl({"disable", "--now", unit}); !done) return done;
+      if (auto done = os::remove_tree(kUnits + unit); !done) return done;
+    }
+    return systemctl({"daemon-reload"});
+  }
+  const os::ActAs act(identity);
+  const local::Supervised supervised(node.supervised());
+  for (const Service& service : all) {
+    const std::string data = service.name == "agent" ? os::real_path(node.data()) : "";
+    if (auto done = stop_one(supervised, service.name, data, patience); !done) return done;
+  }
+  const auto names_left = [&] {
+    return std::ranges::any_of(supervised.names(),
+                               [&](const std::string& name) { return supervised.running(name).has_value(); });
+  };
+  if (auto id = supervised.running(local::Supervised::supervisor); id && !names_left()) {
+    os::send_signal(*id, SIGTERM);
+    if (!os::wait_gone({*id}, 5s))
+      return fail(Errc::timeout, fmt::format("the supervisor (process {}) did not exit", id->pid));
+  }
+  return {};
+}
+
+std::string how_to_see_logs(const NodeFile& node) {
+  return has_systemd() ? fmt::format("journalctl -u 'pgdba-{}-*' -n 50", node.cluster)
+                       : fmt::format("sudo tail -n 20 {}/*.log", node.in_state("log"));
+}
+
+Result<void> remove_everything(const NodeFile& node) {
+  if (auto done = os::remove_tree(node.state()); !done) return done;
+  return os::remove_tree(node.folder());
+}
+
+}  // namespace pgdba::node

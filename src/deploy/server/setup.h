@@ -1,0 +1,42 @@
+// Writes a server's files and runs its services. Call it as the cluster's user (os/identity.h) but for what says
+// root. Everything may be repeated.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "base/secret.h"
+#include "deploy/common/secrets.h"
+#include "deploy/server/node_file.h"
+#include "deploy/server/texts.h"
+#include "net/certificates.h"
+#include "os/identity.h"
+
+namespace pgdba::node {
+
+// The two folders of this cluster, given to its user. Root.
+Result<void> make_folders(const NodeFile& node, const os::Identity& identity);
+
+Result<local::Secrets> ensure_secrets(const NodeFile& node);  // those that are missing are made
+Result<void> write_secrets(const NodeFile& node, const local::Secrets& secrets);
+Result<net::Authority> read_authority(const NodeFile& node);
+
+// node.json, patroni.yml, the pooler's files, the password file. `first` as in texts.h.
+Result<void> write_settings(const NodeFile& node, const local::Secrets& secrets, bool first);
+Result<void> write_certificates(const NodeFile& node, const std::string& authority, const std::string& certificate,
+                                const Secret& key);
+
+inline const std::vector<std::string> kAllServices = {"etcd", "agent", "pooler", "keeper"};
+
+bool has_systemd();
+// By systemd's units where it runs, else by a supervisor of our own. Root; `names` as in texts.h.
+Result<void> start_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity);
+// The last first, each for good. With all of them the supervisor ends, too.
+Result<void> stop_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity,
+                           Duration patience);
+std::string how_to_see_logs(const NodeFile& node);
+
+// Both folders, after stop_services(). Root.
+Result<void> remove_everything(const NodeFile& node);
+
+}  // namespace pgdba::node

@@ -1,0 +1,50 @@
+// The cluster's own certificate authority. Everything is PEM text; nothing here reads or writes a file.
+//
+// Private keys are made where they are used: a joining server sends its public key and gets a certificate back.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/error.h"
+#include "base/secret.h"
+#include "base/time.h"
+
+namespace pgdba::net {
+
+struct KeyPair {
+  Secret private_key;
+  std::string public_key;
+};
+struct Authority {
+  Secret key;
+  std::string certificate;
+};
+
+inline constexpr int kAuthorityDays = 3653;
+inline constexpr int kServerDays = 365;
+
+Result<KeyPair> make_key_pair();
+Result<Authority> make_authority(const std::string& cluster);
+// For server and client use, with the name, the address, localhost and 127.0.0.1 as its names. It ends with the
+// authority at the latest.
+Result<std::string> sign_server(const Authority& authority, const std::string& public_key, const std::string& name,
+                                const std::string& address);
+
+// The key that a certificate is for, and that its successor is for, too: a server renews its certificate, not its key,
+// so that no moment has a key beside the certificate of another one.
+Result<std::string> public_key_of(std::string_view certificate);
+// A third of its life or less is left.
+bool is_due(std::string_view certificate, WallTime now);
+
+// The same key and name for ten years from now: what it has signed stays good.
+Result<Authority> renew_authority(const Authority& authority);
+// `fresh` is the same authority, by its own signature, and ends later.
+bool succeeds(std::string_view fresh, std::string_view certificate);
+
+Result<std::string> fingerprint(std::string_view certificate);  // SHA-256 of its DER form, 64 hexadecimal digits
+Result<WallTime> certificate_ends(std::string_view certificate);
+std::string sha256_hex(std::string_view bytes);
+
+}  // namespace pgdba::net

@@ -1,0 +1,82 @@
+#include "ops/action.h"
+
+#include <fmt/format.h>
+
+#include <thread>
+
+#include "base/human.h"
+#include "base/text.h"
+
+namespace pgdba::ops {
+
+ClusterAction::ClusterAction(Context& c, std::shared_ptr<const Deployment> found)
+    : context(c), deployment(std::move(found)), target(deployment->target()), rest(c.loop, target.credentials, target.tls) {
+  act.emplace(deployment->identity());
+}
+
+Outcome<std::unique_ptr<ClusterAction>> ClusterAction::begin(Context& context, const deploy::TargetOptions& options) {
+  auto found = deploy::find_deployment(context, options);
+  if (!found) return tl::unexpected(found.error());
+  auto out = std::make_unique<ClusterAction>(context, std::move(*found));
+  // A little longer than status waits: what follows rests on it.
+  out->before = out->look_again(2s);
+  if (out->before.answers == 0) {
+    std::vector<std::string> asked = out->target.endpoints();
+    const std::string start = out->deployment->hints("").start_cluster;
+    return give_up(Exit::unreachable, "could not reach any member (tried: " + join(asked, ", ") + ")",
+                   start.empty() ? out->status_command() : start);
+  }
+  return out;
+}
+
+std::optional<Sight> ClusterAction::wait_until(const std::function<bool(const Sight&)>& holds, BootTime deadline) {
+  for (;;) {
+    Sight sight = look_again(200ms);
+    if (holds(sight)) return sight;
+    if (context.loop.now() >= deadline) return std::nullopt;
+    std::this_thread::sleep_for(25ms);
+  }
+}
+
+Outcome<const MemberSight*> ClusterAction::member(const std::string& name) const {
+  if (const MemberSight* found = before.find(name)) return found;
+  auto names = before.names();
+  auto guess = nearest(name, names);
+  return give_up(
+      Exit::usage,
+      fmt::format("the cluster has no member {}{}", name, guess ? fmt::format("; did you mean {}?", *guess) : ""),
+      "one of: " + join(names, ", "));
+}
+
+Outcome<net::Response> ClusterAction::send(const std::string& endpoint, const std::string& method,
+                                           const std::string& path, const std::string& body, Duration patience) {
+  auto answer = rest.call({.url = endpoint + path, .method = method, .body = body}, patience);
+  if (!answer)
+    return tl::unexpected(as_failure(std::move(answer.error()).context(fmt::format("{} {}{}", method, endpoint, path)),
+                                     status_command()));
+  if (answer->status == 401 || answer->status == 403) {
+    std::string next = deployment->hints("").fix_credentials;
+    if (next.empty()) {
+      next = fmt::format("PGDBA_REST_USER=… PGDBA_REST_PASSWORD=… before the command, or a line {}:USER:PASSWORD in {} (mode 0600)",
+                         target.name.empty() ? "*" : target.name, context.registry.credentials_file());
+    }
+    return give_up(Exit::refused, fmt::format("{} rejected the credentials: {}", endpoint, client::message_of(*answer)), next);
+  }
+  return *answer;
+}
+
+Outcome<std::string> ClusterAction::fetch_config() {
+  auto answer = send(client::best_endpoint(before), "GET", "/config", "", 5s);
+  if (!answer) return tl::unexpected(answer.error());
+  if (answer->status != 200) return give_up(Exit::failed, client::message_of(*answer), status_command());
+  return answer->body;
+}
+
+std::string gap_text(const client::WriteProbe* probe) {
+  if (!probe || !probe->wait_acknowledged(3, 5s)) return {};
+  auto gap = probe->longest_gap();
+  return gap ? fmt::format("; writes were unavailable for {}", human_seconds(std::chrono::duration<double>(*gap).count()))
+             : std::string();
+}
+
+}  // namespace pgdba::ops

@@ -1,0 +1,51 @@
+// What the commands that change a cluster share: who acts (identity), who is asked (Rest), what was seen before.
+#pragma once
+
+#include <functional>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "client/write_probe.h"
+#include "deploy/clusters.h"
+#include "ops/operations.h"
+#include "ops/types.h"
+#include "os/identity.h"
+
+namespace pgdba::ops {
+
+class ClusterAction {
+ public:
+  // Finds the cluster and looks at it once. Errc unreachable when nobody answers.
+  static Outcome<std::unique_ptr<ClusterAction>> begin(Context& context, const deploy::TargetOptions& options);
+
+  Context& context;
+  std::shared_ptr<const Deployment> deployment;
+  const Target& target;
+  std::optional<os::ActAs> act;
+  Rest rest;
+  Sight before;
+
+  [[nodiscard]] const Progress& progress() const { return context.progress; }
+  Sight look_again(Duration patience = 400ms) {
+    return client::observe(rest, target, std::max(patience, client::default_patience(target)));
+  }
+  // Looks until it holds; the last sight comes back, or nullopt at the deadline.
+  std::optional<Sight> wait_until(const std::function<bool(const Sight&)>& holds, BootTime deadline);
+  // The member of that name, or "did you mean".
+  Outcome<const MemberSight*> member(const std::string& name) const;
+  // Sends to one member; a refusal of its (4xx, 5xx) is an answer here, too.
+  Outcome<net::Response> send(const std::string& endpoint, const std::string& method, const std::string& path,
+                              const std::string& body, Duration patience);
+  Outcome<std::string> fetch_config();  // the dynamic configuration, as JSON
+  [[nodiscard]] std::string status_command() const {
+    return "pgdba cluster status" + (target.name.empty() ? std::string() : " --name " + target.name);
+  }
+
+  ClusterAction(Context& c, std::shared_ptr<const Deployment> found);
+};
+
+// 0.42 s in words for the end of a line: "; writes were unavailable for 0.42 s". Empty when it is not known.
+std::string gap_text(const client::WriteProbe* probe);
+
+}  // namespace pgdba::ops

@@ -1,0 +1,65 @@
+// `pgdba backup …` and `pgdba restore`.
+#pragma once
+
+#include <functional>
+#include <optional>
+#include <string>
+
+#include "backup/catalog.h"
+#include "deploy/context.h"
+#include "deploy/options.h"
+#include "ops/types.h"
+
+namespace pgdba::ops {
+
+struct RepositoryOptions {
+  std::string repo;  // a folder or s3://bucket/prefix; empty: the cluster's own
+  std::string endpoint, region, store_ca;
+  std::string stanza;
+  std::string uri_style;    // "host", "path" or "auto"
+  std::string credentials;  // "keys" or "instance-role"
+};
+
+struct BackupResult {
+  std::string cluster, flag;  // `flag` selects the cluster in a command
+  std::string repository, read_from;
+  backup::Backup backup;
+  double seconds = 0;
+};
+// Also receives a damaged backup, after which the operation fails.
+using OnBackup = std::function<void(const BackupResult&)>;
+
+struct BackupOptions {
+  deploy::TargetOptions target;
+  RepositoryOptions place;
+  bool full = false;  // now: everything again, not only what has changed
+  // Of enable. What is not given stays as it is.
+  std::optional<bool> encrypt, clone;
+  std::optional<int> keep;
+  std::string every, at;
+  int64_t most_waiting = 0;
+  OnBackup on_backup;
+};
+Done backup_now(Context& context, const BackupOptions& options);
+Done backup_enable(Context& context, const BackupOptions& options);
+Done backup_disable(Context& context, const BackupOptions& options);
+Done backup_drill(Context& context, const BackupOptions& options);
+
+struct RestoreOptions {
+  deploy::TargetOptions target;
+  RepositoryOptions place;
+  std::string to;
+  std::string backup;  // its label; empty: the newest that leads there
+  std::string as;      // the new cluster; empty: NAME-restored
+  std::string data_dir;
+  int port_offset = -1;  // -1: the first that is free
+  double timeout_s = 90;
+  bool in_place = false;
+  std::string confirm;       // the cluster's name, in place of typing it
+  bool discard_old = false;  // of an earlier restore in place
+  deploy::OnReady on_ready;  // of the new cluster
+  OnBackup on_backup;        // the first backup after a restore in place
+};
+Done restore(Context& context, const RestoreOptions& options);
+
+}  // namespace pgdba::ops

@@ -1,0 +1,56 @@
+// `pgdba backup drill`: a member restores the newest backup and checks all of it (backup/job_drill.cpp).
+//
+// The leader first commits and archives a transaction that changes no data. The restored server must know that commit,
+// which proves that all WAL was replayed.
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/human.h"
+#include "ops/backup/backup_parts.h"
+
+namespace pgdba::ops {
+
+namespace {
+
+// On a replica, which has less to do; on the next member if one is lost.
+Outcome<wire::JsonValue> drill_somewhere(const BackupSite& site, const wire::JsonValue& xid) {
+  Sight sight = site.action->look_again(2s);
+  std::ranges::stable_partition(sight.members, [&](const MemberSight& member) { return sight.leader != member.name; });
+  Outcome<wire::JsonValue> done = give_up(Exit::unreachable, "no member is reachable", site.action->status_command());
+  for (const MemberSight& member : sight.members) {
+    if (!member.status) continue;
+    done = site.run(member, job("drill").set("xid", xid));
+    if (done || done.error().exit != Exit::unreachable) break;
+    site.action->context.progress.phase(done.error().text);
+  }
+  return done;
+}
+
+}  // namespace
+
+Done backup_drill(Context& context, const BackupOptions& options) {
+  const auto site = BackupSite::find_enabled(context, options.target);
+  if (!site) return tl::unexpected(site.error());
+  context.progress.restart_clock();
+  auto done = site->run_on_leader(job("flush"));
+  if (done) done = drill_somewhere(*site, (*done)["xid"]);
+  // Every member notes the result, since any may lead next. A drill that did not take place has none.
+  wire::JsonValue note = job("drilled");
+  if (done || done.error().exit == Exit::failed) note.set("ok", done.has_value());
+  site->action->before = site->action->look_again(2s);
+  if (auto noted = site->run_on_all(note); !noted)
+    context.progress.warn("could not record this restore test for `status`: " + noted.error().text);
+  if (!done && done.error().exit == Exit::failed && done.error().next.empty())
+    done.error().next =
+        fmt::format("pgdba backup{} --full   takes a backup that does not depend on older ones", site->flag());
+  if (!done) return tl::unexpected(done.error());
+  if (!done->boolean("commit_verified"))
+    context.progress.warn("the latest commit was not verified, because a member runs an earlier version of pgdba");
+  context.progress.say(fmt::format("{} passed the restore test: {}, checked in {}", done->text("label"),
+                                   human_bytes(static_cast<uint64_t>(done->integer("bytes"))),
+                                   human_seconds(context.progress.elapsed_seconds())));
+  return Exit::done;
+}
+
+}  // namespace pgdba::ops

@@ -1,0 +1,227 @@
+// `pgdba backup enable|disable`: a place in a repository, its keys on every member, and archiving by the dynamic
+// configuration.
+//
+// Every member checks before anything is changed. Each step may be repeated, and `enable` again changes schedule,
+// retention or keys.
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "deploy/common/secrets.h"
+#include "net/certificates.h"
+#include "ops/backup/backup_parts.h"
+#include "ops/backup/backup_place.h"
+
+namespace pgdba::ops {
+
+namespace {
+
+constexpr int kArchiveTimeout = 60;  // so much the archive may lack of a quiet cluster
+
+// Archives nothing and is glad about it: archive_mode can only be switched off by a restart.
+constexpr const char* kNoArchive = "true";
+
+struct Setup {
+  backup::Repository repository;
+  bool takes_over = false;  // a stanza that somebody else has made
+  bool new_key = false;
+  bool restarts = false;  // archive_mode is new
+};
+
+Outcome<void> make_keys(const BackupOptions& options, Setup& setup) {
+  backup::Keys& keys = setup.repository.keys;
+  const bool is_new = setup.repository.plan.stanza.empty();
+  if (!is_new && options.encrypt && *options.encrypt == keys.cipher.empty())
+    return give_up(Exit::refused, "cannot enable or disable encryption for existing backups",
+                   "another --repo, after pgdba backup disable");
+  if (options.encrypt == false) keys.cipher = {};
+  setup.new_key = is_new && keys.cipher.empty() && options.encrypt.value_or(setup.repository.plan.in_s3());
+  auto cipher = setup.new_key ? local::generate_secret() : keys.cipher;
+  auto authority = net::make_authority("backups");
+  if (!cipher || !authority) return tl::unexpected(as_failure(cipher ? authority.error() : cipher.error()));
+  keys.cipher = std::move(*cipher);
+  keys.authority_key = authority->key;
+  keys.authority = authority->certificate;
+  return {};
+}
+
+Outcome<Setup> plan_setup(Context& context, const BackupOptions& options, const BackupSite& site) {
+  std::optional<backup::Repository> known;
+  if (site.plan) {
+    auto own = site.repository();
+    if (!own) context.progress.warn("could not read the current keys: " + own.error().text);
+    known = own.value_or(backup::Repository{*site.plan, {}, {}});
+  }
+  auto named = name_repository(context.progress, options.place, site.action->deployment.get(), known);
+  if (!named) return tl::unexpected(named.error());
+  if (auto detected = site.detect_uri_style(*named); !detected) return tl::unexpected(detected.error());
+  Setup out{std::move(*named), !options.place.stanza.empty()};
+  if (auto made = make_keys(options, out); !made) return tl::unexpected(made.error());
+  wire::BackupPlan& plan = out.repository.plan;
+  if (auto read = read_schedule(options, context.loop.wall_now(), plan); !read) return tl::unexpected(read.error());
+  if (plan.stanza.empty()) plan.stanza = backup::new_stanza(site.name());
+  plan.enabled = true;
+  plan.keys = backup::random_word();
+  plan.since = context.loop.wall_now();
+  plan.clone = options.clone.value_or(plan.clone);
+  if (options.most_waiting > 0) plan.most_waiting = options.most_waiting;
+  const wire::JsonValue& mode = site.config["postgresql"]["parameters"]["archive_mode"];
+  // An `enable` that was killed has left restarts to do.
+  const auto waits = [](const MemberSight& member) {
+    return member.status && member.status->pending_restart_reason.contains("archive_mode");
+  };
+  const bool enforced = site.plan && site.plan->enabled;
+  out.restarts = (!enforced && mode != "on" && mode != "always" && mode != true) ||
+                 std::ranges::any_of(site.action->before.members, waits);
+  return out;
+}
+
+Outcome<void> check_setup(const BackupSite& site, const Setup& setup) {
+  const wire::BackupPlan& plan = setup.repository.plan;
+  const ClusterAction& action = *site.action;
+  if (!action.before.leader_answers)
+    return give_up(Exit::refused, "the cluster has no leader", action.status_command());
+  for (const MemberSight& member : action.before.members) {
+    if (!member.status)
+      return give_up(Exit::refused,
+                     member.name + " is unreachable, and every member must test access to the repository",
+                     action.status_command());
+  }
+  const std::string purged = action.deployment->backup_environment().purged_dir;
+  if (!purged.empty() && (plan.repo + "/").starts_with(purged + "/"))
+    return give_up(Exit::refused, plan.repo + " is inside the cluster directory, which `down --purge` deletes",
+                   "another --repo DIR");
+  if (site.plan && site.plan->enabled && (site.plan->repo != plan.repo || site.plan->stanza != plan.stanza))
+    return give_up(Exit::refused, fmt::format("backups of {} are already stored in {}", site.name(), site.plan->repo),
+                   "pgdba backup disable" + site.flag());
+  // While backups are enabled, other archive settings have no effect.
+  if (site.plan && site.plan->enabled) return site.run_on_all(job("examine", setup.repository));
+  if (const std::string library = site.config["postgresql"]["parameters"].text("archive_library"); !library.empty())
+    return give_up(Exit::refused, fmt::format("{} already archives with archive_library = {}", site.name(), library),
+                   fmt::format("pgdba cluster config set{} postgresql.parameters.archive_library=null", site.flag()));
+  const std::string command = site.config["postgresql"]["parameters"].text("archive_command", kNoArchive);
+  const bool by_hand = command.find("pgbackrest") != std::string::npos;
+  if (!command.empty() && command != kNoArchive && !backup::is_our_command(command) && !(by_hand && setup.takes_over)) {
+    return give_up(Exit::refused, fmt::format("{} already archives with archive_command = {}", site.name(), command),
+                   by_hand ? "the same command with --stanza NAME adopts that repository"
+                           : fmt::format("pgdba cluster config set{} postgresql.parameters.archive_command=null   "
+                                         "stops the existing archiving",
+                                         site.flag()));
+  }
+  return site.run_on_all(job("examine", setup.repository));
+}
+
+// Retention must not delete what somebody has kept so far, unless that person says so.
+Outcome<void> keep_what_is_there(const BackupSite& site, backup::Repository& repository) {
+  auto catalog = site.run(site.any_member(), job("catalog", repository)).map(backup::catalog_of);
+  if (!catalog) return give_up(Exit::refused, catalog.error().text, "pgdba backup list --repo " + repository.plan.repo);
+  repository.plan.keep = std::max<int64_t>(
+      repository.plan.keep, std::ranges::count(catalog->stanza.backups, "full", &backup::Backup::type) + 1);
+  return {};
+}
+
+// Members with a folder of their own each would leave a part of the archive on each leader.
+Outcome<void> check_one_folder(const BackupSite& site, const std::string& folder) {
+  if (auto made = site.action->deployment->create_repository(folder); !made) return made;
+  wire::JsonValue mark = job("mark").set("folder", folder).set("word", backup::random_word());
+  if (auto put = site.run(site.any_member(), mark.set("step", "put")); !put) return tl::unexpected(put.error());
+  auto seen = site.run_on_all(mark.set("step", "find"));
+  (void)site.run(site.any_member(), mark.set("step", "remove"));
+  return seen;
+}
+
+Outcome<void> begin_archiving(Progress& progress, const BackupSite& site, const Setup& setup) {
+  const wire::BackupPlan& plan = setup.repository.plan;
+  if (auto shared = plan.in_s3() ? Outcome<void>() : check_one_folder(site, plan.repo); !shared) return shared;
+  if (auto made = site.run(site.any_member(), job("create", setup.repository)); !made)
+    return tl::unexpected(made.error());
+  if (setup.new_key) {
+    progress.say(
+        fmt::format("The backups are encrypted. The key is shown only once. Store it outside these hosts: if they are "
+                    "lost, nothing can be restored without it:\n\n  PGDBA_BACKUP_KEY={}\n",
+                    setup.repository.keys.cipher.reveal()));
+  }
+  if (auto kept = site.run_on_all(job("settle", setup.repository)); !kept) return kept;
+  const wire::JsonValue& before = site.config["postgresql"]["parameters"];
+  wire::JsonValue parameters;
+  if (before["archive_mode"] != "always") parameters.set("archive_mode", "on");
+  if (before["archive_timeout"].is_null()) parameters.set("archive_timeout", kArchiveTimeout);
+  if (auto set = site.patch_config(archiving_patch(plan, std::move(parameters))); !set) return set;
+  progress.phase(fmt::format("{} archives to {}; {}, and {} full backups are kept", site.name(), plan.repo,
+                             describe_schedule(plan), plan.keep));
+  return {};
+}
+
+Done restart_for_archiving(Context& context, const deploy::TargetOptions& target) {
+  context.progress.assume_yes();
+  MembersOptions pending;
+  pending.target = target;
+  pending.pending = true;
+  return restart(context, pending);
+}
+
+}  // namespace
+
+Done backup_enable(Context& context, const BackupOptions& options) {
+  const auto site = BackupSite::find(context, options.target);
+  if (!site) return tl::unexpected(site.error());
+  auto setup = plan_setup(context, options, *site);
+  if (!setup) return tl::unexpected(setup.error());
+  auto good = check_setup(*site, *setup);
+  if (good && setup->takes_over) good = keep_what_is_there(*site, setup->repository);
+  if (!good) return tl::unexpected(good.error());
+  wire::BackupPlan& plan = setup->repository.plan;
+  plan.keep = options.keep.value_or(plan.keep);
+  const std::string what =
+      fmt::format("{} to {}{}", site->name(), plan.repo,
+                  setup->restarts ? ", and perform a rolling restart that changes the leader" : "");
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would archive {}, then take a backup; {}, and {} full backups are kept\n", what,
+                                      describe_schedule(plan), plan.keep));
+    return Exit::done;
+  }
+  if (setup->restarts)
+    good = context.progress.confirm(fmt::format("Archive {}? Pooler clients will wait briefly.", what));
+  context.progress.restart_clock();
+  if (good) good = begin_archiving(context.progress, *site, *setup);
+  if (!good) return tl::unexpected(good.error());
+  if (setup->restarts) {
+    if (auto restarted = restart_for_archiving(context, options.target); !restarted) return restarted;
+  }
+  return backup_now(context, options);
+}
+
+Done backup_disable(Context& context, const BackupOptions& options) {
+  const auto site = BackupSite::find(context, options.target);
+  if (!site) return tl::unexpected(site.error());
+  if (!site->plan || !site->plan->enabled) {
+    context.progress.say(site->no_backups().text + "; nothing was changed");
+    return Exit::done;
+  }
+  const std::string what = fmt::format("archiving {} to {}", site->name(), site->plan->repo);
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would stop {}; existing backups are kept\n", what));
+    return Exit::done;
+  }
+  if (auto sure =
+          context.progress.confirm(fmt::format("Stop {}? Later writes will not be recoverable from backups.", what));
+      !sure)
+    return tl::unexpected(sure.error());
+  const wire::JsonValue& before = site->config["postgresql"]["parameters"];
+  wire::JsonValue parameters = wire::JsonValue::object();
+  // With an empty command, PostgreSQL would keep all WAL.
+  if (const std::string command = before.text("archive_command"); command.empty() || backup::is_our_command(command)) {
+    parameters.set("archive_command", kNoArchive).set("restore_command", nullptr);
+    if (before.integer("archive_timeout") == kArchiveTimeout) parameters.set("archive_timeout", nullptr);
+  }
+  auto set = site->patch_config(
+      parameters_patch(std::move(parameters)).set(wire::kBackupKey, wire::JsonValue().set("enabled", false)));
+  if (!set) return tl::unexpected(set.error());
+  context.progress.say(
+      fmt::format("WAL archiving is stopped for {0}. Existing backups remain in {1} and their keys on the members; "
+                  "restore them with `pgdba restore --repo {1} --name {0} --to latest`",
+                  site->name(), site->plan->repo));
+  return Exit::done;
+}
+
+}  // namespace pgdba::ops

@@ -1,0 +1,35 @@
+// `pgdba backup`: a backup by whoever leads.
+#include <fmt/format.h>
+
+#include "ops/backup/backup_parts.h"
+
+namespace pgdba::ops {
+
+Done backup_now(Context& context, const BackupOptions& options) {
+  Progress& progress = context.progress;
+  const auto site = BackupSite::find_enabled(context, options.target);
+  if (!site) return tl::unexpected(site.error());
+  progress.restart_clock();
+  const auto done = site->run_on_leader(job("backup").set("full", options.full));
+  if (!done) return tl::unexpected(done.error());
+  const double seconds = progress.elapsed_seconds();
+  const backup::Catalog catalog = backup::catalog_of(*done);
+  if (catalog.stanza.backups.empty())
+    return give_up(Exit::failed, "pgbackrest reported success, but there is no backup",
+                   "pgdba backup list" + site->flag());
+  const backup::Backup& made = catalog.stanza.backups.back();
+  const std::string source = done->text("read_from");
+  options.on_backup({site->name(), site->flag(), site->plan->repo, source, made, seconds});
+  if (made.damaged)
+    return give_up(Exit::partly,
+                   fmt::format("{} is damaged: {} has pages with invalid checksums, and no other member provided a "
+                               "valid backup; older backups were not expired",
+                               made.label, source),
+                   "pgdba doctor" + site->flag());
+  if (const wire::JsonValue& damage = (*done)["damage"]; !damage.is_null())
+    progress.warn(fmt::format("{0} has damaged pages (see backup {1}): pgdba cluster reinit {0}{2}",
+                              damage.text("member"), damage.text("label"), site->flag()));
+  return Exit::done;
+}
+
+}  // namespace pgdba::ops

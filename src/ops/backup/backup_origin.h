@@ -1,0 +1,36 @@
+// The backups that `restore` and `backup list` are about: of a cluster that runs, of one that is stopped, or of one
+// that is gone.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "backup/restore.h"
+#include "ops/backup/backup_parts.h"
+#include "ops/types.h"
+
+namespace pgdba::ops {
+
+struct Origin {
+  std::string name;                              // of the cluster that they were made of
+  std::shared_ptr<const Deployment> deployment;  // if it is known here
+  os::Identity identity;                         // who reads them on this machine
+  backup::Repository repository;
+  backup::Catalog catalog;
+  bool grows = false;     // the cluster has just archived all that it has
+  bool lags = false;      // it has tried that in vain
+  uint32_t timeline = 0;  // the leader's, if the archive has a higher one that is not the cluster's
+};
+
+// `flush`: a cluster that runs archives its newest WAL first.
+Outcome<Origin> find_origin(Context& context, const deploy::TargetOptions& target, const RepositoryOptions& place,
+                            bool flush);
+// As the members of this cluster see the repository, which may be another one's.
+Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& place, bool flush);
+
+// The moment of --to, and the backup that leads there.
+Outcome<backup::Moment> read_moment(const Progress& progress, const RestoreOptions& options, WallTime now);
+Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::Moment moment, const std::string& label);
+std::string describe(const Origin& origin, const backup::RestoreOrder& order);
+
+}  // namespace pgdba::ops

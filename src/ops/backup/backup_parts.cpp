@@ -1,0 +1,201 @@
+#include "ops/backup/backup_parts.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cstdlib>
+
+#include "backup/key_access.h"
+#include "base/text.h"
+#include "deploy/common/secrets.h"
+#include "os/files.h"
+
+namespace pgdba::ops {
+
+namespace {
+
+constexpr int kLeaders = 3;  // so many may fail while one job is done
+constexpr Duration kNextLeader = 30s;
+constexpr Duration kQuietTooLong = 10s;
+
+Outcome<wire::JsonValue> call_jobs(ClusterAction& action, const MemberSight& member, const std::string& id,
+                                   const wire::JsonValue& order) {
+  const std::string path(wire::kBackupJobs);
+  auto answer =
+      id.empty() ? action.send(member.endpoint, "POST", path, wire::format_json_value(order, JsonStyle::compact), 15s)
+                 : action.send(member.endpoint, "GET", path + "/" + id, "", 15s);
+  if (!answer && answer.error().exit == Exit::refused) return tl::unexpected(answer.error());
+  if (answer && answer->status == 501)
+    return give_up(Exit::refused, member.name + " runs Patroni, or a version of pgdba without backup support",
+                   "restart its agent with this version of pgdba");
+  auto json = answer && answer->status == 200
+                  ? wire::parse_json_value(answer->body)
+                  : fail(Errc::unavailable, answer ? client::message_of(*answer) : answer.error().text);
+  if (!json)
+    return give_up(Exit::unreachable, fmt::format("lost contact with {}: {}", member.name, json.error().text),
+                   action.status_command());
+  return std::move(*json);
+}
+
+// From the password file on this machine, if there is one.
+Secret stored_superuser_password(const Deployment& deployment) {
+  const std::string user = fmt::format(":*:{}:", local::kSuperuser);
+  for (const std::string& line : split(os::read_file(deployment.files().passfile).value_or(""), '\n')) {
+    const size_t at = line.find(user);
+    if (at == std::string::npos) continue;
+    std::string password;
+    for (size_t i = at + user.size(); i < line.size(); ++i)
+      password += line[line[i] == '\\' && i + 1 < line.size() ? ++i : i];
+    return Secret(std::move(password));
+  }
+  return {};
+}
+
+// See backup/key_access.h. POSTGRES_PASSWORD is set inside the containers.
+wire::JsonValue key_access_proofs(const Deployment& deployment, const std::string& keys_name) {
+  std::vector<Secret> passwords = {stored_superuser_password(deployment)};
+  for (const char* name : {"PGPASSWORD", "POSTGRES_PASSWORD"}) {
+    if (const char* value = std::getenv(name)) passwords.emplace_back(value);
+  }
+  wire::JsonValue out = wire::JsonValue::list();
+  for (const Secret& password : passwords) {
+    if (!password.empty()) out.add(backup::key_access_proof(password, keys_name));
+  }
+  return out;
+}
+
+}  // namespace
+
+wire::JsonValue job(const char* kind, const backup::Repository& repository) {
+  return job(kind).set("plan", json_of(repository.plan)).set("keys", json_of(repository.keys));
+}
+
+Outcome<BackupSite> BackupSite::find(Context& context, const deploy::TargetOptions& options) {
+  auto begun = ClusterAction::begin(context, options);
+  if (!begun) return tl::unexpected(begun.error());
+  (*begun)->act.reset();  // files that the caller names are the caller's
+  BackupSite site{std::move(*begun), {}, {}};
+  if (auto read = site.read_config(); !read) return tl::unexpected(read.error());
+  return site;
+}
+
+Outcome<BackupSite> BackupSite::find_enabled(Context& context, const deploy::TargetOptions& options) {
+  auto site = find(context, options);
+  if (site && (!site->plan || !site->plan->enabled)) return tl::unexpected(site->no_backups());
+  return site;
+}
+
+Failure BackupSite::no_backups() const {
+  if (plan) return {Exit::refused, fmt::format("backups of {} are disabled", name()), "pgdba backup enable" + flag()};
+  return {Exit::refused, fmt::format("backups are not configured for {}", name()),
+          fmt::format("pgdba backup enable{} --repo DIR", flag())};
+}
+
+Outcome<wire::JsonValue> BackupSite::run(const MemberSight& member, const wire::JsonValue& order) const {
+  Context& context = action->context;
+  auto report = call_jobs(*action, member, "", order);
+  const std::string id = report ? report->text("id") : "";
+  size_t shown = 0;
+  Duration patience = kQuietTooLong;
+  for (BootTime spoke = context.loop.now();
+       report && !id.empty() && (*report)["result"].is_null() && (*report)["error"].is_null();) {
+    report = call_jobs(*action, member, id, order);
+    const auto* said = report ? (*report)["said"].as_list() : nullptr;
+    for (; said != nullptr && shown < said->size(); ++shown, spoke = context.loop.now()) {
+      if (const std::string* line = (*said)[shown].as_text()) context.progress.phase(*line);
+    }
+    if (context.loop.now() < spoke + patience) continue;
+    context.progress.phase(member.name + " is still working");
+    patience *= 2;
+  }
+  if (!report) return report;
+  if ((*report)["error"].is_null()) return (*report)["result"];
+  const Exit exit = report->boolean("lost")      ? Exit::unreachable
+                    : report->boolean("refused") ? Exit::refused
+                                                 : Exit::failed;
+  return give_up(exit, fmt::format("{}: {}", member.name, report->text("error")));
+}
+
+Outcome<void> BackupSite::run_on_all(const wire::JsonValue& order) const {
+  for (const MemberSight& member : action->before.members) {
+    if (!member.status) continue;
+    if (auto done = run(member, order); !done) return tl::unexpected(done.error());
+  }
+  return {};
+}
+
+Outcome<wire::JsonValue> BackupSite::run_on_leader(const wire::JsonValue& order) const {
+  Context& context = action->context;
+  const auto led = [&] {
+    return action->wait_until([](const Sight& sight) { return sight.leader && sight.leader_answers; },
+                              context.loop.after(kNextLeader));
+  };
+  auto sight = led();
+  for (int attempt = 1; sight; ++attempt) {
+    const MemberSight leader = *sight->leader_sight();
+    auto done = run(leader, order);
+    if (done || done.error().exit == Exit::refused) return done;
+    sight = led();
+    if (done.error().next.empty()) done.error().next = "pgdba status" + flag();
+    const bool same = sight && sight->leader == leader.name && sight->leader_sight()->timeline == leader.timeline;
+    if (attempt == kLeaders || !sight || (same && done.error().exit != Exit::unreachable)) return done;
+    context.progress.phase(fmt::format("{} is now the leader; retrying there", *sight->leader));
+  }
+  return give_up(Exit::failed, "the cluster has no leader", "pgdba status" + flag());
+}
+
+const MemberSight& BackupSite::any_member() const {
+  const Sight& sight = action->before;
+  const auto found = std::ranges::find(sight.members, client::best_endpoint(sight), &MemberSight::endpoint);
+  return found != sight.members.end() ? *found : sight.members.front();
+}
+
+Outcome<void> BackupSite::read_config() {
+  auto answer = action->send(client::best_endpoint(action->before), "GET", "/config", "", 5s);
+  if (!answer) return tl::unexpected(answer.error());
+  auto json = answer->status == 200 ? wire::parse_json_value(answer->body)
+                                    : fail(Errc::unavailable, client::message_of(*answer));
+  if (!json) return give_up(Exit::unreachable, json.error().text, action->status_command());
+  config = std::move(*json);
+  plan = wire::parse_backup_plan(config[wire::kBackupKey]);
+  return {};
+}
+
+Outcome<void> BackupSite::patch_config(const wire::JsonValue& patch) const {
+  auto answer = action->send(client::best_endpoint(action->before), "PATCH", "/config",
+                             wire::format_json_value(patch, JsonStyle::compact), 10s);
+  if (!answer) return tl::unexpected(answer.error());
+  if (answer->status >= 300)
+    return give_up(Exit::failed, client::message_of(*answer), "pgdba cluster config show" + flag());
+  return {};
+}
+
+Outcome<backup::Repository> BackupSite::repository() const {
+  if (!plan) return tl::unexpected(no_backups());
+  const wire::JsonValue order = job("keys").set("proofs", key_access_proofs(*action->deployment, plan->keys));
+  return run(any_member(), order).map([&](const wire::JsonValue& keys) {
+    return backup::Repository{*plan, backup::keys_of(keys), {}};
+  });
+}
+
+Outcome<void> BackupSite::detect_uri_style(backup::Repository& repository) const {
+  if (!repository.plan.in_s3() || !repository.plan.uri_style.empty()) return {};
+  const auto detected = run(any_member(), job("uri_style", repository));
+  if (detected) repository.plan.uri_style = detected->text("uri_style");
+  // A member of an earlier release refuses the job, and supports only the default style.
+  if (detected || detected.error().exit == Exit::refused) return {};
+  return tl::unexpected(detected.error());
+}
+
+wire::JsonValue parameters_patch(wire::JsonValue parameters) {
+  return wire::JsonValue().set("postgresql", wire::JsonValue().set("parameters", std::move(parameters)));
+}
+
+wire::JsonValue archiving_patch(const wire::BackupPlan& plan, wire::JsonValue parameters) {
+  parameters.set("archive_library", nullptr)
+      .set("archive_command", backup::archive_command(plan.stanza))
+      .set("restore_command", backup::restore_command(plan.stanza));
+  return parameters_patch(std::move(parameters)).set(wire::kBackupKey, json_of(plan));
+}
+
+}  // namespace pgdba::ops

@@ -1,0 +1,54 @@
+// What the commands of `pgdba backup` and `pgdba restore` share. The members do the work (backup/job.h), so it is the
+// same for processes, containers and servers.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "backup/catalog.h"
+#include "ops/action.h"
+#include "ops/backup/backup_commands.h"
+#include "ops/types.h"
+
+namespace pgdba::ops {
+
+inline wire::JsonValue job(const char* kind) {
+  return wire::JsonValue().set("job", kind);
+}
+// The same about a repository that is not, or not yet, the cluster's.
+wire::JsonValue job(const char* kind, const backup::Repository& repository);
+
+// A running cluster.
+struct BackupSite {
+  static Outcome<BackupSite> find(Context& context, const deploy::TargetOptions& options);
+  static Outcome<BackupSite> find_enabled(Context& context, const deploy::TargetOptions& options);
+
+  std::unique_ptr<ClusterAction> action;
+  wire::JsonValue config;
+  std::optional<wire::BackupPlan> plan;
+
+  [[nodiscard]] std::string name() const {
+    return action->target.name.empty() ? action->before.scope : action->target.name;
+  }
+  [[nodiscard]] std::string flag() const { return action->target.flag(); }
+  [[nodiscard]] Failure no_backups() const;
+
+  // Shows what the job says, and returns its result. Exit::unreachable: the member or the job was lost on the way.
+  [[nodiscard]] Outcome<wire::JsonValue> run(const MemberSight& member, const wire::JsonValue& order) const;
+  [[nodiscard]] Outcome<void> run_on_all(const wire::JsonValue& order) const;  // that answer
+  // Begins again on the next leader if this one stops leading.
+  [[nodiscard]] Outcome<wire::JsonValue> run_on_leader(const wire::JsonValue& order) const;
+  [[nodiscard]] const MemberSight& any_member() const;  // the leader if it answers
+
+  Outcome<void> read_config();
+  [[nodiscard]] Outcome<void> patch_config(const wire::JsonValue& patch) const;
+  [[nodiscard]] Outcome<backup::Repository> repository() const;                        // with its keys
+  [[nodiscard]] Outcome<void> detect_uri_style(backup::Repository& repository) const;  // unless it has one
+};
+
+wire::JsonValue parameters_patch(wire::JsonValue parameters);
+// The plan, and the commands that go with it, beside other parameters.
+wire::JsonValue archiving_patch(const wire::BackupPlan& plan, wire::JsonValue parameters = {});
+
+}  // namespace pgdba::ops

@@ -1,0 +1,111 @@
+// `pgdba restore`: a new cluster beside the old one, with the old one's data of a moment.
+#include <fmt/format.h>
+
+#include "base/text.h"
+#include "ops/backup/restore_parts.h"
+
+namespace pgdba::ops {
+
+namespace {
+
+void say_how_to_fetch(const Progress& progress, const std::string& cluster) {
+  progress.say(
+      fmt::format("To export one table: (eval \"$(pgdba env --name {0})\"; pg_dump -t TABLE postgres) > "
+                  "table.sql\nWhen you are done: pgdba down --name {0} --purge",
+                  cluster));
+}
+
+Outcome<backup::Restored> fill_empty_cluster(Context& context, const deploy::UpOptions& cluster, const Origin& origin,
+                                             const backup::RestoreOrder& order) {
+  auto site = BackupSite::find(context, {cluster.name, {}, {}});
+  const auto staged = site.and_then(
+      [&](BackupSite& empty) { return replace_data(empty, origin, order, from_seconds(cluster.timeout_s), false); });
+  if (!staged && staged.error().exit == Exit::timed_out) return tl::unexpected(staged.error());
+  if (!staged)
+    return give_up(Exit::failed, staged.error().text,
+                   fmt::format("pgdba down --name {} --purge   removes the empty cluster", cluster.name));
+  (void)site->run_on_all(job("discard").set("kept", true));
+  return backup::Restored{{}, (*staged)["parameters"], {}, {}, staged->boolean("complete", true)};
+}
+
+Done restore_new_cluster(Context& context, const RestoreOptions& options, const Origin& origin,
+                         const backup::RestoreOrder& order) {
+  deploy::UpOptions cluster;
+  cluster.name = options.as.empty() ? origin.name + "-restored" : options.as;
+  cluster.data_dir = options.data_dir;
+  cluster.timeout_s = options.timeout_s;
+  cluster.on_ready = options.on_ready;
+  if (options.port_offset >= 0) cluster.port_offset = options.port_offset;
+  deploy::RestoreRequest request{cluster,
+                                 describe(origin, order),
+                                 origin.catalog.stanza.postgres,
+                                 origin.identity,
+                                 origin.repository,
+                                 order,
+                                 {},
+                                 {},
+                                 {}};
+  request.replica_job = [&](const std::string& history) { return origin_order(origin, order, history); };
+  request.restore_in_place = [&](const std::string& repo) {
+    Origin mounted = origin;
+    mounted.repository.plan.repo = repo;
+    return fill_empty_cluster(context, cluster, mounted, order);
+  };
+  if (origin.deployment) {
+    for (const auto& data_dir : origin.deployment->files().data_dirs) request.neighbors.push_back(data_dir.path);
+  }
+  const auto restored = origin.deployment ? origin.deployment->restore_as_new(context, request)
+                                          : deploy::restore_as_processes(context, request);
+  if (!restored) return tl::unexpected(restored.error());
+  if (context.progress.dry_run()) return Exit::done;
+  take_settings(context, {cluster.name, {}, {}}, restored->parameters);
+  say_how_to_fetch(context.progress, cluster.name);
+  if (!restored->complete) return tl::unexpected(incomplete_restore(cluster.name));
+  return Exit::done;
+}
+
+}  // namespace
+
+wire::JsonValue origin_order(const Origin& origin, const backup::RestoreOrder& order, const std::string& history) {
+  return job("origin", origin.repository).set("label", order.label).set("history", history);
+}
+
+Failure incomplete_restore(const std::string& cluster) {
+  return {Exit::partly, fmt::format("{} is running, but its data is incomplete; see the warnings above", cluster),
+          "pgdba backup list, then the same command with another --to"};
+}
+
+void take_settings(Context& context, const deploy::TargetOptions& cluster, const wire::JsonValue& wanted) {
+  const auto site = BackupSite::find(context, cluster);
+  if (wanted.as_object() == nullptr) return;
+  wire::JsonValue others;
+  std::vector<std::string> names;
+  for (const auto& [name, value] : *wanted.as_object()) {
+    if (site && site->config["postgresql"]["parameters"][name] == value) continue;
+    others.set(name, value);
+    names.push_back(name);
+  }
+  if (names.empty()) return;
+  if (site && site->patch_config(parameters_patch(std::move(others)))) {
+    context.progress.say(
+        fmt::format("settings restored from the backup: {}. To apply those that require a restart: pgdba cluster "
+                    "restart{} --pending",
+                    join(names, ", "), site->flag()));
+  } else {
+    context.progress.warn(fmt::format("could not apply settings of the original cluster: {}", join(names, ", ")));
+  }
+}
+
+Done restore(Context& context, const RestoreOptions& options) {
+  if (options.discard_old) return discard_old_data(context, options);
+  const auto moment = read_moment(context.progress, options, context.loop.wall_now());
+  if (!moment) return tl::unexpected(moment.error());
+  if (options.in_place) return restore_in_place(context, options, *moment);
+  const auto origin = find_origin(context, options.target, options.place, true);
+  if (!origin) return tl::unexpected(origin.error());
+  const auto order = choose_order(*origin, *moment, options.backup);
+  if (!order) return tl::unexpected(order.error());
+  return restore_new_cluster(context, options, *origin, *order);
+}
+
+}  // namespace pgdba::ops

@@ -1,0 +1,189 @@
+// `pgdba restore --in-place`: one member restores beside its data while the cluster serves. Only then, and after the
+// person has seen its last transaction, all members exchange their data (agent/replacement.h).
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "ops/backup/restore_parts.h"
+
+namespace pgdba::ops {
+
+namespace {
+
+Outcome<void> check_movable(const BackupSite& site, const Origin& origin, const backup::RestoreOrder& order) {
+  if (site.action->before.pause)
+    return give_up(Exit::refused, site.name() + " is paused", "pgdba cluster resume" + site.flag());
+  const auto chosen = std::ranges::find(origin.catalog.stanza.backups, order.label, &backup::Backup::label);
+  auto good =
+      site.run_on_all(job("movable").set("bytes", chosen->size).set("postgres", origin.catalog.stanza.postgres));
+  if (!good && good.error().next.empty()) good.error().next = "the same command without --in-place";
+  return good;
+}
+
+// The restored data gets a place of its own in the repository.
+wire::JsonValue patch_after(const BackupSite& site, const std::string& stanza, const std::string& id) {
+  wire::JsonValue patch, plan;
+  if (auto next = site.plan) {
+    next->stanza = stanza;
+    next->since = site.action->context.loop.wall_now();
+    if (next->enabled) patch = archiving_patch(*next);
+    plan = json_of(*next);
+  }
+  // Somebody's own commands lead to the archive of the data that goes.
+  if (patch.is_null())
+    patch = parameters_patch(wire::JsonValue().set("archive_command", "true").set("restore_command", nullptr));
+  return patch.set(wire::kBackupKey, plan.set("restored", id));
+}
+
+Outcome<void> wait_replaced(BackupSite& site, const std::string& id, Duration patience) {
+  ClusterAction& action = *site.action;
+  const auto late = [&](const char* what) {
+    return give_up(Exit::timed_out, fmt::format("{} yet; the members continue in the background", what),
+                   "pgdba status" + site.flag());
+  };
+  const int present = action.before.answers;
+  const auto leads = [&](const Sight& sight) {
+    action.before = sight;
+    return sight.leader_answers && site.read_config() && site.config[wire::kBackupKey].text("restored") == id;
+  };
+  if (!action.wait_until(leads, action.context.loop.after(patience)))
+    return late("no leader is running with the restored data");
+  action.context.progress.phase(fmt::format("{} is the leader with the restored data", *action.before.leader));
+  const auto whole = [&](const Sight& sight) {
+    return std::ranges::count_if(
+               sight.members, [&](const MemberSight& m) { return m.state == "streaming" && !sight.soon_in_sync(m); }) +
+               1 >=
+           present;
+  };
+  const auto sight = action.wait_until(whole, action.context.loop.after(patience));
+  if (!sight) return late("the restored cluster is available, but not all replicas have cloned it");
+  action.before = *sight;
+  return {};
+}
+
+}  // namespace
+
+Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order,
+                                      Duration patience, bool ask) {
+  Progress& progress = site.action->context.progress;
+  MemberSight source = site.any_member();
+  for (const MemberSight& member : site.action->before.members) {
+    if (member.status && source.status && !source.status->tags.may_lead()) source = member;
+  }
+  const std::string stanza = backup::new_stanza(site.name());
+  wire::JsonValue stage =
+      job("stage", origin.repository).set("label", order.label).set("moment", json_of(order.moment));
+  stage.set("timeline", int64_t{order.timeline});
+  if (site.plan && site.plan->enabled) stage.set("new_stanza", stanza);
+  auto staged = site.run(source, stage);
+  if (!staged)
+    return give_up(staged.error().exit, staged.error().text + "; nothing was changed",
+                   "pgdba backup list" + site.flag());
+  deploy::say_last_transaction(progress, parse_utc(staged->text("last_transaction")));
+  if (const auto* warnings = (*staged)["warnings"].as_list()) {
+    for (const wire::JsonValue& warning : *warnings) progress.warn(warning.as_text() ? *warning.as_text() : "");
+  } else if (order.moment.kind != backup::Moment::Kind::backup) {
+    progress.warn(source.name + " runs an older pgdba, which may replay a DROP DATABASE that follows the target");
+  }
+  if (ask && progress.ask(fmt::format(
+                 "All writes to {0} after the recovery target will be removed from it. Type {0} to continue: ",
+                 site.name())) != site.name()) {
+    (void)site.run(source, job("discard"));
+    return give_up(Exit::refused, "not confirmed; nothing was changed");
+  }
+  site.action->before = site.action->look_again(2s);
+  if (const auto plan = site.plan; !site.read_config() || plan != site.plan)
+    return give_up(Exit::refused,
+                   "the backup settings were changed concurrently or could not be read; nothing was changed",
+                   "the same command again");
+  // A member that does not take this order clones the leader.
+  for (const MemberSight& member : site.action->before.members) {
+    if (member.status && member.name != source.name)
+      (void)site.run(member, origin_order(origin, order, staged->text("history")));
+  }
+  const std::string id = staged->text("id");
+  const std::vector<std::string> names = site.action->before.names();
+  const wire::JsonValue::List members(names.begin(), names.end());
+  const auto ordered = site.run(
+      source, job("replace").set("id", id).set("members", members).set("patch", patch_after(site, stanza, id)));
+  // Without an answer it may have been ordered all the same.
+  if (!ordered && ordered.error().exit == Exit::refused) return tl::unexpected(ordered.error());
+  progress.phase(
+      "stopping all members; writes after the recovery target remain only in the old data directories, which are kept");
+  return wait_replaced(site, id, patience).map([&] { return *staged; });
+}
+
+Done restore_in_place(Context& context, const RestoreOptions& options, const backup::Moment& moment) {
+  Progress& progress = context.progress;
+  auto site = BackupSite::find(context, options.target);
+  if (!site) return tl::unexpected(site.error());
+  const bool ask = options.confirm != site->name();
+  if (ask && !progress.dry_run() && (!options.confirm.empty() || !progress.interactive()))
+    return give_up(Exit::refused, "an in-place restore must be confirmed with the cluster name; nothing was changed",
+                   "the same command with --confirm " + site->name());
+  const auto origin = origin_for(*site, options.place, true);
+  if (!origin) return tl::unexpected(origin.error());
+  const auto order = choose_order(*origin, moment, options.backup);
+  if (!order) return tl::unexpected(order.error());
+  const bool has_gap = !origin->catalog.spans.empty() && !origin->catalog.spans.back().missing.empty();
+  if (!ask && moment.kind == backup::Moment::Kind::latest && (has_gap || origin->lags))
+    return give_up(Exit::refused,
+                   "the archive lacks the newest WAL, so `latest` would not include the most recent writes",
+                   "pgdba backup list" + site->flag() + "   then pass a timestamp to --to");
+  if (auto good = check_movable(*site, *origin, *order); !good) return tl::unexpected(good.error());
+  const std::string what = fmt::format("{}, replacing the current data of {}", describe(*origin, *order), site->name());
+  if (progress.dry_run()) {
+    progress.plan(fmt::format("would restore {}\n", what));
+    return Exit::done;
+  }
+  progress.say("restoring " + what);
+  progress.restart_clock();
+  const auto before = site->plan;
+  const auto staged = replace_data(*site, *origin, *order, from_seconds(options.timeout_s), ask);
+  if (!staged) return tl::unexpected(staged.error());
+  if (!before || before->repo != origin->repository.plan.repo)
+    take_settings(context, options.target, (*staged)["parameters"]);
+  Done result = Exit::done;
+  if (!staged->boolean("complete", true)) result = tl::unexpected(incomplete_restore(site->name()));
+  progress.say(
+      fmt::format("{} is restored. Each member keeps its old data until you run: pgdba restore{} --discard-old",
+                  site->name(), site->flag()));
+  if (before)
+    progress.say(fmt::format("Earlier backups remain available: pgdba restore{} --stanza {} --to …", site->flag(),
+                             before->stanza));
+  if (!before || !before->enabled) {
+    progress.warn(fmt::format("WAL archiving is disabled until you run: pgdba backup enable{}", site->flag()));
+    return result;
+  }
+  BackupOptions first;
+  first.target = options.target;
+  first.on_backup = options.on_backup;
+  auto made = backup_now(context, first);
+  if (!made)
+    return give_up(Exit::partly, "the cluster is restored, but has no new backup yet: " + made.error().text,
+                   "pgdba backup" + site->flag());
+  return result ? made : result;
+}
+
+Done discard_old_data(Context& context, const RestoreOptions& options) {
+  const auto site = BackupSite::find(context, options.target);
+  if (!site) return tl::unexpected(site.error());
+  const std::string what =
+      fmt::format("the old data that the members of {} kept from an in-place restore", site->name());
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would delete {}\n", what));
+    return Exit::done;
+  }
+  auto done = context.progress.confirm(fmt::format("Delete {}?", what));
+  if (done) done = site->run_on_all(job("discard").set("kept", true));
+  if (!done) return tl::unexpected(done.error());
+  for (const MemberSight& member : site->action->before.members) {
+    if (!member.status)
+      return give_up(Exit::partly, member.name + " is unreachable, so its old data was not deleted",
+                     "the same command when the member is reachable");
+  }
+  context.progress.say("deleted " + what);
+  return Exit::done;
+}
+
+}  // namespace pgdba::ops

@@ -1,0 +1,25 @@
+// What a restore in place and a restore into a new cluster share.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "ops/backup/backup_origin.h"
+#include "ops/types.h"
+
+namespace pgdba::ops {
+
+// restore_in_place.cpp
+Done restore_in_place(Context& context, const RestoreOptions& options, const backup::Moment& moment);
+Done discard_old_data(Context& context, const RestoreOptions& options);
+// Returns the result of stage_job(). `ask`: the person has to type the cluster's name before its data is replaced.
+Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order,
+                                      Duration patience, bool ask);
+
+// restore.cpp
+// The order by which a member becomes a replica of the restored data from the same backup.
+wire::JsonValue origin_order(const Origin& origin, const backup::RestoreOrder& order, const std::string& history);
+Failure incomplete_restore(const std::string& cluster);  // see Restored::complete
+void take_settings(Context& context, const deploy::TargetOptions& cluster, const wire::JsonValue& wanted);
+
+}  // namespace pgdba::ops

@@ -1,0 +1,87 @@
+#include "ops/diagnosis/ask_postgres.h"
+
+#include <fmt/format.h>
+
+namespace pgdba::ops {
+
+namespace {
+
+// A program that is asked to look changes nothing, and nothing waits for it.
+void only_look(net::PgTarget& target, Duration patience) {
+  target.application_name = "pgdba_doctor";
+  target.settings = {{"default_transaction_read_only", "on"},
+                     {"statement_timeout", std::to_string(to_ms(patience))},
+                     {"lock_timeout", "500"},
+                     // ALTER DATABASE and ALTER ROLE can set these to values with which the queries fail.
+                     {"default_transaction_isolation", "read committed"},
+                     {"role", "none"}};
+}
+
+double seconds_of(WallTime time) {
+  return std::chrono::duration<double>(time.time_since_epoch()).count();
+}
+
+Task<Told> ask(net::Loop& loop, net::PgTarget target, std::vector<std::string> questions, BootTime deadline) {
+  Told out;
+  out.answers.resize(questions.size());
+  net::PgConnection db(loop);
+  auto connected = co_await db.connect(std::move(target), deadline);
+  if (!connected) {
+    out.problem = connected.error().text;
+    co_return out;
+  }
+  out.connected = true;
+  const WallTime before = loop.wall_now();
+  const std::string clock = "SELECT extract(epoch FROM clock_timestamp()) AS now";
+  auto time = co_await db.query(clock, {}, deadline);
+  const WallTime after = loop.wall_now();
+  if (!time) {
+    out.problem = time.error().text;
+    co_return out;
+  }
+  if (time->number(0, "now")) out.ahead = *time->number(0, "now") - (seconds_of(before) + seconds_of(after)) / 2;
+  for (size_t i = 0; i < questions.size(); ++i) {
+    auto rows = co_await db.query(questions[i], {}, deadline);
+    if (rows) {
+      out.answers[i] = std::move(*rows);
+      continue;
+    }
+    if (out.problem.empty()) out.problem = rows.error().text;
+    if (!db.is_open()) break;
+  }
+  co_return out;
+}
+
+Task<Result<std::vector<Told>>> ask_all(net::Loop& loop, std::vector<Task<Told>> tasks) {
+  co_return co_await net::all(loop, std::move(tasks));
+}
+
+}  // namespace
+
+std::vector<Told> ask_postgres(net::Loop& loop, const std::vector<deploy::Door>& doors,
+                               const std::vector<std::vector<std::string>>& questions, Duration patience) {
+  net::forget_libpq_environment();  // PGPASSWORD of whoever calls would beat the passfile
+  const BootTime deadline = loop.after(patience);
+  std::vector<Task<Told>> tasks;
+  std::vector<size_t> asked;
+  std::vector<Told> out(doors.size());
+  for (size_t i = 0; i < doors.size(); ++i) {
+    out[i].answers.resize(questions[i].size());
+    out[i].problem = doors[i].closed;
+    if (!doors[i].closed.empty()) continue;
+    net::PgTarget target = doors[i].target;
+    only_look(target, patience);
+    tasks.push_back(ask(loop, std::move(target), questions[i], deadline));
+    asked.push_back(i);
+  }
+  auto told = net::run_blocking(loop, ask_all(loop, std::move(tasks)), deadline + 300ms);
+  for (size_t i = 0; i < asked.size(); ++i) {
+    if (told)
+      out[asked[i]] = std::move((*told)[i]);
+    else
+      out[asked[i]].problem = told.error().text;
+  }
+  return out;
+}
+
+}  // namespace pgdba::ops

@@ -1,0 +1,290 @@
+#include "ops/diagnosis/doctor_facts.h"
+
+#include <fmt/format.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+
+#include <algorithm>
+#include <set>
+
+#include "base/text.h"
+#include "doctor/checks.h"
+#include "doctor/tables.h"
+#include "ops/diagnosis/doctor_remedies.h"
+#include "wire/backup_plan.h"
+#include "wire/config_json.h"
+
+namespace pgdba::ops {
+
+namespace {
+
+using doctor::Fact;
+using doctor::Facts;
+
+// The part that a sentence of `status` begins with, and how that is.
+std::pair<std::string, std::string> part_of(const deploy::FullSight& full, const std::string& text) {
+  for (const MemberSight& member : full.sight.members) {
+    if (text.starts_with(member.name + " ")) return {member.name, member.state};
+    if (text.starts_with(fmt::format("the leader {} ", member.name))) return {member.name, ""};
+  }
+  if (!full.machine) return {};
+  for (const deploy::EtcdSight& member : full.machine->etcd) {
+    if (text.starts_with(member.name + " ")) return {member.name, member.state};
+  }
+  const bool pooler = full.machine->pooler && text.starts_with("the pooler ");
+  return pooler ? std::pair(full.machine->pooler->name, full.machine->pooler->state)
+                : std::pair<std::string, std::string>();
+}
+
+void problem_facts(const deploy::FullSight& full, const std::string& reason, const Commands& commands, Facts& facts) {
+  std::vector<std::string> texts = full.sight.problems;
+  if (!reason.empty()) texts.push_back(reason);
+  // Whether somebody leads is not known then.
+  if (full.sight.answers == 0)
+    std::ranges::replace(texts, std::string("no leader"), std::string("no member is reachable"));
+  for (const std::string& text : texts) {
+    if (full.machine && std::ranges::find(full.machine->etcd_problems, text) != full.machine->etcd_problems.end())
+      continue;
+    const auto [part, state] = part_of(full, text);
+    Fact fact = commands.row(part).set("text", text).set("part", part).set("state", state);
+    if (const MemberSight* member = full.sight.find(part)) add_remedy(full.sight, *member, fact);
+    if (text.starts_with("the supervisor ")) fact.set("logs", "pgdba up" + commands.flag());
+    facts[doctor::kProblems].push_back(std::move(fact));
+  }
+  // `recover` cannot help, and may discard writes, while a setting keeps the members from starting.
+  const auto cannot_start = [](const MemberSight& member) {
+    return member.status && member.status->pgdba && member.status->pgdba->bad_setting &&
+           !member.status->pgdba->failure.empty();
+  };
+  if (std::ranges::any_of(full.sight.members, cannot_start))
+    std::erase_if(facts[doctor::kProblems], [](const Fact& problem) { return problem.is("text", "no leader"); });
+}
+
+// What members say of etcd they all say; members of `up`'s own have just been asked themselves.
+void warning_facts(const deploy::FullSight& full, const Commands& commands, Facts& facts) {
+  std::set<std::string> etcd;
+  const bool asked = full.machine && std::ranges::any_of(full.machine->etcd, [](const deploy::EtcdSight& member) {
+                       return member.healthy && !member.client_url.empty();
+                     });
+  for (const MemberSight& member : full.sight.members) {
+    if (!member.status || !member.status->pgdba) continue;
+    for (const std::string& text : member.status->pgdba->warnings) {
+      if (!text.starts_with("etcd ")) {
+        Fact fact = commands.row(member.name).set("text", text);
+        const std::vector<std::string> words = split(text, ' ');
+        if (text.starts_with("parameter ") && text.find(" was left out: ") != std::string::npos) {
+          fact.set("removal", fmt::format("postgresql.parameters.{}=null", words[1]));
+          fact.set("logs", doctor::fill("pgdba cluster config set {removal:shell}{flag}", fact));
+        }
+        facts[doctor::kWarnings].push_back(std::move(fact));
+      } else if (!asked) {
+        etcd.insert(text);
+      }
+    }
+  }
+  if (full.machine) {
+    etcd.insert(full.machine->etcd_problems.begin(), full.machine->etcd_problems.end());
+    etcd.insert(full.machine->etcd_notes.begin(), full.machine->etcd_notes.end());
+  }
+  for (const std::string& text : etcd) facts[doctor::kEtcd].push_back(commands.row("").set("text", text));
+}
+
+std::string waits_for(const wire::NodeStatus& status) {
+  std::vector<std::string> out;
+  for (const auto& [name, change] : status.pending_restart_reason)
+    out.push_back(fmt::format("{} (currently {}, pending {})", name, change.old_value, change.new_value));
+  return !status.pending_restart ? "" : out.empty() ? "names not reported" : join(out, ", ");
+}
+
+void member_facts(const Sight& sight, const Commands& commands, Facts& facts) {
+  for (const MemberSight& member : sight.members) {
+    Fact fact = commands.row(member.name);
+    if (member.status) fact.set("waits_for", waits_for(*member.status));
+    if (member.lag_bytes) fact.set("lag_bytes", static_cast<double>(*member.lag_bytes));
+    if (member.lag_seconds) fact.set("lag_seconds", *member.lag_seconds);
+    facts[doctor::kMembers].push_back(std::move(fact));
+  }
+}
+
+// "a 15.18, b 15.19"; empty where all have the same.
+std::string differing(const std::vector<std::pair<std::string, std::string>>& versions) {
+  std::set<std::string> different;
+  std::vector<std::string> out;
+  for (const auto& [member, version] : versions) {
+    different.insert(version);
+    out.push_back(member + " " + version);
+  }
+  return different.size() > 1 ? join(out, ", ") : "";
+}
+
+// What goes wrong with them the leader says by itself.
+void backup_facts(const Sight& sight, const std::string& config, const Commands& commands, Facts& facts) {
+  const auto json = wire::parse_json_value(config);
+  if (!json || !sight.leader_answers || !sight.leader_sight()->status->pgdba) return;
+  const wire::JsonValue& parameters = (*json)["postgresql"]["parameters"];
+  Fact fact = commands.row("");
+  fact.set("archives", parameters.text("archive_command", "true") != "true" || !parameters["archive_library"].is_null()
+                           ? "t"
+                           : "f");
+  const auto plan = wire::parse_backup_plan((*json)[wire::kBackupKey]);
+  const auto figures = wire::parse_json_value(sight.leader_sight()->status->pgdba->backup);
+  const bool surveyed = plan && figures && !(*figures)["bytes"].is_null();
+  if (plan && plan->enabled)
+    fact.set("completed", !surveyed ? "unknown" : (*figures)["newest_backup"].is_null() ? "f" : "t");
+  if (surveyed && !fact.is("completed", "f")) {
+    const int64_t newest = figures->integer("newest_backup");
+    fact.set("age", static_cast<double>(wire::epoch_seconds(os::wall_now()) - newest))
+        .set("drilled", (*figures)["drill"].is_null() ? "f" : "t");
+    fact.set("too_old", 2 * static_cast<double>(std::max<std::chrono::seconds>(plan->every, 24h).count()));
+  }
+  facts[doctor::kBackups].push_back(std::move(fact));
+}
+
+void cluster_facts(const Sight& sight, const std::string& config, const Commands& commands, Facts& facts) {
+  if (sight.answers == 0) return;
+  std::vector<std::pair<std::string, std::string>> programs, servers;
+  for (const MemberSight& member : sight.members) {
+    if (!member.status) continue;
+    const wire::NodeStatus& status = *member.status;
+    programs.emplace_back(member.name, status.pgdba ? status.pgdba->version : "Patroni " + status.patroni_version);
+    if (status.server_version)
+      servers.emplace_back(member.name,
+                           fmt::format("{}.{}", *status.server_version / 10000, *status.server_version % 10000));
+  }
+  Fact fact = commands.row("");
+  fact.set("members", static_cast<double>(sight.members.size())).set("paused", sight.pause ? "t" : "f");
+  fact.set("programs", differing(programs)).set("servers", differing(servers));
+  if (sight.leader_answers)
+    fact.set("in_sync", static_cast<double>(std::ranges::count_if(sight.members, &MemberSight::in_sync)));
+  if (auto read = wire::parse_dynamic_config(config))
+    fact.set("mode", read->config.synchronous_mode == model::SyncMode::off ? "off" : "on");
+  facts[doctor::kCluster].push_back(std::move(fact));
+  backup_facts(sight, config, commands, facts);
+}
+
+}  // namespace
+
+Commands::Commands(const Deployment& deployment, const Sight& sight, const std::vector<deploy::Door>& doors)
+    : deployment_(deployment), sight_(sight), doors_(doors), flag_(deployment.target().flag()) {
+  if (deployment.target().name.empty()) flag_ = " --patroni-url " + join(deployment.target().endpoints(), ",");
+}
+
+doctor::Fact Commands::row(const std::string& part) const {
+  Fact out(part);
+  const deploy::Hints hints = deployment_.hints(part);
+  out.set("flag", flag_).set("start", hints.start);
+  out.set("logs", part.empty() ? deployment_.hints(sight_.leader.value_or("")).logs : hints.logs);
+  auto door = std::ranges::find(doors_, part, &deploy::Door::member);
+  if (door != doors_.end()) out.set("psql", door->psql);
+  if (const MemberSight* member = sight_.find(part)) {
+    if (!hints.data_dir.empty()) out.set("data_dir", hints.data_dir);
+    out.set("neighbours", static_cast<double>(std::ranges::count(sight_.members, member->host, &MemberSight::host)));
+  }
+  return out;
+}
+
+void status_facts(const deploy::FullSight& full, const std::string& config, const std::string& reason,
+                  const Commands& commands, Facts& facts) {
+  problem_facts(full, reason, commands, facts);
+  warning_facts(full, commands, facts);
+  member_facts(full.sight, commands, facts);
+  cluster_facts(full.sight, config, commands, facts);
+}
+
+void quorum_facts(const deploy::FullSight& full, WallTime now, const Commands& commands, Facts& facts) {
+  const std::string lost = "etcd has no quorum";
+  const Sight& sight = full.sight;
+  // Where etcd is not ours to ask, the members tell. A lock that has just ended is no sign: they have heard of that.
+  const auto deaf = [&](const MemberSight& member) {
+    if (!member.status) return true;
+    const auto heard = member.status->dcs_last_seen;
+    return member.status->cluster_unlocked && heard &&
+           now - WallTime(std::chrono::seconds(*heard)) > (member.status->pgdba ? 10s : 30s);
+  };
+  Fact fact = commands.row("");
+  if (full.machine && std::ranges::find(sight.problems, lost) != sight.problems.end()) {
+    const auto& etcd = full.machine->etcd;
+    const auto frozen = std::ranges::find(etcd, "frozen", &deploy::EtcdSight::state);
+    const bool all_run = !etcd.empty() && std::ranges::all_of(etcd, [](const deploy::EtcdSight& member) {
+      return member.state == "running";
+    });
+    const std::string verb = frozen != etcd.end() ? "thaw " + frozen->name
+                             : all_run            ? "logs " + etcd.front().name
+                             : sight.answers == 0 ? "up"
+                                                  : "start";
+    fact.set("text", lost).set("mend", "pgdba " + verb + commands.flag());
+  } else if (sight.answers > 0 && std::ranges::all_of(sight.members, deaf)) {
+    fact.set("text", lost + ", or the responding members cannot reach it").set("mend", commands.look_at_etcd());
+  } else {
+    return;
+  }
+  facts[doctor::kQuorum].push_back(std::move(fact));
+  // `recover` needs etcd, and may give up writes that come back with it.
+  std::erase_if(facts[doctor::kProblems], [&](const Fact& problem) {
+    return problem.is("text", lost) || problem.is("text", "no leader") ||
+           problem.text("text").find("cluster recover") != std::string::npos;
+  });
+}
+
+void disk_facts(const deploy::LocalFiles& files, const Commands& commands, Facts& facts) {
+  std::set<dev_t> seen;
+  for (const auto& [member, folder] : files.disks) {
+    struct stat info {};
+    struct statvfs disk {};
+    if (::stat(folder.c_str(), &info) != 0 || !seen.insert(info.st_dev).second || ::statvfs(folder.c_str(), &disk) != 0)
+      continue;
+    const double unit = static_cast<double>(disk.f_frsize);
+    Fact fact = commands.row(member);
+    fact.set("place", folder)
+        .set("free", unit * static_cast<double>(disk.f_bavail))
+        .set("total", unit * static_cast<double>(disk.f_blocks));
+    facts[doctor::kDisks].push_back(std::move(fact));
+  }
+}
+
+void certificate_facts(const std::vector<deploy::CertificateExpiry>& certificates, WallTime now,
+                       const Commands& commands, Facts& facts) {
+  for (const auto& [member, expiry] : certificates) {
+    if (!expiry) continue;
+    const double days = std::chrono::duration<double>(*expiry - now).count() / 86400;
+    facts[doctor::kCertificates].push_back(
+        commands.row(member).set("whose", member.empty() ? "authority" : "server").set("days", days));
+  }
+}
+
+// Against the one in the middle: the clock of whoever asks may be the wrong one.
+void clock_facts(const std::vector<deploy::Door>& doors, const std::vector<Told>& told, const Commands& commands,
+                 Facts& facts) {
+  std::vector<double> all = {0};
+  for (const Told& one : told) {
+    if (one.ahead) all.push_back(*one.ahead);
+  }
+  std::ranges::sort(all);
+  const double middle = all[all.size() / 2];
+  for (size_t i = 0; i < doors.size(); ++i) {
+    if (told[i].ahead)
+      facts[doctor::kClocks].push_back(commands.row(doors[i].member).set("ahead", *told[i].ahead - middle));
+  }
+}
+
+void answer_facts(const std::string& query, const deploy::Door& door, const net::Rows& rows, const Sight& sight,
+                  const Commands& commands, Facts& facts) {
+  auto& table = facts[query];
+  for (size_t row = 0; row < rows.size(); ++row) {
+    Fact fact = commands.row(door.member);
+    for (size_t column = 0; column < rows.columns().size(); ++column) {
+      if (auto text = rows.text(row, column)) fact.set(rows.columns()[column], std::string(*text));
+    }
+    const std::string slot = fact.text("slot_name");
+    auto reader =
+        std::ranges::find(sight.members, slot, [](const MemberSight& member) { return model::slot_name(member.name); });
+    if (!slot.empty() && reader != sight.members.end()) {
+      // On other members it is a copy, which waits for nobody.
+      if (sight.leader != door.member) continue;
+      fact.set("reader", reader->name);
+    }
+    table.push_back(std::move(fact));
+  }
+}
+
+}  // namespace pgdba::ops

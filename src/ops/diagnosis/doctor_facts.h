@@ -1,0 +1,47 @@
+// What `status` has seen, as rows for doctor/. Pure but for disk_facts().
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "deploy/deployment.h"
+#include "doctor/facts.h"
+#include "ops/diagnosis/ask_postgres.h"
+#include "ops/types.h"
+
+namespace pgdba::ops {
+
+// Which commands fit this kind of cluster.
+class Commands {
+ public:
+  Commands(const Deployment& deployment, const Sight& sight, const std::vector<deploy::Door>& doors);
+  // A row about a member or another part ("etcd1", "pooler"); empty: the cluster, whose logs are the leader's.
+  [[nodiscard]] doctor::Fact row(const std::string& part) const;
+  [[nodiscard]] const std::string& flag() const { return flag_; }
+  [[nodiscard]] std::string look_at_etcd() const { return deployment_.hints("").check_etcd; }
+
+ private:
+  const Deployment& deployment_;
+  const Sight& sight_;
+  const std::vector<deploy::Door>& doors_;
+  std::string flag_;
+};
+
+// `config`: what members share, as JSON; `reason`: why nobody leads.
+void status_facts(const deploy::FullSight& full, const std::string& config, const std::string& reason,
+                  const Commands& commands, doctor::Facts& facts);
+// Free space where this machine keeps the cluster.
+void disk_facts(const deploy::LocalFiles& files, const Commands& commands, doctor::Facts& facts);
+// To be called after status_facts(), of which it takes back what only follows from a lost etcd.
+void quorum_facts(const deploy::FullSight& full, WallTime now, const Commands& commands, doctor::Facts& facts);
+void certificate_facts(const std::vector<deploy::CertificateExpiry>& certificates, WallTime now,
+                       const Commands& commands, doctor::Facts& facts);
+// `ahead`: of each door's clock before ours.
+void clock_facts(const std::vector<deploy::Door>& doors, const std::vector<Told>& told, const Commands& commands,
+                 doctor::Facts& facts);
+// One query's answer of one member.
+void answer_facts(const std::string& query, const deploy::Door& door, const net::Rows& rows, const Sight& sight,
+                  const Commands& commands, doctor::Facts& facts);
+
+}  // namespace pgdba::ops

@@ -1,0 +1,156 @@
+#include "ops/diagnosis/examine.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <thread>
+
+#include "base/text.h"
+#include "doctor/disks.h"
+#include "doctor/tables.h"
+#include "ops/diagnosis/doctor_facts.h"
+#include "ops/diagnosis/doctor_remedies.h"
+#include "ops/recover.h"
+#include "wire/backup_plan.h"
+
+namespace pgdba::ops {
+
+namespace {
+
+// Logging in takes a busy server longer than an agent takes for an answer.
+constexpr Duration kLeastForPostgres = 5s;
+
+using doctor::Check;
+using doctor::From;
+
+// Each query once, whatever the number of checks that read its rows.
+std::vector<std::string> questions_for(bool primary) {
+  std::vector<std::string> out;
+  for (const Check& check : doctor::all_checks()) {
+    const bool asked = check.from == From::members || (primary && check.from == From::primary);
+    if (asked && std::ranges::find(out, check.asks) == out.end()) out.emplace_back(check.asks);
+  }
+  return out;
+}
+
+// Where nothing runs nobody needs to be waited for.
+void close_doors(Examination& seen) {
+  for (deploy::Door& door : seen.doors) {
+    const MemberSight* member = seen.full.sight.find(door.member);
+    const deploy::MachineSight* machine = seen.full.machine ? &*seen.full.machine : nullptr;
+    if (!member || member->status || !machine) continue;
+    auto part = std::ranges::find(machine->nodes, door.member, &deploy::MachineSight::Part::name);
+    if (part != machine->nodes.end() && !part->running()) door.closed = "it is " + part->state;
+  }
+}
+
+// For any other member, `pgdba status` already reports a problem.
+bool should_accept_connections(const Sight& sight, const MemberSight& member) {
+  if (sight.leader == member.name) return sight.leader_answers;
+  return member.state == "streaming" && (!member.status->pgdba || member.status->pgdba->gate_open);
+}
+
+void ask_members(Context& context, Examination& seen, const Commands& commands, bool has_password, Duration patience) {
+  std::vector<std::vector<std::string>> questions;
+  for (const deploy::Door& door : seen.doors) questions.push_back(questions_for(seen.full.sight.leader == door.member));
+  const auto told = ask_postgres(context.loop, seen.doors, questions, patience);
+  for (size_t i = 0; i < told.size(); ++i) {
+    for (size_t k = 0; k < questions[i].size(); ++k) {
+      if (told[i].answers[k])
+        answer_facts(questions[i][k], seen.doors[i], *told[i].answers[k], seen.full.sight, commands, seen.facts);
+    }
+    const MemberSight* member = seen.full.sight.find(seen.doors[i].member);
+    const bool told_already = !member || !member->status;  // by note_silence()
+    if (told[i].problem.empty() || told_already) continue;
+    seen.unknown.push_back({member->name, "PostgreSQL: " + told[i].problem});
+    if (should_accept_connections(seen.full.sight, *member))
+      seen.facts[doctor::kUnchecked].push_back(unchecked_fact(seen.doors[i], told[i], has_password, commands));
+  }
+  clock_facts(seen.doors, told, commands, seen.facts);
+}
+
+// Disks that this machine does not see.
+void ask_for_disks(Rest& rest, const Deployment& deployment, Examination& seen, const Commands& commands,
+                   Duration patience) {
+  std::vector<std::string> names, silent;
+  std::vector<client::Call> calls;
+  for (const MemberSight& member : seen.full.sight.members) {
+    if (!member.status || std::ranges::count(seen.files.data_dirs, member.name, &deploy::LocalFiles::Entry::name) > 0)
+      continue;
+    names.push_back(member.name);
+    calls.push_back({.url = member.endpoint + "/metrics"});
+  }
+  if (calls.empty()) return;
+  const auto answers = rest.calls(calls, patience);
+  for (size_t i = 0; i < names.size(); ++i) {
+    doctor::Fact member = commands.row(names[i]);
+    member.set("look", deployment.hints(names[i]).disk_usage);
+    const auto disks = doctor::disks_in(answers[i] ? answers[i]->body : "", member);
+    if (disks.empty()) silent.push_back(names[i]);
+    std::ranges::copy(disks, std::back_inserter(seen.facts[doctor::kFarDisks]));
+  }
+  if (!silent.empty())
+    seen.unknown.push_back({"", fmt::format("disk usage of {} can only be checked locally", join(silent, ", "))});
+}
+
+void note_silence(Examination& seen) {
+  for (const MemberSight& member : seen.full.sight.members) {
+    if (!member.status)
+      seen.unknown.push_back({member.name, fmt::format("its agent is unreachable ({})", member.state)});
+  }
+  if (!seen.full.machine_unknown.empty()) seen.unknown.push_back({"", seen.full.machine_unknown});
+  if (seen.config.empty() && seen.full.sight.answers > 0)
+    seen.unknown.push_back({"", "the dynamic configuration could not be read"});
+  for (const doctor::Fact& backups : seen.facts[doctor::kBackups]) {
+    if (backups.is("completed", "unknown"))
+      seen.unknown.push_back({"", "the leader has not read the backup repository yet"});
+  }
+}
+
+// The leader lists the repository a moment after it was elected or after a backup has finished.
+void await_backup_figures(Rest& rest, const Deployment& deployment, Examination& seen, Duration patience) {
+  const auto plan =
+      wire::parse_backup_plan(wire::parse_json_value(seen.config).value_or(wire::JsonValue())[wire::kBackupKey]);
+  const BootTime deadline = rest.loop().after(3s);
+  while (plan && plan->enabled && seen.full.sight.leader_answers && rest.loop().now() < deadline) {
+    const auto& own = seen.full.sight.leader_sight()->status->pgdba;
+    const auto figures = wire::parse_json_value(own ? own->backup : "").value_or(wire::JsonValue());
+    if (!own || !figures["newest_backup"].is_null() || !figures["problem"].is_null()) return;
+    std::this_thread::sleep_for(500ms);
+    seen.full = deployment.status(rest, patience);
+  }
+}
+
+}  // namespace
+
+Duration patience_for(std::optional<double> seconds) {
+  return seconds ? from_seconds(*seconds) : 2s;
+}
+
+Examination examine(Context& context, Rest& rest, const Deployment& deployment, Duration patience) {
+  Examination seen;
+  const WallTime asked_at = context.loop.wall_now();
+  seen.full = deployment.status(rest, patience);
+  const Sight& sight = seen.full.sight;
+  seen.files = deployment.files();
+  if (const std::string endpoint = client::best_endpoint(sight); !endpoint.empty()) {
+    auto answer = rest.call({.url = endpoint + "/config"}, patience);
+    if (answer && answer->status == 200) seen.config = answer->body;
+  }
+  await_backup_figures(rest, deployment, seen, patience);
+  for (size_t i = 0; i < sight.members.size(); ++i) seen.doors.push_back(deployment.member_connection(sight, i));
+  close_doors(seen);
+  const Commands commands(deployment, sight, seen.doors);
+  status_facts(seen.full, seen.config, why_nobody_leads(rest, deployment.target(), sight, patience), commands,
+               seen.facts);
+  quorum_facts(seen.full, asked_at, commands, seen.facts);
+  disk_facts(seen.files, commands, seen.facts);
+  certificate_facts(deployment.certificates(context), context.loop.wall_now(), commands, seen.facts);
+  note_silence(seen);
+  ask_for_disks(rest, deployment, seen, commands, patience);
+  ask_members(context, seen, commands, !seen.files.passfile.empty(), std::max<Duration>(patience, kLeastForPostgres));
+  setting_facts(sight, seen.config, commands, seen.facts);
+  return seen;
+}
+
+}  // namespace pgdba::ops

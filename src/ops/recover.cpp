@@ -1,0 +1,71 @@
+// The members have told in etcd how far their data goes (GET /recovery). A person sees that, and who is missing, before
+// anything is asked; the order goes to the member that is to lead, which takes the lock when no former leader can be
+// alive.
+#include "ops/recover.h"
+
+#include <fmt/format.h>
+
+#include "ops/action.h"
+#include "ops/recover_plan.h"
+
+namespace pgdba::ops {
+
+Outcome<Sight> let_lead(ClusterAction& action, const Holder& leader, double timeout_s) {
+  Progress& progress = action.context.progress;
+  const MemberSight* member = action.before.find(leader.name);
+  if (member == nullptr || member->endpoint.empty()) {
+    return give_up(Exit::unreachable, fmt::format("{} is not reachable from this machine", leader.name),
+                   action.status_command());
+  }
+  progress.restart_clock();
+  const BootTime deadline = action.context.loop.after(from_seconds(timeout_s));
+  auto done = action.send(member->endpoint, "POST", "/recovery", "{}", from_seconds(timeout_s));
+  if (!done && done.error().exit != Exit::timed_out) return tl::unexpected(done.error());
+  if (done && done->status >= 400) {
+    return give_up(done->status < 500 ? Exit::refused : Exit::failed, client::message_of(*done),
+                   action.status_command());
+  }
+  auto after = action.wait_until([](const Sight& sight) { return sight.leader && sight.leader_answers; }, deadline);
+  if (!after) {
+    return give_up(Exit::timed_out,
+                   fmt::format("promotion of {} was requested, but it is not the primary yet", leader.name),
+                   action.status_command());
+  }
+  progress.phase(fmt::format("{} is the leader", *after->leader));
+  return *after;
+}
+
+Done nothing_to_recover(const ClusterAction& action, const std::string& leader, const std::string& wanted) {
+  if (!wanted.empty() && wanted != leader) {
+    if (auto known = action.member(wanted); !known) return tl::unexpected(known.error());
+    return give_up(Exit::refused, fmt::format("{} is the leader: there is nothing to recover", leader),
+                   fmt::format("pgdba cluster switchover{} --candidate {}", action.target.flag(), wanted));
+  }
+  action.progress().say(fmt::format("{} is the leader: there is nothing to recover; nothing was changed", leader));
+  return Exit::done;
+}
+
+std::string why_nobody_leads(Rest& rest, const Target& target, const Sight& sight, Duration patience) {
+  const std::string endpoint = client::best_endpoint(sight);
+  // In a pause nobody is meant to lead by itself, and what members know of an etcd that is away is of the past.
+  const bool etcd_away = sight.dcs_last_seen && rest.loop().wall_now() - *sight.dcs_last_seen > 30s;
+  if (sight.leader || sight.pause || etcd_away || endpoint.empty()) return {};
+  auto answer = rest.call({.url = endpoint + "/recovery"}, patience);
+  if (!answer || answer->status >= 300) return {};
+  auto told = wire::parse_json_value(answer->body);
+  return told ? why_none_leads(*told, target.flag()) : std::string();
+}
+
+Outcome<wire::JsonValue> fetch_recovery(ClusterAction& action) {
+  auto answer = action.send(client::best_endpoint(action.before), "GET", "/recovery", "", 5s);
+  if (!answer) return tl::unexpected(answer.error());
+  auto told = wire::parse_json_value(answer->body);
+  if (answer->status >= 300 || !told || (*told)["members"].is_null()) {
+    return give_up(Exit::failed,
+                   "this member cannot report the members' WAL positions: it runs Patroni, or has not reached etcd yet",
+                   action.status_command());
+  }
+  return *told;
+}
+
+}  // namespace pgdba::ops

@@ -1,0 +1,343 @@
+// `pgdba cluster restart|reload|reinit`: what is done to members one after the other; in which order: restart_plan.h.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/text.h"
+#include "ops/action.h"
+#include "ops/config_check.h"
+#include "ops/move.h"
+#include "ops/restart_plan.h"
+#include "wire/patroni_rest.h"
+
+namespace pgdba::ops {
+
+namespace {
+
+Outcome<std::vector<std::string>> chosen(const ClusterAction& action, const MembersOptions& options,
+                                         bool all_by_default) {
+  if (options.members.empty() && options.role.empty() && !options.pending && !all_by_default) {
+    return give_up(Exit::usage, "no member specified", "one of: " + join(action.before.names(), ", "));
+  }
+  std::vector<std::string> names;
+  for (const std::string& name : options.members) {
+    auto found = action.member(name);
+    if (!found) return tl::unexpected(found.error());
+    names.push_back(name);
+  }
+  if (names.empty()) names = action.before.names();
+  bool wants_primary = options.role == "primary" || options.role == "leader";
+  if (!options.role.empty() && !wants_primary && options.role != "replica")
+    return give_up(Exit::usage, "--role must be primary or replica, not " + options.role);
+  std::erase_if(names, [&](const std::string& name) {
+    const MemberSight* member = action.before.find(name);
+    bool leads = action.before.leader == name;
+    bool wrong_role = !options.role.empty() && leads != wants_primary;
+    return wrong_role || (options.pending && !member->pending_restart.value_or(false));
+  });
+  std::ranges::stable_partition(names, [&](const std::string& name) { return action.before.leader != name; });
+  return names;
+}
+
+// A member can only be asked itself.
+Outcome<std::string> endpoint_of(const ClusterAction& action, const std::string& name) {
+  const MemberSight* member = action.before.find(name);
+  if (!member || member->endpoint.empty() || !member->status) {
+    return give_up(Exit::unreachable,
+                   fmt::format("{} is not reachable from this machine ({})", name, member ? member->state : "unknown"),
+                   action.status_command());
+  }
+  return member->endpoint;
+}
+
+bool back_in(const Sight& sight, const std::string& name) {
+  const MemberSight* member = sight.find(name);
+  if (!member || !member->status) return false;
+  return sight.leader == name ? sight.leader_answers : member->state == "streaming";
+}
+
+Exit summary(size_t done, size_t wanted) {
+  return done == wanted ? Exit::done : done == 0 ? Exit::failed : Exit::partly;
+}
+
+Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, const std::string& name) {
+  auto endpoint = endpoint_of(action, name);
+  if (!endpoint) return tl::unexpected(endpoint.error());
+  auto started = action.before.find(name)->status->postmaster_start_time;
+  bool leads = action.before.leader == name;
+  const auto probe = leads ? action.deployment->start_write_probe() : nullptr;
+  BootTime deadline = action.context.loop.after(from_seconds(options.timeout_s));
+  wire::RestartRequest request;
+  request.restart_pending = options.pending;
+  auto answer =
+      action.send(*endpoint, "POST", "/restart", wire::format_restart_request(request), from_seconds(options.timeout_s));
+  if (!answer) return tl::unexpected(answer.error());
+  if (answer->status >= 300)
+    return give_up(answer->status < 500 ? Exit::refused : Exit::failed,
+                   fmt::format("{}: {}", name, client::message_of(*answer)), action.status_command());
+  auto after = action.wait_until(
+      [&](const Sight& sight) {
+        const MemberSight* member = sight.find(name);
+        return back_in(sight, name) && member->status->postmaster_start_time &&
+               member->status->postmaster_start_time != started;
+      },
+      deadline);
+  if (!after)
+    return give_up(Exit::timed_out, fmt::format("{} was restarted ({}), but has not rejoined the cluster", name, client::message_of(*answer)),
+                   action.status_command());
+  action.context.progress.phase(fmt::format("{} restarted{}{}", name, after->leader == name ? " and is the leader" : "",
+                                            gap_text(probe.get())));
+  return {};
+}
+
+Outcome<void> reload_one(ClusterAction& action, const MembersOptions& options, const std::string& name) {
+  auto endpoint = endpoint_of(action, name);
+  if (!endpoint) return tl::unexpected(endpoint.error());
+  auto answer = action.send(*endpoint, "POST", "/reload", "{}", from_seconds(std::min(options.timeout_s, 10.0)));
+  if (!answer) return tl::unexpected(answer.error());
+  if (answer->status >= 300)
+    return give_up(Exit::failed, fmt::format("{}: {}", name, client::message_of(*answer)), action.status_command());
+  action.context.progress.phase(fmt::format("{}: {}", name, client::message_of(*answer)));
+  return {};
+}
+
+Outcome<void> reinit_one(ClusterAction& action, const MembersOptions& options, const std::string& name) {
+  auto endpoint = endpoint_of(action, name);
+  if (!endpoint) return tl::unexpected(endpoint.error());
+  auto started = action.before.find(name)->status->postmaster_start_time;
+  BootTime deadline = action.context.loop.after(from_seconds(options.timeout_s));
+  wire::ReinitializeRequest request;
+  request.force = options.force;
+  auto answer = action.send(*endpoint, "POST", "/reinitialize", wire::format_reinitialize_request(request),
+                            from_seconds(std::min(options.timeout_s, 30.0)));
+  if (!answer) return tl::unexpected(answer.error());
+  if (answer->status >= 300)
+    return give_up(Exit::refused, fmt::format("{}: {}", name, client::message_of(*answer)), action.status_command());
+  // Its data directory is another one when PostgreSQL runs again and was started anew.
+  std::string told;
+  auto after = action.wait_until(
+      [&](const Sight& sight) {
+        const MemberSight* member = sight.find(name);
+        if (member != nullptr && member->state != "streaming" && std::exchange(told, member->state) != member->state) {
+          action.context.progress.phase(fmt::format("{} is {}", name, told));
+        }
+        return back_in(sight, name) && member->status->postmaster_start_time &&
+               member->status->postmaster_start_time != started;
+      },
+      deadline);
+  if (!after)
+    return give_up(Exit::timed_out, fmt::format("{} is not streaming yet: either cloning is still in progress, or its log shows the cause", name),
+                   fmt::format("pgdba logs{} {}", action.target.flag(), name));
+  action.context.progress.phase(fmt::format("{} was reinitialized and is streaming", name));
+  return {};
+}
+
+using One = Outcome<void> (*)(ClusterAction&, const MembersOptions&, const std::string&);
+
+Done for_each(ClusterAction& action, const MembersOptions& options, const std::vector<std::string>& names, One one) {
+  size_t done = 0;
+  std::optional<Failure> last;
+  for (const std::string& name : names) {
+    auto result = one(action, options, name);
+    if (result) {
+      ++done;
+    } else if (last) {
+      action.progress().failure(*last);
+      last = result.error();
+    } else {
+      last = result.error();
+    }
+    // The next one only while this one is back: never two nodes away at once.
+    if (!result && one != reload_one) break;
+  }
+  if (!last) return Exit::done;
+  if (summary(done, names.size()) == Exit::partly) last->exit = Exit::partly;
+  return tl::unexpected(*last);
+}
+
+// Until each of these standbys has replayed what the leader's restart wrote: the smaller settings are in it.
+void wait_replayed(ClusterAction& action, const std::vector<std::string>& names) {
+  const MemberSight* leader = action.before.leader_sight();
+  if (leader == nullptr || !leader->lsn) return;
+  const Lsn end = *leader->lsn;
+  (void)action.wait_until(
+      [&](const Sight& sight) {
+        return std::ranges::all_of(names, [&](const std::string& name) {
+          const MemberSight* member = sight.find(name);
+          return member == nullptr || !member->status || (member->lsn && *member->lsn >= end);
+        });
+      },
+      action.context.loop.after(10s));
+}
+
+// Whoever led before may have failed while others restarted: then the next leader is waited for.
+Outcome<void> find_leader(ClusterAction& action, const MembersOptions& options) {
+  const BootTime deadline = action.context.loop.after(from_seconds(options.timeout_s));
+  auto sight = action.wait_until([](const Sight& now) { return now.leader.has_value(); }, deadline);
+  if (!sight) return give_up(Exit::timed_out, "the cluster has no leader", action.status_command());
+  action.before = std::move(*sight);
+  return {};
+}
+
+// True: another member leads, and `leader` has restarted as its standby. A transaction that stays open for long aborts
+// each switchover, so after one that failed the leader is left to a restart in place: else its settings wait for ever.
+Outcome<bool> hand_over(ClusterAction& action, const MembersOptions& options, const std::string& leader) {
+  MoveOptions move;
+  move.target = options.target;
+  move.timeout_s = options.timeout_s;
+  std::string why;
+  if (auto safe = check_safe_soon(action, move); !safe) {
+    why = safe.error().text;
+  } else if (action.before.leader == leader) {
+    auto moved = carry_out_move(action, move);
+    if (moved) return true;
+    if (moved.error().exit != Exit::refused && moved.error().exit != Exit::failed) return tl::unexpected(moved.error());
+    why = moved.error().text;
+  }
+  if (auto found = find_leader(action, options); !found) return tl::unexpected(found.error());
+  if (action.before.leader == leader && !left_to_restart(action.before, {leader}, true).empty()) {
+    action.progress().say(fmt::format("no switchover ({}): {} restarts in place, and writes wait for it", why, leader));
+  }
+  return false;
+}
+
+// The leader is the first of `names` if it is among them: the others can have its smaller settings only after it.
+Done restart_in_place(ClusterAction& action, const MembersOptions& options, std::vector<std::string> names) {
+  if (names.size() < 2 || names.front() != action.before.leader) return for_each(action, options, names, restart_one);
+  auto restarted = restart_one(action, options, names.front());
+  if (!restarted) return tl::unexpected(restarted.error());
+  names.erase(names.begin());
+  action.before = action.look_again();
+  wait_replayed(action, names);
+  action.before = action.look_again();
+  auto rest = for_each(action, options, left_to_restart(action.before, names, options.pending), restart_one);
+  if (!rest) rest.error().exit = Exit::partly;
+  return rest;
+}
+
+Done restart_as_planned(ClusterAction& action, const MembersOptions& options, const RestartPlan& plan) {
+  action.context.progress.restart_clock();
+  auto begun = for_each(action, options, plan.first, restart_one);
+  if (!begun || plan.leader.empty()) return begun;
+  // With something done already, whatever fails from here on leaves it half done.
+  auto partly = [&](Failure failure) {
+    if (!plan.first.empty()) failure.exit = Exit::partly;
+    return tl::unexpected(std::move(failure));
+  };
+  if (auto found = find_leader(action, options); !found) return partly(found.error());
+  if (plan.hand_over && action.before.leader == plan.leader) {
+    auto moved = hand_over(action, options, plan.leader);
+    if (!moved) return partly(moved.error());
+    if (*moved) return Exit::done;
+  }
+  std::vector<std::string> names = plan.then;
+  names.insert(names.begin(), plan.leader);
+  auto rest = restart_in_place(action, options, left_to_restart(action.before, names, options.pending));
+  if (!rest) return partly(rest.error());
+  return rest;
+}
+
+// A setting that was changed a moment ago waits on all members or on none, and they do not say so at the same time.
+void wait_for_words(ClusterAction& action) {
+  const auto all_wait = [](const Sight& sight) {
+    return std::ranges::all_of(sight.members, [](const MemberSight& m) {
+      return !m.status || m.status->state != model::PgState::running || m.pending_restart.value_or(false);
+    });
+  };
+  if (all_wait(action.before)) return;
+  action.progress().say("checking for pending restarts (up to 3 s)");
+  auto sight = action.wait_until(all_wait, action.context.loop.after(3s));
+  action.before = sight ? *sight : action.look_again();
+}
+
+// With one replica away already, the restart of another one may leave the leader without any.
+void warn_of_missing(ClusterAction& action, const std::vector<std::string>& names) {
+  for (const MemberSight& member : action.before.members) {
+    if (member.name == action.before.leader || back_in(action.before, member.name) || names == std::vector{member.name}) continue;
+    action.progress().warn(fmt::format("{} is {}: writes may have to wait while another member restarts", member.name, member.state));
+  }
+}
+
+// Settings may have changed again since the order was planned.
+void warn_of_waiting(ClusterAction& action) {
+  std::vector<std::string> names;
+  const auto none_waits = [&](const Sight& sight) {
+    names.clear();
+    for (const MemberSight& member : sight.members) {
+      if (member.pending_restart.value_or(false)) names.push_back(member.name);
+    }
+    return names.empty();
+  };
+  if (action.wait_until(none_waits, action.context.loop.after(3s))) return;
+  action.progress().warn(fmt::format("a restart is still pending on {}: pgdba cluster restart{} --pending", join(names, ", "), action.target.flag()));
+}
+
+}  // namespace
+
+Done restart(Context& context, const MembersOptions& options) {
+  auto begun = ClusterAction::begin(context, options.target);
+  if (!begun) return tl::unexpected(begun.error());
+  ClusterAction& action = **begun;
+  if (options.pending) wait_for_words(action);
+  auto names = chosen(action, options, true);
+  if (!names) return tl::unexpected(names.error());
+  if (names->empty()) {
+    context.progress.say("no member to restart");
+    return Exit::done;
+  }
+  if (auto able = check_restartable(action, *names); !able) return tl::unexpected(able.error());
+  warn_of_missing(action, *names);
+  const RestartPlan plan = plan_restart(action.before, *names, options.pending);
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would restart {}\n", plan.describe()));
+    return Exit::done;
+  }
+  const char* cost = plan.leader.empty() ? "" : plan.hand_over ? " Another member will become the leader." : " This includes the leader: writes will wait while it restarts.";
+  auto sure = context.progress.confirm(fmt::format("Restart PostgreSQL on {}?{}", plan.describe(), cost));
+  if (!sure) return tl::unexpected(sure.error());
+  auto done = restart_as_planned(action, options, plan);
+  if (done && options.pending && options.members.empty() && options.role.empty()) warn_of_waiting(action);
+  return done;
+}
+
+Done reload(Context& context, const MembersOptions& options) {
+  auto begun = ClusterAction::begin(context, options.target);
+  if (!begun) return tl::unexpected(begun.error());
+  auto names = chosen(**begun, options, true);
+  if (!names) return tl::unexpected(names.error());
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would reload {}\n", join(*names, ", ")));
+    return Exit::done;
+  }
+  context.progress.restart_clock();
+  return for_each(**begun, options, *names, reload_one);
+}
+
+Done reinit(Context& context, const MembersOptions& options) {
+  auto begun = ClusterAction::begin(context, options.target);
+  if (!begun) return tl::unexpected(begun.error());
+  ClusterAction& action = **begun;
+  auto names = chosen(action, options, false);
+  if (!names) return tl::unexpected(names.error());
+  for (const std::string& name : *names) {
+    if (action.before.leader == name)
+      return give_up(Exit::refused, fmt::format("{} is the leader and cannot be reinitialized", name),
+                     fmt::format("pgdba cluster switchover{}, then reinit", action.target.flag()));
+  }
+  if (!action.before.leader_answers)
+    return give_up(Exit::refused, "there is no running leader to clone from", action.status_command());
+  if (auto safe = action.deployment->check_reinit(*action.before.leader); !safe) return tl::unexpected(safe.error());
+  if (context.progress.dry_run()) {
+    context.progress.plan(
+        fmt::format("would delete the data of {} and clone it from the cluster\n", join(*names, ", ")));
+    return Exit::done;
+  }
+  auto sure =
+      context.progress.confirm(fmt::format("Delete the data directory of {} and clone it again?", join(*names, ", ")));
+  if (!sure) return tl::unexpected(sure.error());
+  context.progress.restart_clock();
+  return for_each(action, options, *names, reinit_one);
+}
+
+}  // namespace pgdba::ops

@@ -1,0 +1,16 @@
+// The types of lower layers that all operations use.
+#pragma once
+
+#include "deploy/deployment.h"
+
+namespace pgdba::ops {
+
+using client::Rest;
+using client::Target;
+using deploy::Context;
+using deploy::Deployment;
+using deploy::Progress;
+using wire::MemberSight;
+using wire::Sight;
+
+}  // namespace pgdba::ops
