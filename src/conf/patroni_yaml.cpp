@@ -181,7 +181,7 @@ void read_etcd(Section& top, AgentSettings& settings) {
 void warn_about_dcs(Section& bootstrap, const YamlNode& node, const std::string& above) {
   for (const auto& [name, value] : node.map) {
     const std::string path = above + name;
-    if (value.is_null()) continue;
+    if (value.is_null() || (path == "postgresql.parameters.hot_standby" && to_json(value) == "\"on\"")) continue;
     if (value.kind == Kind::map && is_dynamic_section(path)) {
       warn_about_dcs(bootstrap, value, path + ".");
     } else {

@@ -29,7 +29,8 @@ JsonValue login_section(const PatroniConfig::Login& login, const std::optional<C
 
 JsonValue bootstrap_section(const BootstrapConfig& config) {
   JsonValue parameters, dcs, initdb;
-  parameters.set("wal_level", "replica").set("wal_log_hints", "on").set("password_encryption", "scram-sha-256");
+  parameters.set("wal_level", "replica").set("wal_log_hints", "on").set("hot_standby", "on");
+  parameters.set("password_encryption", "scram-sha-256");
   parameters.set("log_timezone", "UTC").set("log_line_prefix", "%m [%p] %q%u@%d ").set("log_checkpoints", "on");
   for (const auto& [name, value] : config.parameters) parameters.set(name, value);
   const int64_t interval = std::max<int64_t>(config.ttl / 3, 1);

@@ -36,6 +36,7 @@ bootstrap:
       parameters:
         wal_level: replica
         wal_log_hints: "on"
+        hot_standby: "on"
         password_encryption: scram-sha-256
         log_timezone: UTC
         log_line_prefix: "%m [%p] %q%u@%d "
