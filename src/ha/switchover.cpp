@@ -51,7 +51,7 @@ bool Core::Impl::hand_over_to_leave() {
 
 // A server whose pg_control says "shut down" has no backend left and can acknowledge nothing, whoever owns the lock: W11 does
 // not want its immediate stop, no deadline has to be kept, and it may archive what waits. Unless somebody waits for this
-// member: then it ends, and the agent archives the rest (pg/archive.h) beside a standby that streams.
+// member: then it ends, and the agent archives the rest (pg/archive/archive.h) beside a standby that streams.
 void Core::Impl::end_archiving_when_needed() {
   if (pg().process != model::PgProcess::stopping || !pg().wal_end || orders.shutdown || owner()) return;
   if (!c().leader) return stop_now("no leader; aborting WAL archiving to join the election");
