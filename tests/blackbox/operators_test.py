@@ -75,7 +75,8 @@ def test_the_history_says_why_and_who(cluster):
     """It said "no recovery target specified" of everything."""
     old = cluster.primary()
     pgdba(cluster, "cluster", "switchover", "--yes")
-    wait_until("the history has the switchover", 20, lambda: re.fullmatch(rf"switchover from {old.name}, requested by \w+ from 127.0.0.1", last_reason(cluster)))
+    wait_until("the history has the switchover", 20,
+               lambda: re.fullmatch(rf"switchover from {old.name}, requested by \w+ from 127.0.0.1", last_reason(cluster)))
     old = cluster.wait_healthy()
     old.postmaster().kill()
     wait_until("the history has the crash", 20, lambda: re.match(rf"failover: .*{old.name}", last_reason(cluster)))

@@ -1,8 +1,7 @@
-#include "deploy/config/container.h"
-
 #include <map>
 
 #include "conf/patroni_yaml.h"
+#include "deploy/config/container.h"
 #include "unit/golden.h"
 
 namespace pgdba::deploy {
