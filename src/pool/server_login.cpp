@@ -304,13 +304,17 @@ void Core::login_failed(Server& server, Failure failure) {
   }
   pool.failure = failure;
   if (is_for_readers(pool) && moving(pool, failure)) replica_reads_.connect_failed(pool, server.member);
+  const Moment attempted_at = server.connected_at;
   close_server(server, why);
   if (of_route) host_.suspect_leader();
   // What PostgreSQL says of this user or database holds for everybody who waits here, unless another server will be free for them.
   if (failure.transient) return;
   if (!refused || others_serve(pool)) return login_checks_.serve_newcomers(pool);
   for (ClientQueue* queue : {&pool.waiting, &pool.newcomers, &pool.replicas}) {
-    while (!queue->empty()) close_client(queue->front(), {.sqlstate = failure.sqlstate, .text = failure.text});
+    // The refusal may be outdated for a client that arrived after the attempt began. The next attempt decides, if one is running.
+    const bool retrying = queue == &pool.newcomers && pool.connecting > 0 && !too_early(pool);
+    while (!queue->empty() && !(retrying && queue->front().request_at > attempted_at))
+      close_client(queue->front(), {.sqlstate = failure.sqlstate, .text = failure.text});
   }
 }
 

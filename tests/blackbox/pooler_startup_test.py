@@ -5,7 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness import scenarios
-from harness.scenarios import login_outcome, outcome, site
+from harness.proxy import TO_CLIENT, Proxy
+from harness.scenarios import Site, login_outcome, outcome, running_pooler, site
 from harness.waiting import wait_until
 from harness.wire import SYNC, bind, execute, parse, query
 
@@ -163,3 +164,19 @@ def test_late_restore_of_a_privileged_startup_parameter_under_another_role(same)
         reset = outcome(client, r"select name'x\'; RESET ALL /* ' */")
         return reset, outcome(client, "show deadlock_timeout"), outcome(client, "select current_user")
     same(scenario, ("x\\", "9s", "reader"))
+
+
+def test_refusal_of_an_earlier_attempt_does_not_reject_a_later_login(postgres, program):
+    proxy = Proxy(postgres.port)
+    with site(postgres, pooled=False) as direct, ThreadPoolExecutor() as threads, running_pooler(proxy.port, server_login_retry=0) as pooler:
+        direct.stack.callback(proxy.stop)
+        at = Site(postgres, pooler.port, direct.stack)
+        at.administer("alter role shop nologin")
+        refusal = proxy.set(TO_CLIENT, b"not permitted to log in", "hold")
+        early = threads.submit(login_outcome, at)
+        assert refusal.sprung.wait(30)
+        at.administer("alter role shop login")
+        late = threads.submit(login_outcome, at)
+        wait_until("both clients wait", 30, lambda: pooler.logged().count("login attempt") == 2)
+        refusal.released.set()
+        assert (early.result(), late.result()) == ("error 28000", "logged in")

@@ -8,11 +8,11 @@ TO_SERVER, TO_CLIENT = "to the server", "to the client"
 
 
 class Trap:
-    """The first time that these bytes go this way, `keep` of them still pass; then the connection is cut."""
+    """The first time that these bytes go this way, `keep` of them still pass; then the connection is cut. "hold" delays them until `released`."""
 
     def __init__(self, direction, pattern, how, keep=0):
         self.direction, self.pattern, self.how, self.keep = direction, pattern, how, keep
-        self.sprung = threading.Event()
+        self.sprung, self.released = threading.Event(), threading.Event()
 
 
 class Link(threading.Thread):
@@ -31,7 +31,12 @@ class Link(threading.Thread):
                     data = source.recv(65536)
                     sink, way = (self.server, TO_SERVER) if source is self.client else (self.client, TO_CLIENT)
                     trap, end = self.proxy.trap, self.end_of_trap(way, data)
-                    if end is not None:
+                    if end is not None and trap.how == "hold":
+                        self.proxy.trap = None
+                        trap.sprung.set()
+                        trap.released.wait(60)
+                        self.forward(data, sink)
+                    elif end is not None:
                         self.proxy.trap = None
                         self.forward(data[:end], sink)
                         self.how = trap.how
