@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include "cli/commands.h"
+#include "cli/etcd_view.h"
 #include "cli/status_view.h"
 #include "ops/diagnosis/examine.h"
 #include "ops/diagnosis/report_parts.h"
@@ -34,6 +35,7 @@ wire::JsonValue doctor_json(const Target& target, const ops::Examination& seen,
       .set("name", text(target.name))
       .set("healthy", !doctor::something_is_wrong(findings) && seen.full.sight.answers > 0)
       .set("complete", seen.unknown.empty());
+  if (seen.full.quorum) out.set("etcd_quorum", etcd_quorum_json(*seen.full.quorum));
   return out.set("findings", std::move(list)).set("unknown", std::move(unknown));
 }
 
@@ -48,6 +50,7 @@ std::string doctor_text(const Terminal& terminal, const Target& target, const op
     if (!finding.command.empty())
       out += fmt::format("        {}\n", terminal.tint(Tint::bold, to_type(finding.command)));
   }
+  if (seen.full.quorum && seen.full.quorum->unchecked.empty()) out += etcd_summary(*seen.full.quorum) + "\n";
   const bool no_problem = !doctor::something_is_wrong(findings) && seen.full.sight.answers > 0;
   if (no_problem && !seen.unknown.empty()) {
     out += "the completed checks passed, but some checks could not run:\n";

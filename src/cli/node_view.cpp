@@ -1,11 +1,26 @@
 // Prints `pgdba node list` and `pgdba node status`.
 #include "cli/commands.h"
+#include "cli/etcd_view.h"
 
 namespace pgdba::cli {
 
 namespace {
 
 constexpr std::chrono::hours kSoon{24 * 30};
+
+Table::Cell etcd_cell(const Terminal& terminal, const deploy::EtcdQuorum& quorum, const std::string& server,
+                      const std::string& role) {
+  for (const auto& member : quorum.members) {
+    if (terminal.table() && member.name == server && !member.healthy())
+      return {role + " (" + member.state + ")", Tint::bad};
+  }
+  return {role};
+}
+
+void print_etcd_quorum(const Terminal& terminal, const deploy::EtcdQuorum& quorum) {
+  terminal.say(etcd_summary(quorum));
+  for (const auto& problem : quorum.problems) terminal.warn(problem.text + ": " + problem.remedy);
+}
 
 }  // namespace
 
@@ -24,7 +39,7 @@ Done node_list(CommandContext& context, const deploy::NodeOptions& options) {
     table.row({{server.name},
                {server.address},
                {state, good ? Tint::good : Tint::bad},
-               {server.etcd.value_or("-")},
+               etcd_cell(context.terminal, node->quorum, server.name, server.etcd.value_or("-")),
                {server.authority ? "yes" : "no"},
                {server.certificate_ends.substr(0, 10), old ? Tint::bad : Tint::none}});
     wire::JsonValue one;
@@ -37,9 +52,11 @@ Done node_list(CommandContext& context, const deploy::NodeOptions& options) {
   }
   if (context.terminal.structured()) {
     wire::JsonValue out;
-    context.terminal.show(out.set("cluster", node->cluster).set("servers", std::move(list)));
+    out.set("cluster", node->cluster).set("servers", std::move(list));
+    context.terminal.show(out.set("etcd_quorum", etcd_quorum_json(node->quorum)));
   } else {
     context.terminal.data(human ? table.render(context.terminal) : table.tsv());
+    print_etcd_quorum(context.terminal, node->quorum);
   }
   return Exit::done;
 }
@@ -59,15 +76,20 @@ Done node_status(CommandContext& context, const deploy::NodeOptions& options) {
       .set("certificate_ends", utc(node->certificate_ends))
       .set("authority_ends", utc(node->authority_ends));
   if (context.terminal.structured()) {
-    context.terminal.show(out);
+    context.terminal.show(out.set("etcd_quorum", etcd_quorum_json(node->quorum)));
     return Exit::done;
   }
   Table table({"what", "is"});
   for (const auto& [name, value] : *out.as_object()) {
     const std::string* text = value.as_text();
+    if (name == "etcd" && text != nullptr) {
+      table.row({{name}, etcd_cell(context.terminal, node->quorum, node->name, *text)});
+      continue;
+    }
     table.row({{name}, {text != nullptr ? *text : value.as_boolean() ? (*value.as_boolean() ? "yes" : "no") : "-"}});
   }
   context.terminal.data(context.terminal.table() ? table.render(context.terminal) : table.tsv());
+  print_etcd_quorum(context.terminal, node->quorum);
   if (node->unfinished)
     context.terminal.warn("`pgdba node create` or `join` has not finished on this server: rerun that command");
   context.terminal.say("all servers: pgdba node list   PostgreSQL: pgdba status");

@@ -3,6 +3,7 @@
 
 #include "base/text.h"
 #include "cli/commands.h"
+#include "cli/etcd_view.h"
 #include "cli/status_view.h"
 #include "ops/recover.h"
 
@@ -24,6 +25,7 @@ std::string check_line(const Target& target, const deploy::FullSight& full) {
   std::string summary = parts.empty() ? fmt::format("leader {}, {} members", full.sight.leader.value_or("none"),
                                                     full.sight.members.size())
                                       : join(parts, "; ");
+  if (full.quorum) summary += "; " + etcd_summary(*full.quorum);
   uint64_t worst = 0;
   for (const MemberSight& member : full.sight.members) worst = std::max(worst, member.lag_bytes.value_or(0));
   return fmt::format("PGDBA {} - {}: {} | members={} answering={} max_lag_bytes={}\n", kWords[check_code(full)],
@@ -49,6 +51,7 @@ Done status(CommandContext& context, const StatusOptions& options) {
                           ? from_seconds(*options.timeout_s)
                           : client::default_patience(target);
   deploy::FullSight full = deployment.status(rest, patience);
+  deployment.check_etcd(context, full, patience);
   if (auto why = ops::why_nobody_leads(rest, target, full.sight, patience); !why.empty()) {
     full.sight.problems.push_back(std::move(why));
   }

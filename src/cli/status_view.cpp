@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "cli/etcd_view.h"
 #include "wire/backup_plan.h"
 #include "wire/etcd_json.h"
 
@@ -105,6 +106,7 @@ JsonValue status_json(const Deployment& deployment, const deploy::FullSight& ful
   for (const std::string& problem : sight.problems) problems.add(problem);
   for (const std::string& warning : sight.warnings) warnings.add(warning);
   out.set("members", std::move(members)).set("problems", std::move(problems)).set("warnings", std::move(warnings));
+  if (full.quorum) out.set("etcd_quorum", etcd_quorum_json(*full.quorum));
   if (JsonValue figures = backups_of(sight); !figures.is_null()) out.set("backup", std::move(figures));
   if (sight.scheduled_switchover) {
     JsonValue scheduled;
@@ -242,6 +244,7 @@ std::string status_text(const Terminal& terminal, const Deployment& deployment, 
         out += fmt::format("{}: agent restarted {} times, last {}\n", node.name, node.restarts, node.last_exit);
     }
   }
+  if (full.quorum) out += etcd_summary(*full.quorum) + "\n";
   out += backups_line(backups_of(sight));
   if (!full.machine_unknown.empty()) out += fmt::format("could not inspect the containers: {}\n", full.machine_unknown);
   for (const std::string& problem : sight.problems) out += terminal.tint(Tint::warn, "! " + problem) + "\n";

@@ -7,6 +7,7 @@
 
 #include "client/observe.h"
 #include "deploy/context.h"
+#include "deploy/etcd_quorum.h"
 #include "deploy/supervisor/supervised.h"
 
 namespace pgdba::deploy {
@@ -51,6 +52,7 @@ struct FullSight {
   std::string machine_unknown;  // why Docker could not be asked
   bool managed = false;         // the JSON field of that name
   bool down = false;            // no member responds, and the network cannot be the cause
+  std::optional<EtcdQuorum> quorum{};
 };
 
 }  // namespace pgdba::deploy

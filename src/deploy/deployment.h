@@ -73,6 +73,8 @@ class Deployment {
   const os::Identity& identity() const { return identity_; }
 
   virtual FullSight status(Rest& rest, Duration timeout) const = 0;
+  // Adds the etcd members on other servers, and their problems, to a status. Too slow for polling while one is down.
+  virtual void check_etcd(Context&, FullSight&, Duration /*timeout*/) const {}
   virtual Hints hints(const std::string& service) const = 0;
   virtual LocalFiles files() const = 0;
   virtual std::vector<CertificateExpiry> certificates(Context&) const { return {}; }

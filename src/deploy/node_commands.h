@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "deploy/context.h"
+#include "deploy/etcd_quorum.h"
 
 namespace pgdba::deploy {
 
@@ -39,6 +40,7 @@ struct ServerList {
   };
   std::string cluster;
   std::vector<Entry> servers;
+  EtcdQuorum quorum;
 };
 Outcome<ServerList> list_servers(Context& context, const NodeOptions& options);
 
@@ -48,6 +50,7 @@ struct ServerStatus {
   bool authority = false;
   std::optional<WallTime> certificate_ends, authority_ends;
   bool unfinished = false;  // `create` or `join` was interrupted
+  EtcdQuorum quorum;
 };
 Outcome<ServerStatus> server_status(Context& context, const NodeOptions& options);
 

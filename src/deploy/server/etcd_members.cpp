@@ -43,11 +43,12 @@ EtcdMembers::EtcdMembers(net::Loop& loop, const NodeFile& node) : loop_(loop), u
 
 // Each address in turn, as long as nothing was sent or the member says that it cannot: a learner answers nothing of
 // this, and which one leads is etcd's own affair.
-Task<Result<std::string>> EtcdMembers::post(std::string target, std::string body, BootTime deadline) {
+Task<Result<std::string>> EtcdMembers::post(std::vector<std::string> origins, std::string target, std::string body,
+                                            BootTime deadline) {
   auto tls = net::TlsContext::client(tls_);
   if (!tls) co_return tl::unexpected(tls.error());
   Error last{Errc::unavailable, "no etcd member is known"};
-  for (const std::string& origin : urls_) {
+  for (const std::string& origin : origins) {
     auto url = net::parse_url(origin + target);
     if (!url) co_return tl::unexpected(url.error());
     const BootTime until = std::min(deadline, loop_.after(5s));
@@ -75,7 +76,7 @@ Task<Result<std::string>> EtcdMembers::post(std::string target, std::string body
 }
 
 Task<Result<std::vector<EtcdMember>>> EtcdMembers::list(BootTime deadline) {
-  auto answer = co_await post("/v3/cluster/member/list", "{}", deadline);
+  auto answer = co_await post(urls_, "/v3/cluster/member/list", "{}", deadline);
   if (!answer) co_return tl::unexpected(answer.error());
   co_return wire::etcd::parse_members(*answer);
 }
@@ -83,29 +84,43 @@ Task<Result<std::vector<EtcdMember>>> EtcdMembers::list(BootTime deadline) {
 Task<Result<std::vector<EtcdMember>>> EtcdMembers::add_learner(std::string peer_url, BootTime deadline) {
   wire::JsonValue body, urls;
   body.set("peerURLs", urls.add(std::move(peer_url))).set("isLearner", true);
-  auto answer = co_await post("/v3/cluster/member/add", wire::format_json_value(body, JsonStyle::compact), deadline);
+  auto answer =
+      co_await post(urls_, "/v3/cluster/member/add", wire::format_json_value(body, JsonStyle::compact), deadline);
   if (!answer) co_return tl::unexpected(answer.error());
   co_return wire::etcd::parse_members(*answer);
 }
 
 Task<Result<void>> EtcdMembers::promote(uint64_t id, BootTime deadline) {
-  auto answer = co_await post("/v3/cluster/member/promote", name_member(id), deadline);
+  auto answer = co_await post(urls_, "/v3/cluster/member/promote", name_member(id), deadline);
   if (!answer) co_return tl::unexpected(answer.error());
   co_return Result<void>{};
 }
 
 Task<Result<void>> EtcdMembers::remove(uint64_t id, BootTime deadline) {
-  auto answer = co_await post("/v3/cluster/member/remove", name_member(id), deadline);
+  auto answer = co_await post(urls_, "/v3/cluster/member/remove", name_member(id), deadline);
   if (!answer) co_return tl::unexpected(answer.error());
   co_return Result<void>{};
 }
 
 Task<bool> EtcdMembers::healthy(std::string address, BootTime deadline) {
-  const std::vector<std::string> all = std::exchange(urls_, {https(address, kEtcdPort)});
-  auto answer = co_await post(local::kEtcdStatusPath, "{}", deadline);
-  urls_ = all;
+  const std::vector<std::string> origin(1, https(address, kEtcdPort));
+  auto answer = co_await post(origin, local::kEtcdStatusPath, "{}", deadline);
   const auto status = answer ? local::parse_etcd_status(*answer) : fail(Errc::unavailable, "");
   co_return status && status->leader_id != 0;
+}
+
+Task<EtcdProbe> EtcdMembers::probe(std::string peer_url, BootTime deadline) {
+  const std::vector<std::string> origin(1, fmt::format("{}:{}", peer_url.substr(0, peer_url.rfind(':')), kEtcdPort));
+  EtcdProbe out;
+  const auto answer = co_await post(origin, local::kEtcdStatusPath, "{}", deadline);
+  if (!answer) co_return out;
+  const auto status = wire::etcd::parse_status(*answer);
+  if (!status) co_return out;
+  out.id = status->header.member_id;
+  out.has_leader = status->leader != 0;
+  const auto listed = co_await post(origin, "/v3/cluster/member/list", "{}", deadline);
+  if (listed) out.members = wire::etcd::parse_members(*listed).value_or(std::vector<EtcdMember>());
+  co_return out;
 }
 
 }  // namespace pgdba::node

@@ -27,6 +27,13 @@ struct EtcdStep {
 // What brings the member with this peer address further.
 EtcdStep next_step(const std::vector<EtcdMember>& members, const std::string& my_peer_url);
 
+// What one member reports about itself.
+struct EtcdProbe {
+  uint64_t id = 0;  // 0: no response
+  bool has_leader = false;
+  std::vector<EtcdMember> members;  // a learner does not list them
+};
+
 class EtcdMembers {
  public:
   EtcdMembers(net::Loop& loop, const NodeFile& node);
@@ -38,9 +45,11 @@ class EtcdMembers {
   Task<Result<void>> remove(uint64_t id, BootTime deadline);
   // Does the member at this server answer, with a leader?
   Task<bool> healthy(std::string address, BootTime deadline);
+  Task<EtcdProbe> probe(std::string peer_url, BootTime deadline);
 
  private:
-  Task<Result<std::string>> post(std::string target, std::string body, BootTime deadline);
+  Task<Result<std::string>> post(std::vector<std::string> origins, std::string target, std::string body,
+                                 BootTime deadline);
 
   net::Loop& loop_;
   std::vector<std::string> urls_;

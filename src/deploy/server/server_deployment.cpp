@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "deploy/server/etcd_check.h"
 #include "deploy/server/node_common.h"
 #include "os/files.h"
 
@@ -12,6 +13,11 @@ namespace pgdba::deploy {
 
 Outcome<os::Identity> ServerDeployment::owner() const {
   return os::choose_identity(node_.state()).map_error([](const Error& error) { return as_failure(error); });
+}
+
+void ServerDeployment::check_etcd(Context& context, FullSight& full, Duration timeout) const {
+  full.quorum = check_etcd_quorum(context, node_, timeout);
+  for (const auto& problem : full.quorum->problems) full.sight.problems.push_back(problem.text);
 }
 
 Hints ServerDeployment::hints(const std::string& service) const {

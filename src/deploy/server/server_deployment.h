@@ -12,6 +12,7 @@ class ServerDeployment final : public ExternalDeployment {
   ServerDeployment(node::NodeFile node, ExternalDeployment remote)
       : ExternalDeployment(std::move(remote)), node_(std::move(node)) {}
 
+  void check_etcd(Context& context, FullSight& full, Duration timeout) const override;
   Hints hints(const std::string& service) const override;
   LocalFiles files() const override;
   std::vector<CertificateExpiry> certificates(Context& context) const override;

@@ -49,6 +49,10 @@ void problem_facts(const deploy::FullSight& full, const std::string& reason, con
     Fact fact = commands.row(part).set("text", text).set("part", part).set("state", state);
     if (const MemberSight* member = full.sight.find(part)) add_remedy(full.sight, *member, fact);
     if (text.starts_with("the supervisor ")) fact.set("logs", "pgdba up" + commands.flag());
+    if (full.quorum) {
+      const auto found = std::ranges::find(full.quorum->problems, text, &deploy::EtcdQuorum::Problem::text);
+      if (found != full.quorum->problems.end()) fact.set("remedy", found->remedy);
+    }
     facts[doctor::kProblems].push_back(std::move(fact));
   }
   // `recover` cannot help, and may discard writes, while a setting keeps the members from starting.
@@ -221,7 +225,7 @@ void quorum_facts(const deploy::FullSight& full, WallTime now, const Commands& c
   facts[doctor::kQuorum].push_back(std::move(fact));
   // `recover` needs etcd, and may give up writes that come back with it.
   std::erase_if(facts[doctor::kProblems], [&](const Fact& problem) {
-    return problem.is("text", lost) || problem.is("text", "no leader") ||
+    return problem.text("text").starts_with(lost) || problem.is("text", "no leader") ||
            problem.text("text").find("cluster recover") != std::string::npos;
   });
 }

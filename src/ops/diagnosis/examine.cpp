@@ -138,6 +138,9 @@ Examination examine(Context& context, Rest& rest, const Deployment& deployment, 
     if (answer && answer->status == 200) seen.config = answer->body;
   }
   await_backup_figures(rest, deployment, seen, patience);
+  deployment.check_etcd(context, seen.full, patience);
+  if (seen.full.quorum && !seen.full.quorum->unchecked.empty())
+    seen.unknown.push_back({"", seen.full.quorum->unchecked});
   for (size_t i = 0; i < sight.members.size(); ++i) seen.doors.push_back(deployment.member_connection(sight, i));
   close_doors(seen);
   const Commands commands(deployment, sight, seen.doors);

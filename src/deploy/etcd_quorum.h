@@ -1,0 +1,26 @@
+// The state of an etcd cluster whose members run on several servers.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace pgdba::deploy {
+
+struct EtcdQuorum {
+  struct Member {
+    std::string name;  // of its server
+    bool voter = false;
+    std::string state;  // "ok", "not responding", "without a leader" or "in another cluster"
+    [[nodiscard]] bool healthy() const { return state == "ok"; }
+  };
+  struct Problem {
+    std::string text, remedy;
+  };
+  std::vector<Member> members;  // empty: unknown
+  std::vector<Problem> problems;
+  std::optional<int> failures_tolerated;  // unset: no quorum was observed
+  std::string unchecked;                  // why the caller cannot query etcd
+};
+
+}  // namespace pgdba::deploy

@@ -1,0 +1,51 @@
+"""Faults of single services and unusual installations on the servers of `pgdba node`."""
+import os
+
+import pytest
+
+from harness.cluster import PROGRAM
+from harness.nodes import FOLDER, three, votes
+from harness.waiting import wait_until
+
+pytestmark = [pytest.mark.timeout(900), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
+
+
+def etcdctl(server, *words):
+    return server.command("env", "ETCDCTL_API=3", "etcdctl", f"--endpoints=https://{server.address}:2379", f"--cacert={FOLDER}/ca.crt",
+                          f"--cert={FOLDER}/server.crt", f"--key={FOLDER}/server.key", *words)
+
+
+def wait_ok(server):
+    return wait_until("status is OK", 60, lambda: server.pgdba("status", "--check").out, every=0.5)
+
+
+def test_a_dead_or_missing_etcd_member_is_a_problem(servers):
+    """`status --check` reported OK although the next failure would have stopped all writes."""
+    _, db1, db2, db3 = three(servers)
+    healthy = wait_ok(db1)
+    db3.pgdba("stop", "etcd")
+    dead = "etcd on db3 is not responding"
+    line = db1.pgdba("status", "--check", code=1).out
+    assert dead in line and "no voting server may fail" in line
+    assert "3 of 3 voting members available, 1 server may fail" in healthy
+    for command in (["status"], ["node", "list"], ["node", "status"]):
+        quorum = db3.pgdba(*command, "-o", "json").json()["etcd_quorum"]
+        assert (quorum["problems"], quorum["failures_tolerated"]) == ([dead], 0)
+    for command in ("list", "status"):
+        assert "voter (not responding)" in db3.pgdba("node", command, "-o", "table").out
+    assert votes(db1) == ["voter"] * 3
+    (finding,) = [each for each in db1.pgdba("doctor", "--json", code=1).json()["findings"] if each["text"] == dead]
+    assert finding["urgency"] == "now" and "on db3" in finding["command"]
+
+    db1.command("install", "-m", "755", PROGRAM, "/run/pgdba-copy")
+    for command in (["status"], ["status", "--check"], ["doctor"]):
+        unprivileged = db1.command("runuser", "-u", "nobody", "--", "env", "HOME=/nonexistent", "/run/pgdba-copy", *command, code=None)
+        remote = db1.pgdba(*command, "--patroni-url", f"https://{db2.address}:8008", "--cacert", f"{FOLDER}/ca.crt", code=None)
+        assert "etcd was not checked" in unprivileged.out and "etcd was not checked" in remote.out
+
+    (member,) = [row.split(",")[0] for row in etcdctl(db1, "member", "list").out.splitlines() if ", db3," in row]
+    etcdctl(db1, "member", "remove", member)
+    assert "etcd has only 2 of 3 voting members (not voting: db3)" in db1.pgdba("status", "--check", code=1).out
+    db2.pgdba("stop", "etcd")
+    status = db1.pgdba("status", "-o", "json", code=None).json()
+    assert not status["healthy"] and status["etcd_quorum"]["failures_tolerated"] is None
