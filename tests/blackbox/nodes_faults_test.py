@@ -4,7 +4,7 @@ import os
 import pytest
 
 from harness.cluster import PROGRAM
-from harness.nodes import FOLDER, three, votes
+from harness.nodes import FOLDER, create, join, three, votes
 from harness.waiting import wait_until
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
@@ -49,3 +49,22 @@ def test_a_dead_or_missing_etcd_member_is_a_problem(servers):
     db2.pgdba("stop", "etcd")
     status = db1.pgdba("status", "-o", "json", code=None).json()
     assert not status["healthy"] and status["etcd_quorum"]["failures_tolerated"] is None
+
+
+def test_a_join_does_not_promote_a_dead_learner(servers):
+    """The dead learner became the second voter, and etcd lost its quorum."""
+    db1, db2, db3 = servers(3)
+    token = create(db1)
+    join(db2, token)
+    wait_ok(db1)
+    # etcd promotes a learner that has 90% of the log.
+    for number in range(100):
+        etcdctl(db1, "put", "/padding", number)
+    db2.pgdba("stop", "etcd")
+    failed = db3.pgdba("node", "join", token, "--timeout", 5, code=None)
+    assert votes(db1) == ["voter", "learner", "none"]
+    assert failed.code != 0 and "the etcd learner db2 is unavailable" in failed.err
+    db1.psql("create table t (id int)")
+    db2.pgdba("node", "start", seconds=120)
+    join(db3, token)
+    assert votes(db1) == ["voter"] * 3

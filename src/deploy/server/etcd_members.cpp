@@ -35,7 +35,8 @@ EtcdStep next_step(const std::vector<EtcdMember>& members, const std::string& my
   return {};
 }
 
-EtcdMembers::EtcdMembers(net::Loop& loop, const NodeFile& node) : loop_(loop), urls_(node.etcd_urls()) {
+EtcdMembers::EtcdMembers(net::Loop& loop, const NodeFile& node)
+    : loop_(loop), cluster_(node.cluster), urls_(node.etcd_urls()) {
   tls_.ca_file = node.authority_certificate();
   tls_.cert_file = node.certificate();
   tls_.key_file = node.key();
@@ -90,7 +91,21 @@ Task<Result<std::vector<EtcdMember>>> EtcdMembers::add_learner(std::string peer_
   co_return wire::etcd::parse_members(*answer);
 }
 
+// etcd checks only the log position, so it would promote a learner that has just failed and could lose its quorum.
 Task<Result<void>> EtcdMembers::promote(uint64_t id, BootTime deadline) {
+  const auto members = co_await list(deadline);
+  if (!members) co_return tl::unexpected(members.error());
+  const auto learner = std::ranges::find(*members, id, &EtcdMember::id);
+  if (learner == members->end() || learner->peer_urls.empty())
+    co_return fail(Errc::unavailable, "the learner is no longer an etcd member");
+  const std::string url = learner->peer_urls.front();
+  const BootTime limit = std::min(deadline, loop_.after(2s));
+  const EtcdProbe seen = co_await probe(url, limit);
+  if (seen.id != id || !seen.has_leader) {
+    co_return fail(Errc::unavailable, fmt::format("the etcd learner {} is unavailable and cannot be promoted (on that "
+                                                  "server: sudo pgdba node start --cluster {})",
+                                                  learner->name.empty() ? url : learner->name, cluster_));
+  }
   auto answer = co_await post(urls_, "/v3/cluster/member/promote", name_member(id), deadline);
   if (!answer) co_return tl::unexpected(answer.error());
   co_return Result<void>{};

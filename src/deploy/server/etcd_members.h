@@ -41,7 +41,8 @@ class EtcdMembers {
   Task<Result<std::vector<EtcdMember>>> list(BootTime deadline);
   // The answer: all members, the new one among them (it has no name yet).
   Task<Result<std::vector<EtcdMember>>> add_learner(std::string peer_url, BootTime deadline);
-  Task<Result<void>> promote(uint64_t id, BootTime deadline);  // unavailable: it has not caught up yet
+  // Errc::unavailable: the learner does not respond, or has not caught up yet.
+  Task<Result<void>> promote(uint64_t id, BootTime deadline);
   Task<Result<void>> remove(uint64_t id, BootTime deadline);
   // Does the member at this server answer, with a leader?
   Task<bool> healthy(std::string address, BootTime deadline);
@@ -52,6 +53,7 @@ class EtcdMembers {
                                  BootTime deadline);
 
   net::Loop& loop_;
+  std::string cluster_;
   std::vector<std::string> urls_;
   net::TlsClientOptions tls_;
 };
