@@ -1,5 +1,6 @@
 """Faults of single services and unusual installations on the servers of `pgdba node`."""
 import os
+import pathlib
 
 import pytest
 
@@ -68,3 +69,20 @@ def test_a_join_does_not_promote_a_dead_learner(servers):
     db2.pgdba("node", "start", seconds=120)
     join(db3, token)
     assert votes(db1) == ["voter"] * 3
+
+
+def initdb(server, directory):
+    """Returns the root of the PostgreSQL installation that it used."""
+    program = max(pathlib.Path("/usr/lib/postgresql").glob("*/bin/initdb"))
+    server.command("install", "-d", "-o", "postgres", os.path.dirname(directory))
+    server.command("runuser", "-u", "postgres", "--", program, "--no-sync", directory)
+    return program.parent.parent
+
+
+def test_adoption_finds_postgresql_in_the_rpm_layout(servers):
+    """Only Debian's directory was tried."""
+    (db1,) = servers(1)
+    root = initdb(db1, "/var/lib/pgsql/data")
+    db1.command("sh", "-ec", f"mkdir -p /run/rpm/pgsql-{root.name}; mount -t overlay overlay -o lowerdir=/run/rpm:/usr /usr; "
+                f"mount --bind {root} /usr/pgsql-{root.name}; mount -t tmpfs tmpfs {root}")
+    db1.pgdba("node", "create", "--cluster", "prod", "--data-dir", "/var/lib/pgsql/data", "--dry-run")

@@ -114,6 +114,12 @@ Result<PostgresPrograms> find_postgres(const std::string& bin_dir) {
                   kOldestMajor, kNewestMajor, also));
 }
 
+std::string packaged_bin_dir(const std::string& major) {
+  const std::string debian = fmt::format("/usr/lib/postgresql/{}/bin", major);
+  const std::string rpm = fmt::format("/usr/pgsql-{}/bin", major);
+  return !os::target_exists(debian + "/postgres") && os::target_exists(rpm + "/postgres") ? rpm : debian;
+}
+
 std::optional<std::string> find_program(const std::string& name) {
   std::vector<std::string> folders = path_folders();
   for (const char* folder : {"/usr/bin", "/usr/local/bin", "/opt/homebrew/bin", "/opt/etcd"})

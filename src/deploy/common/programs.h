@@ -28,6 +28,8 @@ struct PostgresPrograms {
 // `bin_dir` empty: the newest tested major, else the newest supported one, in Debian's, PGDG's, Homebrew's and the
 // customary folders and in PATH. An error names where it looked and what to install or pass.
 Result<PostgresPrograms> find_postgres(const std::string& bin_dir);
+// The directory of this major version in PGDG's RPM layout if only that is installed, otherwise in Debian's.
+std::string packaged_bin_dir(const std::string& major);
 Result<std::string> find_etcd();  // its path
 // In PATH and the customary folders.
 std::optional<std::string> find_program(const std::string& name);

@@ -6,6 +6,7 @@
 
 #include <ranges>
 
+#include "deploy/common/programs.h"
 #include "deploy/process/process_deployment.h"
 #include "deploy/process/up_plan.h"
 
@@ -28,8 +29,8 @@ void remove_leftover(const std::string& root, const std::string& work) {
 Outcome<local::ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
   UpOptions& wanted = request.cluster;
   if (auto placed = place_new_cluster(context, wanted); !placed) return tl::unexpected(placed.error());
-  const std::string debian = fmt::format("/usr/lib/postgresql/{}/bin", request.postgres);
-  if (wanted.pg_bin_dir.empty() && os::is_folder(debian)) wanted.pg_bin_dir = debian;
+  const std::string packaged = local::packaged_bin_dir(request.postgres);
+  if (wanted.pg_bin_dir.empty() && os::is_folder(packaged)) wanted.pg_bin_dir = packaged;
   auto root = find_root(context, wanted);
   if (!root) return tl::unexpected(root.error());
   if (auto problem = local::problem_with_root(*root))

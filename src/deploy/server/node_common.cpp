@@ -113,7 +113,7 @@ Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string&
     if (!major)
       return give_up(Exit::usage, options.data_dir + " is not a PostgreSQL data directory",
                      "show data_directory   in psql prints the path");
-    if (bin_dir.empty()) bin_dir = fmt::format("/usr/lib/postgresql/{}/bin", *major);
+    if (bin_dir.empty()) bin_dir = local::packaged_bin_dir(std::to_string(*major));
   }
   auto postgres = local::find_postgres(bin_dir);
   if (!postgres) return tl::unexpected(as_failure(postgres.error()));
