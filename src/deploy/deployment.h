@@ -98,6 +98,7 @@ class Deployment {
 
   virtual BackupEnvironment backup_environment() const { return {}; }
   virtual Outcome<std::string> resolve_repository(const std::string& directory) const;  // as the members see it
+  virtual Outcome<void> check_repository(const std::string& /*directory*/) const { return {}; }  // before archiving
   virtual Outcome<void> create_repository(const std::string& /*directory*/) const { return {}; }
   virtual Outcome<backup::Restored> restore_as_new(Context& context, RestoreRequest request) const = 0;
 

@@ -86,3 +86,26 @@ def test_adoption_finds_postgresql_in_the_rpm_layout(servers):
     db1.command("sh", "-ec", f"mkdir -p /run/rpm/pgsql-{root.name}; mount -t overlay overlay -o lowerdir=/run/rpm:/usr /usr; "
                 f"mount --bind {root} /usr/pgsql-{root.name}; mount -t tmpfs tmpfs {root}")
     db1.pgdba("node", "create", "--cluster", "prod", "--data-dir", "/var/lib/pgsql/data", "--dry-run")
+
+
+def test_paths_that_systemd_hides_are_refused(servers):
+    """The paths were accepted, and the services failed later."""
+    db1, db2 = servers(2)
+    token = create(db1)
+    home = "/run/user/1000"
+    root = initdb(db2, f"{home}/data")
+    db2.command("sh", "-ec", f"cp {PROGRAM} {home}/pgdba; cp $(command -v etcd) {home}; mkdir {home}/pg; mount --bind {root} {home}/pg")
+    db1.command("sh", "-ec", f"mkdir -p {home}; ln -s {home} /run/link")
+
+    def node(*words, code):
+        return db2.command("env", f"PATH={home}:{os.environ['PATH']}", "pgdba", "node", *words, "--pg-bin-dir", f"{home}/pg/bin", "--dry-run", code=code).err
+
+    node("join", token, code=0)
+    for server in (db1, db2):
+        server.command("mkdir", "-p", "/run/systemd/system")  # the test of sd_booted(3)
+    refusal = node("join", token, code=3)
+    for name in ("pgdba", "etcd", "pg/bin"):
+        assert f"{home}/{name} is in a home directory" in refusal
+    assert f"{home}/data is in a home directory" in node("create", "--cluster", "prod", "--data-dir", f"{home}/data", code=3)
+    for repository in ("/home/backup", "/root", "/run/link/backup"):
+        assert "ProtectHome" in db1.pgdba("backup", "enable", "--repo", repository, "--dry-run", code=3).err

@@ -96,7 +96,29 @@ std::optional<std::string> firewall_hint() {
   return std::nullopt;
 }
 
+void check_protected_paths(const node::NodeFile& node, std::vector<std::string>& problems) {
+  const auto check = [&](const std::string& path, const char* destination) {
+    if (!path.empty() && in_protected_home(path))
+      problems.push_back(
+          fmt::format("{} is in a home directory, which systemd hides from the services (ProtectHome): move it to {}",
+                      path, destination));
+  };
+  check(os::real_path("/proc/self/exe"), "/usr/local/bin");
+  check(node.etcd_program, "/usr/local/bin");
+  check(node.state(), "/srv");
+  if (node.data_in_home()) return;
+  check(node.bin_dir, "/opt");
+  check(node.data_dir, "/srv");
+}
+
 }  // namespace
+
+bool in_protected_home(const std::string& path) {
+  const auto in_home = [](const std::string& name) {
+    return name.starts_with("/home/") || name.starts_with("/root/") || name.starts_with("/run/user/");
+  };
+  return node::has_systemd() && (in_home(path + "/") || in_home(os::real_path(path) + "/"));
+}
 
 Outcome<void> check_server(const node::NodeFile& node) {
   std::vector<std::string> problems;
@@ -109,6 +131,7 @@ Outcome<void> check_server(const node::NodeFile& node) {
   }
   if (auto problem = node.data_dir.empty() ? std::nullopt : node::problem_with_data(node.data_dir))
     problems.push_back(*problem);
+  check_protected_paths(node, problems);
   for (uint16_t port : kPorts) {
     if (can_listen(node.self.address, port) && can_listen("127.0.0.1", port)) continue;
     std::string text = os::describe_holder(os::find_holder(port));

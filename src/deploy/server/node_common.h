@@ -32,6 +32,8 @@ bool half_made(const node::NodeFile& node);
 Result<void> mark_half_made(const node::NodeFile& node, bool half);
 // Ports, disk, locale, names, etcd's version, and what is in the way. Every problem at once; nothing is changed.
 Outcome<void> check_server(const node::NodeFile& node);
+// Whether ProtectHome in the systemd units covers this path or its target. False without systemd.
+bool in_protected_home(const std::string& path);
 // What works today and may hurt later: etcd's version, the host name, the clock, a firewall.
 void warn_about_server(const Context& context, const node::NodeFile& node);
 

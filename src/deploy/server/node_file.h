@@ -51,6 +51,8 @@ struct NodeFile {
   [[nodiscard]] std::string in_folder(const char* name) const { return folder() + "/" + name; }
   [[nodiscard]] std::string in_state(const char* name) const { return state() + "/" + name; }
   [[nodiscard]] std::string data() const { return data_dir.empty() ? in_state("data") : data_dir; }
+  // If so, the agent's unit can read home directories, and write to the parent of the data directory.
+  [[nodiscard]] bool data_in_home() const { return data_dir.starts_with("/home/"); }
   [[nodiscard]] std::string authority_certificate() const { return in_folder("ca.crt"); }
   [[nodiscard]] std::string authority_key() const { return in_folder("ca.key"); }
   [[nodiscard]] std::string certificate() const { return in_folder("server.crt"); }

@@ -107,4 +107,16 @@ Done ServerDeployment::down(Context&, const DownOptions& options) const {
                     : fmt::format("sudo pgdba stop{} all   on each server, the leader last", target().flag()));
 }
 
+Outcome<void> ServerDeployment::check_repository(const std::string& directory) const {
+  if (!in_protected_home(directory)) return {};
+  if (node_.data_in_home()) {
+    const std::string writable = os::real_path(node_.data_dir.substr(0, node_.data_dir.rfind('/')));
+    const std::string resolved = os::real_path(directory);
+    if (!in_protected_home(resolved) || (resolved + "/").starts_with(writable + "/")) return {};
+  }
+  return give_up(Exit::refused,
+                 directory + " is in a home directory, where systemd does not let the services write (ProtectHome)",
+                 fmt::format("sudo pgdba backup enable{} --repo /backup", target().flag()));
+}
+
 }  // namespace pgdba::deploy

@@ -25,6 +25,7 @@ class ServerDeployment final : public ExternalDeployment {
   std::optional<CapturedLog> capture_log() const override;
   Outcome<std::unique_ptr<ServiceControl>> control(Context& context, Verb verb, double timeout_s) const override;
   Done down(Context& context, const DownOptions& options) const override;
+  Outcome<void> check_repository(const std::string& directory) const override;
 
   // Commands call the agent's service by the name of its member.
   std::vector<std::string> service_names() const;  // in start order

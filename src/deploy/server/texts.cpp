@@ -145,7 +145,7 @@ std::string unit_text(const NodeFile& node, const Service& service, const std::s
   const char* system = service.keeps_children ? "full" : "strict";
   // Adopted data may lie just there, as in /usr/local/pgsql, and the agent has a folder beside it.
   const auto data_in = [&](const char* top) { return service.keeps_children && node.data_dir.starts_with(top); };
-  const bool at_home = data_in("/home/");
+  const bool at_home = service.keeps_children && node.data_in_home();
   if (at_home || data_in("/usr/"))
     own += fmt::format("ReadWritePaths=\"{}\"\n", node.data_dir.substr(0, node.data_dir.rfind('/')));
   // At a shutdown etcd goes last: the agent needs it to hand over.

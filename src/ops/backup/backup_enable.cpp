@@ -87,6 +87,8 @@ Outcome<void> check_setup(const BackupSite& site, const Setup& setup) {
                      member.name + " is unreachable, and every member must test access to the repository",
                      action.status_command());
   }
+  if (auto usable = plan.in_s3() ? Outcome<void>() : action.deployment->check_repository(plan.repo); !usable)
+    return usable;
   const std::string purged = action.deployment->backup_environment().purged_dir;
   if (!purged.empty() && (plan.repo + "/").starts_with(purged + "/"))
     return give_up(Exit::refused, plan.repo + " is inside the cluster directory, which `down --purge` deletes",
