@@ -98,6 +98,11 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
                    deploy::node_start, command);
   add_cluster(*command, *start);
   add_timeout(*command, *start);
+  auto stop = add(*group, parsed, "stop", "Stop all services on this server; a leader performs a switchover first",
+                  ops::node_stop, command);
+  add_cluster(*command, *stop);
+  add_timeout(*command, *stop);
+  add_consent(*command, parsed);
   auto leave = add(*group, parsed, "leave", "Remove this server, or a failed one, from its cluster", deploy::node_leave,
                    command);
   command->add_option("server", leave->server, "Permanently lost server to remove (default: this server)")

@@ -124,6 +124,14 @@ Opened find_deployment(const Context& context, const TargetOptions& options) {
   return with_tls(std::move(found), options.cacert);
 }
 
+Opened find_server_deployment(const NodeOptions& options) {
+  const auto node = find_node(options);
+  if (!node) return tl::unexpected(node.error());
+  Target target = node_target(*node);
+  target.named_explicitly = true;
+  return std::make_shared<ServerDeployment>(*node, ExternalDeployment(std::move(target)));
+}
+
 Outcome<os::Identity> identity_at(const std::string& root) {
   // PostgreSQL's processes never run as root, so a cluster file of root's is of containers.
   struct stat info {};

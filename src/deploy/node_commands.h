@@ -1,6 +1,7 @@
 // The commands of `pgdba node`, one server of a cluster that spans several.
 #pragma once
 
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
@@ -9,6 +10,8 @@
 #include "deploy/etcd_quorum.h"
 
 namespace pgdba::deploy {
+
+class Deployment;
 
 struct NodeOptions {
   std::string cluster;  // may be left out where the server belongs to one only
@@ -24,6 +27,9 @@ struct NodeOptions {
 Done node_join(Context& context, const NodeOptions& options);
 Done node_start(Context& context, const NodeOptions& options);
 Done node_leave(Context& context, const NodeOptions& options);
+
+// The cluster of this server, even if another cluster is registered under the same name.
+Outcome<std::shared_ptr<Deployment>> find_server_deployment(const NodeOptions& options);
 
 // These return the command with which other servers join. It is empty if no token was issued.
 Outcome<std::string> node_create(Context& context, const NodeOptions& options);

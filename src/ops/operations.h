@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "deploy/context.h"
+#include "deploy/node_commands.h"
 #include "deploy/options.h"
 #include "deploy/service_control.h"
 #include "ops/types.h"
@@ -20,6 +21,7 @@ struct VerbOptions {
   double timeout_s = 60;
 };
 Done act_on(Context& context, const VerbOptions& options);
+Done node_stop(Context& context, const deploy::NodeOptions& options);  // `stop all` on this server
 
 struct MoveOptions {  // switchover and failover
   deploy::TargetOptions target;

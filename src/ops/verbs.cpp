@@ -189,15 +189,25 @@ Done Action::run() {
   return Exit::done;
 }
 
+Done run_verb(Context& context, const Deployment& deployment, const VerbOptions& options) {
+  const os::ActAs act(deployment.identity());
+  const auto services = deployment.control(context, options.verb, options.timeout_s);
+  if (!services) return tl::unexpected(services.error());
+  return Action(context, options, deployment, **services).run();
+}
+
 }  // namespace
 
 Done act_on(Context& context, const VerbOptions& options) {
   const auto found = deploy::find_deployment(context, options.target);
   if (!found) return tl::unexpected(found.error());
-  const os::ActAs act((*found)->identity());
-  const auto services = (*found)->control(context, options.verb, options.timeout_s);
-  if (!services) return tl::unexpected(services.error());
-  return Action(context, options, **found, **services).run();
+  return run_verb(context, **found, options);
+}
+
+Done node_stop(Context& context, const deploy::NodeOptions& options) {
+  const auto found = deploy::find_server_deployment(options);
+  if (!found) return tl::unexpected(found.error());
+  return run_verb(context, **found, {.target = {}, .verb = deploy::Verb::stop, .what = {"all"}, .timeout_s = options.timeout_s});
 }
 
 }  // namespace pgdba::ops

@@ -109,3 +109,16 @@ def test_paths_that_systemd_hides_are_refused(servers):
     assert f"{home}/data is in a home directory" in node("create", "--cluster", "prod", "--data-dir", f"{home}/data", code=3)
     for repository in ("/home/backup", "/root", "/run/link/backup"):
         assert "ProtectHome" in db1.pgdba("backup", "enable", "--repo", repository, "--dry-run", code=3).err
+
+
+def test_node_stop_stops_the_services_of_this_server(servers):
+    (db1,) = servers(1)
+    assert "does not belong to a cluster" in db1.pgdba("node", "stop", code=2).err
+    create(db1)
+    db1.pgdba("node", "stop", "--dry-run")
+    db1.psql("create table t as select 42 as id")
+    for _ in range(2):
+        db1.pgdba("node", "stop", seconds=120)
+        assert db1.command("ss", "-Hltn").out == ""
+    db1.pgdba("node", "start", seconds=120)
+    assert db1.psql("select id from t").out == "42\n"
