@@ -125,12 +125,15 @@ EtcdQuorum check_etcd_quorum(Context& context, node::NodeFile node, Duration tim
     if (::getuid() == 0) out.problems.push_back({out.unchecked, "sudo ls -l " + node.folder()});
     return out;
   }
-  for (const BootTime deadline = context.loop.after(timeout);; std::this_thread::sleep_for(250ms)) {
+  const BootTime deadline = context.loop.after(timeout);
+  for (int round = 1;; ++round) {
     out = query_etcd_members(context.loop, node, timeout);
     // The local list still contains a server that has just left.
     if (out.failures_tolerated && missing_etcd_voters(node, out)) node.servers = newest_servers(context, node);
     if (auto missing = missing_etcd_voters(node, out)) out.problems.push_back(std::move(*missing));
-    if (out.problems.empty() || context.loop.now() >= deadline) return out;
+    // If no member responded, this machine may have stalled, so one round does not decide.
+    if (out.problems.empty() || (context.loop.now() >= deadline && (round > 1 || !out.members.empty()))) return out;
+    std::this_thread::sleep_for(250ms);
   }
 }
 

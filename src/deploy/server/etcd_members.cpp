@@ -54,7 +54,8 @@ Task<Result<std::string>> EtcdMembers::post(std::vector<std::string> origins, st
     if (!url) co_return tl::unexpected(url.error());
     const BootTime until = std::min(deadline, loop_.after(5s));
     net::HttpConnection connection(loop_, *url, *tls);
-    if (auto open = co_await connection.connect(std::min(until, loop_.after(1s))); !open) {
+    const BootTime connect_until = origins.size() == 1 ? until : std::min(until, loop_.after(1s));
+    if (auto open = co_await connection.connect(connect_until); !open) {
       last = std::move(open.error());
       continue;
     }
