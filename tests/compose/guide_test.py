@@ -203,4 +203,5 @@ def test_nobody_is_root(home):
         assert docker("exec", name, "id", "-un").strip() == "postgres"
         # tini is the first process and reaps; the engine shows the owners' numbers as this machine names them.
         processes = docker("top", name, "-eo", "uid,pid,comm").splitlines()[1:]
-        assert {line.split()[0] for line in processes} == {"999"} and processes[0].split()[2] == "tini", processes
+        assert {line.split()[0] for line in processes} == {"999"}, processes
+        assert docker("exec", name, "cat", "/proc/1/comm").strip() == "tini"  # the host's process IDs can wrap around
