@@ -136,12 +136,12 @@ def test_up_makes_passwords_starts_everything_and_proves_a_write(first):
 def test_up_again_changes_nothing(cluster):
     before, env = containers(), (cluster.work / ".env").read_bytes()
     done = pgdba(cluster, "up --docker")
-    assert "already; nothing was changed" in done.err, done
+    assert "already running and healthy; nothing was changed" in done.err, done
     after = containers()
     assert {name: after[name] for name in NAMES} == {name: before[name] for name in NAMES}
     assert (cluster.work / ".env").read_bytes() == env
     # Its name says what it is: nothing else has to be repeated.
-    assert "already; nothing was changed" in pgdba(cluster, "up").err
+    assert "already running and healthy; nothing was changed" in pgdba(cluster, "up").err
     told = json.loads(pgdba(cluster, "up -o json").out)
     assert told["healthy"] and told["managed"] and [member["name"] for member in told["members"]] == list(NODES)
 
@@ -417,7 +417,7 @@ def test_project_to_which_the_environment_points_is_another_one(cluster):
     before = containers()
     for name, value in (("COMPOSE_PROJECT_NAME", "web"), ("COMPOSE_FILE", foreign), ("COMPOSE_ENV_FILES", "/dev/null")):
         done = pgdba(cluster, "up --docker", environment={**cluster.environment(), name: str(value)})
-        assert "already; nothing was changed" in done.err, (name, done)
+        assert "already running and healthy; nothing was changed" in done.err, (name, done)
     assert containers() == before
 
 
@@ -426,7 +426,7 @@ def test_moved_folder_keeps_its_cluster(cluster):
     cluster.work.rename(moved)
     try:
         done = cluster.sh(f"bin/pgdba up --docker --compose-dir {moved}", folder=cluster.folder)
-        assert "already; nothing was changed" in done.err, done
+        assert "already running and healthy; nothing was changed" in done.err, done
     finally:
         moved.rename(cluster.work)
     pgdba(cluster, f"up --docker --compose-dir {cluster.work}")
@@ -483,7 +483,7 @@ def test_ordinary_user_in_the_docker_group_and_outside(cluster):
     denied = run(f"--groups {group}", "up --docker")
     assert denied.code == 1 and f"cannot read {cluster.work}/.env" in denied.err and "chown" in denied.err, denied
     (cluster.work / ".env").chmod(0o644)
-    assert "already; nothing was changed" in run(f"--groups {group}", "up --docker").err
+    assert "already running and healthy; nothing was changed" in run(f"--groups {group}", "up --docker").err
     assert run(f"--groups {group}", "psql -- -Atc 'select 42'").out == "42\n"
     assert run(f"--groups {group}", "logs -n 1 pooler").code == 0
     kept = home / ".pgdba" / "docker" / "local-ha" / "pgpass"

@@ -78,7 +78,7 @@ Outcome<PasswordStore> ComposeDeployment::password_store() const {
 Outcome<std::vector<std::string>> ComposeDeployment::log_sources(const std::vector<std::string>& wanted) const {
   std::vector<std::string> names = wanted;
   std::ranges::replace(names, std::string(local::kPooler), cluster().compose->pooler);
-  return select_services(services(), names, "no container");
+  return select_services(services(), names, "the cluster has no container");
 }
 
 BackupEnvironment ComposeDeployment::backup_environment() const {
