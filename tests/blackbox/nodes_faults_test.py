@@ -5,6 +5,7 @@ import pathlib
 import pytest
 
 from harness.cluster import PROGRAM
+from harness.manual import manual
 from harness.nodes import FOLDER, create, join, three, votes
 from harness.waiting import wait_until
 
@@ -17,7 +18,7 @@ def etcdctl(server, *words):
 
 
 def wait_ok(server):
-    return wait_until("status is OK", 60, lambda: server.pgdba("status", "--check").out, every=0.5)
+    return wait_until("status is OK", 60, lambda: server.pgdba(*manual("sudo pgdba status --check").split()[2:]).out, every=0.5)
 
 
 def test_a_dead_or_missing_etcd_member_is_a_problem(servers):
@@ -118,7 +119,7 @@ def test_node_stop_stops_the_services_of_this_server(servers):
     db1.pgdba("node", "stop", "--dry-run")
     db1.psql("create table t as select 42 as id")
     for _ in range(2):
-        db1.pgdba("node", "stop", seconds=120)
+        db1.pgdba(*manual("sudo pgdba node stop").split()[2:], seconds=120)
         assert db1.command("ss", "-Hltn").out == ""
     db1.pgdba("node", "start", seconds=120)
     assert db1.psql("select id from t").out == "42\n"
