@@ -119,10 +119,14 @@ Task<void> LocalPg::watch() {
   net::Job exits = loop_.start(watch_exits(), "postgres exits");
   net::Job receiver = loop_.start(watch_receiver(), "walreceiver");
   net::Job archiving = loop_.start(archiver_.run(), "archive");
+  BootTime last_alive = loop_.now();
   for (;;) {
-    if (!wanted_) co_await due_.wait_until(reading_.measured_at + every_);
+    // Each reading of a stopped server scans /proc, so one that stays down is polled less often.
+    const Duration interval = loop_.now() > last_alive + 1s ? std::max<Duration>(every_, 100ms) : every_;
+    if (!wanted_) co_await due_.wait_until(reading_.measured_at + interval);
     wanted_ = false;
     reading_ = co_await observer_.observe(loop_.after(kReading));
+    if (!reading_.all_dead) last_alive = loop_.now();
     if (reading_.answers && !reading_.answers->streaming_from.empty() && !reading_.novote) methods_tried_ = false;
     judge_newcomer();
     reading_.bootstrap_failed = failed_bootstrap_;
