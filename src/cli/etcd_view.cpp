@@ -12,8 +12,8 @@ std::string etcd_summary(const deploy::EtcdQuorum& quorum) {
   if (quorum.members.empty()) return "etcd: no voting member responds";
   const auto healthy =
       std::ranges::count_if(quorum.members, [](const Member& one) { return one.voter && one.healthy(); });
-  const std::string counts = fmt::format("etcd: {} of {} voting members available", healthy,
-                                         std::ranges::count_if(quorum.members, &Member::voter));
+  std::string counts = fmt::format("etcd: {} of {} voting members available", healthy,
+                                   std::ranges::count_if(quorum.members, &Member::voter));
   if (!quorum.failures_tolerated) return counts;
   const int spare = *quorum.failures_tolerated;
   if (spare == 0) return counts + ", no voting server may fail";
