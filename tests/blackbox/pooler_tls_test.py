@@ -36,7 +36,7 @@ host      all all        all trust
 
 
 def openssl(*arguments):
-    subprocess.run(["openssl", *arguments], check=True, capture_output=True, timeout=150)
+    subprocess.run(["openssl", *arguments], check=True, capture_output=True, timeout=30)
 
 
 class Certificates:
