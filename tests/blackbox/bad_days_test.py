@@ -240,6 +240,17 @@ def test_whole_node_frozen_beyond_ttl_then_thawed(cluster):
         wait_until("the old primary has stepped down", RECOVERY, lambda: not leader.is_primary())
 
 
+@pytest.mark.parametrize("which", ["agent", "postmaster", "guardian", "etcd1", "etcd2", "etcd3"])
+def test_stall_of_sixty_percent_of_ttl_is_no_failover(cluster, which):
+    leader = cluster.primary()
+    process = cluster.etcd(which) if which.startswith("etcd") else getattr(leader, which)()
+    with observed(cluster):
+        process.send(signal.SIGSTOP)
+        time.sleep(0.6 * cluster.ttl)  # the fault itself, not a wait for something
+        process.send(signal.SIGCONT)
+    assert cluster.primary() is leader, cluster.describe()
+
+
 # etcd.
 
 def test_one_etcd_member_lost(cluster):
