@@ -84,9 +84,10 @@ std::string generate_patroni_yaml(const CommonConfig& common, const PatroniConfi
   etcd3.set("hosts", JsonValue::List(common.etcd_hosts.begin(), common.etcd_hosts.end()));
   if (const auto& tls = common.tls) {
     restapi.set("certfile", tls->certificate).set("keyfile", tls->key).set("cafile", tls->ca);
-    etcd3.set("protocol", "https").set("cacert", tls->ca).set("cert", tls->certificate).set("key", tls->key);
     ctl.set("cacert", tls->ca);
   }
+  if (const auto& tls = common.tls ? common.tls : common.etcd_tls)
+    etcd3.set("protocol", "https").set("cacert", tls->ca).set("cert", tls->certificate).set("key", tls->key);
   yaml.set("scope", common.scope).set("namespace", "/service").set("name", config.name);
   yaml.set("log", log).set("restapi", restapi).set("etcd3", etcd3);
   if (config.bootstrap) yaml.set("bootstrap", bootstrap_section(*config.bootstrap));
@@ -132,7 +133,12 @@ unix_socket_dir =
   if (!config.superuser_lookup) set("auth_query", "SELECT uname, phash FROM pgdba.user_lookup($1)");
   set("admin_users", "postgres");
   out += "\n; Leader discovery through etcd. A planned switchover waits for this pooler's transactions.\n";
-  set("cluster_dcs", (common.tls ? "etcds://" : "etcd://") + join(common.etcd_hosts, ","));
+  set("cluster_dcs", (common.tls || common.etcd_tls ? "etcds://" : "etcd://") + join(common.etcd_hosts, ","));
+  if (const auto& tls = common.etcd_tls) {
+    set("cluster_dcs_ca_file", tls->ca);
+    set("cluster_dcs_cert_file", tls->certificate);
+    set("cluster_dcs_key_file", tls->key);
+  }
   set("cluster_scope", common.scope);
   set("failover_hold_timeout", config.failover_hold_timeout);
   if (const auto& tls = common.tls) {

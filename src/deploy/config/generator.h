@@ -26,6 +26,7 @@ struct CommonConfig {
   std::string scope;
   std::vector<std::string> etcd_hosts;  // host:port
   std::optional<Tls> tls = {};
+  std::optional<Tls> etcd_tls = {};  // instead of `tls`, if only etcd uses TLS
 };
 
 struct BootstrapConfig {
