@@ -166,13 +166,13 @@ bool is_due(std::string_view certificate, WallTime now) {
 }
 
 Result<std::string> sign_server(const Authority& authority, const std::string& public_key, const std::string& name,
-                                const std::string& address) {
+                                const std::string& address, int days) {
   const Certificate issuer = read_certificate(authority.certificate);
   const Key signer = read_key(authority.key);
   const Key key(PEM_read_bio_PUBKEY(reader(public_key).get(), nullptr, nullptr, nullptr));
   if (!issuer || !signer) return openssl_error("cannot read the CA certificate and key");
   if (!key) return openssl_error("invalid public key");
-  const Certificate out = begin_certificate(name, key.get(), kServerDays);
+  const Certificate out = begin_certificate(name, key.get(), days);
   const std::string names = fmt::format("DNS:{},DNS:localhost,IP:{},IP:127.0.0.1", name, address);
   if (out && net::certificate_end(out.get()) > net::certificate_end(issuer.get()))
     X509_set1_notAfter(out.get(), X509_get0_notAfter(issuer.get()));

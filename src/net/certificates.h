@@ -30,7 +30,7 @@ Result<Authority> make_authority(const std::string& cluster);
 // For server and client use, with the name, the address, localhost and 127.0.0.1 as its names. It ends with the
 // authority at the latest.
 Result<std::string> sign_server(const Authority& authority, const std::string& public_key, const std::string& name,
-                                const std::string& address);
+                                const std::string& address, int days = kServerDays);
 
 // The key that a certificate is for, and that its successor is for, too: a server renews its certificate, not its key,
 // so that no moment has a key beside the certificate of another one.
