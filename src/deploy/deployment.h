@@ -48,6 +48,11 @@ struct CertificateExpiry {
   std::optional<WallTime> time;
 };
 
+struct Recommendation {
+  std::string text, command;
+  bool urgent = false;
+};
+
 struct PasswordStore {
   os::Identity owner;
   std::string member;  // the only member that reads this store; empty: all do
@@ -78,6 +83,7 @@ class Deployment {
   virtual Hints hints(const std::string& service) const = 0;
   virtual LocalFiles files() const = 0;
   virtual std::vector<CertificateExpiry> certificates(Context&) const { return {}; }
+  virtual std::optional<Recommendation> check_etcd_access() const { return {}; }
 
   virtual Urls urls(const Sight& sight) const = 0;  // as `status` shows them
   virtual Outcome<Connections> connections() const = 0;

@@ -115,6 +115,12 @@ constexpr std::array kMachineChecks = {
               },
           .says = "{text}",
           .mend = "apt-cache policy etcd-server   (check for a newer version; see docs/etcd.md)"},
+    Check{.name = "etcd-access",
+          .asks = kEtcdAccess,
+          .urgent =
+              [](const Fact& fact) { return std::optional(fact.is("urgent", "t") ? Urgency::soon : Urgency::advice); },
+          .says = "{text}",
+          .mend = "{remedy}"},
     Check{.name = "version",
           .asks = kCluster,
           .urgent =

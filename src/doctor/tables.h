@@ -12,6 +12,7 @@ inline constexpr const char* kUnchecked =
 inline constexpr const char* kIneffective = "ineffective";  // stored settings without effect: text, removal, mistake
 inline constexpr const char* kWarnings = "warnings";        // what a member says by itself: text
 inline constexpr const char* kEtcd = "etcd";                // what etcd's members say: text
+inline constexpr const char* kEtcdAccess = "etcd access";   // text, remedy, urgent
 inline constexpr const char* kMembers = "members";  // waits_for: settings that need a restart; lag_bytes, lag_seconds
 inline constexpr const char* kCluster =
     "cluster";  // one row: members, in_sync, mode, paused; programs, servers: versions, if they differ

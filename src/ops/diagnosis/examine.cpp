@@ -149,6 +149,11 @@ Examination examine(Context& context, Rest& rest, const Deployment& deployment, 
   quorum_facts(seen.full, asked_at, commands, seen.facts);
   disk_facts(seen.files, commands, seen.facts);
   certificate_facts(deployment.certificates(context), context.loop.wall_now(), commands, seen.facts);
+  if (const auto advice = deployment.check_etcd_access()) {
+    doctor::Fact fact = commands.row("");
+    fact.set("text", advice->text).set("remedy", advice->command).set("urgent", advice->urgent ? "t" : "f");
+    seen.facts[doctor::kEtcdAccess].push_back(std::move(fact));
+  }
   note_silence(seen);
   ask_for_disks(rest, deployment, seen, commands, patience);
   ask_members(context, seen, commands, !seen.files.passfile.empty(), std::max<Duration>(patience, kLeastForPostgres));
