@@ -73,6 +73,8 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
       ->add_option("--data-dir", create->data_dir,
                    "Data directory of a stopped PostgreSQL server to adopt as the first node, with its data")
       ->type_name("DIR");
+  command->add_flag("--require-tls", create->require_tls,
+                    "Require TLS for all roles on connections from other machines");
   add_self(*command, *create, parsed);
   auto join =
       add(*group, parsed, "join", "Add this server to the cluster that issued the token", deploy::node_join, command);
