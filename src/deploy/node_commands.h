@@ -23,7 +23,8 @@ struct NodeOptions {
   std::string server;    // leave, replace: another one, which is gone
   int servers = 1;       // token: so many may join with it
   double timeout_s = 90;
-  bool require_tls = false;  // create
+  bool allow_collation_mismatch = false;  // join
+  bool require_tls = false;               // create
 };
 Done node_join(Context& context, const NodeOptions& options);
 Done node_start(Context& context, const NodeOptions& options);
