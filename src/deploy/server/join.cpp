@@ -49,6 +49,22 @@ tl::unexpected<Error> refusal(const std::string& address, const net::Response& a
                                         said ? said->text("error", answer.body) : answer.body));
 }
 
+Result<Requirements> parse_requirements(std::string_view text) {
+  const auto value = wire::parse_json_value(text);
+  if (!value) return tl::unexpected(value.error());
+  Requirements out{split(value->text("addresses"), ' '), value->text("etcd_version"), {}, {}};
+  if (const auto* list = (*value)["collations"].as_list()) {
+    for (const JsonValue& one : *list)
+      out.collations.push_back({one.boolean("icu"), one.text("locale"), one.text("version")});
+  }
+  if (const auto* list = (*value)["unchecked"].as_list()) {
+    for (const JsonValue& one : *list) {
+      if (const std::string* reason = one.as_text()) out.unchecked.push_back(*reason);
+    }
+  }
+  return out;
+}
+
 }  // namespace
 
 std::string format_request(const JoinRequest& request) {
@@ -69,6 +85,16 @@ Result<JoinRequest> parse_request(std::string_view text) {
                      value->text("public_key"),
                      static_cast<int>(value->integer("pg_major")),
                      locales.empty() ? std::vector<std::string>{} : split(locales, ' ')};
+}
+
+std::string format_requirements(const Requirements& requirements) {
+  JsonValue out, collations = JsonValue::list(), unchecked = JsonValue::list();
+  for (const Collation& one : requirements.collations)
+    collations.add(JsonValue().set("icu", one.icu).set("locale", one.locale).set("version", one.version));
+  for (const std::string& text : requirements.unchecked) unchecked.add(text);
+  out.set("addresses", join(requirements.addresses, " ")).set("etcd_version", requirements.etcd_version);
+  out.set("collations", std::move(collations)).set("unchecked", std::move(unchecked));
+  return wire::format_json_value(out, JsonStyle::compact);
 }
 
 std::string format_admission(const Admission& admission) {
@@ -99,6 +125,12 @@ Result<Admission> parse_admission(std::string_view text) {
   }
   out.now = parse_utc(value->text("now")).value_or(WallTime{});
   return out;
+}
+
+Result<void> check_major_version(const NodeFile& node, const JoinRequest& request) {
+  if (request.pg_major == node.pg_major) return {};
+  return fail(Errc::invalid, fmt::format("this cluster has PostgreSQL {0}, not {1}: apt-get install postgresql-{0}",
+                                         node.pg_major, request.pg_major));
 }
 
 std::optional<std::string> problem_with_server_name(std::string_view name) {
@@ -144,6 +176,21 @@ Task<Result<Admission>> ask_to_join(net::Loop& loop, Token token, std::string ca
   if (!answer) co_return tl::unexpected(answer.error());
   if (answer->status == 200) co_return parse_admission(answer->body);
   co_return refusal(token.address, *answer);
+}
+
+Task<Result<Requirements>> fetch_requirements(net::Loop& loop, Token token, std::string ca_file, JoinRequest request,
+                                              BootTime deadline) {
+  net::TlsClientOptions tls;
+  tls.ca_file = std::move(ca_file);
+  auto answer = co_await exchange(loop, token.address, std::move(tls), post("/requirements", request), deadline);
+  if (!answer) co_return tl::unexpected(answer.error());
+  if (answer->status == 200) co_return parse_requirements(answer->body);
+  if (answer->status != 404) co_return refusal(token.address, *answer);
+  Requirements unknown;
+  unknown.unchecked.push_back(fmt::format(
+      "the etcd version, collation versions and the routes to other servers: {} runs an older version of pgdba",
+      token.address));
+  co_return unknown;
 }
 
 Task<Result<std::string>> ask_to_renew(net::Loop& loop, NodeFile node, std::string address, std::string public_key,

@@ -1,6 +1,7 @@
 // What a joining server and the keeper of another one say to each other, over TLS whose authority the token names.
 //
 //   GET  /authority   the authority's certificate, which the new server compares with the token's fingerprint
+//   POST /requirements  a JoinRequest without a key; 200 with Requirements, or a refusal. 404 from an older keeper
 //   POST /join        a JoinRequest; 200 with an Admission, or a refusal with its reason
 //   POST /renew       a JoinRequest without a secret, by a server that shows its certificate; 200 with a new one for
 //   its key
@@ -10,6 +11,7 @@
 #include <string_view>
 
 #include "deploy/common/secrets.h"
+#include "deploy/server/collations.h"
 #include "deploy/server/node_file.h"
 #include "deploy/server/token.h"
 #include "net/certificates.h"
@@ -27,6 +29,14 @@ struct JoinRequest {
   bool operator==(const JoinRequest&) const = default;
 };
 
+// What a server compares itself with before it joins.
+struct Requirements {
+  std::vector<std::string> addresses;  // of the other servers
+  std::string etcd_version;            // major.minor; empty: unknown, or the server will not run etcd
+  std::vector<Collation> collations;
+  std::vector<std::string> unchecked;  // "subject: reason"
+};
+
 struct Admission {
   Server self;
   std::vector<Server> servers;
@@ -38,8 +48,11 @@ struct Admission {
 
 std::string format_request(const JoinRequest& request);
 Result<JoinRequest> parse_request(std::string_view text);
+std::string format_requirements(const Requirements& requirements);
 std::string format_admission(const Admission& admission);
 Result<Admission> parse_admission(std::string_view text);
+
+Result<void> check_major_version(const NodeFile& node, const JoinRequest& request);
 
 // Both end up in certificates and files. nullopt: good; else what is wrong.
 std::optional<std::string> problem_with_server_name(std::string_view name);
@@ -50,6 +63,8 @@ Task<Result<std::string>> fetch_authority(net::Loop& loop, Token token, BootTime
 // `ca_file` holds that certificate. denied: refused, with the reason.
 Task<Result<Admission>> ask_to_join(net::Loop& loop, Token token, std::string ca_file, JoinRequest request,
                                     BootTime deadline);
+Task<Result<Requirements>> fetch_requirements(net::Loop& loop, Token token, std::string ca_file, JoinRequest request,
+                                              BootTime deadline);
 
 // A new certificate for the key of this server, by one that has the authority's key. The present one must still be
 // good.

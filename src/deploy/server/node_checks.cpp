@@ -13,6 +13,7 @@
 #include "dcs/health.h"
 #include "deploy/common/programs.h"
 #include "deploy/server/adopt.h"
+#include "deploy/server/join_checks.h"
 #include "deploy/server/locales.h"
 #include "deploy/server/node_common.h"
 #include "os/files.h"
@@ -40,13 +41,6 @@ bool can_listen(const std::string& address, uint16_t port) {
 std::string said_by(const std::vector<std::string>& command) {
   auto output = local::run_for_output(command, local::kQuickProgram);
   return output ? *output : "";
-}
-
-std::string version_of_etcd(const node::NodeFile& node) {
-  const std::string said = said_by({node.etcd_program, "--version"});  // "etcd Version: 3.4.23\n…"
-  constexpr std::string_view kBefore = "Version: ";
-  const size_t at = said.find(kBefore);
-  return at == std::string::npos ? "" : said.substr(at + kBefore.size(), said.find('\n', at) - at - kBefore.size());
 }
 
 // They came with 3.4. A version that cannot be read is no reason to refuse.

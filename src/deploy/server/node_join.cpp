@@ -10,6 +10,7 @@
 #include "client/observe.h"
 #include "deploy/server/etcd_members.h"
 #include "deploy/server/join.h"
+#include "deploy/server/join_checks.h"
 #include "deploy/server/locales.h"
 #include "deploy/server/node_common.h"
 #include "os/files.h"
@@ -61,14 +62,37 @@ struct Admitted {
   node::Admission admission;
 };
 
+tl::unexpected<Failure> join_failure(const node::Token& token, const Error& error) {
+  return tl::unexpected(
+      as_failure(error, fmt::format("sudo pgdba node token   on {} creates a new token", token.address)));
+}
+
+Result<node::Requirements> query_requirements(net::Loop& loop, const node::Token& token, const NodeFile& node) {
+  const BootTime deadline = loop.after(25s);
+  const auto authority = net::run_blocking(loop, node::fetch_authority(loop, token, deadline), deadline);
+  if (!authority) return tl::unexpected(authority.error());
+  const Temporary file(*authority);
+  if (!file.good()) return fail(Errc::denied, "could not write to /tmp");
+  const node::JoinRequest request{token.secret, node.self.name, node.self.address,
+                                  {},           node.pg_major,  node::installed_locales()};
+  return net::run_blocking(loop, node::fetch_requirements(loop, token, file.path(), request, deadline), deadline);
+}
+
+Outcome<void> compare_with_cluster(Context& context, const NodeOptions& options, const node::Token& token,
+                                   const NodeFile& node, const os::Identity& user) {
+  if (auto good = check_source_address(context, node, token.address); !good) return good;
+  const auto required = query_requirements(context.loop, token, node);
+  if (required) return check_requirements(context, node, user, *required, options.allow_collation_mismatch);
+  if (!context.progress.dry_run() || required.error().code == Errc::denied)
+    return join_failure(token, required.error());
+  context.progress.warn("could not check versions, locales and routes: " + required.error().text);
+  return {};
+}
+
 Outcome<Admitted> ask(Context& context, const node::Token& token, const NodeFile& node) {
   const BootTime deadline = context.loop.after(25s);
-  const auto refused = [&](const Error& error) {
-    return tl::unexpected(
-        as_failure(error, fmt::format("sudo pgdba node token   on {} creates a new token", token.address)));
-  };
   auto authority = net::run_blocking(context.loop, node::fetch_authority(context.loop, token, deadline), deadline);
-  if (!authority) return refused(authority.error());
+  if (!authority) return join_failure(token, authority.error());
   const Temporary file(*authority);
   auto pair = net::make_key_pair();
   if (!file.good() || !pair) return give_up(Exit::failed, "could not write to /tmp or generate a key");
@@ -76,7 +100,7 @@ Outcome<Admitted> ask(Context& context, const node::Token& token, const NodeFile
                             pair->public_key, node.pg_major,  node::installed_locales()};
   auto admission = net::run_blocking(
       context.loop, node::ask_to_join(context.loop, token, file.path(), std::move(request), deadline), deadline);
-  if (!admission) return refused(admission.error());
+  if (!admission) return join_failure(token, admission.error());
   return Admitted{std::move(*authority), std::move(pair->private_key), std::move(*admission)};
 }
 
@@ -175,6 +199,8 @@ Done node_join(Context& context, const NodeOptions& options) {
   }
   auto identity = os::choose_identity(node->state());
   if (!identity) return tl::unexpected(as_failure(identity.error()));
+  if (auto good = compare_with_cluster(context, options, *token, *node, *identity); !good)
+    return tl::unexpected(good.error());
   if (context.progress.dry_run()) {
     context.progress.plan(fmt::format("would join cluster {} at {} as {} with the address {}\n", token->cluster,
                                       token->address, node->self.name, node->self.address));

@@ -1,0 +1,95 @@
+#include "deploy/server/join_requirements.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "deploy/server/join.h"
+#include "deploy/server/locales.h"
+#include "net/http_client.h"
+#include "net/log.h"
+#include "os/files.h"
+
+namespace pgdba::node {
+
+namespace {
+
+// The cluster version is the lowest major.minor of the members. etcd reports 3.0 until it has determined it.
+Task<Result<std::string>> etcd_cluster_version(net::Loop& loop, const NodeFile& node) {
+  net::TlsClientOptions options;
+  options.ca_file = node.authority_certificate();
+  options.cert_file = node.certificate();
+  options.key_file = node.key();
+  const auto tls = net::TlsContext::client(options);
+  if (!tls) co_return tl::unexpected(tls.error());
+  for (const std::string& origin : node.etcd_urls()) {
+    const auto url = net::parse_url(origin);
+    if (!url) continue;
+    const BootTime deadline = loop.after(2s);
+    net::HttpConnection connection(loop, *url, *tls);
+    if (const auto open = co_await connection.connect(deadline); !open) continue;
+    net::Request request;
+    request.target = "/version";
+    const auto response = co_await connection.request(std::move(request), deadline);
+    if (!response) continue;
+    const std::string version = wire::parse_json_value(response->body).value_or(wire::JsonValue()).text("etcdcluster");
+    if (version.find('.') != std::string::npos && version != "3.0.0") co_return version.substr(0, version.rfind('.'));
+  }
+  co_return fail(Errc::unavailable, "no etcd member reported the cluster version");
+}
+
+Result<void> validate_token(const NodeFile& node, const JoinRequest& request, WallTime now) {
+  auto unsaved = parse_issued(os::read_file(node.tokens()).value_or("[]"));
+  if (!unsaved) return tl::unexpected(unsaved.error());
+  return use_token(*unsaved, request.secret, request.name, request.address, now);
+}
+
+Task<Result<Requirements>> collect_requirements(net::Loop& loop, const NodeFile& node, const JoinRequest& request) {
+  if (auto valid = validate_token(node, request, loop.wall_now()); !valid) co_return tl::unexpected(valid.error());
+  if (auto same = check_major_version(node, request); !same) co_return tl::unexpected(same.error());
+  Requirements out;
+  size_t etcd_members = 0;
+  for (const Server& server : node.servers) {
+    if (server.name == request.name) continue;
+    out.addresses.push_back(server.address);
+    if (server.etcd) ++etcd_members;
+  }
+  const BootTime deadline = loop.after(10s);
+  const auto in_use = co_await locales_in_use(loop, node, deadline);
+  if (!in_use) out.unchecked.push_back("locales: " + in_use.error().text);
+  if (request.locales.empty()) out.unchecked.emplace_back("locales: `locale -a` failed on this server");
+  std::vector<std::string> locales = in_use.value_or(std::vector<std::string>());
+  const UsedCollations used = co_await collations_in_use(loop, node, deadline);
+  for (const std::string& error : used.errors) out.unchecked.push_back("collation versions: " + error);
+  for (const Collation& collation : used.collations) {
+    out.collations.push_back(collation);
+    if (!collation.icu && std::ranges::count(locales, collation.locale) == 0) locales.push_back(collation.locale);
+  }
+  if (auto installed = check_locales(locales, request.locales); !installed) co_return tl::unexpected(installed.error());
+  if (etcd_members < kMostEtcd) {
+    const auto version = co_await etcd_cluster_version(loop, node);
+    if (!version) out.unchecked.push_back("the etcd version: " + version.error().text);
+    out.etcd_version = version.value_or("");
+  }
+  co_return out;
+}
+
+}  // namespace
+
+Task<net::Response> answer_requirements(net::Loop& loop, NodeFile node, std::string body, std::string peer_address) {
+  const JoinRequest request = parse_request(body).value_or(JoinRequest());
+  const auto requirements = co_await collect_requirements(loop, node, request);
+  net::Response out;
+  out.headers = {{"Content-Type", "application/json"}};
+  out.status = requirements ? 200 : 403;
+  if (requirements) {
+    out.body = format_requirements(*requirements);
+  } else {
+    log::warning("keeper", "join request rejected from={} name={} reason={}", peer_address, log::quoted(request.name),
+                 log::quoted(requirements.error().text));
+    out.body = wire::format_json_value(wire::JsonValue().set("error", requirements.error().text));
+  }
+  co_return out;
+}
+
+}  // namespace pgdba::node
