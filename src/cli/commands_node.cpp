@@ -83,6 +83,8 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
                    "Token printed by `node create` or `node token`; - reads it from standard input")
       ->type_name("TOKEN")
       ->required();
+  command->add_flag("--allow-collation-mismatch", join->allow_collation_mismatch,
+                    "Join even if libc or ICU collation versions differ from the cluster's");
   add_self(*command, *join, parsed);
   auto token = add(*group, parsed, "token", "Print a join command for another server, valid for one hour",
                    print_join_command<deploy::node_token>, command);
