@@ -7,6 +7,7 @@
 #include <csignal>
 
 #include "deploy/server/join.h"
+#include "deploy/server/join_requirements.h"
 #include "deploy/server/locales.h"
 #include "deploy/server/renewal.h"
 #include "deploy/server/servers.h"
@@ -96,11 +97,7 @@ Task<Result<Admission>> Keeper::admit(JoinRequest request) {
     co_return fail(Errc::invalid, "the server name " + *problem);
   if (auto problem = problem_with_address(request.address)) co_return fail(Errc::invalid, "the address " + *problem);
   if (auto good = note_token(request); !good) co_return tl::unexpected(good.error());
-  if (request.pg_major != node_.pg_major) {
-    co_return fail(Errc::invalid,
-                   fmt::format("this cluster has PostgreSQL {0}, not {1}: apt-get install postgresql-{0}",
-                               node_.pg_major, request.pg_major));
-  }
+  if (auto same = check_major_version(node_, request); !same) co_return tl::unexpected(same.error());
   // A server may be needed most while this one's PostgreSQL is down.
   auto locales = co_await locales_in_use(loop_, node_, loop_.after(3s));
   if (!locales) {
@@ -150,6 +147,8 @@ Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerA
     out.body = text ? *text : "";
     co_return out;
   }
+  if (request.method == "POST" && request.path() == "/requirements")
+    co_return co_await answer_requirements(loop_, node_, request.body, peer.ip);
   wire::JsonValue error;
   if (request.method == "POST" && request.path() == "/renew") {
     auto certificate = renew(request, peer);
