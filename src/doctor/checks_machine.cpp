@@ -115,7 +115,7 @@ constexpr std::array kMachineChecks = {
               },
           .says = "{text}",
           .mend = "apt-cache policy etcd-server   (check for a newer version; see docs/etcd.md)"},
-    Check{.name = "etcd-access",
+    Check{.name = "etcd",
           .asks = kEtcdAccess,
           .urgent =
               [](const Fact& fact) { return std::optional(fact.is("urgent", "t") ? Urgency::soon : Urgency::advice); },

@@ -275,7 +275,7 @@ const std::vector<Example> kExamples = {
      "4 processors"},
     {"etcd", kEtcd, {{"text", "etcd is full (alarm NOSPACE)"}}, Urgency::now, {}, "full"},
     {"etcd", kEtcd, {{"text", "etcd 3.4.23 (etcd1) can end leases"}}, Urgency::advice, {}, "docs/etcd.md"},
-    {"etcd-access", kEtcdAccess, {{"text", "etcd is open"}, {"remedy", "pgdba up"}}, Urgency::advice, {}, "pgdba up"},
+    {"etcd", kEtcdAccess, {{"text", "etcd is open"}, {"remedy", "pgdba up"}}, Urgency::advice, {}, "pgdba up"},
     {"version", kCluster, {{"programs", "a 1.0, b 1.1"}}, Urgency::advice, {{"programs", ""}}, "b 1.1"},
     {"version", kCluster, {{"servers", "a 15.1, b 15.9"}}, Urgency::advice, {{"servers", ""}}, "b 15.9"},
     {"version", nullptr, {{"major", "13"}, {"ends", "2025-11-13"}}, Urgency::advice, {}, "PostgreSQL 13"},
