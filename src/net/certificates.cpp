@@ -129,6 +129,15 @@ Result<Authority> make_authority(const std::string& cluster) {
   return Authority{std::move(pair->private_key), std::move(*text)};
 }
 
+bool contains_authority(std::string_view bundle, const std::string& cluster) {
+  const Bio input = reader(bundle);
+  while (const Certificate one{PEM_read_bio_X509(input.get(), nullptr, nullptr, nullptr)}) {
+    if (name_in(one.get()) == std::string(kAuthorityName) + cluster) return true;
+  }
+  ERR_clear_error();
+  return false;
+}
+
 Result<Authority> renew_authority(const Authority& authority) {
   const Certificate before = read_certificate(authority.certificate);
   const Key key = read_key(authority.key);

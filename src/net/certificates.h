@@ -27,6 +27,7 @@ inline constexpr int kServerDays = 365;
 
 Result<KeyPair> make_key_pair();
 Result<Authority> make_authority(const std::string& cluster);
+bool contains_authority(std::string_view bundle, const std::string& cluster);  // one from make_authority(), by its name
 // For server and client use, with the name, the address, localhost and 127.0.0.1 as its names. It ends with the
 // authority at the latest.
 Result<std::string> sign_server(const Authority& authority, const std::string& public_key, const std::string& name,
