@@ -19,6 +19,7 @@
 #include "base/text.h"
 #include "net/asio_util.h"
 #include "os/process.h"
+#include "os/identity.h"
 #include "os/spawn.h"
 
 extern char** environ;
@@ -123,14 +124,7 @@ Result<RunAs> find_user(const std::string& name) {
   passwd* found = nullptr;
   getpwnam_r(name.c_str(), &entry, buffer.data(), buffer.size(), &found);
   if (found == nullptr) return fail(Errc::not_found, fmt::format("user {} does not exist", name));
-  int count = 64;
-  std::vector<gid_t> groups(static_cast<size_t>(count));
-  if (getgrouplist(name.c_str(), found->pw_gid, groups.data(), &count) < 0) {
-    groups.resize(static_cast<size_t>(count));
-    getgrouplist(name.c_str(), found->pw_gid, groups.data(), &count);
-  }
-  groups.resize(static_cast<size_t>(count));
-  return RunAs{found->pw_uid, found->pw_gid, std::move(groups), found->pw_dir};
+  return RunAs{found->pw_uid, found->pw_gid, os::groups_of(name, found->pw_gid), found->pw_dir};
 }
 
 Result<os::SpawnPlan> plan_spawn(const ProcessSpec& spec) {

@@ -27,6 +27,17 @@ std::string user_name(uid_t uid) {
   return found->pw_name;
 }
 
+std::vector<gid_t> groups_of(const std::string& user, gid_t primary) {
+  int count = 64;
+  std::vector<gid_t> groups(static_cast<size_t>(count), primary);
+  if (::getgrouplist(user.c_str(), primary, groups.data(), &count) < 0) {
+    groups.resize(static_cast<size_t>(count), primary);
+    ::getgrouplist(user.c_str(), primary, groups.data(), &count);
+  }
+  groups.resize(static_cast<size_t>(count), primary);
+  return groups;
+}
+
 Identity current_identity() {
   uid_t uid = ::getuid();
   Identity out = from_passwd(::getpwuid(uid)).value_or(Identity{uid, ::getgid(), std::to_string(uid), "/", false});

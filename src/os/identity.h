@@ -10,6 +10,7 @@
 
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "base/error.h"
 
@@ -27,6 +28,7 @@ struct Identity {
 Result<Identity> choose_identity(const std::string& folder);
 Identity current_identity();
 std::string user_name(uid_t uid);  // empty: no such account; thread-safe
+std::vector<gid_t> groups_of(const std::string& user, gid_t primary);
 
 // While it lives, a root caller's effective ids are those of `identity`; nothing happens for anybody else.
 class ActAs {

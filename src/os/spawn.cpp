@@ -22,6 +22,8 @@
 #include <cstring>
 #include <utility>
 
+#include "os/identity.h"
+
 namespace pgdba::os {
 namespace {
 
@@ -97,15 +99,10 @@ int child_main(void* argument) {
     if (setpgid(0, 0) != 0) failed("create a process group");
   }
   if (plan.switch_user) {
+    if (getuid() == 0 && syscall(SYS_setresuid, 0, 0, 0) != 0) failed("set user id");  // setgroups() needs root
     if (syscall(SYS_setgroups, plan.groups.size(), plan.groups.data()) != 0) failed("set groups");
     if (syscall(SYS_setresgid, plan.gid, plan.gid, plan.gid) != 0) failed("set group id");
     if (syscall(SYS_setresuid, plan.uid, plan.uid, plan.uid) != 0) failed("set user id");
-  } else if (const uid_t uid = geteuid(); getuid() == 0 && uid != 0) {
-    // Root acts as another user. With different real and effective ids the loader would ignore $ORIGIN and
-    // LD_LIBRARY_PATH, and a shell would become root again.
-    const gid_t gid = getegid();
-    if (syscall(SYS_setresgid, gid, gid, gid) != 0) failed("set group id");
-    if (syscall(SYS_setresuid, uid, uid, uid) != 0) failed("set user id");
   }
   if (plan.umask) umask(*plan.umask);
   if (!plan.cwd.empty() && chdir(plan.cwd.c_str()) != 0) failed("enter the working directory");
@@ -163,6 +160,14 @@ Errc errc_of(int error) {
 Result<Spawned> spawn(SpawnPlan plan) {
   for (Fd* fd : {&plan.in, &plan.out, &plan.err}) {
     if (auto moved = above_stdio(*fd); !moved) return tl::unexpected(moved.error());
+  }
+  // Root acts as another user. With different real and effective ids the loader would ignore $ORIGIN and
+  // LD_LIBRARY_PATH, and a shell would become root again.
+  if (!plan.switch_user && getuid() == 0 && geteuid() != 0) {
+    plan.switch_user = true;
+    plan.uid = geteuid();
+    plan.gid = getegid();
+    plan.groups = groups_of(user_name(plan.uid), plan.gid);
   }
   auto argv = pointers(plan.argv);
   auto env = pointers(plan.env);
