@@ -2,6 +2,7 @@
 stay, what waits goes on with the next primary, and nothing acknowledged is lost. Each test prints what it measured."""
 import contextlib
 import dataclasses
+import functools
 import os
 import re
 import select
@@ -13,6 +14,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
+import psycopg2
 import pytest
 
 import pooler_drivers_test as drivers
@@ -390,9 +392,18 @@ class Primary:
 TIED = re.compile("listen|temporary|cursor|lock|session", re.I)
 
 
-def as_good_with_a_move(name, wanted, got):
+def psycopg2_termination_message(cluster):
+    """What psycopg 2 reports when PostgreSQL terminates its idle direct connection. It can omit the server's message."""
+    with contextlib.closing(psycopg2.connect(cluster.endpoints.conninfo([cluster.primary().port]))) as direct:
+        assert cluster.primary().sql(f"select pg_terminate_backend({direct.get_backend_pid()}, 10000)") == ("t",)
+        with pytest.raises(psycopg2.Error) as raised:
+            direct.cursor().execute("select 1")
+    return str(raised.value).splitlines()[0]
+
+
+def as_good_with_a_move(message, name, wanted, got):
     """What is tied to the old primary may end, in words that say so, and not before."""
-    ended = next((number for number, line in enumerate(got) if re.search(ENDED, line)), None)
+    ended = next((number for number, line in enumerate(got) if re.search(message, line)), None)
     return drivers.as_good(name, wanted, got) or (TIED.search(name) is not None and ended is not None and got[:ended] == wanted[:ended])
 
 
@@ -420,7 +431,8 @@ def test_drivers_do_not_notice_switchovers(cluster, driver):
             time.sleep(0.7)
             switch_over(cluster)
 
-    run_driver(cluster, driver, move, as_good_with_a_move)
+    message = ENDED + ("|" + re.escape(psycopg2_termination_message(cluster)) if driver == "psycopg 2" else "")
+    run_driver(cluster, driver, move, functools.partial(as_good_with_a_move, message))
 
 
 @contextlib.contextmanager
