@@ -83,6 +83,21 @@ constexpr std::array kSettingsChecks = {
               [](const Fact& fact) { return std::optional(fact.is("mistake", "t") ? Urgency::soon : Urgency::advice); },
           .says = "{text}",
           .mend = "pgdba cluster config set {removal:shell}{flag}"},
+    Check{.name = "access rules",
+          .asks = kAccess,
+          .urgent =
+              [](const Fact& fact) {
+                return fact.is("inactive_rules", "") ? std::nullopt : std::optional(Urgency::soon);
+              },
+          .says = "the stored postgresql.pg_hba has no effect until it is set again; review its rules first",
+          .mend = "pgdba cluster config set {inactive_rules:shell}{flag}"},
+    Check{
+        .name = "client TLS",
+        .asks = kAccess,
+        .urgent =
+            [](const Fact& fact) { return fact.is("tls_unset", "t") ? std::optional(Urgency::advice) : std::nullopt; },
+        .says = "the cluster does not require TLS when the superuser connects to a pooler from another machine",
+        .mend = "pgdba cluster config set pgdba_access.require_tls=superuser{flag}"},
 };
 
 }  // namespace

@@ -10,6 +10,7 @@ inline constexpr const char* kProblems =
 inline constexpr const char* kUnchecked =
     "unchecked";  // a running PostgreSQL that could not be queried: text, refused, no_credentials, remedy
 inline constexpr const char* kIneffective = "ineffective";  // stored settings without effect: text, removal, mistake
+inline constexpr const char* kAccess = "access";            // one row: inactive_rules (an assignment), tls_unset
 inline constexpr const char* kWarnings = "warnings";        // what a member says by itself: text
 inline constexpr const char* kEtcd = "etcd";                // what etcd's members say: text
 inline constexpr const char* kEtcdAccess = "etcd access";   // text, remedy, urgent

@@ -8,6 +8,7 @@
 #include "base/text.h"
 #include "doctor/disks.h"
 #include "doctor/tables.h"
+#include "ops/config_access.h"
 #include "ops/diagnosis/doctor_facts.h"
 #include "ops/diagnosis/doctor_remedies.h"
 #include "ops/recover.h"
@@ -158,6 +159,7 @@ Examination examine(Context& context, Rest& rest, const Deployment& deployment, 
   ask_for_disks(rest, deployment, seen, commands, patience);
   ask_members(context, seen, commands, !seen.files.passfile.empty(), std::max<Duration>(patience, kLeastForPostgres));
   setting_facts(sight, seen.config, commands, seen.facts);
+  access_facts(rest, sight, seen.config, commands.row(""), seen.facts);
   return seen;
 }
 

@@ -86,6 +86,8 @@ const std::vector<Example> kExamples = {
      Urgency::advice,
      {},
      "failsafe_mode=null"},
+    {"access rules", kAccess, {{"inactive_rules", "a b"}}, Urgency::soon, {{"inactive_rules", ""}}, "set 'a b'"},
+    {"client TLS", kAccess, {{"tls_unset", "t"}}, Urgency::advice, {{"tls_unset", "f"}}, "require_tls=superuser"},
     {"first backup", kBackups, {{"completed", "f"}}, Urgency::now, {{"completed", "t"}}, "none has completed"},
     {"leader", kProblems, {{"text", "no leader"}}, Urgency::now, {}, "recover --dry-run --name x"},
     {"down",

@@ -1,0 +1,171 @@
+#include "ops/config_access.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/text.h"
+#include "conf/access_rules.h"
+#include "doctor/tables.h"
+#include "wire/access_settings.h"
+#include "wire/config_json.h"
+
+namespace pgdba::ops {
+
+namespace {
+
+constexpr Duration kAccessStatusTimeout = 5s;
+constexpr Duration kAccessApplyTimeout = 30s;
+
+wire::JsonValue json_or_null(const std::string& text) {
+  return wire::parse_json_value(text).value_or(wire::JsonValue());
+}
+
+// Null if the member runs Patroni or an older pgdba.
+Outcome<wire::JsonValue> fetch_access_status(ClusterAction& action, const MemberSight& member) {
+  if (!member.status->pgdba) return wire::JsonValue();
+  auto response = action.send(member.endpoint, "POST", std::string(wire::kAccessStatus), "", kAccessStatusTimeout);
+  if (!response) return tl::unexpected(response.error());
+  if (response->status == 501) return wire::JsonValue();
+  if (response->status != 200) return give_up(Exit::refused, client::message_of(*response), action.status_command());
+  return json_or_null(response->body);
+}
+
+struct AccessSupport {
+  wire::JsonValue status;             // of one member, if possible one that could read etcd
+  std::vector<std::string> outdated;  // the members and poolers that do not know pgdba_access
+};
+
+Outcome<AccessSupport> query_access_support(ClusterAction& action, const Sight& sight) {
+  AccessSupport out;
+  for (const MemberSight& member : sight.members) {
+    if (!member.status) continue;
+    auto status = fetch_access_status(action, member);
+    if (!status) return tl::unexpected(status.error());
+    if (status->is_null()) {
+      out.outdated.push_back(member.name);
+    } else if (out.status["poolers"].is_null() || !out.status.boolean("generated")) {
+      out.status = std::move(*status);
+    }
+  }
+  if (const auto* poolers = out.status["poolers"].as_object()) {
+    for (const auto& [name, revision] : *poolers) {
+      if (revision.is_null()) out.outdated.push_back("pooler " + name);
+    }
+  }
+  return out;
+}
+
+// The running members and the poolers that are behind the stored configuration.
+std::vector<std::string> behind_stored_config(const Sight& sight, const AccessSupport& support) {
+  if (support.status.is_null()) return {};
+  const int64_t stored = support.status.integer("config_revision", INT64_MAX);
+  std::vector<std::string> out;
+  for (const MemberSight& member : sight.members) {
+    if (!member.status || std::ranges::count(support.outdated, member.name) > 0) continue;
+    if (member.status->state == model::PgState::running && member.status->pgdba->config_revision < stored)
+      out.push_back(member.name);
+  }
+  if (const auto* poolers = support.status["poolers"].as_object(); poolers && support.status.boolean("generated")) {
+    for (const auto& [name, revision] : *poolers) {
+      if (revision.as_integer().value_or(stored) < stored) out.push_back("pooler " + name);
+    }
+  }
+  return out;
+}
+
+std::string enable_given_lists(const std::string& patch) {
+  wire::JsonValue out = json_or_null(patch), section = out[wire::kAccessKey];
+  if (const auto* given = out["postgresql"].as_object()) {
+    for (const auto& [name, value] : *given) {
+      if ((name == "pg_hba" || name == "pg_ident") && section[name].is_null()) section.set(name, true);
+    }
+  }
+  return section.is_null() ? patch : wire::format_json_value(out.set(wire::kAccessKey, section), JsonStyle::compact);
+}
+
+wire::AccessSettings patched_access_settings(const std::string& current, const std::string& patch) {
+  const auto patched = wire::patch_config(current, patch);
+  return wire::parse_access_settings(patched ? patched->json : current);
+}
+
+}  // namespace
+
+bool affects_access(const std::string& current, const std::string& patch) {
+  return enable_given_lists(patch) != patch || !json_or_null(patch)[wire::kAccessKey].is_null() ||
+         patched_access_settings(current, patch) != wire::parse_access_settings(current);
+}
+
+Outcome<std::string> prepare_access_patch(ClusterAction& action, const std::string& current, const std::string& patch) {
+  const auto support = query_access_support(action, action.before);
+  if (!support) return tl::unexpected(support.error());
+  // Older agents do not report it, but pgdba has a password file only for the clusters that it created.
+  const bool generated = support->status.boolean("generated", !action.deployment->files().passfile.empty());
+  const std::string result = generated ? enable_given_lists(patch) : patch;
+  const wire::AccessSettings before = wire::parse_access_settings(current);
+  const wire::AccessSettings after = patched_access_settings(current, result);
+  const auto refuse = [](const std::string& reason, const std::string& hint) {
+    return give_up(Exit::refused, "the configuration was not changed: " + reason, hint);
+  };
+  if (!after.problem.empty()) return refuse(after.problem, "correct the value, then run the same command again");
+  const bool adds_tls = after.require_tls > before.require_tls;
+  if (generated && (adds_tls || !after.pg_hba.empty()) && !support->outdated.empty()) {
+    return refuse(fmt::format("{} would not enforce it", join(support->outdated, ", ")),
+                  "update and restart them as docs/update.md describes, then run the same command again");
+  }
+  if (adds_tls && !support->status.boolean("has_tls")) {
+    return refuse("pgdba_access.require_tls applies only to clusters created by `pgdba node`",
+                  "use hostssl rules, and client_tls_sslmode in the pooler's configuration");
+  }
+  if (const std::string problem = conf::parse_access_rules(after.pg_hba).problem; generated && !problem.empty())
+    return refuse(problem, "use rules such as \"host all app 10.0.0.0/8 scram-sha-256\"; see docs/security.md");
+  return result;
+}
+
+Outcome<void> await_access_rules(ClusterAction& action) {
+  Outcome<AccessSupport> support;
+  std::vector<std::string> behind;
+  const auto applied = [&](const Sight& sight) {
+    // A member that is slow to respond is still waited for.
+    behind.clear();
+    for (const MemberSight& member : action.before.members) {
+      const MemberSight* now = sight.find(member.name);
+      if (member.status && (now == nullptr || !now->status)) behind.push_back(member.name);
+    }
+    if (!behind.empty()) return false;
+    support = query_access_support(action, sight);
+    behind = support ? behind_stored_config(sight, *support) : sight.names();
+    return behind.empty();
+  };
+  const auto sight = action.wait_until(applied, action.context.loop.after(kAccessApplyTimeout));
+  if (!sight) {
+    return give_up(Exit::failed,
+                   fmt::format("the configuration is stored, but {} did not apply it in time", join(behind, ", ")),
+                   "pgdba doctor" + action.target.flag());
+  }
+  std::vector<std::string> unconfirmed = support->outdated;
+  for (const MemberSight& member : sight->members) {
+    if (!member.status || member.status->state != model::PgState::running) unconfirmed.push_back(member.name);
+  }
+  if (!unconfirmed.empty()) {
+    action.progress().warn(
+        fmt::format("could not confirm the access rules on {}: {}", join(unconfirmed, ", "), action.status_command()));
+  }
+  return {};
+}
+
+void access_facts(Rest& rest, const Sight& sight, const std::string& config, doctor::Fact row, doctor::Facts& facts) {
+  const wire::JsonValue stored = json_or_null(config);
+  const MemberSight* leader = sight.leader_sight();
+  if (stored.is_null() || leader == nullptr || !leader->status || !leader->status->pgdba) return;
+  const auto response =
+      rest.call({.url = leader->endpoint + std::string(wire::kAccessStatus), .method = "POST"}, kAccessStatusTimeout);
+  const wire::JsonValue status = json_or_null(response ? response->body : "");
+  const auto* rules = stored["postgresql"]["pg_hba"].as_list();
+  if (status.boolean("generated") && rules != nullptr && !rules->empty() && !stored[wire::kAccessKey].boolean("pg_hba"))
+    row.set("inactive_rules", "postgresql.pg_hba=" + wire::format_json_value(*rules, JsonStyle::compact));
+  if (status.boolean("has_tls") && stored[wire::kAccessKey]["require_tls"].is_null()) row.set("tls_unset", "t");
+  facts[doctor::kAccess].push_back(std::move(row));
+}
+
+}  // namespace pgdba::ops

@@ -1,0 +1,27 @@
+// The section pgdba_access of the dynamic configuration. Only generated configuration files are subject to it.
+//
+// Each setting is off while it is absent, so that updating pgdba does not change who can connect.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace pgdba::wire {
+
+inline constexpr std::string_view kAccessKey = "pgdba_access";
+// POST returns `generated`, `has_tls`, the stored `config_revision`, and in `poolers` the revision that each applies.
+inline constexpr std::string_view kAccessStatus = "/pgdba/config/access";
+
+enum class RequireTls { none, superuser, all };
+
+struct AccessSettings {
+  std::vector<std::string> pg_hba;  // postgresql.pg_hba if it is enabled; empty: the generated rules apply
+  bool owns_pg_ident = false;       // pg_ident.conf is rewritten even if postgresql.pg_ident is empty
+  RequireTls require_tls = RequireTls::none;
+  std::string problem;  // an invalid value in the section
+  bool operator==(const AccessSettings&) const = default;
+};
+AccessSettings parse_access_settings(std::string_view config_json);
+
+}  // namespace pgdba::wire
