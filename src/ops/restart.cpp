@@ -238,6 +238,18 @@ Done restart_as_planned(ClusterAction& action, const MembersOptions& options, co
   return rest;
 }
 
+// Members that run Patroni report no revision.
+bool have_same_configuration(const Sight& sight) {
+  int64_t seen = 0;
+  for (const MemberSight& member : sight.members) {
+    if (!member.status || !member.status->pgdba || member.status->state != model::PgState::running) continue;
+    const int64_t revision = member.status->pgdba->config_revision;
+    if (revision != 0 && seen != 0 && revision != seen) return false;
+    seen = std::max(seen, revision);
+  }
+  return true;
+}
+
 // A setting that was changed a moment ago waits on all members or on none, and they do not say so at the same time.
 void wait_for_words(ClusterAction& action) {
   const auto all_wait = [](const Sight& sight) {
@@ -248,6 +260,10 @@ void wait_for_words(ClusterAction& action) {
   if (all_wait(action.before)) return;
   action.progress().say("checking for pending restarts (up to 3 s)");
   auto sight = action.wait_until(all_wait, action.context.loop.after(3s));
+  action.before = sight ? *sight : action.look_again();
+  if (sight || have_same_configuration(action.before)) return;
+  action.progress().say("waiting for all members to load the configuration (up to 30 s)");
+  sight = action.wait_until(have_same_configuration, action.context.loop.after(30s));
   action.before = sight ? *sight : action.look_again();
 }
 
