@@ -132,6 +132,8 @@ def test_what_the_manual_says_of_looking_and_settings(db):
     psql = ["env", f"PGPASSFILE={FOLDER}/pgpass", "psql", "-c", "insert into t values (1)"]
     poolers = ",".join(f"{server.address}:6432" for server in db)
     plain = f"postgresql://postgres@{db[0].address}:6432/postgres?sslmode=disable"
+    assert "SSL required" in db[1].command(*psql, plain, code=2).err
+    db[1].pgdba("cluster", "config", "set", "pgdba_access.require_tls=none", "--yes")
     db[1].command(*psql, plain)
     assert "no encryption" in db[1].command(*psql, plain.replace("6432", "5432"), code=2).err
     typed(db[0], f"systemctl stop {POOLER}; echo 'client_tls_sslmode = require' >> {FOLDER}/pooler.local.ini")
