@@ -185,9 +185,28 @@ int run_command(const Parsed& parsed, CommandContext& context) {
   return static_cast<int>(done.error().exit);
 }
 
-int run(const Parsed& parsed) {
-  Terminal terminal(parsed.terminal);
+void collect_cluster_options(const CLI::App& command, const std::string& path, ClusterOptions& out) {
+  const auto has_optional = [&command](const char* name) {
+    const CLI::Option* option = command.get_option_no_throw(name);
+    return option != nullptr && !option->get_required();
+  };
+  out[path] = ClusterOption::none;
+  if (path.starts_with("pgdba node")) {  // there, --name is the name of the server
+    if (has_optional("--cluster")) out[path] = ClusterOption::cluster;
+  } else if (has_optional("--name")) {
+    out[path] = has_optional("--patroni-url") ? ClusterOption::name_or_url : ClusterOption::name;
+  }
+  for (const CLI::App* inner : command.get_subcommands([](const CLI::App*) { return true; }))
+    collect_cluster_options(*inner, path + " " + inner->get_name(), out);
+}
+
+int run(const CLI::App& app, const Parsed& parsed) {
+  ClusterOptions commands;
+  collect_cluster_options(app, "pgdba", commands);
+  Terminal terminal(parsed.terminal, std::move(commands));
   CommandContext context(terminal, client::Registry::of_caller());
+  if (const CLI::Option* cluster = deepest(app)->get_option_no_throw("--cluster"))
+    deploy::select_server_cluster(context, cluster->results().empty() ? "" : cluster->results().back());
   if (!parsed.watch_s) return run_command(parsed, context);
   for (;;) {
     if (context.terminal.tty_out() && context.terminal.table()) context.terminal.data("\x1b[H\x1b[2J");
@@ -304,7 +323,7 @@ int main(int argc, char** argv) {
   const CLI::App* at = deepest(app);
   if (!parsed.run) return which_command(app, at, at->remaining());
   if (!app.remaining().empty()) return which_command(app, &app, app.remaining());
-  return run(parsed);
+  return run(app, parsed);
 }
 
 }  // namespace pgdba::cli

@@ -72,8 +72,8 @@ Done backup_list(CommandContext& context, const ops::BackupOptions& options) {
   if (catalog.stanza.backups.empty())
     return give_up(Exit::failed, fmt::format("{} has no backup of {} yet", repo, origin->name), "pgdba backup");
   terminal.data(fmt::format("{} can be restored\n{}\n{}{} including WAL, in {}, stanza {}\n", origin->name,
-                            ranges(catalog.spans), table.render(terminal), human_bytes(catalog.stored), repo,
-                            catalog.stanza.name));
+                            terminal.qualify(ranges(catalog.spans)), table.render(terminal),
+                            human_bytes(catalog.stored), repo, catalog.stanza.name));
   if (!catalog.earlier.empty())
     terminal.data(fmt::format("other stanzas with this cluster name (select with --stanza): {}\n",
                               fmt::join(catalog.earlier, ", ")));

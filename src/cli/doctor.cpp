@@ -15,6 +15,15 @@ Tint urgency_tint(doctor::Urgency urgency) {
   return urgency == doctor::Urgency::now ? Tint::bad : urgency == doctor::Urgency::soon ? Tint::warn : Tint::dim;
 }
 
+std::vector<doctor::Finding> qualified_findings(const Terminal& terminal, const ops::Examination& seen) {
+  auto findings = doctor::judge(seen.facts);
+  for (doctor::Finding& finding : findings) {
+    finding.text = terminal.qualify(finding.text);
+    finding.command = terminal.qualify(finding.command);
+  }
+  return findings;
+}
+
 wire::JsonValue doctor_json(const Target& target, const ops::Examination& seen,
                             const std::vector<doctor::Finding>& findings) {
   const auto text = [](const std::string& value) { return value.empty() ? wire::JsonValue() : wire::JsonValue(value); };
@@ -77,8 +86,9 @@ Done doctor(CommandContext& context, const DoctorOptions& options) {
   const os::ActAs act(deployment.identity());
   client::Rest rest(context.loop, target.credentials, target.tls);
   const Duration patience = ops::patience_for(options.timeout_s);
-  const ops::Examination seen = ops::examine(context, rest, deployment, patience);
-  const auto findings = doctor::judge(seen.facts);
+  ops::Examination seen = ops::examine(context, rest, deployment, patience);
+  for (ops::Unknown& item : seen.unknown) item.text = context.terminal.qualify(item.text);
+  const auto findings = qualified_findings(context.terminal, seen);
   if (context.terminal.structured()) {
     context.terminal.show(doctor_json(target, seen, findings));
   } else if (context.terminal.table()) {
@@ -101,7 +111,7 @@ Done doctor(CommandContext& context, const DoctorOptions& options) {
 Done run_report(CommandContext& context, const ops::ReportOptions& options) {
   const auto written =
       ops::write_report(context, options, [&](const Deployment& deployment, const ops::Examination& seen) {
-        const auto findings = doctor::judge(seen.facts);
+        const auto findings = qualified_findings(context.terminal, seen);
         const Target& target = deployment.target();
         return std::vector<ops::Part>{
             {"status.json", wire::format_json_value(status_json(deployment, seen.full, context.loop.now())),

@@ -33,6 +33,14 @@ std::string check_line(const Target& target, const deploy::FullSight& full) {
                      full.sight.answers, worst);
 }
 
+void qualify_hints(const Terminal& terminal, Sight& sight) {
+  for (std::string& text : sight.problems) text = terminal.qualify(text);
+  for (std::string& text : sight.warnings) text = terminal.qualify(text);
+  for (MemberSight& member : sight.members) {
+    if (member.status && member.status->pgdba) member.status->pgdba->situation = terminal.qualify(member.status->pgdba->situation);
+  }
+}
+
 }  // namespace
 
 Done status(CommandContext& context, const StatusOptions& options) {
@@ -55,6 +63,7 @@ Done status(CommandContext& context, const StatusOptions& options) {
   if (auto why = ops::why_nobody_leads(rest, target, full.sight, patience); !why.empty()) {
     full.sight.problems.push_back(std::move(why));
   }
+  qualify_hints(context.terminal, full.sight);
   if (options.check) {
     context.terminal.data(check_line(target, full));
     return static_cast<Exit>(check_code(full));

@@ -84,8 +84,9 @@ std::string to_type(std::string_view text) {
   return out;
 }
 
-Terminal::Terminal(TerminalOptions options)
+Terminal::Terminal(TerminalOptions options, ClusterOptions commands)
     : options_(options),
+      hints_(std::move(commands)),
       tty_out_(::isatty(STDOUT_FILENO) == 1),
       colour_out_(wanted(options.colour, STDOUT_FILENO)),
       colour_err_(wanted(options.colour, STDERR_FILENO)),
@@ -110,14 +111,14 @@ void Terminal::outcome(const std::optional<Failure>& failure) const {
   wire::JsonValue out;
   out.set("schema_version", 1).set("done", !failure);
   if (failure) {
-    out.set("exit", static_cast<int64_t>(failure->exit)).set("error", failure->text);
-    out.set("next", failure->next.empty() ? wire::JsonValue() : wire::JsonValue(to_type(failure->next)));
+    out.set("exit", static_cast<int64_t>(failure->exit)).set("error", qualify(failure->text));
+    out.set("next", failure->next.empty() ? wire::JsonValue() : wire::JsonValue(to_type(qualify(failure->next))));
   }
   show(out);
 }
 
 void Terminal::say(std::string_view line) const {
-  write_all(STDERR_FILENO, std::string(line) + "\n");
+  write_all(STDERR_FILENO, qualify(line) + "\n");
 }
 void Terminal::warn(std::string_view line) const {
   say(tint(Tint::warn, "warning:", true) + " " + std::string(line));
@@ -125,7 +126,7 @@ void Terminal::warn(std::string_view line) const {
 
 void Terminal::failure(const Failure& failure) const {
   say(tint(Tint::bad, failure.exit == Exit::refused ? "refused:" : "error:", true) + " " + failure.text);
-  if (!failure.next.empty()) say("  next: " + to_type(failure.next));
+  if (!failure.next.empty()) say("  next: " + to_type(qualify(failure.next)));
 }
 
 void Terminal::phase(std::string_view line) {
@@ -160,7 +161,7 @@ std::optional<std::string> Terminal::ask(const std::string& question, bool hidde
   termios silent = before;
   silent.c_lflag = (silent.c_lflag & ~tcflag_t{ECHO}) | ECHONL;
   if (hidden) ::tcsetattr(STDIN_FILENO, TCSANOW, &silent);
-  write_all(STDERR_FILENO, question);
+  write_all(STDERR_FILENO, qualify(question));
   std::string answer;
   std::getline(std::cin, answer);
   if (hidden) ::tcsetattr(STDIN_FILENO, TCSANOW, &before);

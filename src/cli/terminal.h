@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "base/human.h"
+#include "cli/hints.h"
 #include "deploy/deployment.h"
 #include "wire/json_value.h"
 
@@ -32,7 +33,11 @@ struct TerminalOptions {
 
 class Terminal final : public deploy::Progress {
  public:
-  explicit Terminal(TerminalOptions options);
+  explicit Terminal(TerminalOptions options, ClusterOptions commands = {});
+
+  // Messages pass through qualify(); the caller of data() or show() applies it to the texts that suggest commands.
+  void select(const deploy::Selection& selection) { hints_.select(selection); }
+  [[nodiscard]] std::string qualify(std::string_view text) const { return hints_.qualify(text); }
 
   [[nodiscard]] const TerminalOptions& options() const { return options_; }
   [[nodiscard]] bool table() const { return options_.format == Format::table; }
@@ -55,7 +60,7 @@ class Terminal final : public deploy::Progress {
   [[nodiscard]] std::optional<std::string> ask(const std::string& question, bool hidden = false) const override;
   void assume_yes() override { options_.yes = true; }
   [[nodiscard]] bool dry_run() const override { return options_.dry_run; }
-  void plan(std::string_view text) const override { data(text); }
+  void plan(std::string_view text) const override { data(qualify(text)); }
 
   [[nodiscard]] std::string tint(Tint tint, std::string_view text, bool on_stderr = false) const;
   [[nodiscard]] bool colour_out() const { return colour_out_; }
@@ -64,6 +69,7 @@ class Terminal final : public deploy::Progress {
 
  private:
   TerminalOptions options_;
+  HintQualifier hints_;
   bool tty_out_ = false;
   bool colour_out_ = false;
   bool colour_err_ = false;
@@ -72,7 +78,9 @@ class Terminal final : public deploy::Progress {
 };
 
 struct CommandContext : deploy::Context {
-  CommandContext(Terminal& output, client::Registry clusters) : deploy::Context{output, std::move(clusters), {}}, terminal(output) {}
+  CommandContext(Terminal& output, client::Registry clusters) : deploy::Context{output, std::move(clusters), {}}, terminal(output) {
+    on_select = [&output](const deploy::Selection& selection) { output.select(selection); };
+  }
   Terminal& terminal;
 };
 

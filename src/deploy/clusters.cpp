@@ -29,6 +29,7 @@ Outcome<bool> in_containers(const Context& context, const UpOptions& options) {
 }  // namespace
 
 Done up(Context& context, const UpOptions& options) {
+  if (!local::problem_with_name(options.name)) select_cluster(context, options.name);
   auto containers = in_containers(context, options);
   if (!containers) return tl::unexpected(containers.error());
   if (*containers && options.monitoring)

@@ -11,6 +11,9 @@ namespace pgdba::deploy {
 
 // By --name or --patroni-url. Without either, the only cluster, or the one that this server belongs to.
 Outcome<std::shared_ptr<Deployment>> find_deployment(const Context& context, const TargetOptions& options);
+// Calls Context::on_select, as find_deployment() does. The cluster need not exist.
+Selection select_cluster(const Context& context, const std::string& name);
+void select_server_cluster(const Context& context, const std::string& name);  // empty: the only one of this server
 // The user that root acts as for the cluster or repository in this directory.
 Outcome<os::Identity> identity_at(const std::string& root);
 

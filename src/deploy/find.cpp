@@ -88,11 +88,29 @@ Opened by_name(const Context& context, const std::vector<Registered>& known, con
 
 }  // namespace
 
+Selection select_cluster(const Context& context, const std::string& name) {
+  const auto is_other = [&](const std::string& other) { return other != name; };
+  const auto known = context.registry.read();
+  const auto here = node::clusters_here();
+  Selection out{{name, {}, {}}};
+  out.needs_name =
+      std::ranges::any_of(here, is_other) || (known && std::ranges::any_of(*known, is_other, &Registered::name));
+  out.needs_cluster = here.size() > 1 && std::ranges::count(here, name) > 0;
+  context.on_select(out);
+  return out;
+}
+
+void select_server_cluster(const Context& context, const std::string& name) {
+  const auto here = node::clusters_here();
+  if (!name.empty() || here.size() == 1) select_cluster(context, name.empty() ? here.front() : name);
+}
+
 Opened find_deployment(const Context& context, const TargetOptions& options) {
   if (!options.patroni_url.empty()) {
     if (!options.name.empty()) return give_up(Exit::usage, "--name and --patroni-url cannot be used together");
     auto endpoints = client::parse_endpoints(options.patroni_url);
     if (!endpoints) return tl::unexpected(endpoints.error());
+    context.on_select({{{}, join(*endpoints, ","), options.cacert}});
     Registered unnamed;
     for (std::string& endpoint : *endpoints) unnamed.members.push_back({"", std::move(endpoint)});
     return with_tls(open_external(context, unnamed), options.cacert);
@@ -104,7 +122,7 @@ Opened find_deployment(const Context& context, const TargetOptions& options) {
   const auto here = node::clusters_here();
   if (name.empty() && here.size() == 1 && std::ranges::all_of(*known, &Registered::managed)) name = here.front();
   if (name.empty() && known->size() == 1) name = known->front().name;
-  if (name.empty() && known->empty()) {
+  if (name.empty() && known->empty() && here.empty()) {
     if (!os::exists(local::cluster_file_path(local::default_root(UpOptions().name)))) {
       return give_up(
           Exit::usage, "no cluster is registered",
@@ -115,12 +133,16 @@ Opened find_deployment(const Context& context, const TargetOptions& options) {
   if (name.empty()) {
     std::vector<std::string> names;
     for (const Registered& entry : *known) names.push_back(entry.name);
+    for (const std::string& own : here) {
+      if (std::ranges::count(names, own) == 0) names.push_back(own);
+    }
     return give_up(Exit::usage, fmt::format("several clusters are registered ({}); specify one", join(names, ", ")),
                    "the same command with --name " + names.front());
   }
+  const Selection selection = select_cluster(context, name);
   auto found = by_name(context, *known, name);
   if (!found) return found;
-  (*found)->target().named_explicitly = known->size() + here.size() > 1;
+  (*found)->target().named_explicitly = selection.needs_name || known->size() + here.size() > 1;
   return with_tls(std::move(found), options.cacert);
 }
 

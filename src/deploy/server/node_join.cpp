@@ -8,6 +8,7 @@
 
 #include "base/human.h"
 #include "client/observe.h"
+#include "deploy/clusters.h"
 #include "deploy/server/etcd_members.h"
 #include "deploy/server/join.h"
 #include "deploy/server/join_checks.h"
@@ -191,6 +192,7 @@ Done node_join(Context& context, const NodeOptions& options) {
   if (auto root = need_root("join TOKEN"); !root) return tl::unexpected(root.error());
   auto token = read_token(context, options.token);
   if (!token) return tl::unexpected(token.error());
+  select_cluster(context, token->cluster);
   auto node = plan_node(options, token->cluster);
   if (!node) return tl::unexpected(node.error());
   if (!half_made(*node)) {
