@@ -58,6 +58,39 @@ void add_cluster(CLI::App& command, deploy::NodeOptions& options) {
       ->type_name("NAME");
 }
 
+void add_repair_commands(CLI::App& group, Parsed& parsed) {
+  CLI::App* command = nullptr;
+  auto leave =
+      add(group, parsed, "leave", "Remove this server, or a failed one, from its cluster", deploy::node_leave, command);
+  command->add_option("server", leave->server, "Permanently lost server to remove (default: this server)")
+      ->type_name("SERVER");
+  auto replace = add(group, parsed, "replace", "Remove a failed server and print the join command for its replacement",
+                     print_join_command<deploy::node_replace>, command);
+  command->add_option("server", replace->server, "Name of the failed server")->type_name("SERVER")->required();
+  auto alone =
+      add(group, parsed, "recover", "Continue with only this server after permanently losing a majority of servers",
+          print_join_command<deploy::node_recover>, command);
+  auto rebuild = add(group, parsed, "rebuild-etcd", "Create a new etcd cluster after most members lost their data",
+                     deploy::node_rebuild_etcd, command);
+  auto address = add(group, parsed, "set-address", "Adopt a new address of this server and keep its data",
+                     deploy::node_set_address, command);
+  command->add_option("--address", address->address, "New address (default: the server's only address)")
+      ->type_name("IP");
+  auto reset = add(group, parsed, "reset", "Prepare a removed server to join again", deploy::node_reset, command);
+  command->add_flag("--delete-data", reset->delete_data, "Delete the data and settings instead of renaming them");
+  for (const auto& [name, options] : {std::pair{"leave", leave},
+                                      {"replace", replace},
+                                      {"recover", alone},
+                                      {"rebuild-etcd", rebuild},
+                                      {"set-address", address},
+                                      {"reset", reset}}) {
+    command = group.get_subcommand(name);
+    add_cluster(*command, *options);
+    add_timeout(*command, *options);
+    add_consent(*command, parsed);
+  }
+}
+
 }  // namespace
 
 void add_node_commands(CLI::App& app, Parsed& parsed) {
@@ -107,22 +140,7 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
   add_cluster(*command, *stop);
   add_timeout(*command, *stop);
   add_consent(*command, parsed);
-  auto leave = add(*group, parsed, "leave", "Remove this server, or a failed one, from its cluster", deploy::node_leave,
-                   command);
-  command->add_option("server", leave->server, "Permanently lost server to remove (default: this server)")
-      ->type_name("SERVER");
-  auto replace = add(*group, parsed, "replace", "Remove a failed server and print the join command for its replacement",
-                     print_join_command<deploy::node_replace>, command);
-  command->add_option("server", replace->server, "Name of the failed server")->type_name("SERVER")->required();
-  auto alone =
-      add(*group, parsed, "recover", "Continue with only this server after permanently losing a majority of servers",
-          print_join_command<deploy::node_recover>, command);
-  for (const auto& [name, options] : {std::pair{"leave", leave}, {"replace", replace}, {"recover", alone}}) {
-    command = group->get_subcommand(name);
-    add_cluster(*command, *options);
-    add_timeout(*command, *options);
-    add_consent(*command, parsed);
-  }
+  add_repair_commands(*group, parsed);
 }
 
 }  // namespace pgdba::cli

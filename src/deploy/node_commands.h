@@ -24,11 +24,15 @@ struct NodeOptions {
   int servers = 1;       // token: so many may join with it
   double timeout_s = 90;
   bool allow_collation_mismatch = false;  // join
+  bool delete_data = false;               // reset
   bool require_tls = false;               // create
 };
 Done node_join(Context& context, const NodeOptions& options);
 Done node_start(Context& context, const NodeOptions& options);
 Done node_leave(Context& context, const NodeOptions& options);
+Done node_set_address(Context& context, const NodeOptions& options);
+Done node_rebuild_etcd(Context& context, const NodeOptions& options);
+Done node_reset(Context& context, const NodeOptions& options);
 
 // The cluster of this server, even if another cluster is registered under the same name.
 Outcome<std::shared_ptr<Deployment>> find_server_deployment(const NodeOptions& options);

@@ -8,6 +8,7 @@
 #include <thread>
 
 #include "base/text.h"
+#include "deploy/server/etcd_files.h"
 #include "deploy/server/etcd_members.h"
 #include "deploy/server/node_common.h"
 #include "os/files.h"
@@ -17,10 +18,6 @@ namespace pgdba::deploy {
 namespace {
 
 using EtcdProbes = std::map<std::string, node::EtcdProbe>;  // by peer URL
-
-std::string server_peer_url(const node::Server& server) {
-  return node::https(server.address, node::kEtcdPeerPort);
-}
 
 Task<void> store_etcd_probe(node::EtcdMembers& etcd, std::string peer_url, BootTime deadline, node::EtcdProbe& out) {
   out = co_await etcd.probe(std::move(peer_url), deadline);
@@ -61,7 +58,7 @@ EtcdQuorum query_etcd_members(net::Loop& loop, const node::NodeFile& node, Durat
   EtcdProbes probes;
   std::vector<std::string> urls;
   for (const node::Server& server : node.servers) {
-    if (server.etcd) urls.push_back(server_peer_url(server));
+    if (server.etcd) urls.push_back(node::etcd_peer_url(server));
   }
   add_etcd_probes(loop, etcd, urls, timeout, probes);
   const auto members = current_etcd_membership(probes);
@@ -71,9 +68,10 @@ EtcdQuorum query_etcd_members(net::Loop& loop, const node::NodeFile& node, Durat
   EtcdQuorum out;
   int voters = 0;
   int healthy_voters = 0;
+  if (const auto good = check_own_address(node); !good) out.problems.push_back({good.error().text, good.error().next});
   for (const node::EtcdMember& member : members) {
     const std::string& url = member.peer_urls.front();
-    const auto server = std::ranges::find(node.servers, url, server_peer_url);
+    const auto server = std::ranges::find(node.servers, url, node::etcd_peer_url);
     const std::string& own_name = member.name.empty() ? url : member.name;
     const EtcdQuorum::Member seen{server != node.servers.end() ? server->name : own_name, !member.learner,
                                   etcd_member_state(member, probes[url], members.size())};
@@ -93,7 +91,9 @@ EtcdQuorum query_etcd_members(net::Loop& loop, const node::NodeFile& node, Durat
   } else {
     out.problems.push_back(
         {"etcd has no quorum, or this server cannot reach it",
-         fmt::format("sudo pgdba node start --cluster {}   (on each server that is down)", node.cluster)});
+         fmt::format("sudo pgdba node start --cluster {0}   (on each server that is down; if most servers have lost "
+                     "their etcd data: sudo pgdba node rebuild-etcd --cluster {0})",
+                     node.cluster)});
   }
   return out;
 }
@@ -111,8 +111,7 @@ std::optional<EtcdQuorum::Problem> missing_etcd_voters(const node::NodeFile& nod
   }
   return EtcdQuorum::Problem{
       fmt::format("etcd has only {} of {} voting members (not voting: {})", voters, expected, join(names, ", ")),
-      fmt::format("sudo pgdba node list --cluster {}   (rerun an unfinished join; a server without an etcd member must "
-                  "leave and join again)",
+      fmt::format("sudo pgdba node start --cluster {}   (on each of these servers, or rerun an unfinished join)",
                   node.cluster)};
 }
 

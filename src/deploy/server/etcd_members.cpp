@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "deploy/common/etcd_status.h"
+#include "deploy/server/servers.h"
 #include "net/http_client.h"
 #include "wire/etcd_json.h"
 #include "wire/json_value.h"
@@ -35,11 +36,24 @@ EtcdStep next_step(const std::vector<EtcdMember>& members, const std::string& my
   return {};
 }
 
+std::string initial_cluster(const std::vector<EtcdMember>& members, const NodeFile& node) {
+  std::string out;
+  for (const EtcdMember& member : members) {
+    for (const std::string& url : member.peer_urls)
+      out += fmt::format("{}{}={}", out.empty() ? "" : ",", member.name.empty() ? node.self.name : member.name, url);
+  }
+  return out;
+}
+
 EtcdMembers::EtcdMembers(net::Loop& loop, const NodeFile& node)
     : loop_(loop), cluster_(node.cluster), urls_(node.etcd_urls()) {
   tls_.ca_file = node.authority_certificate();
   tls_.cert_file = node.certificate();
   tls_.key_file = node.key();
+}
+
+EtcdMembers::EtcdMembers(net::Loop& loop, const NodeFile& node, const Server& endpoint) : EtcdMembers(loop, node) {
+  urls_ = {https(endpoint.address, kEtcdPort)};
 }
 
 // Each address in turn, as long as nothing was sent or the member says that it cannot: a learner answers nothing of
@@ -116,6 +130,25 @@ Task<Result<void>> EtcdMembers::remove(uint64_t id, BootTime deadline) {
   auto answer = co_await post(urls_, "/v3/cluster/member/remove", name_member(id), deadline);
   if (!answer) co_return tl::unexpected(answer.error());
   co_return Result<void>{};
+}
+
+Task<Result<void>> EtcdMembers::update(uint64_t id, std::string peer_url, BootTime deadline) {
+  const std::string body = fmt::format(R"({{"ID":"{}","peerURLs":["{}"]}})", id, peer_url);
+  auto answer = co_await post(urls_, "/v3/cluster/member/update", body, deadline);
+  if (!answer) co_return tl::unexpected(answer.error());
+  co_return Result<void>{};
+}
+
+Task<Result<std::vector<Server>>> EtcdMembers::servers(BootTime deadline) {
+  const std::string body = wire::etcd::format_range(servers_prefix(cluster_), true, false);
+  const auto answer = co_await post(urls_, "/v3/kv/range", body, deadline);
+  co_return answer.and_then(wire::etcd::parse_range).and_then(parse_servers);
+}
+
+Task<Result<wire::JsonValue>> EtcdMembers::data_state(std::string address, BootTime deadline) {
+  const std::vector<std::string> origin(1, https(address, kJoinPort));
+  const auto answer = co_await post(origin, "/etcd-data", "{}", deadline);
+  co_return answer.and_then(wire::parse_json_value);
 }
 
 Task<bool> EtcdMembers::healthy(std::string address, BootTime deadline) {

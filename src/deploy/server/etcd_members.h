@@ -26,6 +26,8 @@ struct EtcdStep {
 };
 // What brings the member with this peer address further.
 EtcdStep next_step(const std::vector<EtcdMember>& members, const std::string& my_peer_url);
+// The `initial-cluster` value for this server, whose new member is the one without a name.
+std::string initial_cluster(const std::vector<EtcdMember>& members, const NodeFile& node);
 
 // What one member reports about itself.
 struct EtcdProbe {
@@ -37,6 +39,7 @@ struct EtcdProbe {
 class EtcdMembers {
  public:
   EtcdMembers(net::Loop& loop, const NodeFile& node);
+  EtcdMembers(net::Loop& loop, const NodeFile& node, const Server& endpoint);  // uses only this member
 
   Task<Result<std::vector<EtcdMember>>> list(BootTime deadline);
   // The answer: all members, the new one among them (it has no name yet).
@@ -44,6 +47,11 @@ class EtcdMembers {
   // Errc::unavailable: the learner does not respond, or has not caught up yet.
   Task<Result<void>> promote(uint64_t id, BootTime deadline);
   Task<Result<void>> remove(uint64_t id, BootTime deadline);
+  Task<Result<void>> update(uint64_t id, std::string peer_url, BootTime deadline);
+  // A quorum read of the server list. Unlike dcs::Store, it is not tied to one cluster ID.
+  Task<Result<std::vector<Server>>> servers(BootTime deadline);
+  // Asks the keeper, which responds even if etcd is down. The fields are `has_data` and `rebuilding`.
+  Task<Result<wire::JsonValue>> data_state(std::string address, BootTime deadline);
   // Does the member at this server answer, with a leader?
   Task<bool> healthy(std::string address, BootTime deadline);
   Task<EtcdProbe> probe(std::string peer_url, BootTime deadline);

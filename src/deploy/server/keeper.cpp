@@ -6,9 +6,12 @@
 #include <algorithm>
 #include <csignal>
 
+#include "deploy/server/etcd_files.h"
+#include "deploy/server/etcd_repair.h"
 #include "deploy/server/join.h"
 #include "deploy/server/join_requirements.h"
 #include "deploy/server/locales.h"
+#include "deploy/server/node_common.h"
 #include "deploy/server/renewal.h"
 #include "deploy/server/servers.h"
 #include "deploy/server/setup.h"
@@ -39,12 +42,14 @@ class Keeper {
 
   Task<net::Response> answer(const net::Request& request, const net::PeerAddress& peer);
   Task<void> keep_files();
+  Task<void> repair_etcd();
 
  private:
   Task<Result<Admission>> admit(JoinRequest request);
   Result<void> note_token(const JoinRequest& request) const;
   Task<Result<std::vector<Server>>> enlist(Server& server);
   [[nodiscard]] Result<std::string> renew(const net::Request& request, const net::PeerAddress& peer) const;
+  Task<void> check_removed();
   Task<void> keep_list();                          // of servers, the same here and in etcd
   void note_servers(std::vector<Server> servers);  // in the files of this one
 
@@ -149,6 +154,11 @@ Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerA
   }
   if (request.method == "POST" && request.path() == "/requirements")
     co_return co_await answer_requirements(loop_, node_, request.body, peer.ip);
+  if (request.method == "POST" && request.path() == "/etcd-data" && peer.certificate_verified) {
+    wire::JsonValue state;
+    state.set("has_data", has_etcd_wal(node_)).set("rebuilding", etcd_rebuild_running(node_));
+    co_return answer_json(200, wire::format_json_value(state));
+  }
   wire::JsonValue error;
   if (request.method == "POST" && request.path() == "/renew") {
     auto certificate = renew(request, peer);
@@ -189,6 +199,7 @@ void Keeper::note_servers(std::vector<Server> servers) {
     changed.self = *self;
   auto secrets = ensure_secrets(node_);
   auto written = secrets ? write_settings(changed, *secrets, false) : Result<void>(tl::unexpected(secrets.error()));
+  if (written && has_etcd_wal(changed)) written = disable_etcd_bootstrap(changed);
   if (!written) {
     log::error("keeper", "could not update the configuration files after a membership change: {}",
                written.error().text);
@@ -206,11 +217,40 @@ Task<void> Keeper::keep_files() {
   }
 }
 
+Task<void> Keeper::repair_etcd() {
+  EtcdRepair repair(loop_);
+  for (;;) {
+    const bool complete = co_await repair.poll(node_);
+    co_await loop_.sleep_for(complete ? kLook : Duration(1s));
+  }
+}
+
+Task<void> Keeper::check_removed() {
+  if (deploy::membership_changing(node_)) co_return;
+  const auto cluster = co_await membership_from_peers(loop_, node_);
+  if (!cluster || !cluster->removed(node_.self)) co_return;
+  if (auto done = exclude_removed_member(node_); !done)
+    log::error("keeper", "could not exclude this removed server from failover: {}", done.error().text);
+}
+
 Task<void> Keeper::keep_list() {
   auto servers = co_await read_servers(store_, node_.cluster, loop_.after(5s));
-  if (!servers) co_return;
+  if (!servers) {
+    if (const uint64_t rebuilt = store_.foreign_cluster(); rebuilt != 0) store_.accept_cluster(rebuilt);
+    // A removed etcd member exits, and it may be the only endpoint of the store.
+    if (!find_service_process(node_, "etcd")) co_await check_removed();
+    co_return;
+  }
+  // The only server starts an empty etcd after losing its data.
+  if (servers->empty() && node_.servers.size() == 1 && !deploy::membership_changing(node_)) {
+    (void)co_await put_server(store_, node_.cluster, node_.self, loop_.after(5s));
+    co_return;
+  }
   const auto self = std::ranges::find(*servers, node_.self.name, &Server::name);
-  if (self == servers->end()) co_return;  // it has left, or joins at this moment
+  if (self == servers->end() || self->address != node_.self.address) {
+    co_await check_removed();
+    co_return;
+  }
   auto certificate = os::read_file(node_.certificate());
   const auto ends = certificate ? net::certificate_ends(*certificate) : tl::unexpected(certificate.error());
   if (ends && self->certificate_ends != format_utc(*ends)) {
@@ -220,21 +260,21 @@ Task<void> Keeper::keep_list() {
   if (*servers != node_.servers) note_servers(std::move(*servers));
 }
 
-Task<void> serve(net::Loop& loop, Keeper& keeper, net::HttpServer& server, bool listens, int& code) {
+Task<void> serve(net::Loop& loop, Keeper& keeper, net::HttpServer& server, int& code) {
   net::Signals signals(loop, {SIGTERM, SIGINT});
-  if (listens) {
-    if (auto open = co_await server.listen("0.0.0.0", kJoinPort, loop.after(5s)); !open) {
-      log::error("keeper", "{}", open.error().text);
-      code = 1;
-      loop.stop();
-      co_return;
-    }
+  if (auto open = co_await server.listen("0.0.0.0", kJoinPort, loop.after(5s)); !open) {
+    log::error("keeper", "{}", open.error().text);
+    code = 1;
+    loop.stop();
+    co_return;
   }
   net::notify_systemd("READY=1");
+  net::Job repair = loop.start(keeper.repair_etcd(), "etcd");
   net::Job files = loop.start(keeper.keep_files(), "files");
   while (!co_await signals.next(loop.after(24h))) {
   }
   co_await files.stop();
+  co_await repair.stop();
   loop.stop();
 }
 
@@ -267,7 +307,7 @@ int keeper_main(const std::string& cluster) {
     return keeper.answer(request, peer);
   });
   int code = 0;
-  loop.spawn(serve(loop, keeper, server, node->self.authority, code), "keeper");
+  loop.spawn(serve(loop, keeper, server, code), "keeper");
   loop.run();
   return code;
 }

@@ -32,17 +32,17 @@ std::string short_host_name() {
   return name.substr(0, name.find('.'));
 }
 
-// Addresses of this machine that others could reach; bridges of containers are none.
-std::vector<std::string> own_addresses() {
+// Addresses of this machine that others could reach; bridges of containers are none, except with `all`.
+std::vector<std::string> own_addresses(bool all = false) {
   std::vector<std::string> out;
   ifaddrs* list = nullptr;
   if (::getifaddrs(&list) != 0) return out;
   for (const ifaddrs* entry = list; entry != nullptr; entry = entry->ifa_next) {
     const std::string_view name = entry->ifa_name;
-    if (entry->ifa_addr == nullptr || entry->ifa_addr->sa_family != AF_INET || (entry->ifa_flags & IFF_LOOPBACK) != 0 ||
-        (entry->ifa_flags & IFF_UP) == 0 || name.starts_with("docker") || name.starts_with("br-")) {
-      continue;
-    }
+    if (entry->ifa_addr == nullptr || entry->ifa_addr->sa_family != AF_INET) continue;
+    const bool internal = (entry->ifa_flags & IFF_LOOPBACK) != 0 || (entry->ifa_flags & IFF_UP) == 0 ||
+                          name.starts_with("docker") || name.starts_with("br-");
+    if (internal && !all) continue;
     char text[INET_ADDRSTRLEN] = {};
     const auto* address = reinterpret_cast<const sockaddr_in*>(entry->ifa_addr);
     if (::inet_ntop(AF_INET, &address->sin_addr, text, sizeof text) != nullptr) out.emplace_back(text);
@@ -86,6 +86,50 @@ Target node_target(const node::NodeFile& node) {
   return out;
 }
 
+Outcome<std::string> choose_address(const std::string& requested) {
+  const auto own = own_addresses();
+  std::string address = !requested.empty() ? requested : own.size() == 1 ? own.front() : "";
+  if (address.empty()) {
+    return give_up(Exit::usage,
+                   own.empty() ? "this machine has no address that other servers can reach"
+                               : "this machine has several addresses: " + join(own, ", "),
+                   "the same command with --address set to an address that the other servers can reach");
+  }
+  if (auto problem = node::problem_with_address(address))
+    return give_up(Exit::usage, fmt::format("--address {} {}", address, *problem));
+  if (std::ranges::find(own, address) == own.end())
+    return give_up(Exit::usage,
+                   fmt::format("this machine does not have the address {}; it has {}", address, join(own, ", ")));
+  return address;
+}
+
+std::string previous_address_file(const node::NodeFile& node) {
+  return node.in_folder("previous-address");
+}
+
+Outcome<void> check_own_address(const node::NodeFile& node) {
+  const std::string next = "sudo pgdba node set-address --cluster " + node.cluster;
+  if (os::exists(previous_address_file(node)))
+    return give_up(Exit::failed, fmt::format("the address change of {} has not finished", node.self.name), next);
+  const auto all = own_addresses(true);
+  if (all.empty() || std::ranges::count(all, node.self.address) > 0) return {};
+  const auto own = own_addresses();
+  return give_up(Exit::failed,
+                 fmt::format("{} no longer has the address {}; it has {}", node.self.name, node.self.address,
+                             own.empty() ? "no external address" : join(own, ", ")),
+                 next);
+}
+
+bool membership_changing(const node::NodeFile& node) {
+  return half_made(node) || os::exists(previous_address_file(node));
+}
+
+tl::unexpected<Failure> removed_from_cluster(const node::NodeFile& node) {
+  return give_up(Exit::failed,
+                 fmt::format("{} was removed from {} and has to join again", node.self.name, node.cluster),
+                 "sudo pgdba node reset --cluster " + node.cluster);
+}
+
 Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string& cluster) {
   node::NodeFile node;
   node.cluster = cluster;
@@ -93,19 +137,9 @@ Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string&
   if (auto problem = node::problem_with_server_name(node.self.name))
     return give_up(Exit::usage, fmt::format("the name of this server, {}, {}", node.self.name, *problem),
                    "the same command with --name db1");
-  const auto own = own_addresses();
-  node.self.address = !options.address.empty() ? options.address : own.size() == 1 ? own.front() : "";
-  if (node.self.address.empty()) {
-    return give_up(Exit::usage,
-                   own.empty() ? "this machine has no address that other servers can reach"
-                               : "this machine has several addresses: " + join(own, ", "),
-                   "the same command with --address set to an address that the other servers can reach");
-  }
-  if (auto problem = node::problem_with_address(node.self.address))
-    return give_up(Exit::usage, fmt::format("--address {} {}", node.self.address, *problem));
-  if (std::ranges::find(own, node.self.address) == own.end())
-    return give_up(Exit::usage, fmt::format("this machine does not have the address {}; it has {}", node.self.address,
-                                            join(own, ", ")));
+  const auto address = choose_address(options.address);
+  if (!address) return tl::unexpected(address.error());
+  node.self.address = *address;
   std::string bin_dir = options.pg_bin_dir;
   const auto major = options.data_dir.empty() ? std::nullopt : node::data_major(options.data_dir);
   if (!options.data_dir.empty()) {

@@ -25,6 +25,20 @@ std::vector<node::Server> newest_servers(Context& context, const node::NodeFile&
 
 std::optional<WallTime> certificate_expiry(const std::string& path);  // none: the file is not readable
 
+// `requested` if this machine has that address; by default, its only external address.
+Outcome<std::string> choose_address(const std::string& requested);
+// Fails if the machine has lost the configured address, or if `set-address` was interrupted.
+Outcome<void> check_own_address(const node::NodeFile& node);
+std::string previous_address_file(const node::NodeFile& node);
+// `create`, `join` or `set-address` has not finished, so etcd and the local files may disagree.
+bool membership_changing(const node::NodeFile& node);
+tl::unexpected<Failure> removed_from_cluster(const node::NodeFile& node);
+
+// Restores missing directories and generated files, and returns the cluster's user.
+Outcome<os::Identity> prepare_server(const Context& context, const node::NodeFile& node);
+// Starts all services, and waits for this server's etcd member, its PostgreSQL and a write through its pooler.
+Done start_and_verify(Context& context, node::NodeFile node, const os::Identity& owner, BootTime deadline);
+
 // Name, address and programs of this server for a cluster that it is about to belong to.
 Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string& cluster);
 // A server whose `create` or `join` ended half-way goes on where it stopped.

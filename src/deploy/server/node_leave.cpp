@@ -8,6 +8,8 @@
 #include "deploy/server/etcd_members.h"
 #include "deploy/server/node_common.h"
 #include "deploy/server/servers.h"
+#include "wire/cluster_json.h"
+#include "wire/keys.h"
 
 namespace pgdba::deploy {
 
@@ -146,7 +148,54 @@ Outcome<void> leave_here(Context& context, const NodeFile& node, const os::Ident
   return {};
 }
 
-Outcome<void> forget_dead(Context& context, const NodeFile& node, const Server& dead) {
+// Empty if the key does not exist.
+Result<std::string> read_cluster_key(net::Loop& loop, dcs::Store& store, const NodeFile& node, std::string_view name) {
+  const std::string key = wire::key_prefix("service", node.cluster).append(name);
+  const BootTime deadline = loop.after(3s);
+  const auto range = net::run_blocking(loop, store.range_prefix(key, dcs::Read::linearizable, deadline), deadline);
+  if (!range) return tl::unexpected(range.error());
+  const auto entry = std::ranges::find(range->kvs, key, &dcs::KeyValue::key);
+  return entry == range->kvs.end() ? std::string() : entry->value;
+}
+
+// A server with a new address does not respond at the recorded one, but still renews its member key and replicates.
+Outcome<void> wait_unregistered(Context& context, dcs::Store& store, const NodeFile& node, const Server& server,
+                                Duration timeout) {
+  bool registered = false;
+  auto done = wait_until(context, node, context.loop.after(timeout), "etcd", [&]() -> Result<void> {
+    const auto value = read_cluster_key(context.loop, store, node, wire::keys::member(server.name));
+    if (!value) return tl::unexpected(value.error());
+    if (value->empty()) return {};
+    if (!std::exchange(registered, true))
+      context.progress.say(fmt::format("waiting for the lease of {} to expire", server.name));
+    return fail(Errc::unavailable, "the member key exists");
+  });
+  if (done || !registered) return done;
+  return give_up(
+      Exit::refused,
+      fmt::format("{} does not respond at {}, but is still registered in etcd; nothing was changed", server.name,
+                  server.address),
+      fmt::format("sudo pgdba node stop --cluster {0}   (on {1}; if its address has changed: sudo pgdba node "
+                  "set-address --cluster {0})",
+                  node.cluster, server.name));
+}
+
+// Only the leader changes the synchronous set. In strict mode, it keeps the last standby.
+void report_sync_set(Context& context, dcs::Store& store, const NodeFile& node, const Server& server) {
+  const auto left = wait_until(context, node, context.loop.after(20s), "the leader", [&]() -> Result<void> {
+    const auto sync = read_cluster_key(context.loop, store, node, wire::keys::sync).and_then(wire::parse_sync);
+    if (sync && sync->leader != server.name && !sync->standbys.contains(server.name)) return {};
+    return fail(Errc::unavailable, "the synchronous set has not changed");
+  });
+  if (left) {
+    context.progress.phase(server.name + " is not in the synchronous set");
+  } else {
+    context.progress.warn(
+        fmt::format("{} has not left the synchronous set yet: sudo pgdba status --name {}", server.name, node.cluster));
+  }
+}
+
+Outcome<void> forget_dead(Context& context, const NodeFile& node, const Server& dead, Duration timeout) {
   const Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
   if (rest.call({.url = node::https(dead.address, node::kRestPort) + "/liveness"}, 2s)) {
@@ -163,8 +212,10 @@ Outcome<void> forget_dead(Context& context, const NodeFile& node, const Server& 
           fmt::format("Remove {} permanently? If it returns, it will have to join again.", dead.name));
       !sure)
     return sure;
+  if (auto done = wait_unregistered(context, **store, node, dead, timeout); !done) return done;
   if (auto done = forget(context, etcd, **store, node, dead, *places); !done) return done;
   context.progress.phase(fmt::format("{} was removed from {}", dead.name, node.cluster));
+  report_sync_set(context, **store, node, dead);
   return {};
 }
 
@@ -183,8 +234,13 @@ Done node_leave(Context& context, const NodeOptions& options) {
   node->servers = std::move(*servers);
   const std::string name = options.server.empty() ? node->self.name : options.server;
   const auto leaving = std::ranges::find(node->servers, name, &Server::name);
+  // The replacement of this server can have the same name.
+  if (name == node->self.name && leaving != node->servers.end() && leaving->address != node->self.address)
+    return removed_from_cluster(*node);
   if (leaving == node->servers.end())
-    return give_up(Exit::usage, fmt::format("{} has no server named {}", node->cluster, name), "pgdba node list");
+    return give_up(
+        Exit::usage, fmt::format("{} has no server named {}", node->cluster, name),
+        (name == node->self.name ? "sudo pgdba node reset --cluster " : "pgdba node list --cluster ") + node->cluster);
   if (node->servers.size() == 1)
     return give_up(Exit::refused,
                    fmt::format("{} is the last server of {} and holds the only copy of the data", name, node->cluster),
@@ -192,7 +248,7 @@ Done node_leave(Context& context, const NodeOptions& options) {
   const Server server = *leaving;
   const auto patience = from_seconds(options.timeout_s);
   auto done = name == node->self.name ? leave_here(context, *node, *identity, server, patience)
-                                      : forget_dead(context, *node, server);
+                                      : forget_dead(context, *node, server, patience);
   if (!done) return tl::unexpected(done.error());
   return Exit::done;
 }

@@ -5,11 +5,10 @@
 // person has decided (D3).
 #include <fmt/format.h>
 
-#include <cstdio>
-
 #include "base/text.h"
 #include "client/observe.h"
 #include "deploy/server/adopt.h"
+#include "deploy/server/etcd_files.h"
 #include "deploy/server/node_common.h"
 #include "deploy/server/servers.h"
 #include "net/http_client.h"
@@ -69,12 +68,10 @@ Result<void> write_files_of_one(const NodeFile& node, WallTime now) {
   if (auto done = os::write_atomic(recovery_mark(node), "`pgdba node recover` has not finished; run it again.\n");
       !done)
     return done;
-  const std::string data = node.in_state("etcd"), moment = format_utc(now), aside = data + ".before-" + moment;
-  if (os::exists(data) && std::rename(data.c_str(), aside.c_str()) != 0)
-    return tl::unexpected(os::errno_error("cannot move " + data));
-  const std::string member = fmt::format("{}={}", node.self.name, node::https(node.self.address, node::kEtcdPeerPort));
-  if (auto done = os::write_atomic(node.etcd_yaml(), node::etcd_text(node, {member, false, moment})); !done)
-    return done;
+  if (auto moved = node::move_etcd_data_aside(node, now); !moved) return tl::unexpected(moved.error());
+  const std::string config = node::etcd_text(node, {node::own_etcd_member(node), false, format_utc(now)});
+  if (auto done = os::write_atomic(node.etcd_yaml(), config); !done) return done;
+  if (auto done = os::remove_tree(previous_address_file(node)); !done) return done;
   auto secrets = node::ensure_secrets(node);
   if (!secrets) return tl::unexpected(secrets.error());
   return node::write_settings(node, *secrets, false);

@@ -35,27 +35,6 @@ net::TlsFiles certificates_of(const NodeFile& node) {
   return net::TlsFiles({node.certificate(), node.authority_certificate()});
 }
 
-std::optional<os::ProcessId> find_etcd(const NodeFile& node) {
-  const std::string argument = "--config-file=" + node.etcd_yaml();
-  for (const os::ProcessStat& process : os::all_processes()) {
-    if (os::command_line(process.id.pid).find(argument) != std::string::npos) return process.id;
-  }
-  return std::nullopt;
-}
-
-Task<Result<std::string>> new_certificate(net::Loop& loop, const NodeFile& node, std::string public_key) {
-  if (auto authority = read_authority(node))
-    co_return net::sign_server(*authority, public_key, node.self.name, node.self.address);
-  Error last{Errc::unavailable, "no known server has the CA key"};
-  for (const Server& server : node.servers) {
-    if (!server.authority || server.name == node.self.name) continue;
-    auto certificate = co_await ask_to_renew(loop, node, server.address, public_key, loop.after(5s));
-    if (certificate) co_return certificate;
-    last = certificate.error();
-  }
-  co_return tl::unexpected(std::move(last));
-}
-
 // A postmaster that is about to start may have read the old file already, and does not yet handle the signal.
 Result<void> tell_postgres(const NodeFile& node) {
   const pg::Layout layout = pg::Layout::beside(os::real_path(node.data()));
@@ -86,6 +65,19 @@ Task<Result<void>> tell_pooler(net::Loop& loop, const NodeFile& node) {
 }
 
 }  // namespace
+
+Task<Result<std::string>> new_certificate(net::Loop& loop, const NodeFile& node, std::string public_key) {
+  if (auto authority = read_authority(node))
+    co_return net::sign_server(*authority, public_key, node.self.name, node.self.address);
+  Error last{Errc::unavailable, "no known server has the CA key"};
+  for (const Server& server : node.servers) {
+    if (!server.authority || server.name == node.self.name) continue;
+    auto certificate = co_await ask_to_renew(loop, node, server.address, public_key, loop.after(5s));
+    if (certificate) co_return certificate;
+    last = certificate.error();
+  }
+  co_return tl::unexpected(std::move(last));
+}
 
 Task<Result<void>> Renewal::renew_own(const NodeFile& node) {
   auto before = os::read_file(node.certificate());
@@ -158,7 +150,7 @@ Task<Result<void>> Renewal::restart_alone(const NodeFile& node) {
           fmt::format("cannot restart etcd to load the new CA certificate until the etcd member on {} is healthy",
                       server.name));
   }
-  const auto process = find_etcd(node);
+  const auto process = find_service_process(node, "etcd");
   if (!process) co_return fail(Errc::not_found, "could not find the etcd process on this server");
   log::info("keeper", "restarting etcd to load the new CA certificate");
   os::send_signal(*process, SIGTERM);  // whoever has started it does so again

@@ -17,6 +17,9 @@
 
 namespace pgdba::node {
 
+// Signs a certificate for this server, or requests one from a server that has the CA key.
+Task<Result<std::string>> new_certificate(net::Loop& loop, const NodeFile& node, std::string public_key);
+
 class Renewal {
  public:
   Renewal(net::Loop& loop, dcs::Store& store) : loop_(loop), store_(store) {}

@@ -9,10 +9,6 @@ namespace pgdba::node {
 
 namespace {
 
-std::string key_prefix(const std::string& cluster) {
-  return fmt::format("/pgdba/{}/servers/", cluster);
-}
-
 Task<Result<void>> change(dcs::Store& store, dcs::Op op, BootTime deadline) {
   dcs::Txn txn;
   txn.then_ops.push_back(std::move(op));
@@ -48,25 +44,41 @@ Result<std::unique_ptr<dcs::Store>> open_store(net::Loop& loop, const NodeFile& 
   return dcs::make_etcd_store(loop, std::move(options));
 }
 
-Task<Result<std::vector<Server>>> read_servers(dcs::Store& store, std::string cluster, BootTime deadline) {
-  auto range = co_await store.range_prefix(key_prefix(cluster), dcs::Read::linearizable, deadline);
-  if (!range) co_return tl::unexpected(range.error());
+std::string servers_prefix(const std::string& cluster) {
+  return fmt::format("/pgdba/{}/servers/", cluster);
+}
+
+Result<std::vector<Server>> parse_servers(const dcs::Range& range) {
   std::vector<Server> out;
-  for (const auto& entry : range->kvs) {
+  for (const auto& entry : range.kvs) {
     auto server = parse_server(entry.value);
-    if (!server) co_return tl::unexpected(std::move(server.error()).context(entry.key));
+    if (!server) return tl::unexpected(std::move(server.error()).context(entry.key));
     out.push_back(std::move(*server));
   }
-  co_return out;
+  return out;
+}
+
+Task<Result<std::vector<Server>>> read_servers(dcs::Store& store, std::string cluster, BootTime deadline) {
+  auto range = co_await store.range_prefix(servers_prefix(cluster), dcs::Read::linearizable, deadline);
+  co_return range.and_then(parse_servers);
 }
 
 Task<Result<void>> put_server(dcs::Store& store, std::string cluster, Server server, BootTime deadline) {
-  dcs::Op op = dcs::Op::put(key_prefix(cluster) + server.name, format_server(server));
+  dcs::Op op = dcs::Op::put(servers_prefix(cluster) + server.name, format_server(server));
   co_return co_await change(store, std::move(op), deadline);
 }
 
+Task<Result<void>> put_servers(dcs::Store& store, std::string cluster, std::vector<Server> servers, BootTime deadline) {
+  dcs::Txn txn;
+  for (const Server& server : servers)
+    txn.then_ops.push_back(dcs::Op::put(servers_prefix(cluster) + server.name, format_server(server)));
+  auto done = co_await store.txn(std::move(txn), deadline);
+  if (!done) co_return tl::unexpected(done.error());
+  co_return Result<void>{};
+}
+
 Task<Result<void>> remove_server(dcs::Store& store, std::string cluster, std::string name, BootTime deadline) {
-  dcs::Op op = dcs::Op::remove(key_prefix(cluster) + name);
+  dcs::Op op = dcs::Op::remove(servers_prefix(cluster) + name);
   co_return co_await change(store, std::move(op), deadline);
 }
 

@@ -15,9 +15,12 @@ namespace pgdba::node {
 net::PgTarget superuser_at(const NodeFile& node, const std::string& host, uint16_t port);
 
 Result<std::unique_ptr<dcs::Store>> open_store(net::Loop& loop, const NodeFile& node);
+std::string servers_prefix(const std::string& cluster);
+Result<std::vector<Server>> parse_servers(const dcs::Range& range);
 Task<Result<std::vector<Server>>> read_servers(dcs::Store& store, std::string cluster,
                                                BootTime deadline);  // sorted by name
 Task<Result<void>> put_server(dcs::Store& store, std::string cluster, Server server, BootTime deadline);
+Task<Result<void>> put_servers(dcs::Store& store, std::string cluster, std::vector<Server> servers, BootTime deadline);
 Task<Result<void>> remove_server(dcs::Store& store, std::string cluster, std::string name, BootTime deadline);
 
 }  // namespace pgdba::node

@@ -1,5 +1,6 @@
 #include "deploy/server/setup.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -28,18 +29,6 @@ local::ClusterFile as_cluster(const NodeFile& node) {
   out.name = node.cluster;
   out.root = node.folder();
   return out;
-}
-
-Result<void> give_folder(const std::string& path, mode_t mode, const os::Identity& identity) {
-  std::error_code error;
-  std::filesystem::create_directories(path.substr(0, path.rfind('/')), error);
-  if (error)
-    return fail(Errc::denied, fmt::format("cannot create the parent directory of {}: {}", path, error.message()));
-  if (::mkdir(path.c_str(), mode) != 0 && errno != EEXIST)
-    return tl::unexpected(os::errno_error("cannot create " + path));
-  if (::lchown(path.c_str(), identity.uid, identity.gid) != 0 || ::chmod(path.c_str(), mode) != 0)
-    return tl::unexpected(os::errno_error("cannot change the owner of " + path));
-  return {};
 }
 
 Result<void> systemctl(std::vector<std::string> arguments) {
@@ -86,8 +75,9 @@ std::vector<Service> wanted_services(const NodeFile& node, const std::vector<std
   return out;
 }
 
-Result<void> stop_one(const local::Supervised& supervised, const std::string& name, const std::string& data,
+Result<void> stop_one(const local::Supervised& supervised, const local::Spec& spec, const std::string& data,
                       Duration patience) {
+  const std::string& name = spec.name;
   if (auto done = supervised.write_want(name, local::Want::stopped); !done) return done;
   const auto id = supervised.running(name);
   if (id) {
@@ -96,18 +86,35 @@ Result<void> stop_one(const local::Supervised& supervised, const std::string& na
     os::wait_gone({*id}, patience);
   }
   // A guardian follows its PostgreSQL within moments; what is left after that hangs.
-  auto killed = os::kill_node(
-      {local::node_marker(supervised.read_spec(name) ? supervised.read_spec(name)->folder : name), data}, 10s);
+  auto killed = os::kill_node({local::node_marker(spec.folder), data}, 10s);
   if (!killed) return tl::unexpected(killed.error());
   return {};
 }
 
 }  // namespace
 
+Result<void> give_folder(const std::string& path, mode_t mode, const os::Identity& identity) {
+  std::error_code error;
+  std::filesystem::create_directories(path.substr(0, path.rfind('/')), error);
+  if (error)
+    return fail(Errc::denied, fmt::format("cannot create the parent directory of {}: {}", path, error.message()));
+  if (::mkdir(path.c_str(), mode) != 0 && errno != EEXIST)
+    return tl::unexpected(os::errno_error("cannot create " + path));
+  const os::Fd directory(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
+  if (!directory && os::is_folder(path)) return {};  // the target of a symbolic link keeps its owner
+  if (!directory || ::fchown(directory.get(), identity.uid, identity.gid) != 0 || ::fchmod(directory.get(), mode) != 0)
+    return tl::unexpected(os::errno_error("cannot change the owner of " + path));
+  return {};
+}
+
 Result<void> make_folders(const NodeFile& node, const os::Identity& identity) {
   // The certificate of the authority is for everybody; what is secret has a mode of its own.
-  if (auto done = give_folder(node.folder(), 0755, identity); !done) return done;
-  if (auto done = give_folder(node.state(), 0700, identity); !done) return done;
+  if (auto done = give_folder(os::real_path(node.folder()), 0755, identity); !done) return done;
+  if (auto done = give_folder(os::real_path(node.state()), 0700, identity); !done) return done;
+  return make_state_directories(node, identity);
+}
+
+Result<void> make_state_directories(const NodeFile& node, const os::Identity& identity) {
   const os::ActAs act(identity);
   for (const char* name : {"run", "log", "work", "supervised"}) {
     if (auto done = os::make_private_folder(node.in_state(name)); !done) return done;
@@ -179,7 +186,7 @@ Result<void> stop_services(const NodeFile& node, const std::vector<std::string>&
   const local::Supervised supervised(node.supervised());
   for (const Service& service : all) {
     const std::string data = service.name == "agent" ? os::real_path(node.data()) : "";
-    if (auto done = stop_one(supervised, service.name, data, patience); !done) return done;
+    if (auto done = stop_one(supervised, supervised_spec(node, service), data, patience); !done) return done;
   }
   const auto names_left = [&] {
     return std::ranges::any_of(supervised.names(),
@@ -191,6 +198,26 @@ Result<void> stop_services(const NodeFile& node, const std::vector<std::string>&
       return fail(Errc::timeout, fmt::format("the supervisor (process {}) did not exit", id->pid));
   }
   return {};
+}
+
+std::optional<os::ProcessId> find_service_process(const NodeFile& node, const std::string& name) {
+  for (Service& service : wanted_services(node, {name})) {
+    service.argv.front().clear();  // the path of the program can differ
+    const std::string arguments = join(service.argv, " ");
+    for (const os::ProcessStat& process : os::all_processes()) {
+      if (os::command_line(process.id.pid).find(arguments) != std::string::npos) return process.id;
+    }
+  }
+  return std::nullopt;
+}
+
+Result<int64_t> service_restarts(const NodeFile& node, const std::string& name) {
+  if (!has_systemd()) return local::Supervised(node.supervised()).read_exits(name).restarts;
+  const auto output = local::run_for_output(
+      {"systemctl", "show", "--property=NRestarts", "--value", unit_name(node, {name, {}, {}})}, 5s);
+  if (!output) return tl::unexpected(output.error());
+  if (const auto count = parse_int(trim(*output))) return *count;
+  return fail(Errc::invalid, "unexpected output of systemctl: " + *output);
 }
 
 std::string how_to_see_logs(const NodeFile& node) {

@@ -16,6 +16,9 @@ namespace pgdba::node {
 
 // The two folders of this cluster, given to its user. Root.
 Result<void> make_folders(const NodeFile& node, const os::Identity& identity);
+Result<void> make_state_directories(const NodeFile& node, const os::Identity& identity);
+// Creates the directory if necessary, and sets its owner and mode. Root.
+Result<void> give_folder(const std::string& path, mode_t mode, const os::Identity& identity);
 
 Result<local::Secrets> ensure_secrets(const NodeFile& node);  // those that are missing are made
 Result<void> write_secrets(const NodeFile& node, const local::Secrets& secrets);
@@ -34,6 +37,9 @@ Result<void> start_services(const NodeFile& node, const std::vector<std::string>
 // The last first, each for good. With all of them the supervisor ends, too.
 Result<void> stop_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity,
                            Duration patience);
+std::optional<os::ProcessId> find_service_process(const NodeFile& node, const std::string& name);
+// The number of automatic restarts. It does not increase while the service is stopped.
+Result<int64_t> service_restarts(const NodeFile& node, const std::string& name);
 std::string how_to_see_logs(const NodeFile& node);
 
 // Both folders, after stop_services(). Root.
