@@ -200,13 +200,27 @@ void collect_cluster_options(const CLI::App& command, const std::string& path, C
     collect_cluster_options(*inner, path + " " + inner->get_name(), out);
 }
 
+// A command can fail with a hint before it has looked up its cluster.
+void select_from_arguments(const CommandContext& context, const CLI::App& command, ClusterOption selector) {
+  const auto value = [&command](const char* name) {
+    const CLI::Option* option = command.get_option_no_throw(name);
+    return option == nullptr || option->results().empty() ? std::string() : option->results().back();
+  };
+  if (command.get_option_no_throw("--cluster") != nullptr) return deploy::select_server_cluster(context, value("--cluster"));
+  if (selector == ClusterOption::none) return;
+  if (!value("--name").empty()) {
+    deploy::select_cluster(context, value("--name"));
+  } else if (const auto urls = client::parse_endpoints(value("--patroni-url")); urls && !urls->empty()) {
+    context.on_select({{{}, join(*urls, ","), value("--cacert")}});
+  }
+}
+
 int run(const CLI::App& app, const Parsed& parsed) {
   ClusterOptions commands;
   collect_cluster_options(app, "pgdba", commands);
-  Terminal terminal(parsed.terminal, std::move(commands));
+  Terminal terminal(parsed.terminal, commands);
   CommandContext context(terminal, client::Registry::of_caller());
-  if (const CLI::Option* cluster = deepest(app)->get_option_no_throw("--cluster"))
-    deploy::select_server_cluster(context, cluster->results().empty() ? "" : cluster->results().back());
+  select_from_arguments(context, *deepest(app), commands[path_of(app, deepest(app))]);
   if (!parsed.watch_s) return run_command(parsed, context);
   for (;;) {
     if (context.terminal.tty_out() && context.terminal.table()) context.terminal.data("\x1b[H\x1b[2J");
