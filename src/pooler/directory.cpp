@@ -230,7 +230,7 @@ pool::Method ClientDirectory::method_for(const pool::Client& client, std::string
 }
 
 pool::Directory::Lookup ClientDirectory::secret_of(pool::Client& client, std::string_view database, std::string_view user) {
-  if (ask_whether_real(client, database)) return {.pending = true, .secret = {}};
+  if (wait_for_policy(client) || ask_whether_real(client, database)) return {.pending = true, .secret = {}};
   return find_secret(client, database, user);
 }
 
@@ -250,6 +250,10 @@ std::optional<Secret> ClientDirectory::last_secret(std::string_view user) const 
 }
 
 pool::Directory::Lookup ClientDirectory::find_secret(pool::Client& client, std::string_view database, std::string_view user) {
+  if (const std::string refusal = policy_refusal(client, database); !refusal.empty()) {
+    worker_->refuse(client, refusal);
+    return {};
+  }
   const Secret no_password{std::string()};
   if (database == kConsole && owns_process(client)) return {.pending = false, .secret = no_password};
   // Users of PAM need not be known to us, as in PgBouncer; those of LDAP do.

@@ -128,6 +128,11 @@ class ClientDirectory : public pool::Directory {
   };
   [[nodiscard]] Found find_entry(std::string_view name) const;
   [[nodiscard]] Found by_suffix(std::string_view name) const;
+  // directory_access.cpp
+  [[nodiscard]] bool exempt_from_policy(const pool::Client& client) const;
+  bool wait_for_policy(pool::Client& client);
+  void resume_logins();
+  [[nodiscard]] std::string policy_refusal(const pool::Client& client, std::string_view database) const;  // empty: allowed
   // real_names.cpp
   bool ask_whether_real(pool::Client& client, std::string_view name);
   void name_answered(pool::Client* own, const Question& question, std::optional<bool> real);
@@ -156,6 +161,7 @@ class ClientDirectory : public pool::Directory {
   std::string seed_;
   SecretCache& secrets_;
   ClusterNews news_;
+  std::vector<uint64_t> awaiting_policy_;  // client ids
   size_t next_replica_ = 0;
   LeaderChange change_;
   int64_t closed_since_ = 0;  // when lending to the primary stopped; 0: it goes on

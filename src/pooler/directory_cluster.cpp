@@ -98,6 +98,7 @@ Result<Target> ClientDirectory::candidate_target(const std::string& name) const 
 void ClientDirectory::apply(const ClusterNews& news) {
   const bool moved = news.leadership() != news_.leadership();
   news_ = news;
+  if (news.access != nullptr) resume_logins();
   bool leader_known = false;
   for (const ClusterMember& member : news.members) leader_known = leader_known || (member.leader && !member.host.empty());
   const pool::ClusterState state{.known = news.known, .leader_reachable = leader_known, .any_member = !news.members.empty(),

@@ -15,7 +15,9 @@
 #include "net/log.h"
 #include "net/loop.h"
 #include "pool/follow.h"
+#include "pooler/access_policy.h"
 #include "wire/cluster_json.h"
+#include "wire/json_value.h"
 #include "wire/keys.h"
 #include "wire/rest_cluster.h"
 #include "wire/rest_status.h"
@@ -77,6 +79,11 @@ struct LeaderWatch::Impl {
   ClusterNews last;
   BootTime lively_until{};
 
+  // The policy stays in force while etcd has no configuration. `config set` waits for the reported revision.
+  std::shared_ptr<const AccessPolicy> access;
+  std::string config_json;
+  model::Revision config_revision = 0, reported_revision = 0;
+
   // What the leader's own agent has proved to us while etcd is away (docs/design/failover.md, section 3).
   std::optional<net::HttpClient> agents;
   BootTime agent_until{};
@@ -105,6 +112,7 @@ struct LeaderWatch::Impl {
   ClusterNews look_at(const model::ClusterView& view) {
     ClusterNews out;
     out.known = true;
+    out.access = access;
     out.trouble = watch->trouble();
     out.as_of_us = std::chrono::duration_cast<std::chrono::microseconds>(view.as_of.time_since_epoch()).count();
     const BootTime fresh_until =
@@ -205,10 +213,19 @@ struct LeaderWatch::Impl {
     tell();
   }
 
+  void follow_config(const model::ClusterView& view) {
+    if (!view.config || (view.config->mod == config_revision && view.config_json == config_json)) return;
+    config_revision = view.config->mod;
+    config_json = view.config_json;
+    access = std::make_shared<const AccessPolicy>(config_json);
+    drain_news.notify();
+  }
+
   void tell() {
     const model::ClusterView* view = watch->view();
     if (view == nullptr || !format_known) return;
     follow_switchover(*view);
+    follow_config(*view);
     const uint64_t before = last.number;
     last = look_at(*view);
     if (last.number != before) lively_until = loop.after(kLively);
@@ -319,8 +336,11 @@ struct LeaderWatch::Impl {
   // Writes our key when what it says has changed. False: not known to be written.
   Task<bool> write(model::PoolerRecord wanted) {
     const std::string key = prefix + wire::keys::pooler(id);
+    const model::Revision revision = config_revision;
+    wire::JsonValue value = wire::parse_json_value(wire::format_pooler(wanted)).value_or(wire::JsonValue());
+    value.set("config_revision", revision);
     dcs::Txn txn({record_mod == 0 ? wire::etcd::Compare::absent(key) : wire::etcd::Compare::mod_is(key, record_mod)},
-                 {wire::etcd::Op::put(key, wire::format_pooler(wanted), lease)}, {wire::etcd::Op::range(key)});
+                 {wire::etcd::Op::put(key, wire::format_json_value(value, JsonStyle::compact), lease)}, {wire::etcd::Op::range(key)});
     const BootTime sent = loop.now();
     Result<dcs::TxnResult> answer = co_await store->txn(std::move(txn), loop.after(kStorePatience));
     if (!answer) co_return false;
@@ -332,6 +352,7 @@ struct LeaderWatch::Impl {
     }
     record_mod = answer->header.revision;
     record = wanted;
+    reported_revision = revision;
     watch->wrote(sent, record_mod);
     co_return true;
   }
@@ -386,7 +407,7 @@ struct LeaderWatch::Impl {
       // Counts get one try: a full etcd must not be asked fifty times a second for their sake.
       record.clients = wanted.clients;
       record.waiting = wanted.waiting;
-      if (recounted || record.drain_ms != wanted.drain_ms || record.blocked_by != wanted.blocked_by ||
+      if (recounted || reported_revision != config_revision || record.drain_ms != wanted.drain_ms || record.blocked_by != wanted.blocked_by ||
           pool::must_write(record_mod, static_cast<pool::Part>(record.state), static_cast<uint64_t>(record.term), part,
                            static_cast<uint64_t>(wanted.term), holding_for)) {
         if (!co_await write(wanted)) co_await loop.sleep_for(20ms);

@@ -26,6 +26,8 @@
 
 namespace pgdba::pooler {
 
+struct AccessPolicy;
+
 struct ClusterMember {
   std::string name;
   std::string host;
@@ -52,6 +54,7 @@ struct ClusterNews {
   int64_t fresh_until_us = 0;  // on CLOCK_BOOTTIME
   std::vector<ClusterMember> members;
   std::string trouble;       // why etcd is not heard
+  std::shared_ptr<const AccessPolicy> access{};  // null until the dynamic configuration has been read
 
   // What servers are lent under: whoever was lent under less belongs to the past.
   [[nodiscard]] uint64_t leadership() const { return number != 0 ? number : term; }
