@@ -55,13 +55,14 @@ Agent::Agent(Parts parts)
                wake_.notify();
              }),
       peers_(loop_, settings_, std::move(parts.peer_tls)),
-      dynamic_(loop_, local_, settings_, [this] { render_files(); }),
+      client_access_(loop_, *this, store_, prefix_, parts.settings_file),
+      dynamic_(loop_, local_, client_access_, settings_, [this] { render_files(); }),
       hands_({loop_, store_, watch_, local_, peers_, prefix_, dynamic_}),
       lanes_(hands_, [this] { wake_.notify(); }),
       run_id_(std::move(parts.run_id)),
       backups_(loop_, *this, local_),
       access_(loop_, *this, local_, PasswordSource(parts.settings_file), [this] { render_files(); }),
-      settings_check_(loop_, *this, local_),
+      settings_check_(loop_, *this, local_, client_access_),
       outage_(loop_, local_),
       api_(loop_, *this),
       site_(loop_, *this, api_, film_, [this] { return local_.server().local_target("pgdba_page"); }) {
@@ -220,6 +221,7 @@ net::HttpServerOptions Agent::server_options() const {
 Task<Result<void>> Agent::serve() {
   net::HttpHandler handler = [this](const net::Request& request, const net::PeerAddress& peer) {
     if (Backups::takes(request)) return backups_.answer(request, peer);
+    if (ClientAccess::takes(request)) return client_access_.answer(request, peer);
     if (SettingsCheck::takes(request)) return settings_check_.answer(request, peer);
     return ui::Site::takes(request) ? site_.answer(request, peer) : api_.answer(request, peer);
   };

@@ -113,6 +113,7 @@ class Agent final : public rest::Node {
   LocalPg local_;
   dcs::ClusterWatch watch_;
   Peers peers_;
+  ClientAccess client_access_;
   Dynamic dynamic_;
   AgentHands hands_;
   Lanes lanes_;

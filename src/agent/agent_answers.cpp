@@ -62,6 +62,7 @@ std::vector<std::string> Agent::warnings() const {
   // Each member sees the same etcd and configuration: the leader speaks for all.
   if (core_->status(loop_.now()).leader || watch_.view() == nullptr || !watch_.view()->leader) {
     out.insert(out.end(), dynamic_.refused().begin(), dynamic_.refused().end());
+    out.insert(out.end(), dynamic_.access_problems().begin(), dynamic_.access_problems().end());
     const dcs::Findings& etcd = store_.findings();
     out.insert(out.end(), etcd.problems.begin(), etcd.problems.end());
     out.insert(out.end(), etcd.notes.begin(), etcd.notes.end());

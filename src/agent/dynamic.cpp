@@ -48,8 +48,8 @@ pg::FileInputs file_inputs(const conf::AgentSettings& local, const model::Dynami
   return inputs;
 }
 
-Dynamic::Dynamic(net::Loop& loop, LocalPg& local, const conf::AgentSettings& settings, std::function<void()> render)
-    : loop_(loop), local_(local), settings_(settings), render_(std::move(render)), changed_(loop) {}
+Dynamic::Dynamic(net::Loop& loop, LocalPg& local, ClientAccess& access, const conf::AgentSettings& settings, std::function<void()> render)
+    : loop_(loop), local_(local), access_(access), settings_(settings), render_(std::move(render)), changed_(loop) {}
 
 void Dynamic::set(const model::DynamicConfig& config, std::string json, bool patroni_members) {
   wanted_ = config;
@@ -59,9 +59,11 @@ void Dynamic::set(const model::DynamicConfig& config, std::string json, bool pat
   in_force_.timings = model::adjust(wanted_.timings, patroni_members);
 }
 
-pg::FileInputs Dynamic::current_inputs(std::vector<std::string>& warnings) const {
+pg::FileInputs Dynamic::current_inputs(std::vector<std::string>& warnings) {
   pg::FileInputs inputs = file_inputs(settings_, in_force_, local_.install().version, warnings);
   wire::enforce_archive_settings(json_, local_.install().version, inputs.parameters);
+  access_problems_ = access_.apply(json_, inputs);
+  warnings.insert(warnings.end(), access_problems_.begin(), access_problems_.end());
   return inputs;
 }
 
@@ -88,6 +90,7 @@ void Dynamic::replace_defaults() {
 }
 
 void Dynamic::take(const model::ClusterView& view) {
+  if (access_.update_members(view)) changed_.notify();
   if (!view.config) return;  // gone: what was in force stays, the leader writes it again
   const bool patroni = std::any_of(view.members.begin(), view.members.end(), [](const auto& m) { return !m.second.value.runs_pgdba(); });
   if (view.config_json == json_ && patroni == patroni_members_) {
@@ -145,6 +148,7 @@ void Dynamic::reload(const conf::AgentSettings& settings) {
 
 Task<void> Dynamic::run() {
   for (;;) {
+    co_await access_.reload_servers();
     const model::Revision revision = revision_;
     const std::optional<bool> differ = co_await compute_inputs();
     if (differ.value_or(false)) render_();

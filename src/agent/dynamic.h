@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "agent/client_access.h"
 #include "agent/local_pg.h"
 #include "conf/agent_settings.h"
 #include "model/cluster.h"
@@ -22,7 +23,7 @@ namespace pgdba::agent {
 class Dynamic {
  public:
   // `render` asks for the files to be rendered again (through the local lane).
-  Dynamic(net::Loop& loop, LocalPg& local, const conf::AgentSettings& settings, std::function<void()> render);
+  Dynamic(net::Loop& loop, LocalPg& local, ClientAccess& access, const conf::AgentSettings& settings, std::function<void()> render);
   Dynamic(const Dynamic&) = delete;
   Dynamic& operator=(const Dynamic&) = delete;
 
@@ -45,17 +46,20 @@ class Dynamic {
   [[nodiscard]] model::Revision computed() const { return computed_; }
   // A sentence for each parameter that PostgreSQL does not take.
   [[nodiscard]] const std::vector<std::string>& refused() const { return refused_; }
+  // A message for each access rule that cannot be applied.
+  [[nodiscard]] const std::vector<std::string>& access_problems() const { return access_problems_; }
 
  private:
   Task<std::optional<bool>> compute_inputs();  // whether they differ from those before; nullopt: they could not be checked
   Task<void> keep_copy();
-  [[nodiscard]] pg::FileInputs current_inputs(std::vector<std::string>& warnings) const;
+  [[nodiscard]] pg::FileInputs current_inputs(std::vector<std::string>& warnings);
   void tell_adjusted();
   void warn_of_ineffective_settings();  // once for each, while it stays stored
   void set(const model::DynamicConfig& config, std::string json, bool patroni_members);
 
   net::Loop& loop_;
   LocalPg& local_;
+  ClientAccess& access_;
   conf::AgentSettings settings_;
   std::function<void()> render_;
   net::Event changed_;
@@ -68,7 +72,7 @@ class Dynamic {
   bool patroni_members_ = false;
   std::string adjusted_;     // the timings that the log has told of
   std::optional<pg::FileInputs> inputs_before_check_;
-  std::vector<std::string> warned_, refused_, ineffective_;
+  std::vector<std::string> warned_, refused_, ineffective_, access_problems_;
   std::pair<model::Revision, bool> examined_{};  // the revision and patroni_members_ behind ineffective_
 };
 

@@ -15,8 +15,7 @@ PasswordSource::PasswordSource(const std::string& settings_file) {
   const std::filesystem::path directory = std::filesystem::absolute(settings_file, ignored).parent_path();
   const std::string text = os::read_data_file(settings_file).value_or("");
   const char* deployment = std::getenv("PGDBA_DEPLOYMENT");
-  if (text.starts_with("# Written by `pgdba up`")) kind_ = Kind::up;
-  if (text.starts_with("# Written by `pgdba node`")) kind_ = Kind::node;
+  kind_ = conf::file_origin(text);
   if (deployment != nullptr && std::string_view(deployment) == "compose") kind_ = Kind::compose;
   if (kind_ != Kind::hand_written)
     pooler_file_ = (kind_ == Kind::up ? directory.parent_path() : directory) / "secrets/pooler";

@@ -8,6 +8,7 @@
 #include <string_view>
 
 #include "base/secret.h"
+#include "conf/access_rules.h"
 
 namespace pgdba::agent {
 
@@ -22,7 +23,7 @@ class PasswordSource {
   [[nodiscard]] std::string advice(RolePurpose purpose, std::string_view role, std::string_view cluster) const;
 
  private:
-  enum class Kind { hand_written, up, node, compose };
+  using Kind = conf::FileOrigin;
   Kind kind_ = Kind::hand_written;
   std::string pooler_file_;
 };

@@ -7,9 +7,11 @@
 #include "agent/dynamic.h"
 #include "agent/rest/access.h"
 #include "agent/rest/api.h"
+#include "base/text.h"
 #include "base/units.h"
 #include "conf/effective.h"
 #include "net/log.h"
+#include "pg/config/hba.h"
 #include "wire/config_json.h"
 
 namespace pgdba::agent {
@@ -94,8 +96,32 @@ void SettingsCheck::describe(wire::PgdbaStatus& status) const {
     status.warnings.push_back(fmt::format("{} is on, so the primary rejects writes by default", kReadOnlySetting));
 }
 
+void SettingsCheck::check_access(const model::DynamicConfig& proposed, const std::string& json, wire::JsonValue& errors,
+                                 wire::JsonValue& warnings) const {
+  const auto problems_of = [&](const model::DynamicConfig& config, const std::string& text) {
+    std::vector<std::string> ignored;
+    pg::FileInputs inputs = file_inputs(node_.settings(), config, local_.install().version, ignored);
+    std::vector<std::string> problems =
+        access_.generated()
+            ? access_.apply(text, inputs)
+            : pg::render_hba(local_.settings(), inputs.pg_hba, false, "", local_.install().major()).warnings;
+    problems.push_back(conf::ident_syntax_problem(inputs.pg_ident));
+    return problems;
+  };
+  const model::DynamicConfig& current = node_.dynamic();
+  const auto existing = problems_of(current, node_.cluster() != nullptr ? node_.cluster()->config_json : "");
+  for (const std::string& problem : problems_of(proposed, json)) {
+    if (!problem.empty()) (std::ranges::count(existing, problem) > 0 ? warnings : errors).add(problem);
+  }
+  const conf::PostgresqlSettings& own = node_.settings().postgresql;
+  if (own.pg_hba && !access_.generated() && proposed.postgresql.pg_hba != current.postgresql.pg_hba)
+    warnings.add("pg_hba has no effect, because the member's patroni.yml overrides it");
+  if (own.pg_ident && proposed.postgresql.pg_ident != current.postgresql.pg_ident)
+    warnings.add("pg_ident has no effect, because the member's patroni.yml overrides it");
+}
+
 // A fault that exists already is only a warning, so that it does not block other changes or a partial repair.
-Task<Result<wire::JsonValue>> SettingsCheck::compare(std::optional<model::DynamicConfig> proposed) {
+Task<Result<wire::JsonValue>> SettingsCheck::compare(std::optional<model::DynamicConfig> proposed, std::string json) {
   if (local_.reading().data != model::DataDir::present)
     co_return fail(Errc::unavailable, "it has no data directory yet");
   const model::DynamicConfig current = node_.dynamic();
@@ -131,10 +157,14 @@ Task<Result<wire::JsonValue>> SettingsCheck::compare(std::optional<model::Dynami
     if (conf::is_controlled(name) || (old != current.postgresql.parameters.end() && old->second == value)) continue;
     if (after->altered.contains(name)) {
       warnings.add(fmt::format("{} has no effect, because ALTER SYSTEM overrides it", name));
-    } else if (node_.settings().postgresql.parameters.contains(name)) {
+    } else if (const auto& own = node_.settings().postgresql.parameters; access_.generated()) {
+      if (const auto fixed = own.find(lower(name)); fixed != own.end() && fixed->second != value)
+        errors.add(fmt::format("{} cannot be changed, because the generated patroni.yml overrides it", name));
+    } else if (own.contains(name)) {
       warnings.add(fmt::format("{} has no effect, because the member's patroni.yml overrides it", name));
     }
   }
+  check_access(*proposed, json, errors, warnings);
   co_return wire::JsonValue().set("errors", errors).set("warnings", warnings);
 }
 
@@ -153,7 +183,7 @@ Task<net::Response> SettingsCheck::answer(const net::Request& request, const net
   }
   while (loop_.now() < request_until_) co_await loop_.sleep_for(20ms);
   request_until_ = loop_.after(2 * kTrialTimeout);  // also ends the turn of a request that was cancelled
-  auto report = co_await compare(std::move(proposed));
+  auto report = co_await compare(std::move(proposed), request.body);
   request_until_ = {};
   if (!report) co_return failure(503, report.error().text);
   co_return rest::json_response(wire::format_json_value(*report, JsonStyle::compact));

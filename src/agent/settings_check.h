@@ -9,6 +9,7 @@
 #include <string>
 #include <vector>
 
+#include "agent/client_access.h"
 #include "agent/local_pg.h"
 #include "agent/rest/node.h"
 #include "net/http_server.h"
@@ -19,7 +20,8 @@ namespace pgdba::agent {
 
 class SettingsCheck {
  public:
-  SettingsCheck(net::Loop& loop, rest::Node& node, LocalPg& local) : loop_(loop), node_(node), local_(local) {}
+  SettingsCheck(net::Loop& loop, rest::Node& node, LocalPg& local, const ClientAccess& access)
+      : loop_(loop), node_(node), local_(local), access_(access) {}
 
   Task<void> poll();  // every few seconds; runs a trial only if one is due
   void describe(wire::PgdbaStatus& status) const;
@@ -38,12 +40,15 @@ class SettingsCheck {
     std::map<std::string, std::string> altered;  // by ALTER SYSTEM
   };
   Task<Result<Verdict>> evaluate(pg::FileInputs inputs, std::string scratch);
-  Task<Result<wire::JsonValue>> compare(std::optional<model::DynamicConfig> proposed);
+  Task<Result<wire::JsonValue>> compare(std::optional<model::DynamicConfig> proposed, std::string json);
+  void check_access(const model::DynamicConfig& proposed, const std::string& json, wire::JsonValue& errors,
+                    wire::JsonValue& warnings) const;
   Task<void> check_current(pg::FileInputs inputs);
 
   net::Loop& loop_;
   rest::Node& node_;
   LocalPg& local_;
+  const ClientAccess& access_;
   pg::FileInputs checked_;
   std::string fingerprint_;
   BootTime recheck_at_{};

@@ -12,6 +12,7 @@
 #include "conf/patroni_yaml.h"
 #include "model/postgres_settings.h"
 #include "ops/action.h"
+#include "ops/config_access.h"
 #include "ops/config_check.h"
 #include "os/files.h"
 #include "wire/archive_settings.h"
@@ -158,6 +159,16 @@ int64_t config_revision(const MemberSight* member) {
   return member != nullptr && member->status && member->status->pgdba ? member->status->pgdba->config_revision : 0;
 }
 
+std::vector<std::string> not_reloaded(const Sight& before, const Sight& after) {
+  std::vector<std::string> names;
+  for (const MemberSight& member : after.members) {
+    const int64_t revision = config_revision(&member);
+    if (revision != 0 && member.status->state == model::PgState::running && revision == config_revision(before.find(member.name)))
+      names.push_back(member.name);
+  }
+  return names;
+}
+
 // After a change: as soon as each member that can say so has it. One that runs Patroni cannot; its word comes within some seconds.
 Sight look_when_reloaded(ClusterAction& action) {
   bool all_say = true;
@@ -172,13 +183,14 @@ Sight look_when_reloaded(ClusterAction& action) {
   if (!sight && all_say) {
     action.progress().say("waiting for all members to receive the configuration");
     sight = action.wait_until(reloaded, action.context.loop.after(12s));
+  } else if (!sight) {
+    sight = action.wait_until([&](const Sight& now) { return not_reloaded(action.before, now).empty(); }, action.context.loop.after(12s));
   }
   return sight ? std::move(*sight) : action.look_again();
 }
 
 // Which settings wait for a restart is known when the members have reloaded.
-void warn_of_pending_restart(ClusterAction& action) {
-  const Sight seen = look_when_reloaded(action);
+void warn_of_pending_restart(ClusterAction& action, const Sight& seen) {
   std::vector<std::string> names;
   for (const MemberSight& member : seen.members) {
     if (member.pending_restart.value_or(false)) names.push_back(member.name);
@@ -201,9 +213,15 @@ Done config_set(Context& context, const ConfigOptions& options) {
   auto current = action.fetch_config();
   if (!current) return tl::unexpected(current.error());
   *patch = qualify_parameters(*patch, *current);
+  const bool access = affects_access(*current, *patch);
+  if (access) patch = prepare_access_patch(action, *current, *patch);
+  if (!patch) return tl::unexpected(patch.error());
   auto patched = wire::patch_config(*current, *patch);
   if (!patched) return give_up(Exit::failed, patched.error().text);
   if (!patched->changed) {
+    if (access && !progress.dry_run()) {
+      if (auto applied = await_access_rules(action); !applied) return tl::unexpected(applied.error());
+    }
     progress.say("the configuration already has these values; nothing was changed");
     if (progress.dry_run()) progress.plan("would change nothing\n");
     return Exit::done;
@@ -219,7 +237,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
   if (!changes) return give_up(Exit::failed, changes.error().text);
   for (const std::string& idle : idle_changes(action.before, *current, patched->json, *changes)) progress.warn(idle);
   warn_of_lost_durability(progress, *changes);
-  if (changes_parameters(*changes)) {
+  if (access || changes_parameters(*changes)) {
     if (auto valid = validate_on_members(action, patched->json, options.force); !valid) return tl::unexpected(valid.error());
   }
   if (progress.dry_run()) {
@@ -247,8 +265,17 @@ Done config_set(Context& context, const ConfigOptions& options) {
   };
   if (!action.wait_until(in_force, context.loop.after(10s)))
     return give_up(Exit::failed, "the stored configuration differs from the submitted one", "pgdba cluster config show");
+  if (access) {
+    if (auto applied = await_access_rules(action); !applied) return tl::unexpected(applied.error());
+  }
+  const Sight seen = changes_parameters(*changes) ? look_when_reloaded(action) : Sight();
+  if (const auto behind = not_reloaded(action.before, seen); !behind.empty()) {
+    const std::string text = fmt::format("the configuration is stored, but {} did not apply it in time", join(behind, ", "));
+    if (!options.force) return give_up(Exit::failed, text, "pgdba doctor" + action.target.flag());
+    progress.warn(text);
+  }
   progress.phase("configuration written; members apply the settings that PostgreSQL accepts");
-  if (changes_parameters(*changes)) warn_of_pending_restart(action);
+  warn_of_pending_restart(action, seen);
   return Exit::done;
 }
 

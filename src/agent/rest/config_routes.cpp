@@ -6,6 +6,8 @@
 #include "agent/rest/api.h"
 #include "base/json_writer.h"
 #include "base/text.h"
+#include "conf/access_rules.h"
+#include "wire/access_settings.h"
 #include "wire/config_json.h"
 #include "wire/keys.h"
 
@@ -19,10 +21,18 @@ constexpr Duration kWriteBudget = 5s;
 
 RestAnswer page(int code, std::string text) { return RestAnswer{code, std::move(text), true}; }
 
+std::vector<std::string> config_problems(std::string_view json) {
+  std::vector<std::string> problems = wire::check_dynamic_config(json);
+  const wire::AccessSettings access = wire::parse_access_settings(json);
+  problems.insert(problems.end(), {access.problem, conf::parse_access_rules(access.pg_hba).problem});
+  std::erase(problems, "");
+  return problems;
+}
+
 // Mistakes that this change brings in. What is wrong already stays possible to keep: it may be what is being repaired.
 std::vector<std::string> new_problems(std::string_view before, std::string_view after) {
-  const std::vector<std::string> old = before.empty() ? std::vector<std::string>{} : wire::check_dynamic_config(before);
-  std::vector<std::string> problems = wire::check_dynamic_config(after);
+  const std::vector<std::string> old = before.empty() ? std::vector<std::string>{} : config_problems(before);
+  std::vector<std::string> problems = config_problems(after);
   std::erase_if(problems, [&](const std::string& p) { return std::find(old.begin(), old.end(), p) != old.end(); });
   return problems;
 }

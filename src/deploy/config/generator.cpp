@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "wire/access_settings.h"
 
 namespace pgdba::deploy {
 namespace {
@@ -37,6 +38,7 @@ JsonValue bootstrap_section(const BootstrapConfig& config) {
   dcs.set("ttl", config.ttl).set("loop_wait", interval).set("retry_timeout", interval);
   dcs.set("maximum_lag_on_failover", 1048576);
   dcs.set("synchronous_mode", config.synchronous_mode).set("synchronous_node_count", 1);
+  dcs.set(wire::kAccessKey, yaml_map({{"pg_hba", true}}));
   dcs.set("postgresql", yaml_map({{"use_pg_rewind", true}, {"use_slots", true}, {"parameters", parameters}}));
   initdb.add(yaml_map({{"encoding", "UTF8"}})).add(yaml_map({{"locale", kInitdbLocale}}));
   initdb.add(yaml_map({{"auth-host", "scram-sha-256"}})).add(yaml_map({{"auth-local", "scram-sha-256"}}));

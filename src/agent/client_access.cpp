@@ -1,0 +1,129 @@
+#include "agent/client_access.h"
+
+#include <fmt/format.h>
+
+#include <utility>
+
+#include "agent/rest/access.h"
+#include "agent/rest/api.h"
+#include "base/units.h"
+#include "os/durable.h"
+#include "wire/json_value.h"
+#include "wire/keys.h"
+#include "wire/rest_cluster.h"
+
+namespace pgdba::agent {
+
+namespace {
+
+void insert_cidr(std::set<std::string>& addresses, const std::string& host) {
+  if (const auto ip = conf::parse_ip(host)) addresses.insert(fmt::format("{}/{}", host, ip->size * 8));
+}
+
+std::set<std::string> read_server_addresses(const std::string& node_file) {
+  const auto node = wire::parse_json_value(os::read_data_file(node_file).value_or("")).value_or(wire::JsonValue());
+  std::set<std::string> out;
+  if (const auto* servers = node["servers"].as_list()) {
+    for (const wire::JsonValue& server : *servers) insert_cidr(out, server.text("address"));
+  }
+  return out;
+}
+
+}  // namespace
+
+ClientAccess::ClientAccess(net::Loop& loop, rest::Node& node, dcs::Store& store, std::string prefix,
+                           const std::string& settings_file)
+    : loop_(loop),
+      node_(node),
+      store_(store),
+      prefix_(std::move(prefix)),
+      node_file_(os::folder_of(settings_file) + "/node.json"),
+      origin_(conf::file_origin(os::read_data_file(settings_file).value_or(""))) {
+  if (origin_ == conf::FileOrigin::node) servers_ = read_server_addresses(node_file_);
+}
+
+bool ClientAccess::update_members(const model::ClusterView& view) {
+  if (origin_ != conf::FileOrigin::node) return false;
+  std::set<std::string> addresses;
+  for (const auto& [name, member] : view.members) {
+    if (const auto url = wire::parse_conn_url(member.value.conn_url)) insert_cidr(addresses, url->host);
+  }
+  return std::exchange(members_, addresses) != addresses;
+}
+
+Task<void> ClientAccess::reload_servers() {
+  if (origin_ != conf::FileOrigin::node) co_return;
+  const std::function<std::set<std::string>()> read = [path = node_file_] { return read_server_addresses(path); };
+  auto addresses = co_await loop_.offload(read);
+  if (!addresses.empty()) servers_ = std::move(addresses);
+}
+
+std::vector<std::string> ClientAccess::internal_rules(const conf::Hba& hba, wire::RequireTls require_tls) const {
+  const conf::PostgresqlSettings& postgres = node_.settings().postgresql;
+  const bool servers = origin_ == conf::FileOrigin::node;
+  const std::string type = servers ? "hostssl" : "host", loopback = "127.0.0.1/32";
+  const std::string network = servers ? "all" : origin_ == conf::FileOrigin::compose ? "samenet" : loopback;
+  std::set<std::string> poolers = servers_;
+  poolers.insert(members_.begin(), members_.end());
+  if (!servers) poolers.insert(network);
+
+  std::vector<std::string> out;
+  const auto allow = [&](std::string_view database, const std::string& roles, const std::string& address) {
+    out.push_back(fmt::format("{} {} {} {} scram-sha-256", type, database, roles, address));
+  };
+  // Replication and pg_rewind must not depend on an up-to-date list of servers.
+  allow("replication", postgres.replication.username, network);
+  allow(postgres.database, postgres.rewind.username, network);
+  if (servers) allow("all", postgres.superuser.username, loopback);
+  for (const std::string& address : poolers) {
+    allow("all", postgres.superuser.username, address);
+    allow(postgres.database, "pgdba_pooler,pgdba_monitor", address);
+    for (std::string& rule : conf::rules_for_pooler(hba, type, address)) out.push_back(std::move(rule));
+  }
+  if (servers && require_tls != wire::RequireTls::none) {
+    out.push_back(fmt::format("hostnossl all,replication {} all reject",
+                              require_tls == wire::RequireTls::all ? "all" : postgres.superuser.username));
+  }
+  return out;
+}
+
+std::vector<std::string> ClientAccess::apply(std::string_view config_json, pg::FileInputs& inputs) const {
+  if (!generated()) return {};
+  const wire::AccessSettings settings = wire::parse_access_settings(config_json);
+  const conf::AccessRules rules = conf::parse_access_rules(settings.pg_hba);
+  std::vector<std::string> problems = {settings.problem, rules.problem};
+  if (settings.owns_pg_ident && inputs.pg_ident.empty()) inputs.pg_ident = {"# postgresql.pg_ident is not set"};
+  if (!settings.pg_hba.empty()) inputs.pg_hba = internal_rules(rules.hba, settings.require_tls);
+  const bool ssl = inputs.parameters.contains("ssl") && parse_bool(inputs.parameters.at("ssl")).value_or(false);
+  for (size_t i = 0; i < rules.lines.size(); ++i) {
+    // PostgreSQL reports such a rule as an error, so no reload could be confirmed.
+    if (rules.hba.rules[i].type == conf::HbaRule::Type::hostssl && !ssl) {
+      problems.push_back(fmt::format("postgresql.pg_hba: '{}' cannot match because ssl is off", rules.lines[i]));
+    } else {
+      inputs.pg_hba.push_back(rules.lines[i]);
+    }
+  }
+  std::erase(problems, "");
+  return problems;
+}
+
+Task<net::Response> ClientAccess::answer(const net::Request& request, const net::PeerAddress& peer) {
+  if (auto refusal = rest::refuse(request, peer, node_.settings().restapi, node_.cluster()))
+    co_return std::move(*refusal);
+  wire::JsonValue out, poolers = wire::JsonValue::object();
+  out.set("generated", generated()).set("has_tls", origin_ == conf::FileOrigin::node);
+  const auto range = co_await store_.range_prefix(prefix_, dcs::Read::linearizable, loop_.after(2s));
+  if (range) {
+    const std::string pooler_prefix = prefix_ + wire::keys::pooler("");
+    for (const dcs::KeyValue& entry : range->kvs) {
+      if (entry.key == prefix_ + std::string(wire::keys::config)) out.set("config_revision", entry.mod);
+      if (!entry.key.starts_with(pooler_prefix)) continue;
+      const auto record = wire::parse_json_value(entry.value).value_or(wire::JsonValue());
+      poolers.set(entry.key.substr(pooler_prefix.size()), record["config_revision"]);
+    }
+    out.set("poolers", std::move(poolers));
+  }
+  co_return rest::json_response(wire::format_json_value(out, JsonStyle::compact));
+}
+
+}  // namespace pgdba::agent
