@@ -6,6 +6,7 @@
 #include "deploy/server/adopt.h"
 #include "deploy/server/node_common.h"
 #include "os/files.h"
+#include "wire/access_settings.h"
 
 namespace pgdba::deploy {
 
@@ -91,7 +92,23 @@ Outcome<void> adopt(Context& context, const NodeFile& node, const os::Identity& 
   return {};
 }
 
-Outcome<void> finish(Context& context, NodeFile& node, BootTime deadline) {
+// Not in bootstrap.dcs, which is ignored by a resumed create and for data that brings its own configuration.
+Outcome<void> store_tls_requirement(Context& context, const NodeFile& node, bool all_roles, BootTime deadline) {
+  const Target target = node_target(node);
+  Rest rest(context.loop, target.credentials, target.tls);
+  wire::JsonValue patch;
+  patch.set(wire::kAccessKey, wire::JsonValue().set("require_tls", all_roles ? "all" : "superuser"));
+  const client::Call call{node::https(node.self.address, node::kRestPort) + "/config", "PATCH",
+                          wire::format_json_value(patch)};
+  return wait_until(context, node, deadline, "the TLS requirement", [&]() -> Result<void> {
+    const auto response = rest.call(call, 5s);
+    if (!response) return tl::unexpected(response.error());
+    if (response->status != 200) return fail(Errc::unavailable, client::message_of(*response));
+    return {};
+  });
+}
+
+Outcome<void> finish(Context& context, NodeFile& node, bool require_tls, BootTime deadline) {
   auto certificate = os::read_file(node.certificate());
   const auto ends = certificate ? net::certificate_ends(*certificate) : tl::unexpected(certificate.error());
   if (!ends) return tl::unexpected(as_failure(ends.error()));
@@ -100,6 +117,7 @@ Outcome<void> finish(Context& context, NodeFile& node, BootTime deadline) {
   if (auto listed = enlist_self(context, node, deadline); !listed) return listed;
   context.progress.phase("etcd is reachable");
   if (auto wrote = wait_write(context, node, deadline); !wrote) return wrote;
+  if (auto stored = store_tls_requirement(context, node, require_tls, deadline); !stored) return stored;
   context.progress.phase("a write through the pooler was acknowledged");
   auto secrets = node::ensure_secrets(node);
   // From now on no server makes a database anew.
@@ -156,7 +174,7 @@ Outcome<std::string> node_create(Context& context, const NodeOptions& options) {
   if (auto done = node::start_services(*node, node::kAllServices, *identity); !done)
     return tl::unexpected(as_failure(done.error()));
   const os::ActAs act(*identity);
-  if (auto done = finish(context, *node, deadline); !done) return tl::unexpected(done.error());
+  if (auto done = finish(context, *node, options.require_tls, deadline); !done) return tl::unexpected(done.error());
   auto line = join_line(context, *node, 2);
   if (!line) return tl::unexpected(line.error());
   print_connection(context, *node);
