@@ -142,10 +142,16 @@ def test_alarms_when_replicas_do_not_follow(watched, cluster):
     fires(watched, "PgdbaReplicaBehind")
     replica.sql("select pg_wal_replay_resume()")
     ends(watched, "PgdbaReplicaBehind")
-    leader.sql("alter role replicator nologin")
-    leader.sql("select pg_terminate_backend(pid) from pg_stat_replication")
-    fires(watched, "PgdbaReplicaNotStreaming", "PgdbaNoSyncStandby")
-    cluster.primary().sql("alter role replicator login", 30)
+    # A suspended startup process requests no new WAL receiver.
+    startups = [processes.read(int(node.sql("select pid from pg_stat_activity where backend_type = 'startup'")[0])) for node in cluster.replicas()]
+    try:
+        for startup in startups:
+            startup.send(signal.SIGSTOP)
+        leader.sql("select pg_terminate_backend(pid) from pg_stat_replication")
+        fires(watched, "PgdbaReplicaNotStreaming", "PgdbaNoSyncStandby")
+    finally:
+        for startup in startups:
+            startup.send(signal.SIGCONT)
     ends(watched, "PgdbaReplicaNotStreaming", "PgdbaNoSyncStandby")
 
 
