@@ -37,6 +37,8 @@ void add_up(CLI::App& app, Parsed& parsed) {
       ->type_name("P");
   command->add_flag("--monitoring", options->monitoring,
                     "Also run Debian's Prometheus with alert rules; it then starts and stops with the cluster");
+  command->add_flag("--secure-etcd", options->secure_etcd,
+                    "Protect etcd from other users with a client certificate; restarts an existing cluster once to convert it");
   command->add_flag("--docker", options->docker,
                     "Run in containers, using the Compose project in deployments/docker and its .env");
   command
@@ -140,7 +142,8 @@ void add_env(CLI::App& app, Parsed& parsed) {
   command->footer(
       "Example:\n  eval \"$(pgdba env)\" && psql -c 'select now()'\nIt sets PGPASSFILE (a file of mode 0600), never "
       "PGPASSWORD. psql and other libpq programs then connect to the leader.\n"
-      "Applications use PGDBA_POOLER_URL. Through the pooler, database NAME_ro is database NAME on a replica.");
+      "Applications use PGDBA_POOLER_URL. Through the pooler, database NAME_ro is database NAME on a replica.\n"
+      "For a cluster from `restore` or `up --secure-etcd`, it also sets the variables for etcdctl and patronictl.");
   command->callback(
       [options, &parsed] { parsed.run = [options](CommandContext& context) { return env(context, *options); }; });
 }

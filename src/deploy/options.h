@@ -27,9 +27,10 @@ struct UpOptions {
   std::optional<int> port_offset;
   std::string profile;  // empty: fast, or what the cluster has
   double timeout_s = 90;
-  bool monitoring = false;  // Prometheus beside it, from now on
-  bool docker = false;      // the compose project instead of processes
-  std::string compose_dir;  // empty: deployments/docker of this program's own tree
+  bool monitoring = false;   // Prometheus beside it, from now on
+  bool secure_etcd = false;  // etcd requires a client certificate, from now on
+  bool docker = false;       // the compose project instead of processes
+  std::string compose_dir;   // empty: deployments/docker of this program's own tree
   OnReady on_ready;
 };
 

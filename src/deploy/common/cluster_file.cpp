@@ -39,7 +39,13 @@ std::string ClusterFile::rest_url(const Node& node) const {
   return fmt::format("http://127.0.0.1:{}", node.rest_port);
 }
 std::string ClusterFile::client_url(const Etcd& member) const {
-  return fmt::format("http://127.0.0.1:{}", member.client_port);
+  return fmt::format("{}://127.0.0.1:{}", secure_etcd ? "https" : "http", member.client_port);
+}
+std::string ClusterFile::Etcd::peer_url() const {
+  return fmt::format("{}://127.0.0.1:{}", peer_tls ? "https" : "http", peer_port);
+}
+bool ClusterFile::etcd_is_protected() const {
+  return secure_etcd && std::ranges::all_of(etcd, &Etcd::peer_tls);
 }
 
 const ClusterFile::Node* ClusterFile::find_node(std::string_view node) const {
@@ -100,7 +106,7 @@ Result<ClusterFile> read_cluster_file(const std::string& root) {
   }
   if (const auto* members = (*json)["etcd"].as_list()) {
     for (const auto& member : *members)
-      out.etcd.push_back({member.text("name"), port_of(member, "client_port"), port_of(member, "peer_port")});
+      out.etcd.push_back({member.text("name"), port_of(member, "client_port"), port_of(member, "peer_port"), member.boolean("peer_tls")});
   }
   out.pooler_port = port_of(*json, "pooler_port");
   out.port_offset = static_cast<int>(json->integer("port_offset"));
@@ -108,6 +114,7 @@ Result<ClusterFile> read_cluster_file(const std::string& root) {
   out.bin_dir = json->text("bin_dir");
   out.pg_major = static_cast<int>(json->integer("pg_major"));
   out.etcd_program = json->text("etcd_program");
+  out.secure_etcd = json->boolean("secure_etcd");
   out.token = json->text("etcd_token");
   out.socket_root = json->text("socket_root");
   out.created = parse_utc(json->text("created")).value_or(WallTime{});
@@ -139,11 +146,13 @@ Result<void> write_cluster_file(const ClusterFile& cluster) {
   for (const auto& member : cluster.etcd) {
     wire::JsonValue item;
     item.set("name", member.name).set("client_port", int{member.client_port}).set("peer_port", int{member.peer_port});
+    if (member.peer_tls) item.set("peer_tls", true);
     members.add(std::move(item));
   }
   json.set("etcd", std::move(members)).set("pooler_port", int{cluster.pooler_port});
   json.set("bin_dir", cluster.bin_dir).set("pg_major", cluster.pg_major).set("etcd_program", cluster.etcd_program);
   json.set("etcd_token", cluster.token).set("socket_root", cluster.socket_root);
+  if (cluster.secure_etcd) json.set("secure_etcd", true);
   if (cluster.compose) {
     wire::JsonValue compose;
     compose.set("folder", cluster.compose->folder).set("project", cluster.compose->project);

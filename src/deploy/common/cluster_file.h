@@ -1,6 +1,6 @@
 // What `up` decided about a cluster on this machine, kept in <root>/cluster.json so that every later command, also
 // after a reboot, means the same ports, programs and members. Holds no secret. Written once; only the programs' folder
-// changes, and monitoring is added.
+// changes, and monitoring and TLS for etcd are added.
 #pragma once
 
 #include <cstdint>
@@ -35,6 +35,8 @@ struct ClusterFile {
     std::string name;  // etcd1 …
     uint16_t client_port = 0;
     uint16_t peer_port = 0;
+    bool peer_tls = false;
+    [[nodiscard]] std::string peer_url() const;
     bool operator==(const Etcd&) const = default;
   };
   // Its parts are containers of a compose project, not processes of ours. Then only names, ports and secrets count below.
@@ -70,6 +72,7 @@ struct ClusterFile {
   WallTime created{};
   std::optional<Compose> compose;
   std::optional<Monitoring> monitoring;
+  bool secure_etcd = false;  // etcd's client ports require a certificate
   bool operator==(const ClusterFile&) const = default;
 
   // The places, all below root.
@@ -86,6 +89,7 @@ struct ClusterFile {
   [[nodiscard]] std::string passfile() const { return root + "/pgpass"; }
   [[nodiscard]] std::string rest_url(const Node& node) const;      // "http://127.0.0.1:8008"
   [[nodiscard]] std::string client_url(const Etcd& member) const;  // "http://127.0.0.1:12379"
+  [[nodiscard]] bool etcd_is_protected() const;                    // on all client and peer ports
   [[nodiscard]] const Node* find_node(std::string_view node) const;
   [[nodiscard]] std::vector<uint16_t> ports() const;  // all that are listened on
 };

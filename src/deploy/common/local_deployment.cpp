@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "deploy/common/etcd_tls.h"
 #include "deploy/server/node_file.h"
 
 namespace pgdba::deploy {
@@ -119,6 +120,18 @@ Outcome<Connections> LocalDeployment::connections() const {
   if (const auto& monitoring = cluster_.monitoring)
     out.extra_variables.emplace_back("PGDBA_PROMETHEUS_URL",
                                      fmt::format("http://127.0.0.1:{}", monitoring->prometheus_port));
+  // Not for other clusters: etcdctl rejects an option such as --endpoints if its variable is also set.
+  if (cluster_.secure_etcd) {
+    std::vector<std::string> endpoints;
+    for (const auto& member : cluster_.etcd) endpoints.push_back(cluster_.client_url(member));
+    const auto tls = local::etcd_tls_files(cluster_);
+    out.extra_variables.insert(out.extra_variables.end(),
+                               {{"ETCDCTL_ENDPOINTS", join(endpoints, ",")},
+                                {"ETCDCTL_CACERT", tls.ca},
+                                {"ETCDCTL_CERT", tls.certificate},
+                                {"ETCDCTL_KEY", tls.key},
+                                {"PATRONICTL_CONFIG_FILE", cluster_.yaml(cluster_.nodes.front().name)}});
+  }
   return out;
 }
 

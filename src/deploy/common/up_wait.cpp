@@ -7,6 +7,7 @@
 
 #include "base/text.h"
 #include "client/write_probe.h"
+#include "deploy/common/etcd_tls.h"
 #include "deploy/common/pooler_login.h"
 #include "wire/config_json.h"
 
@@ -39,8 +40,8 @@ Waiting::Waiting(Context& context, const LocalDeployment& deployment, std::funct
       deadline_(deadline) {}
 
 Outcome<void> Waiting::peer(const local::ClusterFile::Etcd& member) {
-  Rest plain(context_.loop, {}, {});  // no business of etcd's who we are to the agents
-  std::string url = fmt::format("http://127.0.0.1:{}/members", member.peer_port);
+  Rest plain(context_.loop, {}, local::etcd_tls_context(cluster()));  // no business of etcd's who we are to the agents
+  std::string url = member.peer_url() + "/members";
   return until(member.name + " to respond to its peers", [&] {
     auto answer = plain.call({.url = url}, 300ms);
     return answer && answer->status == 200;

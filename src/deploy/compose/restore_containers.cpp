@@ -106,6 +106,8 @@ Outcome<backup::Restored> ComposeDeployment::restore_as_new(Context& context, Re
     return backup::Restored();
   }
   context.progress.say("restoring " + what);
+  context.progress.say(
+      "etcd is configured as in the original project: by default, users of the Docker host can write to it");
   auto written = os::make_private_folder(context.registry.docker_folder(start.name));
   if (written) written = os::make_private_folder(folder);
   if (written) written = os::write_atomic(folder + "/docker-compose.yml", wire::format_yaml_value(project.file()));

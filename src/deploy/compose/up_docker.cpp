@@ -188,6 +188,10 @@ Done start_project(Context& context, const UpOptions& options, const DockerPlan&
 }  // namespace
 
 Done up_docker(Context& context, const UpOptions& options) {
+  if (options.secure_etcd) {
+    return give_up(Exit::usage, "--secure-etcd is not supported for a cluster in containers, because docker-compose.yml configures its etcd",
+                   "pgdba up --name OTHER --secure-etcd   creates a protected cluster without containers");
+  }
   Progress& progress = context.progress;
   if (auto good = check_docker_options(options); !good) return tl::unexpected(good.error());
   auto known = context.registry.read();

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "deploy/common/etcd_tls.h"
 #include "deploy/common/programs.h"
 #include "deploy/common/secrets.h"
 #include "deploy/supervisor/supervised.h"
@@ -22,6 +23,17 @@ std::string target_line(uint16_t port, const ClusterFile& cluster, const std::st
                         std::string_view label = "member") {
   return fmt::format("- targets: [\"127.0.0.1:{}\"]\n  labels: {{cluster: \"{}\", {}: \"{}\"}}\n", port, cluster.name,
                      label, name);
+}
+
+std::string prometheus_yaml(const ClusterFile& cluster) {
+  std::string out(kPrometheusYaml);
+  if (!cluster.secure_etcd) return out;
+  constexpr std::string_view kJob = "  - job_name: etcd\n";
+  const auto tls = etcd_tls_files(cluster);
+  return out.insert(
+      out.find(kJob) + kJob.size(),
+      fmt::format("    scheme: https\n    tls_config: {{ca_file: '{}', cert_file: '{}', key_file: '{}'}}\n", tls.ca,
+                  tls.certificate, tls.key));
 }
 
 Spec prometheus_spec(const ClusterFile& cluster) {
@@ -123,8 +135,8 @@ Result<void> write_monitoring_files(const ClusterFile& cluster) {
   for (const char* below : {"/targets", "/data"}) {
     if (auto done = os::make_private_folder(folder + below); !done) return done;
   }
-  for (const auto& [name, text] :
-       {std::pair{"prometheus.yml", kPrometheusYaml}, {"rules.yml", kRulesYaml}, {"queries.yml", kQueriesYaml}}) {
+  if (auto done = os::write_atomic(folder + "/prometheus.yml", prometheus_yaml(cluster)); !done) return done;
+  for (const auto& [name, text] : {std::pair{"rules.yml", kRulesYaml}, {"queries.yml", kQueriesYaml}}) {
     if (auto done = os::write_atomic(folder + "/" + name, std::string(text)); !done) return done;
   }
   for (const char* job : {"pgdba", "pooler", "postgres", "etcd"}) {

@@ -8,6 +8,7 @@
 #include <filesystem>
 
 #include "base/text.h"
+#include "deploy/common/etcd_tls.h"
 #include "deploy/config/monitoring.h"
 #include "deploy/config/pooler_files.h"
 #include "os/files.h"
@@ -25,7 +26,9 @@ std::string loopback(uint16_t port) {
 deploy::CommonConfig common_config(const ClusterFile& cluster) {
   std::vector<std::string> hosts;
   for (const auto& member : cluster.etcd) hosts.push_back(loopback(member.client_port));
-  return {"Written by `pgdba up`, and again at each `up`.", cluster.name, hosts};
+  deploy::CommonConfig config{"Written by `pgdba up`, and again at each `up`.", cluster.name, hosts};
+  if (cluster.secure_etcd) config.etcd_tls = etcd_tls_files(cluster);
+  return config;
 }
 
 std::string patroni_yaml(const ClusterFile& cluster, const ClusterFile::Node& node, const Secrets& secrets, bool new_cluster) {
@@ -90,8 +93,8 @@ std::string curl_config_text(const Secrets& secrets) {
 Spec etcd_spec(const ClusterFile& cluster, const ClusterFile::Etcd& member) {
   std::vector<std::string> peers;
   for (const auto& other : cluster.etcd)
-    peers.push_back(fmt::format("{}=http://{}", other.name, loopback(other.peer_port)));
-  std::string client = "http://" + loopback(member.client_port), peer = "http://" + loopback(member.peer_port);
+    peers.push_back(other.name + "=" + other.peer_url());
+  std::string client = cluster.client_url(member), peer = member.peer_url();
   Spec spec;
   spec.name = member.name;
   spec.argv = {cluster.etcd_program, "--name=" + member.name, "--data-dir=" + cluster.etcd_data(member.name),
@@ -105,6 +108,14 @@ Spec etcd_spec(const ClusterFile& cluster, const ClusterFile::Etcd& member) {
   if (cluster.profile == Profile::fast) {
     spec.argv.push_back("--heartbeat-interval=50");
     spec.argv.push_back("--election-timeout=500");
+  }
+  if (cluster.secure_etcd) {
+    // A member whose own peer port is not converted yet needs the peer certificate to connect to the others.
+    const auto tls = etcd_tls_files(cluster);
+    for (const std::string prefix : {"--", "--peer-"}) {
+      spec.argv.insert(spec.argv.end(), {prefix + "client-cert-auth=true", prefix + "trusted-ca-file=" + tls.ca,
+                                         prefix + "cert-file=" + tls.certificate, prefix + "key-file=" + tls.key});
+    }
   }
 #if !defined(__x86_64__)
   spec.variables.push_back("ETCD_UNSUPPORTED_ARCH=arm64");  // etcd 3.4 wants to be told

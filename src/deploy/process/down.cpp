@@ -108,6 +108,10 @@ void warn_of_backup_key(const Progress& progress, const local::ClusterFile& clus
 
 }  // namespace
 
+Outcome<void> ProcessDeployment::stop_services(Context& context) const {
+  return end_in_order(context, {}, *this, Machine(cluster()), false);
+}
+
 Done ProcessDeployment::down(Context& context, const DownOptions& options) const {
   Progress& progress = context.progress;
   const local::ClusterFile& cluster = this->cluster();

@@ -12,6 +12,7 @@ class ProcessDeployment final : public LocalDeployment {
   FullSight status(Rest& rest, Duration timeout) const override;
   Hints hints(const std::string& service) const override;
   LocalFiles files() const override;
+  std::optional<Recommendation> check_etcd_access() const override;
   Outcome<PsqlLaunch> psql(Context& context) const override;
   Outcome<PasswordStore> password_store() const override;
   Outcome<std::vector<std::string>> log_sources(const std::vector<std::string>& wanted) const override;
@@ -22,6 +23,9 @@ class ProcessDeployment final : public LocalDeployment {
   Outcome<std::string> resolve_repository(const std::string& directory) const override;
   Outcome<void> create_repository(const std::string& directory) const override;
   Outcome<backup::Restored> restore_as_new(Context& context, RestoreRequest request) const override;
+
+  // Stops everything as down() does. The caller holds the lock and acts as the cluster's user.
+  Outcome<void> stop_services(Context& context) const;
 };
 
 Done up_processes(Context& context, const UpOptions& options);

@@ -28,6 +28,7 @@ void remove_leftover(const std::string& root, const std::string& work) {
 
 Outcome<local::ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
   UpOptions& wanted = request.cluster;
+  wanted.secure_etcd = true;
   if (auto placed = place_new_cluster(context, wanted); !placed) return tl::unexpected(placed.error());
   const std::string packaged = local::packaged_bin_dir(request.postgres);
   if (wanted.pg_bin_dir.empty() && os::is_folder(packaged)) wanted.pg_bin_dir = packaged;

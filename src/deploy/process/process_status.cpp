@@ -5,6 +5,7 @@
 
 #include "dcs/health.h"
 #include "deploy/common/etcd_status.h"
+#include "deploy/common/etcd_tls.h"
 #include "deploy/process/leftovers.h"
 #include "deploy/process/machine.h"
 #include "deploy/process/process_deployment.h"
@@ -96,8 +97,12 @@ void look_at_etcd(Rest& rest, MachineSight& machine, Duration patience) {
 FullSight ProcessDeployment::status(Rest& rest, Duration timeout) const {
   FullSight out = query_members(rest, timeout, look_at_machine(local::Machine(cluster())));
   explain_clones(out.sight, cluster());
-  look_at_etcd(rest, *out.machine, timeout);
+  Rest etcd(rest.loop(), {}, local::etcd_tls_context(cluster()));
+  look_at_etcd(etcd, *out.machine, timeout);
   add_service_problems(out);
+  if (cluster().secure_etcd && !cluster().etcd_is_protected())
+    out.sight.problems.push_back(
+        fmt::format("the conversion of etcd to TLS is incomplete (pgdba up --name {} completes it)", cluster().name));
   // The direct query replaces what the agents report about etcd.
   if (std::ranges::any_of(out.machine->etcd, &EtcdSight::healthy))
     std::erase_if(out.sight.warnings,

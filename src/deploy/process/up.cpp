@@ -14,6 +14,7 @@
 #include "deploy/config/node_files.h"
 #include "deploy/process/machine.h"
 #include "deploy/process/process_deployment.h"
+#include "deploy/process/secure_etcd.h"
 #include "deploy/process/up_monitoring.h"
 #include "deploy/process/up_plan.h"
 #include "deploy/process/up_tablespaces.h"
@@ -183,6 +184,7 @@ Done start_cluster(Context& context, const UpOptions& options, const UpPlan& pla
   if (cluster.monitoring) {
     if (auto done = start_monitoring(context, machine, target, waiting.full().sight); !done) return tl::unexpected(done.error());
   }
+  if (const auto advice = deployment.check_etcd_access()) progress.say(fmt::format("{}; to prevent this: {}", advice->text, advice->command));
   if (plan.is_new) progress.say(kNamesAreNoRoles);
   options.on_ready(deployment, waiting.full());
   return Exit::done;
@@ -212,6 +214,8 @@ Done up_processes(Context& context, const UpOptions& options) {
           "would {} cluster {} in {} as user {}: {} nodes, PostgreSQL {} from {}, ports from {}, REST from {}\n",
           plan->is_new ? "create" : "start", cluster.name, *root, identity->user, cluster.nodes.size(), cluster.pg_major,
           cluster.bin_dir, cluster.nodes.front().pg_port, cluster.nodes.front().rest_port));
+      if ((options.secure_etcd || cluster.secure_etcd) && !cluster.etcd_is_protected())
+        progress.plan("would stop the cluster first and convert its etcd to TLS\n");
       return Exit::done;
     }
   }
@@ -230,7 +234,8 @@ Done up_processes(Context& context, const UpOptions& options) {
     progress.warn(fmt::format("PostgreSQL {} is supported but untested; the tested versions are 15, 17 and 18", cluster.pg_major));
   }
   if (auto done = write_cluster(context, options, *plan, machine, *root); !done) return tl::unexpected(done.error());
-  return start_cluster(context, options, *plan, machine, *root, *identity);
+  if (auto done = prepare_secure_etcd(context, options, *plan, *identity); !done) return tl::unexpected(done.error());
+  return start_cluster(context, options, *plan, Machine(plan->cluster), *root, *identity);
 }
 
 }  // namespace pgdba::deploy

@@ -35,6 +35,8 @@ Outcome<ClusterFile> plan_new(const Context& context, const UpOptions& options, 
   plan.bin_dir = programs->bin_dir;
   plan.pg_major = programs->major;
   plan.etcd_program = *etcd;
+  plan.secure_etcd = options.secure_etcd;
+  for (auto& member : plan.etcd) member.peer_tls = options.secure_etcd;
   plan.profile = local::parse_profile(options.profile).value_or(local::Profile::fast);
   plan.socket_root = local::choose_socket_root(root, plan.nodes, identity.uid);
   plan.created = context.loop.wall_now();

@@ -1,0 +1,151 @@
+#include "deploy/process/secure_etcd.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <thread>
+
+#include "deploy/common/etcd_tls.h"
+#include "deploy/config/node_files.h"
+#include "deploy/process/process_deployment.h"
+#include "wire/etcd_json.h"
+
+namespace pgdba::deploy {
+
+namespace {
+
+constexpr Duration kRenewEtcdCertificateBefore = 24h * 365 * 5;
+
+class EtcdConversion {
+ public:
+  EtcdConversion(net::Loop& loop, local::ClusterFile& cluster, const os::Identity& identity, Duration timeout)
+      : loop_(loop), cluster_(cluster), identity_(identity), machine_(cluster), deadline_(loop.after(timeout)) {}
+
+  Result<void> check_members() {
+    return start_members().and_then([&] { return wait_for_members(); });
+  }
+
+  Result<void> convert_peers() {
+    auto done = start_members();
+    for (Member& member : cluster_.etcd) {
+      if (done && !member.peer_tls) done = convert_peer(member);
+    }
+    return done.and_then([&] { return wait_for_members(); });
+  }
+
+ private:
+  using Member = local::ClusterFile::Etcd;
+
+  Result<void> start_members() {
+    auto done = local::write_specs(cluster_, machine_.names_of_etcd());
+    for (const Member& member : cluster_.etcd) {
+      machine_.supervised().forget_exits(member.name);
+      if (done) done = machine_.thaw(member.name).map([](const local::Reached&) {});
+      if (done) done = machine_.want(member.name, local::Want::up);
+    }
+    if (done) done = machine_.ensure_supervisor(identity_).map([](const os::ProcessId&) {});
+    return done;
+  }
+
+  // Retries until the deadline, so the request must be idempotent.
+  Result<std::string> post(const Member& member, const char* path, const std::string& body) {
+    Rest rest(loop_, {}, local::etcd_tls_context(cluster_));
+    for (;; std::this_thread::sleep_for(50ms)) {
+      auto answer = rest.call({.url = cluster_.client_url(member) + path, .method = "POST", .body = body}, 2s);
+      if (answer && answer->status == 200) return std::move(answer->body);
+      if (loop_.now() >= deadline_)
+        return fail(Errc::timeout, fmt::format("{} is unavailable: {}", member.name,
+                                               answer ? client::message_of(*answer) : answer.error().text));
+    }
+  }
+
+  // A linearizable read of any key proves that a member has applied all earlier changes of peer URLs.
+  Result<void> wait_for_members(const std::string& except = {}) {
+    for (const Member& member : cluster_.etcd) {
+      if (member.name == except) continue;
+      if (auto read = post(member, "/v3/kv/range", R"({"key":"AA=="})"); !read) return tl::unexpected(read.error());
+    }
+    return {};
+  }
+
+  Result<void> update_peer_url(const Member& member) {
+    const Member& other = member.name == cluster_.etcd.front().name ? cluster_.etcd.back() : cluster_.etcd.front();
+    const auto listed = post(other, "/v3/cluster/member/list", "{}").and_then(wire::etcd::parse_members);
+    if (!listed) return tl::unexpected(listed.error());
+    const auto found = std::ranges::find(*listed, member.name, &wire::etcd::Member::name);
+    if (found == listed->end()) return fail(Errc::not_found, member.name + " is not in etcd's member list");
+    const std::string body = fmt::format(R"({{"ID":"{}","peerURLs":["{}"]}})", found->id, member.peer_url());
+    return post(other, "/v3/cluster/member/update", body).map([](const std::string&) {});
+  }
+
+  // The step is recorded only when the member can no longer run without TLS.
+  Result<void> convert_peer(Member& member) {
+    member.peer_tls = true;
+    auto done = wait_for_members(member.name);
+    if (done) done = machine_.stop(member.name, 10s).map([](const local::Reached&) {});
+    if (done) done = update_peer_url(member);
+    if (done) done = local::write_specs(cluster_, machine_.names_of_etcd());
+    if (done) done = local::write_cluster_file(cluster_);
+    if (done) done = machine_.want(member.name, local::Want::up);
+    return done;
+  }
+
+  net::Loop& loop_;
+  local::ClusterFile& cluster_;
+  const os::Identity& identity_;
+  local::Machine machine_;
+  BootTime deadline_;
+};
+
+Outcome<void> renew_etcd_certificate(Context& context, const UpPlan& plan, const os::Identity& identity) {
+  const Duration validity = local::etcd_certificate_validity(plan.cluster);
+  if (validity > kRenewEtcdCertificateBefore) return {};
+  if (local::Machine(plan.cluster).anything_runs()) {
+    if (validity > Duration::zero()) return {};
+    context.progress.say(
+        fmt::format("restarting {} to replace the expired or unreadable certificate of etcd", plan.cluster.name));
+    if (auto done = ProcessDeployment(plan.cluster, identity).stop_services(context); !done) return done;
+  }
+  if (auto done = local::create_etcd_certificate(plan.cluster); !done) return tl::unexpected(as_failure(done.error()));
+  return {};
+}
+
+Outcome<void> convert_etcd(Context& context, local::ClusterFile& cluster, const os::Identity& identity,
+                           Duration timeout) {
+  const auto failed = [&](const char* state, const Error& error) {
+    return give_up(error.code == Errc::timeout ? Exit::timed_out : Exit::failed,
+                   fmt::format("the conversion of etcd to TLS {}: {}", state, error.text),
+                   fmt::format("pgdba logs --name {0} etcd   then   pgdba up --name {0} --secure-etcd", cluster.name));
+  };
+  const ProcessDeployment before(cluster, identity);
+  if (!cluster.secure_etcd) {
+    // After a reboot, the supervisor would start the nodes together with etcd.
+    if (!local::Machine(cluster).anything_runs()) {
+      if (auto done = before.stop_services(context); !done) return done;
+    }
+    if (auto done = EtcdConversion(context.loop, cluster, identity, timeout).check_members(); !done)
+      return failed("requires all members and was not started", done.error());
+  }
+  context.progress.say(fmt::format("converting etcd to TLS; {} is stopped during the conversion", cluster.name));
+  if (auto done = before.stop_services(context); !done) return done;
+  cluster.secure_etcd = true;
+  auto done = local::create_etcd_certificate(cluster);
+  if (done) done = local::write_cluster_file(cluster);
+  if (done) done = local::write_node_files(cluster);
+  if (done) done = EtcdConversion(context.loop, cluster, identity, timeout).convert_peers();
+  if (!done) return failed("is incomplete, and PostgreSQL is stopped", done.error());
+  context.progress.phase(
+      fmt::format("etcd requires a client certificate; for etcdctl: eval \"$(pgdba env --name {})\"", cluster.name));
+  return {};
+}
+
+}  // namespace
+
+Outcome<void> prepare_secure_etcd(Context& context, const UpOptions& options, UpPlan& plan,
+                                  const os::Identity& identity) {
+  if (plan.cluster.etcd_is_protected()) return renew_etcd_certificate(context, plan, identity);
+  if (!options.secure_etcd && !plan.cluster.secure_etcd) return {};
+  return convert_etcd(context, plan.cluster, identity, from_seconds(options.timeout_s));
+}
+
+}  // namespace pgdba::deploy
