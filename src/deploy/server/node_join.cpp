@@ -118,15 +118,6 @@ Result<void> write_files(const NodeFile& node, const Admitted& admitted) {
   return node::write_settings(node, admitted.admission.secrets, false);
 }
 
-std::string initial_members(const std::vector<node::EtcdMember>& members, const NodeFile& node) {
-  std::string out;
-  for (const node::EtcdMember& member : members) {
-    for (const std::string& url : member.peer_urls)
-      out += fmt::format("{}{}={}", out.empty() ? "" : ",", member.name.empty() ? node.self.name : member.name, url);
-  }
-  return out;
-}
-
 // One step at a time, each seen before the next: who else joins at this moment finds its own turn.
 class EtcdEntry {
  public:
@@ -148,8 +139,8 @@ class EtcdEntry {
     }
     if (!started_) {
       const os::ActAs act(identity_);
-      if (auto done =
-              os::write_atomic(node_.etcd_yaml(), node::etcd_text(node_, {initial_members(*members, node_), true}));
+      if (auto done = os::write_atomic(node_.etcd_yaml(),
+                                       node::etcd_text(node_, {node::initial_cluster(*members, node_), true}));
           !done)
         return ended(done);
     }
