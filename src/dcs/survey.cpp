@@ -78,7 +78,10 @@ class Survey {
     }
     bool complete = true;
     for (const Member& member : *members) {
-      if (calls_->options.discover && !member.learner && !known(member)) complete = co_await find(member) && complete;
+      auto& first = first_urls_[member.id];
+      if (first.empty()) first = member.client_urls;
+      const bool unknown = !known(member) || first != member.client_urls;  // a member keeps its ID at a new address
+      if (calls_->options.discover && !member.learner && unknown) complete = co_await find(member) && complete;
       if (auto report = reports_.find(member.id); report != reports_.end()) report->second.name = member.name;
     }
     publish();
@@ -149,6 +152,7 @@ class Survey {
   }
 
   Self calls_;
+  std::map<uint64_t, std::vector<std::string>> first_urls_;
   int round_ = 0;
   std::map<uint64_t, MemberReport> reports_;  // by member id
   std::map<uint64_t, int64_t> quotas_;
