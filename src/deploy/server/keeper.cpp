@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <csignal>
@@ -50,6 +51,7 @@ class Keeper {
   Task<Result<std::vector<Server>>> enlist(Server& server);
   [[nodiscard]] Result<std::string> renew(const net::Request& request, const net::PeerAddress& peer) const;
   Task<void> check_removed();
+  Task<void> follow_only_voter();
   Task<void> keep_list();                          // of servers, the same here and in etcd
   void note_servers(std::vector<Server> servers);  // in the files of this one
 
@@ -233,10 +235,30 @@ Task<void> Keeper::check_removed() {
     log::error("keeper", "could not exclude this removed server from failover: {}", done.error().text);
 }
 
+// When the only voter changes its address, the second server can read the new one only from its own learner. Its
+// services cannot discover that address, so they are restarted; PostgreSQL keeps running.
+Task<void> Keeper::follow_only_voter() {
+  if (node_.servers.size() != 2 || deploy::membership_changing(node_)) co_return;
+  const auto range =
+      co_await store_.range_prefix(servers_prefix(node_.cluster), dcs::Read::serializable, loop_.after(5s));
+  const auto servers = range.and_then(parse_servers);
+  if (!servers || std::ranges::count(*servers, node_.self.address, &Server::address) == 0 ||
+      !std::ranges::equal(*servers, node_.servers, {}, &Server::name, &Server::name) || *servers == node_.servers)
+    co_return;
+  const auto endpoints = node_.etcd_urls();
+  note_servers(*servers);
+  if (node_.etcd_urls() == endpoints) co_return;
+  log::info("keeper", "restarting the services because the other server has a new address");
+  if (const auto agent = find_service_process(node_, "agent")) os::send_signal(*agent, SIGUSR2);
+  if (const auto pooler = find_service_process(node_, "pooler")) os::send_signal(*pooler, SIGINT);
+  ::kill(::getpid(), SIGTERM);
+}
+
 Task<void> Keeper::keep_list() {
   auto servers = co_await read_servers(store_, node_.cluster, loop_.after(5s));
   if (!servers) {
     if (const uint64_t rebuilt = store_.foreign_cluster(); rebuilt != 0) store_.accept_cluster(rebuilt);
+    co_await follow_only_voter();
     // A removed etcd member exits, and it may be the only endpoint of the store.
     if (!find_service_process(node_, "etcd")) co_await check_removed();
     co_return;
