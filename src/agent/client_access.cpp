@@ -38,12 +38,12 @@ ClientAccess::ClientAccess(net::Loop& loop, rest::Node& node, dcs::Store& store,
       store_(store),
       prefix_(std::move(prefix)),
       node_file_(os::folder_of(settings_file) + "/node.json"),
-      origin_(conf::file_origin(os::read_data_file(settings_file).value_or(""))) {
-  if (origin_ == conf::FileOrigin::node) servers_ = read_server_addresses(node_file_);
+      profile_(conf::file_profile(os::read_data_file(settings_file).value_or(""))) {
+  if (profile_.server_list) servers_ = read_server_addresses(node_file_);
 }
 
 bool ClientAccess::update_members(const model::ClusterView& view) {
-  if (origin_ != conf::FileOrigin::node) return false;
+  if (!profile_.server_list) return false;
   std::set<std::string> addresses;
   for (const auto& [name, member] : view.members) {
     if (const auto url = wire::parse_conn_url(member.value.conn_url)) insert_cidr(addresses, url->host);
@@ -52,7 +52,7 @@ bool ClientAccess::update_members(const model::ClusterView& view) {
 }
 
 Task<void> ClientAccess::reload_servers() {
-  if (origin_ != conf::FileOrigin::node) co_return;
+  if (!profile_.server_list) co_return;
   const std::function<std::set<std::string>()> read = [path = node_file_] { return read_server_addresses(path); };
   auto addresses = co_await loop_.offload(read);
   if (!addresses.empty()) servers_ = std::move(addresses);
@@ -60,9 +60,9 @@ Task<void> ClientAccess::reload_servers() {
 
 std::vector<std::string> ClientAccess::internal_rules(const conf::Hba& hba, wire::RequireTls require_tls) const {
   const conf::PostgresqlSettings& postgres = node_.settings().postgresql;
-  const bool servers = origin_ == conf::FileOrigin::node;
-  const std::string type = servers ? "hostssl" : "host", loopback = "127.0.0.1/32";
-  const std::string network = servers ? "all" : origin_ == conf::FileOrigin::compose ? "samenet" : loopback;
+  const bool servers = profile_.server_list;
+  const std::string type = profile_.tls ? "hostssl" : "host", loopback = "127.0.0.1/32";
+  const std::string network(profile_.member_network);
   std::set<std::string> poolers = servers_;
   poolers.insert(members_.begin(), members_.end());
   if (!servers) poolers.insert(network);
@@ -80,7 +80,7 @@ std::vector<std::string> ClientAccess::internal_rules(const conf::Hba& hba, wire
     allow(postgres.database, "pgdba_pooler,pgdba_monitor", address);
     for (std::string& rule : conf::rules_for_pooler(hba, type, address)) out.push_back(std::move(rule));
   }
-  if (servers && require_tls != wire::RequireTls::none) {
+  if (profile_.tls && require_tls != wire::RequireTls::none) {
     out.push_back(fmt::format("hostnossl all,replication {} all reject",
                               require_tls == wire::RequireTls::all ? "all" : postgres.superuser.username));
   }
@@ -111,7 +111,7 @@ Task<net::Response> ClientAccess::answer(const net::Request& request, const net:
   if (auto refusal = rest::refuse(request, peer, node_.settings().restapi, node_.cluster()))
     co_return std::move(*refusal);
   wire::JsonValue out, poolers = wire::JsonValue::object();
-  out.set("generated", generated()).set("has_tls", origin_ == conf::FileOrigin::node);
+  out.set("generated", generated()).set("has_tls", profile_.tls);
   const auto range = co_await store_.range_prefix(prefix_, dcs::Read::linearizable, loop_.after(2s));
   if (range) {
     const std::string pooler_prefix = prefix_ + wire::keys::pooler("");

@@ -7,6 +7,7 @@
 
 #include "agent/rest/node.h"
 #include "conf/access_rules.h"
+#include "conf/file_profile.h"
 #include "dcs/store.h"
 #include "net/http_server.h"
 #include "pg/settings.h"
@@ -20,7 +21,7 @@ class ClientAccess {
   ClientAccess(net::Loop& loop, rest::Node& node, dcs::Store& store, std::string prefix,
                const std::string& settings_file);
 
-  [[nodiscard]] bool generated() const { return origin_ != conf::FileOrigin::hand_written; }
+  [[nodiscard]] bool generated() const { return profile_.generated; }
 
   // The servers of `pgdba node` are taken from both sources: a pooler outlives the member key of its server, and a
   // server that joins has a member key before node.json lists it.
@@ -42,7 +43,7 @@ class ClientAccess {
   rest::Node& node_;
   dcs::Store& store_;
   std::string prefix_, node_file_;
-  conf::FileOrigin origin_;
+  conf::FileProfile profile_;
   std::set<std::string> servers_, members_;  // in CIDR notation
 };
 

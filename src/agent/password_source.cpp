@@ -15,10 +15,8 @@ PasswordSource::PasswordSource(const std::string& settings_file) {
   const std::filesystem::path directory = std::filesystem::absolute(settings_file, ignored).parent_path();
   const std::string text = os::read_data_file(settings_file).value_or("");
   const char* deployment = std::getenv("PGDBA_DEPLOYMENT");
-  kind_ = conf::file_origin(text);
-  if (deployment != nullptr && std::string_view(deployment) == "compose") kind_ = Kind::compose;
-  if (kind_ != Kind::hand_written)
-    pooler_file_ = (kind_ == Kind::up ? directory.parent_path() : directory) / "secrets/pooler";
+  profile_ = conf::file_profile(text, deployment != nullptr ? deployment : "");
+  if (profile_.generated) pooler_file_ = (directory / profile_.secrets_dir / "pooler").lexically_normal();
 }
 
 Secret PasswordSource::pooler_password() const {
@@ -32,19 +30,11 @@ std::string PasswordSource::advice(RolePurpose purpose, std::string_view role, s
                                                      "POOLER_PASSWORD"};
   constexpr std::array<const char*, 4> kSections = {"superuser", "replication", "rewind", "pooler"};
   const auto index = static_cast<size_t>(purpose);
-  switch (kind_) {
-    case Kind::up: return fmt::format("pgdba cluster set-password {} --name {}", role, cluster);
-    case Kind::node:
-      return fmt::format("on each of these servers, sudo pgdba cluster set-password {} --name {}", role, cluster);
-    case Kind::compose:
-      return fmt::format(
-          "set {} in .env{}, then docker compose up -d --wait", kVariables.at(index),
-          purpose == RolePurpose::replication ? " (if POOLER_PASSWORD is unset, set it to the old value)" : "");
-    case Kind::hand_written: break;
-  }
-  return fmt::format(
-      "set postgresql.authentication.{}.password in each member's configuration, then pgdba cluster reload",
-      kSections.at(index));
+  const char* note =
+      purpose == RolePurpose::replication ? " (if POOLER_PASSWORD is unset, set it to the old value)" : "";
+  return fmt::format(fmt::runtime(profile_.password_advice), fmt::arg("role", role), fmt::arg("cluster", cluster),
+                     fmt::arg("section", kSections.at(index)), fmt::arg("variable", kVariables.at(index)),
+                     fmt::arg("note", note));
 }
 
 }  // namespace pgdba::agent

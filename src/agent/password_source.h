@@ -8,7 +8,7 @@
 #include <string_view>
 
 #include "base/secret.h"
-#include "conf/access_rules.h"
+#include "conf/file_profile.h"
 
 namespace pgdba::agent {
 
@@ -23,8 +23,7 @@ class PasswordSource {
   [[nodiscard]] std::string advice(RolePurpose purpose, std::string_view role, std::string_view cluster) const;
 
  private:
-  using Kind = conf::FileOrigin;
-  Kind kind_ = Kind::hand_written;
+  conf::FileProfile profile_;
   std::string pooler_file_;
 };
 

@@ -78,14 +78,6 @@ std::string format_rule_names(const HbaNames& names) {
 
 }  // namespace
 
-FileOrigin file_origin(std::string_view text) {
-  if (!text.starts_with("# ") && !text.starts_with("; ")) return FileOrigin::hand_written;
-  text.remove_prefix(2);
-  if (text.starts_with("Written by `pgdba up`")) return FileOrigin::up;
-  if (text.starts_with("Written by `pgdba node`")) return FileOrigin::node;
-  return text.starts_with("Written at each start of the container") ? FileOrigin::compose : FileOrigin::hand_written;
-}
-
 AccessRules parse_access_rules(const std::vector<std::string>& lines) {
   AccessRules out;
   for (const std::string& line : lines) {

@@ -13,10 +13,6 @@
 
 namespace pgdba::conf {
 
-enum class FileOrigin { hand_written, up, node, compose };
-// Determined by the first comment of patroni.yml or of the pooler's ini file.
-FileOrigin file_origin(std::string_view text);
-
 struct AccessRules {
   Hba hba;
   std::vector<std::string> lines;  // the text of each rule in `hba`

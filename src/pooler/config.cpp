@@ -58,7 +58,7 @@ tl::expected<Loaded, LoadFailure> load_config(const std::string& path, const Loa
   if (!text) return tl::unexpected(LoadFailure{{text.error().text}});
   conf::PoolerReading reading = conf::read_pooler_ini(path, *text, read_file);
   Loaded loaded;
-  loaded.origin = conf::file_origin(*text);
+  loaded.profile = conf::file_profile(*text);
   std::vector<std::string> errors = std::move(reading.errors);
   loaded.config = std::move(reading.config);
   loaded.warnings = loaded.config.warnings;

@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "base/error.h"
-#include "conf/access_rules.h"
+#include "conf/file_profile.h"
 #include "conf/pooler_hba.h"
 #include "conf/pooler_ident.h"
 #include "conf/pooler_ini.h"
@@ -37,7 +37,7 @@ struct Loaded {
   FileMark auth_mark;  // of auth_file, taken before it was read
   conf::Hba hba;
   conf::Ident ident;
-  conf::FileOrigin origin = conf::FileOrigin::hand_written;
+  conf::FileProfile profile;
   TlsContexts tls;
   std::string tls_problem;  // of a reload: why these are still those from before
   std::vector<std::string> warnings;

@@ -30,11 +30,9 @@ bool is_from_this_machine(const Socket* socket) {
 }  // namespace
 
 bool ClientDirectory::exempt_from_policy(const pool::Client& client) const {
-  if (loaded_->origin == conf::FileOrigin::hand_written || loaded_->config.settings.cluster_dcs.addresses.empty())
-    return true;
+  if (!loaded_->profile.generated || loaded_->config.settings.cluster_dcs.addresses.empty()) return true;
   if (!is_internal_role(client.user_name)) return owns_process(client);
-  // pgdba's commands reach a container from an address that Docker chooses.
-  return loaded_->origin == conf::FileOrigin::compose || is_from_this_machine(worker_->socket(client));
+  return loaded_->profile.remote_commands || is_from_this_machine(worker_->socket(client));
 }
 
 // True: the login waits until the policy has been read from etcd, or until client_login_timeout.
@@ -63,8 +61,7 @@ std::string ClientDirectory::policy_refusal(const pool::Client& client, std::str
   const bool loopback = address.size == 4 && address.bytes[0] == 127;
   const bool needs_tls = settings.require_tls == wire::RequireTls::all ||
                          (settings.require_tls == wire::RequireTls::superuser && client.user_name == "postgres");
-  if (loaded_->origin == conf::FileOrigin::node && needs_tls && !tls && !loopback &&
-      !is_from_this_machine(worker_->socket(client)))
+  if (loaded_->profile.tls && needs_tls && !tls && !loopback && !is_from_this_machine(worker_->socket(client)))
     return fmt::format("SSL required for user \"{}\": connect with sslmode=verify-ca", client.user_name);
   if (settings.pg_hba.empty()) return {};
   const auto has_address = [&](const ClusterMember& member) { return conf::parse_ip(member.host) == address; };
