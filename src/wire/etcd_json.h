@@ -31,6 +31,8 @@ std::string format_watch_progress();                                            
 std::string format_watch_cancel(int64_t watch_id);                                             // … likewise
 std::string format_authenticate(std::string_view user, std::string_view password);             // /v3/auth/authenticate
 
+inline constexpr const char* kStatusPath = "/v3/maintenance/status";
+
 Result<Range> parse_range(std::string_view json);
 Result<TxnResult> parse_txn(std::string_view json);
 Result<Lease> parse_lease_grant(std::string_view json);

@@ -4,7 +4,6 @@
 #include <algorithm>
 
 #include "dcs/health.h"
-#include "deploy/common/etcd_status.h"
 #include "deploy/common/etcd_tls.h"
 #include "deploy/process/leftovers.h"
 #include "deploy/process/machine.h"
@@ -70,7 +69,7 @@ void look_at_etcd(Rest& rest, MachineSight& machine, Duration patience) {
   std::vector<EtcdSight*> asked;
   for (EtcdSight& member : machine.etcd) {
     if (member.state != "running") continue;
-    calls.push_back({.url = member.client_url + local::kEtcdStatusPath, .method = "POST", .body = "{}"});
+    calls.push_back({.url = member.client_url + wire::etcd::kStatusPath, .method = "POST", .body = "{}"});
     asked.push_back(&member);
   }
   if (calls.empty()) return;
@@ -78,14 +77,13 @@ void look_at_etcd(Rest& rest, MachineSight& machine, Duration patience) {
   std::vector<dcs::MemberReport> reports;
   for (size_t i = 0; i < asked.size(); ++i) {
     const auto& answer = answers[i];
-    auto status =
-        answer && answer->status == 200 ? local::parse_etcd_status(answer->body) : fail(Errc::unavailable, "");
-    asked[i]->healthy = status && status->leader_id != 0;
-    asked[i]->leader = status && status->leads();
-    if (auto said = status ? wire::etcd::parse_status(answers[i]->body) : fail(Errc::unavailable, "")) {
-      reports.push_back({asked[i]->name, asked[i]->client_url, said->version, said->header.revision, said->db_in_use,
-                         said->db_quota, said->no_space()});
-    }
+    const auto status =
+        answer && answer->status == 200 ? wire::etcd::parse_status(answer->body) : fail(Errc::unavailable, "");
+    asked[i]->healthy = status && status->leader != 0;
+    asked[i]->leader = status && status->leader != 0 && status->leader == status->header.member_id;
+    if (!status) continue;
+    reports.push_back({asked[i]->name, asked[i]->client_url, status->version, status->header.revision,
+                       status->db_in_use, status->db_quota, status->no_space()});
   }
   dcs::Findings findings = dcs::judge(reports);
   machine.etcd_problems = std::move(findings.problems);

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 
-#include "deploy/common/etcd_status.h"
 #include "deploy/server/servers.h"
 #include "net/http_client.h"
 #include "wire/etcd_json.h"
@@ -84,6 +83,8 @@ Task<Result<std::string>> EtcdMembers::post(std::vector<std::string> origins, st
       continue;
     }
     if (answer->status == 200) co_return std::move(answer->body);
+    // Another member's error is more informative than a learner's refusal.
+    if (origin != origins.front() && answer->body.find("not supported for learner") != std::string::npos) continue;
     auto said = wire::parse_json_value(answer->body);
     last = {Errc::unavailable,
             fmt::format("{} returned an error: {}", origin, said ? said->text("error", answer->body) : answer->body)};
@@ -153,15 +154,15 @@ Task<Result<wire::JsonValue>> EtcdMembers::data_state(std::string address, BootT
 
 Task<bool> EtcdMembers::healthy(std::string address, BootTime deadline) {
   const std::vector<std::string> origin(1, https(address, kEtcdPort));
-  auto answer = co_await post(origin, local::kEtcdStatusPath, "{}", deadline);
-  const auto status = answer ? local::parse_etcd_status(*answer) : fail(Errc::unavailable, "");
-  co_return status && status->leader_id != 0;
+  auto answer = co_await post(origin, wire::etcd::kStatusPath, "{}", deadline);
+  const auto status = answer.and_then(wire::etcd::parse_status);
+  co_return status && status->leader != 0;
 }
 
 Task<EtcdProbe> EtcdMembers::probe(std::string peer_url, BootTime deadline) {
   const std::vector<std::string> origin(1, fmt::format("{}:{}", peer_url.substr(0, peer_url.rfind(':')), kEtcdPort));
   EtcdProbe out;
-  const auto answer = co_await post(origin, local::kEtcdStatusPath, "{}", deadline);
+  const auto answer = co_await post(origin, wire::etcd::kStatusPath, "{}", deadline);
   if (!answer) co_return out;
   const auto status = wire::etcd::parse_status(*answer);
   if (!status) co_return out;
