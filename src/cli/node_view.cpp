@@ -79,7 +79,8 @@ Done node_status(CommandContext& context, const deploy::NodeOptions& options) {
     context.terminal.show(out.set("etcd_quorum", etcd_quorum_json(node->quorum)));
     return Exit::done;
   }
-  Table table({"what", "is"});
+  // Scripts can depend on the header of the tab-separated form.
+  Table table = context.terminal.table() ? Table({"property", "value"}) : Table({"what", "is"});
   for (const auto& [name, value] : *out.as_object()) {
     const std::string* text = value.as_text();
     if (name == "etcd" && text != nullptr) {
