@@ -218,17 +218,25 @@ def test_the_first_server_of_a_released_version_loses_its_etcd_data(release):  #
     with Servers() as servers:
         servers.unpack(release)
         db1, db2, _ = servers.all
-        shell(db1, f"grep 'initial-cluster-state: new' {FOLDER}/etcd.yml; cp {FOLDER}/etcd.yml /run; rm -r {STATE}/etcd")
+        shell(db1, f"grep 'initial-cluster-state: new' {FOLDER}/etcd.yml; rm -r {STATE}/etcd")
         servers.start()
         assert_three_voters(db2)
 
-        # The member has created its own cluster before the update.
+
+def test_the_first_server_created_a_second_cluster_before_the_update(release):  # noqa: F811
+    with Servers() as servers:
+        servers.unpack(release)
+        db1, db2, _ = servers.all
+        shell(db1, f"cp {FOLDER}/etcd.yml /run")
+        servers.start()
         before = member_ids(db2)
         for service in ("keeper", "etcd"):
             db1.pgdba("stop", service)
+        db1.unplug()  # otherwise the other members make it exit
         shell(db1, f"cat /run/etcd.yml > {FOLDER}/etcd.yml; rm -r {STATE}/etcd")
         db1.pgdba("start", "etcd", "--timeout", 1, code=None)
         wait_until("a second cluster", 60, lambda: list(member_ids(db1)) == ["db1"], every=0.5)
+        db1.plug()
         start(db1)
         wait_replaced(db1, db2, before)
 
@@ -240,6 +248,7 @@ def test_repairs_under_systemd(packed):
         db = db1, db2, db3 = [stack.enter_context(contextlib.closing(Booted(switch, number, tree))) for number in (1, 2, 3)]
         for server in db:
             install_package(server, package)
+            server.command("apt-get", "install", "-y", "etcd-client", seconds=120)
         token = create(db1)
         for server in (db2, db3):
             server.pgdba("node", "join", token, seconds=150)

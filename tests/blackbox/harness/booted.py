@@ -69,7 +69,7 @@ def tree_for(release, package):
     tree = tool(release, "--packages", "systemd-sysv dbus iproute2 procps sudo kmod man-db").strip()
     # What the tree's maker put there must not do the package's work for it.
     tool("run", release, "--bind", package.parent, "--", "sh", "-ec", """rm -rf /usr/sbin/policy-rc.d /etc/postgresql-common /etc/dpkg/dpkg.cfg.d/90small
-        apt-get update; apt-get install -y --no-install-recommends --download-only "$0" """, package)
+        apt-get update; apt-get install -y --no-install-recommends --download-only "$0" etcd-client""", package)
     return tree
 
 

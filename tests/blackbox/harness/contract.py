@@ -52,6 +52,18 @@ def check_contract(pgdba, name, kind, replica, directory):
     run("start")
     assert state() == "streaming"
 
+    run("cluster config set", "max_timelines_history=17", "--yes")
+    assert "max_timelines_history: 17" in run("cluster config show").out
+    run("cluster reload")
+    for command, paused in (("cluster pause", True), ("cluster resume", False)):
+        run(command)
+        assert status()["pause"] == paused
+    run("cluster restart", replica, "--yes")
+    assert state() == "streaming"
+    assert replica in run("cluster reinit", replica, "--dry-run").out
+    assert replica in run("cluster failover", "--candidate", replica, "--dry-run").out
+    assert "nothing to recover" in run("cluster recover", "--dry-run").err
+
     done = run("cluster switchover", "--candidate", replica, "--yes")
     assert ("writes were unavailable for" in done.err) == (kind != "external"), done
     assert status()["leader"] == replica
