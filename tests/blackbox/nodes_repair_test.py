@@ -214,6 +214,23 @@ def test_new_addresses_with_one_two_and_four_servers(servers):
     assert votes(db1) == ["voter", "learner", "voter", "voter"]
 
 
+def test_a_rejected_join_keeps_the_token_and_a_rebuild_includes_the_newest_server(servers):
+    db = db1, db2, db3 = servers(3)
+    token = create(db1)
+    assert "another --name" in db2.pgdba("node", "join", token, "--name", "db1", code=None).err
+    join(db2, token)
+    db2.pgdba("stop", "keeper")
+    join(db3, token)
+    for server in db:
+        server.pgdba("stop", "etcd")
+        shell(server, f"rm -r {STATE}/etcd")
+    for server in db:
+        server.pgdba("node", "start", "--timeout", 1, code=4)
+    assert db3.address not in shell(db2, f"cat {FOLDER}/node.json")
+    db2.pgdba("node", "rebuild-etcd", "--yes", seconds=300)
+    assert_three_voters(db1)
+
+
 def test_the_first_server_of_a_released_version_loses_its_etcd_data(release):  # noqa: F811
     with Servers() as servers:
         servers.unpack(release)

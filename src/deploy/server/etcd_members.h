@@ -50,7 +50,7 @@ class EtcdMembers {
   Task<Result<void>> update(uint64_t id, std::string peer_url, BootTime deadline);
   // A quorum read of the server list. Unlike dcs::Store, it is not tied to one cluster ID.
   Task<Result<std::vector<Server>>> servers(BootTime deadline);
-  // Asks the keeper, which responds even if etcd is down. The fields are `has_data` and `rebuilding`.
+  // Asks the keeper, which responds even if etcd is down. The fields are `has_data`, `rebuilding` and `servers`.
   Task<Result<wire::JsonValue>> data_state(std::string address, BootTime deadline);
   // Does the member at this server answer, with a leader?
   Task<bool> healthy(std::string address, BootTime deadline);

@@ -38,12 +38,6 @@ Task<Result<std::string>> etcd_cluster_version(net::Loop& loop, const NodeFile& 
   co_return fail(Errc::unavailable, "no etcd member reported the cluster version");
 }
 
-Result<void> validate_token(const NodeFile& node, const JoinRequest& request, WallTime now) {
-  auto unsaved = parse_issued(os::read_file(node.tokens()).value_or("[]"));
-  if (!unsaved) return tl::unexpected(unsaved.error());
-  return use_token(*unsaved, request.secret, request.name, request.address, now);
-}
-
 Task<Result<Requirements>> collect_requirements(net::Loop& loop, const NodeFile& node, const JoinRequest& request) {
   if (auto valid = validate_token(node, request, loop.wall_now()); !valid) co_return tl::unexpected(valid.error());
   if (auto same = check_major_version(node, request); !same) co_return tl::unexpected(same.error());
@@ -75,6 +69,12 @@ Task<Result<Requirements>> collect_requirements(net::Loop& loop, const NodeFile&
 }
 
 }  // namespace
+
+Result<void> validate_token(const NodeFile& node, const JoinRequest& request, WallTime now) {
+  auto unsaved = parse_issued(os::read_file(node.tokens()).value_or("[]"));
+  if (!unsaved) return tl::unexpected(unsaved.error());
+  return use_token(*unsaved, request.secret, request.name, request.address, now);
+}
 
 Task<net::Response> answer_requirements(net::Loop& loop, NodeFile node, std::string body, std::string peer_address) {
   const JoinRequest request = parse_request(body).value_or(JoinRequest());

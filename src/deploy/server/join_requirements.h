@@ -1,10 +1,13 @@
 // The keeper's response to POST /requirements (join.h).
 #pragma once
 
-#include "deploy/server/node_file.h"
+#include "deploy/server/join.h"
 #include "net/http_server.h"
 
 namespace pgdba::node {
+
+// Does not count as a use of the token.
+Result<void> validate_token(const NodeFile& node, const JoinRequest& request, WallTime now);
 
 // Validates the token without consuming it, and changes nothing.
 Task<net::Response> answer_requirements(net::Loop& loop, NodeFile node, std::string body, std::string peer_address);

@@ -48,7 +48,7 @@ class Keeper {
  private:
   Task<Result<Admission>> admit(JoinRequest request);
   Result<void> note_token(const JoinRequest& request) const;
-  Task<Result<std::vector<Server>>> enlist(Server& server);
+  Task<Result<std::vector<Server>>> enlist(Server& server, const JoinRequest& request);
   [[nodiscard]] Result<std::string> renew(const net::Request& request, const net::PeerAddress& peer) const;
   Task<void> check_removed();
   Task<void> follow_only_voter();
@@ -74,7 +74,7 @@ Result<void> Keeper::note_token(const JoinRequest& request) const {
 }
 
 // Decides what the server gets beside PostgreSQL, and puts it among the others.
-Task<Result<std::vector<Server>>> Keeper::enlist(Server& server) {
+Task<Result<std::vector<Server>>> Keeper::enlist(Server& server, const JoinRequest& request) {
   auto servers = co_await read_servers(store_, node_.cluster, loop_.after(5s));
   if (!servers) co_return tl::unexpected(std::move(servers.error()).context("etcd"));
   for (const Server& other : *servers) {
@@ -88,6 +88,7 @@ Task<Result<std::vector<Server>>> Keeper::enlist(Server& server) {
               "{} is the address of {}: if that server no longer exists, run pgdba node leave {} on another server",
               other.address, other.name, other.name));
   }
+  if (auto used = note_token(request); !used) co_return tl::unexpected(used.error());
   std::erase_if(*servers, [&](const Server& other) { return other.name == server.name; });
   server.etcd = std::ranges::count_if(*servers, &Server::etcd) < static_cast<std::ptrdiff_t>(kMostEtcd);
   server.authority =
@@ -103,7 +104,7 @@ Task<Result<Admission>> Keeper::admit(JoinRequest request) {
   if (auto problem = problem_with_server_name(request.name))
     co_return fail(Errc::invalid, "the server name " + *problem);
   if (auto problem = problem_with_address(request.address)) co_return fail(Errc::invalid, "the address " + *problem);
-  if (auto good = note_token(request); !good) co_return tl::unexpected(good.error());
+  if (auto good = validate_token(node_, request, loop_.wall_now()); !good) co_return tl::unexpected(good.error());
   if (auto same = check_major_version(node_, request); !same) co_return tl::unexpected(same.error());
   // A server may be needed most while this one's PostgreSQL is down.
   auto locales = co_await locales_in_use(loop_, node_, loop_.after(3s));
@@ -121,7 +122,7 @@ Task<Result<Admission>> Keeper::admit(JoinRequest request) {
   Admission out;
   const auto ends = net::certificate_ends(*certificate);
   out.self = {request.name, request.address, false, false, ends ? format_utc(*ends) : ""};
-  auto servers = co_await enlist(out.self);
+  auto servers = co_await enlist(out.self, request);
   if (!servers) co_return tl::unexpected(servers.error());
   out.servers = std::move(*servers);
   note_servers(out.servers);
@@ -157,7 +158,9 @@ Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerA
   if (request.method == "POST" && request.path() == "/requirements")
     co_return co_await answer_requirements(loop_, node_, request.body, peer.ip);
   if (request.method == "POST" && request.path() == "/etcd-data" && peer.certificate_verified) {
-    wire::JsonValue state;
+    wire::JsonValue state, servers;
+    for (const Server& server : node_.servers) servers.add(json_of(server));
+    state.set("servers", std::move(servers));
     state.set("has_data", has_etcd_wal(node_)).set("rebuilding", etcd_rebuild_running(node_));
     co_return answer_json(200, wire::format_json_value(state));
   }

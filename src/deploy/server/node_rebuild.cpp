@@ -18,6 +18,26 @@ namespace pgdba::deploy {
 
 namespace {
 
+// This server's list lacks a server that joined just before etcd was lost, or while this server was down.
+void add_servers_known_to_peers(Context& context, node::NodeFile& node) {
+  node::EtcdMembers etcd(context.loop, node);
+  for (const node::Server& peer : std::vector(node.servers)) {
+    if (peer.name == node.self.name) continue;
+    const BootTime deadline = context.loop.after(3s);
+    const auto state = net::run_blocking(context.loop, etcd.data_state(peer.address, deadline), deadline);
+    const auto* listed = state ? (*state)["servers"].as_list() : nullptr;
+    if (listed == nullptr) continue;
+    for (const wire::JsonValue& entry : *listed) {
+      const node::Server server = node::server_of(entry);
+      const auto same = [&](const node::Server& own) {
+        return own.name == server.name || own.address == server.address;
+      };
+      if (std::ranges::none_of(node.servers, same)) node.servers.push_back(server);
+    }
+  }
+  std::ranges::sort(node.servers, {}, &node::Server::name);
+}
+
 // Returns the servers whose members will be in the new cluster.
 Outcome<std::vector<std::string>> check_rebuild(Context& context, const node::NodeFile& node) {
   node::EtcdMembers etcd(context.loop, node);
@@ -107,11 +127,12 @@ Outcome<void> wait_for_members(Context& context, const node::NodeFile& node, con
 
 Done node_rebuild_etcd(Context& context, const NodeOptions& options) {
   if (auto root = need_root("rebuild-etcd"); !root) return tl::unexpected(root.error());
-  const auto node = find_node(options);
+  auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
   if (!node->self.etcd)
     return give_up(Exit::refused, "this server has no etcd member", "the same command on a server that has one");
   if (auto good = check_own_address(*node); !good) return tl::unexpected(good.error());
+  add_servers_known_to_peers(context, *node);
   const auto names = check_rebuild(context, *node);
   if (!names) return tl::unexpected(names.error());
   const std::string plan =

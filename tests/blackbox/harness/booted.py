@@ -103,7 +103,8 @@ class Booted(Server):
         assert code is None or result.code == code, f"expected exit code {code}: {result}"
         return result
 
-    def pgdba(self, *words, **options):
+    def pgdba(self, *words, program=None, **options):
+        """Always runs the packaged program."""
         return self.command("pgdba", *words, **options)
 
     def shut_down(self, seconds=60):
