@@ -13,6 +13,7 @@
 #include "base/version.h"
 #include "cli/main.h"
 #include "cli/manual.h"
+#include "net/log.h"
 
 namespace pgdba::cli {
 
@@ -174,6 +175,7 @@ int explain(const CLI::App& app, const CLI::ParseError& error) {
 }
 
 int run_command(const Parsed& parsed, CommandContext& context) {
+  log::set_level(log::Level::error);  // commands report their own progress
   context.terminal.begin();
   Done done = parsed.run(context);
   if (done) {

@@ -2,7 +2,6 @@
 #include <memory>
 
 #include "cli/arguments.h"
-#include "net/log.h"
 #include "ops/backup/backup_commands.h"
 
 namespace pgdba::cli {
@@ -16,10 +15,7 @@ std::shared_ptr<ops::BackupOptions> add_one(CLI::App& command, Parsed& parsed, B
   // CLI11 calls back the group as well, after the command in it.
   command.callback([options, run, &parsed, &command] {
     if (!command.get_subcommands().empty()) return;
-    parsed.run = [options, run](CommandContext& context) {
-      log::set_level(log::Level::error);  // what it does, it says itself
-      return run(context, *options);
-    };
+    parsed.run = [options, run](CommandContext& context) { return run(context, *options); };
   });
   add_target(command, options->target, true);
   add_output(command, parsed);
@@ -156,10 +152,7 @@ void add_backup_commands(CLI::App& app, Parsed& parsed) {
       "  pgdba restore --to '10 min ago' --in-place\n"
       "Without --in-place, a new cluster is created and the existing cluster is not changed.");
   command->callback([options, &parsed] {
-    parsed.run = [options](CommandContext& context) {
-      log::set_level(log::Level::error);
-      return run_restore(context, *options);
-    };
+    parsed.run = [options](CommandContext& context) { return run_restore(context, *options); };
   });
 }
 

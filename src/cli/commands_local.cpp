@@ -165,7 +165,7 @@ void add_logs(CLI::App& app, Parsed& parsed) {
   auto options = make<deploy::LogsOptions>();
   CLI::App* command =
       app.add_subcommand("logs", "Show the logs of the nodes, etcd and the pooler on this machine in time order");
-  command->add_option("source", options->sources, "Only these sources: a member, etcd, etcd1, pooler, supervisor")->type_name("SOURCE");
+  command->add_option("source", options->sources, "Only these sources: a member, etcd, etcd1, pooler, supervisor; on a server also agent, keeper")->type_name("SOURCE");
   add_target(*command, options->target, false);
   command->add_flag("-f,--follow", options->follow, "Keep printing new log lines");
   command->add_option("-n,--lines", options->lines, "Number of recent lines per source, or 0 for all (default: 200)")

@@ -3,7 +3,6 @@
 
 #include "cli/arguments.h"
 #include "deploy/node_commands.h"
-#include "net/log.h"
 
 namespace pgdba::cli {
 
@@ -24,10 +23,7 @@ std::shared_ptr<deploy::NodeOptions> add(CLI::App& group, Parsed& parsed, const 
   auto options = std::make_shared<deploy::NodeOptions>();
   command = group.add_subcommand(name, about);
   command->callback([options, run, &parsed] {
-    parsed.run = [options, run](CommandContext& context) {
-      log::set_level(log::Level::error);  // what it waits for, it says itself
-      return run(context, *options);
-    };
+    parsed.run = [options, run](CommandContext& context) { return run(context, *options); };
   });
   add_output(*command, parsed);
   return options;

@@ -18,6 +18,7 @@ std::string rule_spelling_problem(std::string_view line) {
   if (std::ranges::any_of(line, [](unsigned char c) { return c == '\\' || (c < ' ' && c != '\t'); }))
     return "backslashes and control characters are not supported";
   const auto tokens = parse_acl_tokens(line);
+  if (line.starts_with('{')) return "a rule must be a string; in YAML, remove or quote the colon";
   if (!tokens) return "unterminated quoted string";
   if (!tokens->empty() && !tokens->front().is("local") && !tokens->front().text.starts_with("host"))
     return "the type must be local, host, hostssl or hostnossl";

@@ -118,7 +118,8 @@ Outcome<void> check_server(const node::NodeFile& node) {
   std::vector<std::string> problems;
   if (os::exists(node.in_folder("node.json"))) {
     return give_up(Exit::refused, fmt::format("this server already belongs to cluster {}", node.cluster),
-                   "pgdba status   or   pgdba node --help");
+                   fmt::format("pgdba status --name {0}   or, if it was removed: sudo pgdba node reset --cluster {0}",
+                               node.cluster));
   }
   for (const std::string& folder : {node.folder(), node.state()}) {
     if (!os::list_folder(folder).empty()) problems.push_back(folder + " contains unrelated files");

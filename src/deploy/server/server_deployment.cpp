@@ -27,7 +27,9 @@ Hints ServerDeployment::hints(const std::string& service) const {
   out.start = start + where;
   out.logs = "sudo pgdba logs" + target().flag() + where;
   out.data_dir = node_.data();
-  out.start_cluster = out.check_etcd = start + "   (on each server that is down; if none is, check the network)";
+  out.start_cluster = out.check_etcd = start +
+                                       "   (on each server that is down; if none is, check the network; if most have "
+                                       "lost their etcd data: sudo pgdba node rebuild-etcd)";
   if (::getuid() != 0 && target().name == node_.cluster) out.fix_credentials = "the same command with sudo";
   return out;
 }

@@ -96,8 +96,7 @@ void ask_for_disks(Rest& rest, const Deployment& deployment, Examination& seen, 
 
 void note_silence(Examination& seen) {
   for (const MemberSight& member : seen.full.sight.members) {
-    if (!member.status)
-      seen.unknown.push_back({member.name, fmt::format("its agent is unreachable ({})", member.state)});
+    if (!member.status) seen.unknown.push_back({member.name, "its agent is unreachable"});
   }
   if (!seen.full.machine_unknown.empty()) seen.unknown.push_back({"", seen.full.machine_unknown});
   if (seen.config.empty() && seen.full.sight.answers > 0)
