@@ -33,6 +33,7 @@ void Checkers::on_primary(int member) {
   if (term > newest_term_) ++primaries_;
   newest_term_ = term;
   newest_ = member;
+  check_former_primaries();
   check_all(member);
 }
 
@@ -60,12 +61,46 @@ void Checkers::on_acknowledged(RecordId id, int member) {
   last_acknowledged_ = world_.events.now();
   std::erase(unacknowledged_, id);
   acknowledged_.push_back(id);
+  if (newest_ == member) check_former_primaries();
   if (newest_ < 0 || newest_ == member) return;
   const DataDirectory& dir = world_.node(newest_).pg.dir;
   if (dir.kind != model::DataDir::present || holds(world_.records, dir.wal, id)) return;
   model::Term term = world_.node(member).pg.loaded().term;
   violate("B", fmt::format("{} of term {} acknowledged the write at {}, which {} of term {} lacks", world_.name(member), term,
                            format_lsn(record.end), world_.name(newest_), newest_term_));
+}
+
+void Checkers::on_etcd_change() {
+  const model::ClusterView& state = world_.etcd.state();
+  longest_ttl_ = std::max(longest_ttl_, world_.ttl_now());
+  if (state.term) replica_lease_[state.term->value.term] = model::failure_timeout_in_force(state) > Duration{};
+}
+
+void Checkers::on_grant(int leader) { granted_at_[leader] = world_.events.now(); }
+
+void Checkers::on_false_refusal(int member) { falsely_refused_at_[member] = world_.events.now(); }
+
+void Checkers::check_former_primaries() {
+  const Time now = world_.events.now();
+  for (int i = 0; i < world_.plan.members; ++i) {
+    const Node& node = world_.node(i);
+    if (i == newest_ || !node.pg.postmaster() || !node.pg.is_primary() || !node.pg.takes_clients()) continue;
+    const model::Term term = node.pg.loaded().term;
+    if (term >= newest_term_ || !replica_lease_[term]) continue;
+    if (falsely_refused_at_.contains(i) && now < falsely_refused_at_[i] + longest_ttl_) continue;
+    if (node.clock.paused_until() && now < *node.clock.paused_until() + longest_ttl_) continue;  // L4
+    if (node.shell && node.agent.runs()) {
+      const ha::Core::Status status = node.shell->status();
+      if (status.leader && node.now() < status.supported_until.value_or(BootTime::max())) {
+        violate("Q", fmt::format("/primary of {} in term {} is 200 although term {} has a primary", node.name, term, newest_term_));
+      }
+    }
+    for (int p = 0; world_.pooled && p < world_.pooled->poolers(); ++p) {
+      const SimPooler& pooler = world_.pooled->pooler(p);
+      if (!pooler.follow().offers(term)) continue;
+      violate("Q", fmt::format("{} assigns servers of {} in term {} although term {} has a primary", pooler.name(), node.name, term, newest_term_));
+    }
+  }
 }
 
 void Checkers::on_read(RecordId id, int member) {
@@ -136,6 +171,7 @@ void Checkers::on_deadline(int member, model::LeaseId lease, BootTime deadline) 
   if (!until || node.clock.stopped() || (node.clock.paused_until() && now < *node.clock.paused_until() + 30s)) return;
   Time end = node.clock.when(deadline, now);
   if (end <= *until || end <= now) return;
+  if (granted_at_.contains(member) && end <= granted_at_[member] + longest_ttl_) return;
   violate("B", fmt::format("the deadline of {} is {} ms later than its lease certainly lives (L1, L2, W14)", node.name, to_ms(end - *until)));
 }
 

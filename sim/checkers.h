@@ -6,9 +6,12 @@
 // B: once a newer term has a primary, an older one acknowledges no write that the newer one lacks (W10's wording), and no
 //    term has two primaries. No deadline is later than what etcd guarantees for its lease (L1, L2, W14). A term rises only
 //    when the primary changes (L5), and its primary is on the timeline that was recorded for it (R1). A row that a client could read behind an open gate is not lost later (G4).
+// Q: under the replica lease, once a newer term has a primary, neither the agent of an older primary nor any
+//    pooler offers that server to clients. A primary's deadline is at most ttl after its last grant or etcd lease renewal.
 // In asynchronous mode only B is judged; A's loss is bounded by configuration there.
 #pragma once
 
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -46,6 +49,10 @@ class Checkers {
   void on_deadline(int member, model::LeaseId lease, BootTime deadline);
   // A term was committed to etcd for the first time.
   void on_term(const model::TermRecord& term, const std::string& leader_before);
+  void on_etcd_change();
+  void on_grant(int leader);
+  // A firewall refused a connection in place of this member. Q does not cover an election on those grounds.
+  void on_false_refusal(int member);
   // A fault took data: for a while copies are not counted.
   void on_data_lost();
   void violate(std::string promise, std::string text);
@@ -61,6 +68,7 @@ class Checkers {
 
  private:
   void check_all(int member);
+  void check_former_primaries();
   [[nodiscard]] int copies(RecordId record, int without) const;
 
   World& world_;
@@ -73,6 +81,10 @@ class Checkers {
   int primaries_ = 0;
   Time last_acknowledged_{};
   std::optional<Time> data_lost_at_;
+  std::map<model::Term, bool> replica_lease_;  // in force when the term was last the current one
+  std::map<int, Time> granted_at_;
+  std::map<int, Time> falsely_refused_at_;
+  Duration longest_ttl_{};
 };
 
 }  // namespace pgdba::sim

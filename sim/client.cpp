@@ -73,7 +73,9 @@ void Pooler::publish(model::PoolerRecord::State state) {
   published_ = state;
   world_.network.send(world_.network.clients(), world_.network.etcd(), [this, state] {
     if (!world_.etcd.available()) return;
-    world_.etcd.put_pooler("p1", model::PoolerRecord{state, term_, 0, in_flight_});
+    model::PoolerRecord record{state, term_, 0, in_flight_};
+    record.checks_lease = true;  // this model only writes; the real poolers are checked for stale reads
+    world_.etcd.put_pooler("p1", record);
   });
 }
 

@@ -144,6 +144,10 @@ void Injector::inject() {
     return victim.pg.hang_disk(length);
   }
   if (kind_ == Kind::refuse_agents) return refuse_agents();
+  if (kind_ == Kind::change_failure_timeout) {
+    static constexpr Duration choices[] = {0s, 500ms, 1500ms, 4s};
+    return edit_config([this](model::DynamicConfig& c) { c.failure_timeout = choices[dice_.below(4)]; });
+  }
   if (kind_ == Kind::lose_etcd) return lose_etcd(world_, dice_);
   if (kind_ >= Kind::freeze_pooler) return poolers();
   if (kind_ <= Kind::freeze_postgres || kind_ == Kind::kill_everything) {

@@ -39,7 +39,22 @@ void calm_and_long(Plan& plan, Random& random) {
   plan.ttl = 5s;
 }
 
+void with_replica_lease(Plan& plan, Random& random) {
+  calm(plan, random);
+  plan.ttl = 10s;
+  plan.failure_timeout = 1500ms;
+  plan.think = 50ms;
+  plan.poolers = plan.pooled_writers = 1;
+}
+
 const std::map<std::string_view, Recipe> kRecipes = {
+    {"q1", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
+    {"q2", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
+    {"q3", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
+    {"q4", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
+    {"q5", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
+    {"q6", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
+    {"q7", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
     {"w1", {SyncMode::quorum, {Kind::scene}, 4s, calm_and_long}},
     {"w2", {SyncMode::quorum, {Kind::scene}, 4s, calm_and_long}},
     {"w4", {SyncMode::quorum, {Kind::scene}, 4s,
@@ -179,6 +194,7 @@ const std::vector<Focus>& focuses() {
       {"w12", 20}, {"w13", 600}, {"w14", 20}, {"l1", 20}, {"l2", 20}, {"l3", 20}, {"l5", 20}, {"l7", 20}, {"l8", 20}, {"g1", 20},  {"g2", 20}, {"g4", 20}, {"g7", 20}, {"g8", 20},
       {"h1", 20}, {"h2", 20},  {"h3", 60}, {"h4", 60},  {"y1", 20}, {"y2", 600}, {"y3", 200}, {"y4", 20}, {"y6", 60}, {"r1", 20}, {"r2", 20},
       {"r3", 20, true}, {"r4", 60, true}, {"s1", 20}, {"l6", 20}, {"d1", 20}, {"d2", 20},
+      {"q1", 40}, {"q2", 40}, {"q3", 40}, {"q4", 40}, {"q5", 40}, {"q6", 40}, {"q7", 40},
   };
   return all;
 }

@@ -51,11 +51,11 @@ void hash_in(uint64_t& hash, std::string_view text) {
 }
 
 // The real core, and what it decides goes into a hash: two versions of ha/ with equal hashes behave alike.
-class Overheard : public pgdba::sim::Brain {
+class Overheard : public pgdba::sim::RealCore {
  public:
-  Overheard(std::unique_ptr<Brain> core, uint64_t& hash) : core_(std::move(core)), hash_(hash) {}
+  Overheard(const pgdba::ha::Self& self, const pgdba::ha::Rules& rules, uint64_t& hash) : RealCore(self, rules), hash_(hash) {}
   pgdba::ha::Decision step(const pgdba::ha::View& view) override {
-    pgdba::ha::Decision decision = core_->step(view);
+    pgdba::ha::Decision decision = RealCore::step(view);
     for (const pgdba::ha::Action& action : decision.actions) {
       hash_in(hash_, describe(action));
       const auto* txn = std::get_if<pgdba::ha::Txn>(&action.body);
@@ -70,7 +70,6 @@ class Overheard : public pgdba::sim::Brain {
   }
 
  private:
-  std::unique_ptr<Brain> core_;
   uint64_t& hash_;
 };
 
@@ -142,8 +141,8 @@ Verdict run_one(uint64_t seed, const Options& options, std::vector<std::string>*
 
 uint64_t decisions_of(uint64_t seed, Options options) {
   uint64_t hash = 0xcbf29ce484222325ULL;
-  options.make_core = [&hash, make = options.make_core](const pgdba::ha::Self& self, const pgdba::ha::Rules& rules) {
-    return std::make_unique<Overheard>(make(self, rules), hash);
+  options.make_core = [&hash](const pgdba::ha::Self& self, const pgdba::ha::Rules& rules) {
+    return std::make_unique<Overheard>(self, rules, hash);
   };
   run_one(seed, options);
   return hash;

@@ -47,6 +47,7 @@ class Node {
   bool powered = true;
   bool disk_refuses = false;  // every change of a file fails, and a primary panics
   Time refuses_agent_until{};  // PostgreSQL rejects the observation query
+  Time ignores_leader_until{};  // heartbeats and pings are lost, but replication continues
   Postgres pg;
   Process agent;
   Process guardian;

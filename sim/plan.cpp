@@ -220,6 +220,20 @@ void draw_refusals(Plan& plan) {
   for (int i = static_cast<int>(random.between(1, 3)); i > 0; --i) add(plan, random, Kind::refuse_agents, draw(random, 3s, plan.length - 1s));
 }
 
+// Half of the synchronous clusters use the replica lease, with more partitions, etcd outages and clock drift.
+void draw_replica_lease(Plan& plan) {
+  Random random(plan.seed * 0x9E3779B97F4A7C15ull + 0x6c656173);
+  if (plan.mode == SyncMode::off || random.chance(0.5)) return;
+  plan.failure_timeout = random.chance(0.3) ? 500ms : 1500ms;
+  plan.drift = sometimes(random, 0.02);
+  static constexpr Kind kinds[] = {Kind::isolate_member, Kind::isolate_member, Kind::cut_members, Kind::cut_members, Kind::cut_etcd,
+                                   Kind::etcd_quorum_loss, Kind::kill_agent, Kind::change_failure_timeout};
+  for (int i = static_cast<int>(random.between(1, 8)); i > 0; --i) {
+    const Kind kind = kinds[random.below(std::size(kinds))];
+    add(plan, random, kind, draw(random, 6s, plan.length - 1s));
+  }
+}
+
 }  // namespace
 
 std::string_view to_string(Fault::Kind kind) {
@@ -232,6 +246,7 @@ std::string_view to_string(Fault::Kind kind) {
     case Kind::outgrow_standbys: return "outgrow_standbys";
     case Kind::disk_hangs: return "disk_hangs";
     case Kind::refuse_agents: return "refuse_agents";
+    case Kind::change_failure_timeout: return "change_failure_timeout";
     case Kind::freeze_pooler: return "freeze_pooler";
     case Kind::kill_pooler: return "kill_pooler";
     case Kind::cut_pooler: return "cut_pooler";
@@ -259,6 +274,7 @@ Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
     draw_greater_settings(plan);
     draw_hanging_disks(plan);
     draw_refusals(plan);
+    draw_replica_lease(plan);
   } else if (focus == kPoolFocus) {
     draw_faults(plan, random);
     draw_poolers(plan);
@@ -274,6 +290,7 @@ std::string describe(const Plan& plan) {
   std::string modes = plan.mode == model::SyncMode::off ? "async" : plan.mode == model::SyncMode::quorum ? "quorum" : "priority";
   std::string text = fmt::format("seed {}: {} members, {}{}, n = {}, ttl {} s, {}", plan.seed, plan.members, modes, plan.strict ? " strict" : "",
                                  plan.node_count, plan.ttl.count() / 1000000000, plan.fresh ? "from nothing" : "from a cold start");
+  if (plan.failure_timeout > Duration{}) text += fmt::format(", failure_timeout {} ms", to_ms(plan.failure_timeout));
   if (plan.failing_bootstraps > 0) text += fmt::format(", failing bootstraps: {}", plan.failing_bootstraps);
   if (plan.backup_on >= 0) text += fmt::format(", {} has a restored backup", static_cast<char>('a' + plan.backup_on));
   for (size_t i = 0; i < plan.tags.size(); ++i) {

@@ -69,6 +69,7 @@ struct Fault {
     outgrow_standbys,  // the primary has greater settings from now on; drawn with dice of its own
     disk_hangs,        // writes neither end nor fail for a while, and whoever writes cannot be killed; drawn with dice of its own
     refuse_agents,     // one server or all refuse their agent's queries for a while, but serve clients (H5); drawn separately
+    change_failure_timeout,  // drawn separately, where the plan has one
     freeze_pooler,     // these are drawn with dice of their own, where there are real poolers
     kill_pooler,
     cut_pooler,        // from etcd, a member or its clients
@@ -137,6 +138,7 @@ struct Plan : Weather, Traffic {
   bool strict = false;
   int node_count = 1;
   Duration ttl = 3s;
+  Duration failure_timeout{};
   std::vector<model::Tags> tags;
   bool fresh = false;      // bootstrap from nothing; else data directories exist and everything is stopped
   int failing_bootstraps = 0;  // of a fresh cluster: so many times initdb or post_bootstrap says no

@@ -35,6 +35,8 @@ void PoolerFollow::start() {
   key_.busy_until = {};
   refresh();
   teller();
+  confirmation_ = {};
+  if (world_.plan.failure_timeout > Duration{}) ask_leader();
   registration();
 }
 
@@ -164,7 +166,10 @@ void PoolerFollow::tell() {
   if (change == pool::SwitchoverHold::Change::begins) holding_since_ = now;
   if (change == pool::SwitchoverHold::Change::announced) run(pool::Micros(switchover->notice), [this] { tell(); });
   else if (change != pool::SwitchoverHold::Change::none) world_.note("{}: {}", id_, holding() ? "holds for a switchover" : "holds no more");
+  const bool replica_lease = model::failure_timeout_in_force(view_) > Duration{};
+  const bool confirmed = replica_lease && micros(now) < confirmation_.until(term->term);
   leads_ = pool::leadership_of(leader, term);
+  if (!leader && confirmed) leads_.leader = term->leader;
   if (view_.initialize) system_identifier_ = static_cast<uint64_t>(std::strtoull(view_.initialize->value.c_str(), nullptr, 10));
   state_.number = succession_.number_of(leads_, generation_, system_identifier_);
   running_.clear();
@@ -172,13 +177,13 @@ void PoolerFollow::tell() {
     if (name != leads_.leader && member.value.state == model::PgState::running) running_.push_back(name);
   }
   state_.known = true;
-  state_.leader_reachable = !leads_.leader.empty() && view_.members.contains(leads_.leader);
+  state_.leader_reachable = !leads_.leader.empty() && (confirmed || view_.members.contains(leads_.leader));
   state_.any_member = !view_.members.empty();
   state_.switching = holding();
   state_.leader = leads_.leader;
   state_.candidate = hold_.candidate();
   const pool::Micros lock_ttl = lock_ttl_.follow(std::chrono::duration_cast<pool::Micros>(ttl()), view_.leader ? view_.leader->mod : 0);
-  state_.fresh_until = micros(as_of_ + lock_ttl / 2);
+  state_.fresh_until = confirmation_.fresh_until(leads_.term, replica_lease, micros(as_of_ + lock_ttl / 2), world_.options.pool_rules);
   news_();
   if (change != pool::SwitchoverHold::Change::none) registration();
 }
@@ -186,6 +191,32 @@ void PoolerFollow::tell() {
 void PoolerFollow::teller() {
   tell();
   run(std::min<Duration>(ttl() / 10, 200ms), [this] { teller(); });
+}
+
+void PoolerFollow::ask_leader() {
+  const Duration timeout = model::failure_timeout_in_force(view_);
+  run(timeout > Duration{} ? timeout / 6 : Duration(100ms), [this] { ask_leader(); });
+  if (timeout == Duration{}) return;
+  Node& node = world_.node(world_.find(view_.term->value.leader));
+  const auto answer = [this, &node, life = process_.life(), sent = micros(world_.events.now())] {
+    const ha::Core::Status status = node.shell ? node.shell->status() : ha::Core::Status{};
+    if (!status.leader) return;
+    const auto valid_for = std::chrono::duration_cast<pool::Micros>(status.supported_until.value_or(*status.deadline) - node.now());
+    world_.network.send(node.index, place_, [this, life, sent, valid_for, term = static_cast<uint64_t>(status.term)] {
+      process_.run(life, [this, sent, valid_for, term] {
+        if (term != leads_.term) return;
+        confirmation_.received(term, sent, valid_for, std::chrono::duration_cast<pool::Micros>(ttl()));
+        tell();
+      });
+    });
+  };
+  world_.network.send(place_, node.index, [&node, answer, life = node.agent.life()] {
+    if (node.agent.alive()) node.agent.run(life, answer);
+  });
+}
+
+bool PoolerFollow::offers(model::Term term) const {
+  return process_.runs() && state_.leader_reachable && leads_.term == static_cast<uint64_t>(term) && micros(world_.events.now()) < state_.fresh_until;
 }
 
 // ---- registration -------------------------------------------------------------------------------------------------
@@ -240,7 +271,8 @@ void PoolerFollow::registration() {
 void PoolerFollow::write(pool::Part part, int in_flight) {
   if (world_.pooled_random.chance(world_.plan.lost_request)) return;
   const int etcd = world_.network.etcd();
-  const model::PoolerRecord record{static_cast<model::PoolerRecord::State>(part), static_cast<model::Term>(leads_.term), 0, in_flight};
+  model::PoolerRecord record{static_cast<model::PoolerRecord::State>(part), static_cast<model::Term>(leads_.term), 0, in_flight};
+  record.checks_lease = true;
   world_.network.send(place_, etcd, [this, etcd, part, record, expected = key_.written_at, lease = key_.lease, life = process_.life()] {
     if (!world_.etcd.available()) return;
     const bool landed = world_.etcd.put_pooler(id_, record, lease, expected);
@@ -262,6 +294,7 @@ void PoolerFollow::write(pool::Part part, int in_flight) {
 }
 
 std::optional<std::string> PoolerFollow::judge_age() const {
+  if (micros(world_.events.now()) < confirmation_.until(leads_.term)) return std::nullopt;
   const auto& lock = world_.etcd.state().leader;
   if (!lock || !view_.leader || lock->mod != view_.leader->mod || generation_ != world_.etcd.generation()) return std::nullopt;
   const auto ttl = world_.etcd.ttl_of(lock->lease);

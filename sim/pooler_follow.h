@@ -11,6 +11,7 @@
 #include "etcd.h"
 #include "events.h"
 #include "pool/follow.h"
+#include "pool/leader_confirmation.h"
 
 namespace pgdba::sim {
 
@@ -34,6 +35,7 @@ class PoolerFollow {
   // What is too old about the view for lending on it, by the lease that the lock really has. Nothing: it is not, or the lock is
   // another one by now.
   [[nodiscard]] std::optional<std::string> judge_age() const;
+  [[nodiscard]] bool offers(model::Term term) const;  // a transaction that begins now would go to the primary of that term
   [[nodiscard]] bool holding() const { return hold_.holding_for() != 0; }
   [[nodiscard]] std::string summary() const;
 
@@ -49,6 +51,7 @@ class PoolerFollow {
   void schedule_watch();
   void tell();
   void teller();
+  void ask_leader();
   void registration();
   void write(pool::Part part, int in_flight);
   [[nodiscard]] Duration ttl() const;
@@ -78,6 +81,7 @@ class PoolerFollow {
   pool::Leadership leads_;
   pool::Succession succession_;
   pool::LockTtl lock_ttl_;
+  pool::LeaderConfirmation confirmation_;
   std::vector<std::string> running_;  // replicas that may be read
   uint64_t system_identifier_ = 0;
 

@@ -27,6 +27,7 @@ class SimPooler : public pool::Host, public pool::Directory, public pool::Ledger
   void start();
   // A connection of a client has arrived. False: refused.
   bool accept(const std::shared_ptr<Stream>& stream);
+  [[nodiscard]] const PoolerFollow& follow() const { return follow_; }
   void etcd_event() { follow_.etcd_event(); }
   void freeze(Duration length);
   void thaw();

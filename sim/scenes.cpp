@@ -352,6 +352,81 @@ class Scene {
     w.etcd.put_config(config);
   }
 
+  // L and the pooler lose etcd, and the leader key expires while the voters still grant the lease.
+  void q1() {
+    cut_etcd(l, 25s);
+    cut_etcd(w.network.pooler(0), 25s);
+  }
+
+  // Then the agents of both voters restart, and no further heartbeat reaches them.
+  void q2() {
+    q1();
+    later(ttl + 2s, [this] {
+      for (int voter : {b, c}) {
+        cut(l, voter, 10s);
+        w.node(voter).kill_agent(50ms);
+      }
+    });
+  }
+
+  // The heartbeats reach C again after it has frozen, and B takes over.
+  void q3() {
+    q1();
+    cut(l, b, ttl);
+    w.network.cut(l, c);
+    const auto frozen = [this, end = w.events.now() + ttl] { return w.node(c).freeze_record || w.events.now() > end; };
+    w.when(frozen, [this] { later(20ms, [this] { w.network.join(l, c); }); }, 2 * ttl);
+    hold([](const EtcdRequest& r) { return put_of<std::string>(r, KeyKind::leader) != nullptr; }, 400ms);
+  }
+
+  // The replies to the last heartbeats are delayed by more than a second.
+  void q4() {
+    q1();
+    for (int voter : {b, c}) {
+      w.network.cut(voter, l);
+      w.events.after(1400ms, [this, voter] { w.network.join(voter, l); });
+      later(300ms, [this, voter] { w.network.cut(l, voter); });
+      later(ttl, [this, voter] { w.network.join(l, voter); });
+    }
+  }
+
+  // C has lost L. L's delayed write of `sync` lets C elect alone, while B still grants the lease. The pooler has a
+  // confirmation from before that write (Q5), or L never learns that the write was applied (Q6).
+  void q5() { lower_quorum(0ms); }
+  void q6() { lower_quorum(2s); }
+  void lower_quorum(Duration delay) {
+    cut_etcd(w.network.pooler(0), 20s);
+    hold(
+        [](const EtcdRequest& r) {
+          const auto* sync = put_of<model::SyncState>(r, KeyKind::sync);
+          return sync != nullptr && sync->quorum == 0;
+        },
+        delay + 1ms,
+        [this] {
+          cut(l, c, 10s);
+          cut_etcd(l, 10s);
+        });
+    // Only C's agent is unreachable at first, so that its PostgreSQL confirms the new list.
+    w.node(c).ignores_leader_until = w.events.now() + 10s;
+    later(2s, [this] { count(2); });
+    later(15s, [this] { count(1); });
+  }
+
+  // L and B go on without etcd. The operator turns synchronous mode off to let C take over.
+  void q7() {
+    for (int member : {l, b}) {
+      cut_etcd(member, 28s);
+      cut(member, c, 28s);
+    }
+    later(1s, [this] { set_mode(model::SyncMode::off); });
+    w.events.after(27s, [this] { set_mode(model::SyncMode::quorum); });
+  }
+  void set_mode(model::SyncMode mode) {
+    model::DynamicConfig config = w.etcd.state().config->value;
+    config.synchronous_mode = mode;
+    w.etcd.put_config(config);
+  }
+
   World& w;
   Random dice;
   int l = 0;
@@ -368,6 +443,7 @@ void play_scene(World& world, std::string_view rule, uint64_t dice) {
       {"w1", &Scene::w1}, {"w2", &Scene::w2}, {"w4", &Scene::w4}, {"w6", &Scene::w6}, {"w9", &Scene::w9}, {"w11", &Scene::w11},
       {"l3", &Scene::l3}, {"l5", &Scene::l5}, {"h2", &Scene::h2}, {"s1", &Scene::s1}, {"y1", &Scene::y1}, {"y4", &Scene::y4}, {"r2", &Scene::r2},
       {"w14", &Scene::w14}, {"l7", &Scene::l7}, {"l8", &Scene::l8}, {"d1", &Scene::d1}, {"d2", &Scene::d2}, {"l6", &Scene::l6}, {"g7", &Scene::g7}, {"g8", &Scene::g8},
+      {"q1", &Scene::q1}, {"q2", &Scene::q2}, {"q3", &Scene::q3}, {"q4", &Scene::q4}, {"q5", &Scene::q5}, {"q6", &Scene::q6}, {"q7", &Scene::q7},
   };
   auto found = scenes.find(rule);
   if (found == scenes.end() || world.leader() < 0 || !world.settled()) return;

@@ -192,7 +192,8 @@ void Shell::judge_freeze() {
 
 void Shell::enqueue(ha::Action action) {
   if (world_.tracing() && !std::holds_alternative<ha::ProbePeer>(action.body) && !std::holds_alternative<ha::KeepAlive>(action.body) &&
-      !std::holds_alternative<ha::ProveLock>(action.body) && !std::holds_alternative<ha::SetDeadline>(action.body)) {
+      !std::holds_alternative<ha::ProveLock>(action.body) && !std::holds_alternative<ha::SetDeadline>(action.body) &&
+      !std::holds_alternative<ha::SendHeartbeat>(action.body) && !std::holds_alternative<ha::PingLeader>(action.body)) {
     world_.note("{}: {}", node_.name, ha::describe(action));
   }
   if (std::holds_alternative<ha::WriteFreezeRecord>(action.body)) judge_freeze();
@@ -203,6 +204,8 @@ void Shell::enqueue(ha::Action action) {
   }
   if (lane == ha::Lane::probe) {
     if (const auto* peer = std::get_if<ha::ProbePeer>(&action.body)) probe(action, *peer);
+    if (const auto* sent = std::get_if<ha::SendHeartbeat>(&action.body)) send_heartbeat(action, sent->heartbeat);
+    if (const auto* leader = std::get_if<ha::PingLeader>(&action.body)) ping(action, *leader);
     if (const auto* history = std::get_if<ha::FetchHistory>(&action.body)) fetch(action, *history);
     if (const auto* keep = std::get_if<ha::KeepRecord>(&action.body)) {
       run(draw_skewed(world_.random, 300us, world_.plan.disk * 3), [this, action, record = keep->record] {
@@ -337,6 +340,7 @@ void Shell::probe(const ha::Action& action, const ha::ProbePeer& wanted) {
     return;
   }
   if (world_.network.rejected(node_.index, other)) {
+    world_.checkers.on_false_refusal(other);
     run(2ms, [finished] {
       ha::Peer refused;
       refused.pg_port = refused.api_port = ha::Peer::Port::refused;

@@ -40,6 +40,7 @@ class Shell {
   [[nodiscard]] const std::string& state() const { return state_; }
   [[nodiscard]] const ha::View& view() const { return view_; }
   [[nodiscard]] std::string summary() const;  // for people: what is under way
+  [[nodiscard]] ha::Core::Status status() const;
   [[nodiscard]] uint64_t steps() const { return steps_; }
 
  private:
@@ -68,6 +69,11 @@ class Shell {
   void overtake(std::string_view why);
   void probe(const ha::Action& action, const ha::ProbePeer& peer);
   void fetch(const ha::Action& action, const ha::FetchHistory& history);
+  // shell_lease.cpp
+  std::function<void(bool)> report_once(const ha::Action& action, Duration timeout);
+  void call(Node& other, Process& process, std::function<bool()> handle, std::function<void(bool)> then);
+  void send_heartbeat(const ha::Action& action, const model::Heartbeat& heartbeat);
+  void ping(const ha::Action& action, const ha::PingLeader& ping);
   // shell_dcs.cpp
   struct Asked {
     ha::Completion::Outcome outcome = ha::Completion::Outcome::unknown;

@@ -36,6 +36,7 @@ Duration World::ttl_now() const { return etcd.state().config ? etcd.state().conf
 model::DynamicConfig World::bootstrap_config() const {
   model::DynamicConfig config;
   config.timings = {plan.ttl, plan.ttl / 3, plan.ttl / 3};
+  config.failure_timeout = plan.failure_timeout;
   config.synchronous_mode = plan.mode;
   config.synchronous_mode_strict = plan.strict;
   config.synchronous_node_count = plan.node_count;
@@ -59,6 +60,7 @@ void World::pg_event(int member) {
 }
 
 void World::etcd_changed() {
+  checkers.on_etcd_change();
   for (const auto& each : nodes_) {
     if (each->agent.alive() && each->shell) each->shell->etcd_event();
   }
@@ -232,6 +234,8 @@ bool World::settled(std::string* missing) {
     wanted = std::min(wanted, static_cast<size_t>(config->value.synchronous_node_count));
   }
   if (sync.standbys.size() < wanted) return no("the sync set is not full: " + describe(sync));
+  if (config->value.failure_timeout == Duration{} || !node(owner).shell) return true;
+  if (node(owner).shell->status().supported_until <= node(owner).now()) return no("the leader does not hold the replica lease");
   return true;
 }
 

@@ -96,6 +96,7 @@ bool is_routine(const ha::Action& action) {
   if (const auto* txn = std::get_if<ha::Txn>(&body)) return only_bookkeeping(*txn);
   return std::holds_alternative<ha::KeepAlive>(body) || std::holds_alternative<ha::ProveLock>(body) || std::holds_alternative<ha::SetDeadline>(body) ||
          std::holds_alternative<ha::ProbePeer>(body) || std::holds_alternative<ha::FetchHistory>(body) || std::holds_alternative<ha::ReadCluster>(body) ||
+         std::holds_alternative<ha::SendHeartbeat>(body) || std::holds_alternative<ha::PingLeader>(body) ||
          std::holds_alternative<ha::WriteWal>(body) || only_moves_slots(body);
 }
 

@@ -220,6 +220,7 @@ net::HttpServerOptions Agent::server_options() const {
 
 Task<Result<void>> Agent::serve() {
   net::HttpHandler handler = [this](const net::Request& request, const net::PeerAddress& peer) {
+    if (request.method == "POST" && request.target == kHeartbeatPath) return answer_heartbeat(request, peer);
     if (Backups::takes(request)) return backups_.answer(request, peer);
     if (ClientAccess::takes(request)) return client_access_.answer(request, peer);
     if (SettingsCheck::takes(request)) return settings_check_.answer(request, peer);

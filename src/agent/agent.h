@@ -102,6 +102,7 @@ class Agent final : public rest::Node {
   Task<void> await_overdue_renewal();
   Task<Result<void>> refuse_duplicate();
   Task<Result<void>> serve();
+  Task<net::Response> answer_heartbeat(const net::Request& request, const net::PeerAddress& peer);
   net::HttpServerOptions server_options() const;
 
   net::Loop& loop_;

@@ -5,8 +5,10 @@
 
 #include "agent/agent.h"
 #include "agent/own_metrics.h"
+#include "agent/rest/access.h"
 #include "agent/status.h"
 #include "net/log.h"
+#include "wire/cluster_json.h"
 
 namespace pgdba::agent {
 
@@ -68,6 +70,15 @@ std::vector<std::string> Agent::warnings() const {
     out.insert(out.end(), etcd.notes.begin(), etcd.notes.end());
   }
   return out;
+}
+
+Task<net::Response> Agent::answer_heartbeat(const net::Request& request, const net::PeerAddress& peer) {
+  if (auto refusal = rest::refuse(request, peer, settings_.restapi, watch_.view())) co_return std::move(*refusal);
+  const auto heartbeat = wire::parse_heartbeat(request.body);
+  if (!heartbeat) co_return rest::json_response("{}", 400);
+  const bool granted = core_ && core_->grant(*heartbeat, loop_.now());
+  if (heartbeat->timeout == Duration{}) wake_.notify();  // an election may be waiting for the release
+  co_return rest::json_response("{}", granted ? 200 : 409);
 }
 
 bool Agent::cluster_fresh() const {

@@ -159,6 +159,12 @@ Task<ha::Completion> AgentHands::probe(ha::Body body) {
     const BootTime deadline = it_.loop.now() + std::clamp<Duration>(ttl_ / 3, 500ms, 2s);
     const std::string name = ask->name;
     peers[name] = co_await it_.peers.probe(ask->conn_url, ask->api_url, deadline);
+  } else if (const auto* heartbeat = std::get_if<ha::SendHeartbeat>(&body)) {
+    auto granted = co_await it_.peers.send_heartbeat(*heartbeat);
+    if (!granted) co_return broken(granted.error(), false);
+    completion.succeeded = *granted;
+  } else if (const auto* ping = std::get_if<ha::PingLeader>(&body)) {
+    completion.succeeded = co_await it_.peers.ping(*ping);
   } else if (const auto* fetch = std::get_if<ha::FetchHistory>(&body)) {
     auto history = co_await it_.local.fetch_history(fetch->from, fetch->conn_url, fetch->next, it_.loop.after(2s));
     if (!history) co_return broken(history.error(), false);

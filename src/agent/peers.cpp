@@ -2,6 +2,7 @@
 
 #include "net/http.h"
 #include "net/port.h"
+#include "wire/cluster_json.h"
 
 namespace pgdba::agent {
 
@@ -38,7 +39,7 @@ void note_status(const wire::NodeStatus& status, ha::Peer& peer) {
   }
 }
 
-Peers::Peers(net::Loop& loop, const conf::AgentSettings& settings, std::shared_ptr<net::TlsContext> tls) : loop_(loop), client_(loop, std::move(tls)) {
+Peers::Peers(net::Loop& loop, const conf::AgentSettings& settings, std::shared_ptr<net::TlsContext> tls) : loop_(loop), client_(loop, tls), heartbeats_(loop, tls) {
   const bool own = !settings.ctl.username.empty();
   const std::string& user = own ? settings.ctl.username : settings.restapi.username;
   if (!user.empty()) authorization_ = net::basic_auth(user, own ? settings.ctl.password : settings.restapi.password);
@@ -70,6 +71,31 @@ Task<Result<net::Response>> Peers::pass_on(std::string api_url, net::Request req
 Task<bool> Peers::alive(std::string api_url, BootTime deadline) {
   auto response = co_await get(std::move(api_url), "/liveness", deadline);
   co_return response.has_value();
+}
+
+Task<Result<bool>> Peers::send_heartbeat(ha::SendHeartbeat action) {
+  auto url = net::parse_url(action.api_url);
+  if (!url) co_return tl::unexpected(std::move(url.error()));
+  url->target = kHeartbeatPath;
+  net::Request request;
+  request.method = "POST";
+  request.body = wire::format_heartbeat(action.heartbeat);
+  if (!authorization_.empty()) request.headers.emplace_back("Authorization", authorization_);
+  const BootTime deadline = loop_.after(std::max(action.heartbeat.timeout, model::kMinFailureTimeout));
+  auto response = co_await heartbeats_.request(std::move(*url), std::move(request), deadline);
+  if (response && (response->status == 401 || response->status == 403)) co_return fail(Errc::invalid, response->body);
+  co_return response && response->status == 200;
+}
+
+Task<bool> Peers::ping(ha::PingLeader action) {
+  const auto responded = std::make_shared<net::Event>(loop_);
+  const BootTime deadline = loop_.after(action.timeout);
+  auto ask = [](net::Loop& loop, std::string host, uint16_t port, BootTime until, std::shared_ptr<net::Event> event) -> Task<void> {
+    if (co_await net::process_responds(loop, std::move(host), port, until)) event->notify();
+  };
+  if (auto pg = wire::parse_conn_url(action.conn_url)) loop_.spawn(ask(loop_, pg->host, pg->port, deadline, responded), "ping");
+  if (auto api = net::parse_url(action.api_url)) loop_.spawn(ask(loop_, api->host, api->port, deadline, responded), "ping");
+  co_return co_await responded->wait_until(deadline);
 }
 
 Task<ha::Peer> Peers::probe(std::string conn_url, std::string api_url, BootTime deadline) {

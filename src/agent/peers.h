@@ -15,6 +15,8 @@
 
 namespace pgdba::agent {
 
+inline constexpr std::string_view kHeartbeatPath = "/heartbeat";
+
 class Peers {
  public:
   Peers(net::Loop& loop, const conf::AgentSettings& settings, std::shared_ptr<net::TlsContext> tls);
@@ -27,12 +29,16 @@ class Peers {
   Task<Result<net::Response>> pass_on(std::string api_url, net::Request request, BootTime deadline);
   // True when anything at all answers HTTP at that member's /liveness.
   Task<bool> alive(std::string api_url, BootTime deadline);
+  // True: the member has granted the replica lease. An error: it refuses this agent's credentials or address.
+  Task<Result<bool>> send_heartbeat(ha::SendHeartbeat action);
+  Task<bool> ping(ha::PingLeader action);
 
  private:
   Task<Result<net::Response>> get(std::string api_url, std::string path, BootTime deadline);
 
   net::Loop& loop_;
   net::HttpClient client_;
+  net::HttpClient heartbeats_;  // connections of their own, which no slow request occupies
   std::string authorization_;  // empty: none
 };
 

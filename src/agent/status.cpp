@@ -119,6 +119,7 @@ wire::NodeStatus make_status(const StatusInput& in) {
   own.version = kVersion;
   own.term = in.standing.term;
   if (in.standing.leader && in.standing.deadline) own.lock_ms = to_ms(*in.standing.deadline - in.now);
+  if (in.standing.supported_until) own.support_ms = std::max<int64_t>(0, to_ms(*in.standing.supported_until - in.now));
   own.position = local_position(pg, in.cluster);
   own.frozen = in.standing.frozen;
   own.gate_open = !(pg.loaded && pg.loaded->gate_closed);

@@ -68,6 +68,9 @@ Done run_recover(CommandContext& context, const ops::RecoverOptions& options) {
     show_plan(terminal, fmt::format("would make {} the leader, {}.{}", leader.name, upto, cost), leader, *told);
     return Exit::done;
   }
+  if (!options.others_stopped) {
+    if (auto stopped = ops::require_others_stopped(action, *told, leader); !stopped) return stopped;
+  }
   if (auto sure = terminal.confirm(fmt::format("Make {} the leader, {}?{}", leader.name, upto, cost)); !sure) {
     return tl::unexpected(sure.error());
   }

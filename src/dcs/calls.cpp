@@ -51,6 +51,11 @@ Task<Result<Connection>> Calls::connect(Self self, size_t endpoint, BootTime lim
     idle.pop_back();
     if (kept->usable()) co_return kept;
   }
+  if (self->endpoints.at(endpoint).url.tls) {
+    const auto create = [calls = self.get(), endpoint] { return calls->connection_to(calls->endpoints.at(endpoint).url); };
+    Handshake& handshake = self->handshakes_.try_emplace(endpoint, self->loop, create).first->second;
+    co_return co_await handshake.connection(limit);
+  }
   Connection fresh = self->connection_to(self->endpoints.at(endpoint).url);
   BootTime connected_by = std::min(limit, self->loop.now() + self->options.connect_timeout);
   if (auto connected = co_await fresh->connect(connected_by); !connected) {

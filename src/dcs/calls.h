@@ -5,6 +5,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <memory>
 #include <string>
 
@@ -12,6 +13,7 @@
 #include "base/time.h"
 #include "dcs/endpoints.h"
 #include "dcs/etcd.h"
+#include "dcs/handshake.h"
 #include "dcs/health.h"
 #include "net/loop.h"
 #include "net/task.h"
@@ -63,6 +65,7 @@ class Calls {
                                 BootTime limit);
 
   std::shared_ptr<net::TlsClient> tls_;  // null: no endpoint is https
+  std::map<size_t, Handshake> handshakes_;  // by endpoint
 };
 
 }  // namespace pgdba::dcs

@@ -29,7 +29,7 @@ struct EtcdOptions {
   // A write goes to a member only after that member has proved within this time that it reaches a quorum; else it is
   // asked first (a linearizable read), which makes "it was frozen" a certain no instead of an unknown.
   Duration probe_age = 200ms;
-  Duration connect_timeout = 300ms;    // per endpoint
+  Duration connect_timeout = 300ms;    // per endpoint without TLS; see handshake.h for the others
   // A watch that is silent so long is asked for progress; silent as long again it is broken.
   Duration watch_silence = 350ms;
 };

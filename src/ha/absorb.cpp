@@ -63,6 +63,10 @@ void Core::Impl::absorb() {
         }
         break;
       case Lane::probe:
+        if (const auto* sent = std::get_if<SendHeartbeat>(&was.body); sent != nullptr && ok && done.succeeded) {
+          tenure.support.granted(sent->heartbeat, rules.q4_count_from_sending ? was.at : done.answered_at);
+        }
+        if (std::holds_alternative<PingLeader>(was.body) && ok && done.succeeded) grantor.leader_responded(done.answered_at);
         if (std::holds_alternative<Checkpoint>(was.body)) {
           tenure.checkpoint_done = tenure.checkpoint_done || ok;
           tenure.checkpoint_asked = tenure.checkpoint_done;
@@ -104,6 +108,10 @@ void Core::Impl::absorb_txn(const Completion& done, const PendingAction& was) {
   if (std::holds_alternative<ReadCluster>(was.body)) return;  // failed: dcs_ready() still wants a fresh view
   if (!won) given.read_after = std::max(given.read_after, was.at);
   if (done.outcome == Completion::Outcome::failed) lease.ask_now();
+  if (!won && !unknown) {
+    tenure.support.sync.not_applied(done.id);
+    tenure.support.timeout.not_applied(done.id);
+  }
   switch (was.purpose) {
     case TxnFor::acquire:
       if (won) {
@@ -122,7 +130,8 @@ void Core::Impl::absorb_txn(const Completion& done, const PendingAction& was) {
     case TxnFor::move_lease:
       if (won) lease.moved(done.revision, b);
       // It could not be taken back (take_back.cpp): somebody else has led, and the fence stops us.
-      if (!won && lease.vanished() && done.outcome == Completion::Outcome::done) lease.forget_lock();
+      // Under the replica lease the next view decides, because a delayed attempt of our own may have been applied first.
+      if (!won && lease.vanished() && done.outcome == Completion::Outcome::done && tenure.support.shortest_timeout() == Duration{}) lease.forget_lock();
       if (unknown) acquisition.uncertain = true;
       if (!won && !unknown) lease.move_ended();
       break;

@@ -19,6 +19,7 @@
 #include "model/cluster.h"
 #include "model/key.h"
 #include "model/local.h"
+#include "model/replica_lease.h"
 
 namespace pgdba::ha {
 
@@ -118,6 +119,9 @@ struct Exit { int code = 0; };
 
 // ---- probe lane (all at once, each with its own deadline) -----------------------------------------------------------
 struct ProbePeer { std::string name; std::string conn_url; std::string api_url; };  // -> Peer in the next view
+struct SendHeartbeat { std::string api_url; model::Heartbeat heartbeat; };  // -> succeeded: the lease was granted
+// -> succeeded, as soon as the leader's agent or its PostgreSQL responds. A connection that only the kernel accepts is no response.
+struct PingLeader { std::string name; std::string conn_url; std::string api_url; Duration timeout; };
 // Takes as long as the disk wants, so nothing may wait behind it. Standbys stream a new timeline from the start of its WAL segment,
 // while clients wait: so `before_hand_over` it leaves a segment that is not nearly empty.
 struct Checkpoint { bool before_hand_over = false; };
@@ -132,7 +136,8 @@ enum class Lane { lease, dcs, local, memory, probe };
 using Body = std::variant<GrantLease, KeepAlive, ProveLock, Txn, ReadCluster, WriteFreezeRecord, ClearFreezeRecord,
                           ApplyConfig, StartPg, StopPg, Promote, Checkpoint, MeasureWal, InitDb, CreateUsers, EnsurePoolerAuth,
                           Clone, Rewind, RecordTimeline, SkipTimelines, MarkNovote, ClearNovote, ProbeSync, WriteWal, EndWalsender, SyncSlots, CopySlots,
-                          SetDeadline, CancelJob, Answer, Exit, ProbePeer, FetchHistory, TendLogicalSlots, KeepRecord, AttendPg, FinishRecovery>;
+                          SetDeadline, CancelJob, Answer, Exit, ProbePeer, FetchHistory, TendLogicalSlots, KeepRecord, AttendPg, FinishRecovery,
+                          SendHeartbeat, PingLeader>;
 
 struct Action {
   ActionId id = 0;

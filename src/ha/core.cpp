@@ -13,7 +13,7 @@ using model::PgConfig;
 using model::PgProcess;
 
 Core::Impl::Impl(Self self_, Rules rules_)
-    : self(std::move(self_)), rules(rules_), lease(rules), sync(rules) {
+    : self(std::move(self_)), rules(rules_), lease(rules), sync(rules), grantor(rules) {
   etcd.config = self.bootstrap_config;
   disk.record = self.record;
   b = budgets_for(model::adjust(etcd.config.timings, false).ttl);
@@ -29,10 +29,15 @@ void Core::set_self(Self self) {
   impl_->self = std::move(self);
 }
 
+bool Core::grant(const model::Heartbeat& heartbeat, BootTime now) {
+  return heartbeat.to == impl_->self.name && impl_->grantor.receive(heartbeat, now);
+}
+
 Core::Status Core::status(BootTime now) const {
   Status s;
-  s.deadline = impl_->lease.deadline();
+  s.deadline = impl_->deadline();
   s.leader = impl_->lease.owns_lock() && s.deadline && now < *s.deadline;
+  if (s.leader) s.supported_until = impl_->supported_until(now);
   s.term = impl_->newest_term;
   s.frozen = impl_->freeze.has_value();
   s.role = impl_->member_key.value.role;
@@ -68,12 +73,14 @@ template ActionId Core::Impl::emit(InitDb, std::string, TxnFor);
 template ActionId Core::Impl::emit(KeepRecord, std::string, TxnFor);
 template ActionId Core::Impl::emit(MarkNovote, std::string, TxnFor);
 template ActionId Core::Impl::emit(MeasureWal, std::string, TxnFor);
+template ActionId Core::Impl::emit(PingLeader, std::string, TxnFor);
 template ActionId Core::Impl::emit(ProbePeer, std::string, TxnFor);
 template ActionId Core::Impl::emit(ProbeSync, std::string, TxnFor);
 template ActionId Core::Impl::emit(Promote, std::string, TxnFor);
 template ActionId Core::Impl::emit(ReadCluster, std::string, TxnFor);
 template ActionId Core::Impl::emit(RecordTimeline, std::string, TxnFor);
 template ActionId Core::Impl::emit(Rewind, std::string, TxnFor);
+template ActionId Core::Impl::emit(SendHeartbeat, std::string, TxnFor);
 template ActionId Core::Impl::emit(SetDeadline, std::string, TxnFor);
 template ActionId Core::Impl::emit(SkipTimelines, std::string, TxnFor);
 template ActionId Core::Impl::emit(StartPg, std::string, TxnFor);
@@ -115,6 +122,7 @@ Decision Core::Impl::step(const View& view) {
     keep_record();
     end_archiving_when_needed();
     note_switching();
+    follow_replica_lease();
   }
   if (auto body = lease.next(now, b)) lease.sent(emit(*body, "lease"), *body);
   if (now < retry.local_at) wake(retry.local_at);
@@ -124,9 +132,10 @@ Decision Core::Impl::step(const View& view) {
     (this->*situation.duty)();
     say_not_allowed_to_lead(situation.situation);
   }
+  if (view.cluster) grantor.grant_from(oldest_term_to_grant());
   arm();
   wake(lease.wake_at(b));
-  if (auto deadline = lease.deadline(); deadline && writability.may_write) wake(*deadline - b.stop_budget);
+  if (auto until = deadline(); until && writability.may_write) wake(*until - b.stop_budget);
   if (d.wake_at <= now) d.wake_at = now + 5ms;
   return std::move(d);
 }
@@ -145,7 +154,7 @@ void Core::Impl::begin() {
     lease.adopt(v->guardian_page);
     tenure.led = true;
     upkeep.led_incarnation = pg().incarnation;
-    upkeep.rewrite_sync = true;
+    upkeep.rewrite_sync = tenure.heartbeats.inherited_writes = true;
     sync.restart(SyncDuty::Postmaster::same);
     tenure.since = now;
   }
@@ -201,7 +210,7 @@ bool Core::Impl::fence() {
     d.state = "demoting: the leader lock is lost";
     return true;
   }
-  if (!lease.owns_lock() || !lease.deadline() || now >= *lease.deadline() - b.stop_budget) {
+  if (!lease.owns_lock() || !deadline() || now >= *deadline() - b.stop_budget) {
     stop_now(lease.owns_lock() ? "the leader lock could not be confirmed in time" : "running as a primary without the leader lock");
     d.state = "demoting: the leader lock is not confirmed";
     return true;
@@ -218,11 +227,11 @@ void Core::Impl::arm() {
     starting_primary = starting_primary || (start && start->as_primary) || std::holds_alternative<Promote>(a.body);
   }
   bool want = (writability.may_write || starting_primary) && lease.owns_lock() && lease.deadline() && !idle;
-  if (want && (!writability.guardian_armed || writability.deadline != lease.deadline())) {
+  if (want && (!writability.guardian_armed || writability.deadline != deadline())) {
     writability.guardian_armed = true;
-    writability.deadline = lease.deadline();
+    writability.deadline = deadline();
     ActionId id = given.next_id++;
-    SetDeadline set{lease.deadline(), lease.deadline_lease(), lease.lock_mod(), newest_term};
+    SetDeadline set{deadline(), lease.deadline_lease(), lease.lock_mod(), newest_term};
     d.actions.insert(d.actions.begin(), Action{id, set, "the leader lock is confirmed until this deadline"});
   } else if (writability.guardian_armed && (idle || (!writability.may_write && !starting_primary))) {
     writability.guardian_armed = false;
@@ -256,6 +265,7 @@ bool Core::Impl::keep_in_order() {
   withdraw_stray_promise();
   writability.by_name = writability.by_name && leader_name() == self.name && !owner();
   if (owner()) note_own_postgres();
+  if (owner()) keep_failure_timeout();
   return true;
 }
 

@@ -29,10 +29,15 @@ class Core {
   // The settings were read again: tags, addresses, what may be done with a diverged data directory. Name and run_id stay.
   void set_self(Self self);
 
+  // Answers a heartbeat of the leader between two steps. True: the replica lease is granted.
+  bool grant(const model::Heartbeat& heartbeat, BootTime now);
+
   // What the agent shows in REST; valid after the first step.
   struct Status {
     bool leader = false;            // the lock is proved and its deadline lies ahead
     std::optional<BootTime> deadline;
+    // Of a leader: no election on grounds of silence completes before this. nullopt: the replica lease is off.
+    std::optional<BootTime> supported_until;
     model::Term term = 0;
     bool frozen = false;
     model::Role role = model::Role::uninitialized;

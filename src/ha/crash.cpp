@@ -116,6 +116,7 @@ void Core::Impl::handle_crash() {
   // Voters that are not far enough behind a common end elect among themselves; our own word counts as enough suspicion.
   if (has_voters() && tenure.election_asked_at == BootTime{}) {
     tenure.election_asked_at = now;
+    release_grants();
     emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, lease.lock_mod()}},
              {Write{Key{KeyKind::suspect, self.name},
                     model::Suspicion{newest_term, self.name, "its own agent: postgres died, every process is gone"}, lease.id()}},

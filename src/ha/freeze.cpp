@@ -17,7 +17,8 @@ using model::PgConfig;
 using model::Promise;
 
 // The leader that we should stream from does not feed us. Evidence is a connection that ended and ports that refuse, or an
-// address that is gone, twice, at least suspect_gap apart. A peer that does not answer is not dead: then the lease decides.
+// address that is gone, twice, at least suspect_gap apart. A peer that does not answer is not dead: then a lease decides,
+// either the replica lease or that of etcd.
 void Core::Impl::watch_leader() {
   std::string leader = leader_name();
   model::Term term = c().term ? c().term->value.term : 0;
@@ -42,14 +43,17 @@ void Core::Impl::watch_leader() {
         leader_check.failed = 0;
       } else if (leader_check.failed == 0 || p.asked_at >= leader_check.last_failed + b.suspect_gap) {
         ++leader_check.failed;
+        leader_check.refused = refused;
         leader_check.last_failed = p.asked_at;
         leader_check.evidence = refused ? "replication disconnected; PostgreSQL and the REST API refuse connections" : "replication disconnected; the address is unreachable";
       }
     }
     probe(leader, b.suspect_gap);
   }
+  const bool silent = leader_is_silent();
   if (!dcs_ready()) return;
-  bool suspect = leader_check.failed >= 2;
+  if (silent && leader_check.failed < 2) leader_check.evidence = "neither its agent nor PostgreSQL responded within failure_timeout";
+  bool suspect = leader_check.failed >= 2 || silent;
   if (suspect && (mine == c().suspects.end() || mine->second.value.term != term)) {
     emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, c().leader ? c().leader->mod : 0}},
              {Write{Key{KeyKind::suspect, self.name}, model::Suspicion{term, leader, leader_check.evidence}, lease.id()}},

@@ -7,6 +7,7 @@
 //   member.cpp     what this member knows of its data, asks others and publishes; its configuration
 //   freeze.cpp     suspicion, freeze, promise, unfreeze (4.1-4.3, 4.5)
 //   takeover.cpp   the acquisition transactions and their answers (4.4, return, switchover's end, lease race)
+//   replica_lease.cpp  heartbeats, and the short lease that replicas grant (Q1-Q7)
 //   rebuild.cpp    keys that etcd lacks: an etcd that was replaced while agents ran on (W13)
 //   take_back.cpp  a lock whose key has vanished (L7)
 //   recover.cpp    the same when no agent remembers: what is on the disks decides (D1-D3)
@@ -40,6 +41,7 @@
 #include <vector>
 
 #include "ha/core.h"
+#include "ha/grantor.h"
 #include "ha/lease.h"
 #include "ha/situation.h"
 #include "ha/state/actions.h"
@@ -76,6 +78,7 @@ struct Core::Impl {
   Budgets b = budgets_for(30s);
   Lease lease;
   SyncDuty sync;
+  Grantor grantor;
 
   // ---- the step under way ---------------------------------------------------------------------------------------
   const View* v = nullptr;
@@ -223,6 +226,21 @@ struct Core::Impl {
   void start_frozen();
   void withdraw(const std::string& why);
   void unfreeze(const std::string& why);
+
+  // ---- replica_lease.cpp ------------------------------------------------------------------------------------------
+  [[nodiscard]] Duration configured_failure_timeout() const;
+  [[nodiscard]] std::optional<BootTime> deadline() const;  // the later of what etcd's lease and the grants allow
+  [[nodiscard]] std::optional<BootTime> supported_until(BootTime at) const;  // see Core::Status; needs no view
+  void follow_replica_lease();
+  void send_heartbeats();
+  void broadcast_heartbeat(Duration timeout);
+  void release_grants();
+  [[nodiscard]] std::string replica_lease_obstacle() const;
+  [[nodiscard]] BootTime stops_waiting_for_support(Duration timeout) const;
+  void keep_failure_timeout();
+  [[nodiscard]] std::optional<model::Term> oldest_term_to_grant() const;
+  bool leader_is_silent();
+  bool bound_by_lease();  // true: this member must neither freeze nor take over yet
 
   // ---- takeover.cpp -----------------------------------------------------------------------------------------------
   [[nodiscard]] BootTime last_lease_ended() const;

@@ -155,6 +155,7 @@ model::Member Core::Impl::member_record() const {
     m.ready_term = newest_term;
   }
   m.pause = config().pause;
+  m.grants_lease = config().failure_timeout > Duration{};
   m.lacks_wal = !rejoining.missing_wal.gone.empty();
   m.etcd_reset = etcd.reset_at.has_value();
   m.leaving_sync = orders.shutdown || rejoining.leave_sync || !present() || under_way<Clone>() || under_way<Rewind>();

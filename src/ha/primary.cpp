@@ -340,6 +340,7 @@ void Core::Impl::carry_out(const SyncStep& step, const std::vector<Compare>& unc
       } else {
         emit(Txn{unchanged, {Write{Key{KeyKind::sync, {}}, step.sync, 0}}, {}}, step.reason, TxnFor::sync_write);
       }
+      if (rules.q6_every_possible_sync) tenure.support.sync.propose(d.actions.back().id, step.sync);
       observe(20ms);
       break;
     case SyncStep::What::probe:

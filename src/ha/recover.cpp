@@ -295,6 +295,8 @@ void Core::Impl::order_recovery(const Request& request) {
   const bool taking_it = orders.recovery.request == request.id && c().leader && c().leader->value == self.name;
   if (c().leader && !taking_it)
     refusal = fmt::format("{} is the leader: there is nothing to recover", c().leader->value);
+  if (!c().leader && now < grantor.granted_until())
+    refusal = "the primary is still running: this member receives its heartbeats";
   if (!present()) refusal = "this member has no data";
   if (not_ours()) refusal = kNotAlone;
   if (of_remote_primary()) refusal = why_not_lead();

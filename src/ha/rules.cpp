@@ -45,6 +45,13 @@ const std::vector<RuleName>& rule_names() {
       {"d2", &Rules::d2_all_members, "by the disks leads who has heard every member that any record names"},
       {"r3", &Rules::r3_rewind_past_fork, "WAL past the fork means rewind"},
       {"r4", &Rules::r4_history_files, "a primary has a history file for each timeline before its own"},
+      {"q1", &Rules::q1_honor_grant, "a member does not vote on grounds of silence while its grant lasts"},
+      {"q2", &Rules::q2_wait_after_start, "a member does not vote on grounds of silence for ttl/2 after its start or a new timeout"},
+      {"q3", &Rules::q3_no_grant_after_vote, "a frozen voter grants no lease to the term that it voted against"},
+      {"q4", &Rules::q4_count_from_sending, "a grant counts from when its heartbeat was sent"},
+      {"q5", &Rules::q5_wait_after_sync_change, "a member does not vote on grounds of silence for one timeout after sync changes"},
+      {"q6", &Rules::q6_every_possible_sync, "support needs grants for every sync that may be in etcd"},
+      {"q7", &Rules::q7_no_race_beside_lease, "an expired key starts no asynchronous election while voters may support the primary"},
   };
   return names;
 }

@@ -71,7 +71,17 @@ struct RecoveryRules {
   bool d2_all_members = true;          // who leads by what the disks hold has heard every member that any record names
 };
 
-struct Rules : ElectionRules, LockRules, WallRules, HandOverRules, SyncRules, RejoinRules, RecoveryRules {};
+struct ReplicaLeaseRules {
+  bool q1_honor_grant = true;  // a member does not vote on grounds of silence while its grant lasts
+  bool q2_wait_after_start = true;  // a member does not vote on grounds of silence for ttl/2 after its start or a new timeout
+  bool q3_no_grant_after_vote = true;  // a frozen voter grants no lease to the term that it voted against
+  bool q4_count_from_sending = true;  // a grant counts from when its heartbeat was sent
+  bool q5_wait_after_sync_change = true;  // a member does not vote on grounds of silence for one timeout after sync changes
+  bool q6_every_possible_sync = true;  // support needs grants for every sync that may be in etcd
+  bool q7_no_race_beside_lease = true;  // an expired key starts no asynchronous election while voters may support the primary
+};
+
+struct Rules : ElectionRules, LockRules, WallRules, HandOverRules, SyncRules, RejoinRules, RecoveryRules, ReplicaLeaseRules {};
 
 // Every switch by its name ("w1" … ), for the command line of the simulator and its mutation test.
 struct RuleName {

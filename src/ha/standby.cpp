@@ -42,9 +42,12 @@ void Core::Impl::no_leader() {
     emit(ClearNovote{}, "confirmed by the last leader");
   }
   std::string why;
-  if (election_wanted(why)) return begin_freeze(why);
+  if (election_wanted(why) && !bound_by_lease()) return begin_freeze(why);
   d.state = c().sync->value.standbys.empty() ? fmt::format("no leader: only {} can become the leader", c().sync->value.leader)
                                              : "no leader: waiting for the voters";
+  if (grantor.timeout() > Duration{} && now < grantor.granted_until()) {
+    d.state = fmt::format("the leader key is missing, but {} still holds the replica lease", c().sync->value.leader);
+  }
   for (const auto& [name, member] : c().members) {
     if (member.value.etcd_reset) d.state = fmt::format("no leader: {} detected that etcd was wiped or restored; start the last leader, or run: pgdba cluster recover", name);
   }
@@ -82,7 +85,7 @@ void Core::Impl::follow() {
   if (without_data()) return;
   if (sync_active() && sync_wanted()) {
     std::string why;
-    if (election_wanted(why) && local_ready() && dcs_ready()) return begin_freeze(why);
+    if (election_wanted(why) && !bound_by_lease() && local_ready() && dcs_ready()) return begin_freeze(why);
     watch_leader();
   }
   if (orders.reinitialize && reinitialize()) return;

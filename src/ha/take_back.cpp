@@ -21,7 +21,7 @@ using model::KeyKind;
 bool Core::Impl::may_take_back() const {
   const bool serves = tenure.led && writability.may_write && pg().process == model::PgProcess::running &&
                       !tenure.planned_stop && !orders.shutdown;
-  const bool in_time = lease.deadline() && now < *lease.deadline() - b.stop_budget - b.renew_every;
+  const bool in_time = deadline() && now < *deadline() - b.stop_budget - b.renew_every;
   if (!serves || !in_time || etcd.reset_at) return false;
   if (!rules.l7_nobody_between) return true;
   if (c().leader && c().leader->value != self.name) return false;
@@ -45,7 +45,7 @@ bool Core::Impl::take_back() {
     return false;
   }
   d.state = "the leader key has disappeared: reacquiring it";
-  wake(*lease.deadline() - b.stop_budget - b.renew_every);
+  wake(*deadline() - b.stop_budget - b.renew_every);
   if (!lease.may_take_back() || !dcs_ready()) return true;
   Txn txn;
   txn.compares.push_back(Compare{Key{KeyKind::leader, {}}, Compare::What::create, 0});

@@ -66,6 +66,7 @@ void Core::Impl::take_lock(Txn txn, const std::string& cause, std::optional<uint
   term.leader = self.name;
   term.from = c().term ? c().term->value.leader : "";
   term.cause = cause;
+  if (c().term && new_sync && configured_failure_timeout() > Duration{}) term.failure_timeout = c().term->value.failure_timeout;
   // After a reset of etcd the term that it shows is an older one than the one remembered here.
   const auto& known = c().term && !(etcd.reset_at && etcd.last_known.term) ? c().term : etcd.last_known.term;
   term.timeline = new_timeline.value_or(known ? known->value.timeline : 1);
@@ -179,6 +180,7 @@ void Core::Impl::try_takeover(const model::Keyed<Promise>& mine) {
     }
   }
   if (!ahead.empty() && rules.w8_not_behind_nofailover) return fetch_missing_wal(ahead, mine);
+  if (bound_by_lease()) return;
   if (freeze->candidate_since == BootTime{}) freeze->candidate_since = now;
   if (now < freeze->candidate_since + rank * b.rank_step) {
     wake(freeze->candidate_since + rank * b.rank_step);
@@ -393,6 +395,11 @@ void Core::Impl::race_for_lock() {
   auto old_peer = v->peers.find(old);
   bool resigned = old == self.name || (old_peer != v->peers.end() && old_peer->second.asked_at > vanished &&
                                        old_peer->second.api_answered && !old_peer->second.is_primary);
+  const bool may_be_supported = grantor.timeout() > Duration{} && sync_active() && !c().sync->value.standbys.empty();
+  if (may_be_supported && !released && !resigned && !polled && rules.q7_no_race_beside_lease) {
+    d.state = fmt::format("no leader: {} may still be a primary under the replica lease; enable synchronous_mode again, or run: pgdba cluster recover", old);
+    return;
+  }
   if (!released && !expired && !resigned && !polled) {
     wake(last_lease_ended());
     d.state = "no leader: waiting for the previous lease to expire";

@@ -30,6 +30,12 @@ inline constexpr Duration kStandBack = 15s;    // or three times the lease time:
 inline constexpr Duration kGuardianCleansUp = 1s;  // then the agent ends what the postmaster has left
 inline constexpr Duration kRealRecovery = 1s;      // a start that has lasted longer counts as an attempt to serve
 
+// ---- the replica lease ----------------------------------------------------------------------------------------------
+inline constexpr Duration kVotersSuspect = 1s;  // or failure_timeout, if longer; then etcd's lease applies again
+// Of support that is reported to a pooler. It ends before a primary that has released its grants can restart.
+inline constexpr Duration kLongestConfirmation = 2s;
+static_assert(kLongestConfirmation < kElection);
+
 // ---- a planned change -----------------------------------------------------------------------------------------------
 inline constexpr Duration kCandidateCatchesUp = 3s;  // to where the primary was; as long as a stop may send the rest
 inline constexpr Duration kPoolersPrepare =

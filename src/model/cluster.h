@@ -105,6 +105,8 @@ struct Member {
   bool lacks_wal = false;
   // Ours: this member has seen that etcd was wiped or restored, and the leader has not rewritten `sync` since (W13).
   bool etcd_reset = false;
+  // Ours: failure_timeout is set, and this member implements the replica lease.
+  bool grants_lease = false;
   [[nodiscard]] bool runs_pgdba() const { return !pgdba_version.empty(); }
   bool operator==(const Member&) const = default;
 };
@@ -153,6 +155,7 @@ struct TermRecord {
   std::string from;   // the leader before; empty at bootstrap
   std::string cause;  // bootstrap, failover, switchover, handover, return, lease, keys
   uint32_t timeline = 0;
+  Duration failure_timeout{};  // of the replica lease, as the leader has put it in force; zero: off
   bool operator==(const TermRecord&) const = default;
 };
 
@@ -224,6 +227,7 @@ struct PoolerRecord {
   int64_t clients = -1;  // -1: this pooler does not tell
   int64_t waiting = 0;   // of these, in a queue for any server
   std::string blocked_by{};  // while holding: the clients whose transactions have not finished
+  bool checks_lease = false;  // failure_timeout is set, and this pooler can ask the leader's agent for its support
   bool operator==(const PoolerRecord&) const = default;
 };
 

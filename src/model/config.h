@@ -30,6 +30,7 @@ struct DynamicConfig {
   SyncMode synchronous_mode = SyncMode::off;
   bool synchronous_mode_strict = false;
   int synchronous_node_count = 1;
+  Duration failure_timeout{};  // of the replica lease; zero: off
   bool failsafe_mode = false;
   bool pause = false;
   bool check_timeline = false;

@@ -22,6 +22,15 @@ Task<void> connect_once(Tcp::socket& socket, Tcp::endpoint endpoint, error_code&
   out = ec;
 }
 
+Task<void> await_close(Tcp::socket& socket, Tcp::endpoint endpoint, bool& responded) {
+  error_code failed;
+  co_await connect_once(socket, endpoint, failed);
+  if (!failed) socket.shutdown(Tcp::socket::shutdown_send, failed);
+  if (failed) co_return;
+  auto [ec] = co_await socket.async_wait(Tcp::socket::wait_read, as_result);
+  responded = !ec;
+}
+
 Probe meaning(const error_code& ec) {
   if (!ec) return Probe::accepted;
   if (ec == asio::error::connection_refused) return Probe::refused;
@@ -60,6 +69,18 @@ Task<Probe> probe_tcp(Loop& loop, std::string host, uint16_t port, BootTime dead
     if (i == 0 || probe == Probe::timeout || (probe == Probe::refused && worst == Probe::unreachable)) worst = probe;
   }
   co_return worst;
+}
+
+Task<bool> process_responds(Loop& loop, std::string host, uint16_t port, BootTime deadline) {
+  auto addresses = co_await resolve(loop, host, deadline);
+  bool responded = false;
+  for (size_t i = 0; addresses && i < addresses->size() && !responded; ++i) {
+    error_code bad;
+    Tcp::endpoint endpoint(asio::ip::make_address((*addresses)[i], bad), port);
+    Tcp::socket socket(loop.context());
+    co_await loop.run_until(await_close(socket, endpoint, responded), deadline);
+  }
+  co_return responded;
 }
 
 }  // namespace pgdba::net

@@ -21,6 +21,9 @@ std::string_view to_string(Probe probe);
 
 Task<Probe> probe_tcp(Loop& loop, std::string host, uint16_t port, BootTime deadline);
 
+// Connects and sends nothing. True when a process has closed the connection in response; the kernel alone would leave it open.
+Task<bool> process_responds(Loop& loop, std::string host, uint16_t port, BootTime deadline);
+
 // Numeric addresses of a host name, without blocking the loop. A name that was resolved before and now takes longer
 // than half the time is answered from memory.
 Task<Result<std::vector<std::string>>> resolve(Loop& loop, std::string host, BootTime deadline);

@@ -6,8 +6,9 @@
 namespace pgdba::pool {
 
 std::span<const RuleName> rule_names() {
-  static constexpr std::array<RuleName, 10> names{{{"newest_term_only", &Rules::newest_term_only},
+  static constexpr std::array<RuleName, 11> names{{{"newest_term_only", &Rules::newest_term_only},
                                                    {"fresh_view_only", &Rules::fresh_view_only},
+                                                   {"supported_leader_only", &Rules::supported_leader_only},
                                                    {"hold_in_switchover", &Rules::hold_in_switchover},
                                                    {"owes_nothing", &Rules::owes_nothing},
                                                    {"verify_first", &Rules::verify_first},

@@ -11,6 +11,7 @@ namespace pgdba::pool {
 struct Rules {
   bool newest_term_only = true;   // a server of an older term is closed and never lent
   bool fresh_view_only = true;    // nobody is lent on a view older than ttl/2
+  bool supported_leader_only = true;  // under the replica lease, servers are assigned only while the leader confirms its support
   bool hold_in_switchover = true; // nobody is lent while a planned switchover drains
   bool owes_nothing = true;       // a server goes back only when every answer has come
   bool verify_first = true;       // what a new server says of itself, and answers, is looked at before it is lent

@@ -118,11 +118,11 @@ void ClientDirectory::apply(const ClusterNews& news) {
 
 void ClientDirectory::note_change(const pool::RouteState& before, bool moved) {
   pool::Core& core = worker_->core();
-  const pool::RouteState& now = core.route(pool::Route::primary);
+  const bool open = core.is_open(pool::Route::primary);
   const bool stale = before.open && before.fresh_until != 0 && core.now() > before.fresh_until;
   if (closed_since_ == 0 && stale) closed_since_ = before.fresh_until;
-  if (closed_since_ == 0 && !now.open) closed_since_ = core.now();
-  if (!now.open) return;
+  if (closed_since_ == 0 && !open) closed_since_ = core.now();
+  if (!open) return;
   if (moved || closed_since_ != 0) {
     change_.at = std::chrono::duration_cast<std::chrono::microseconds>(std::chrono::system_clock::now().time_since_epoch()).count();
     change_.held_us = closed_since_ == 0 ? 0 : core.now() - closed_since_;

@@ -11,16 +11,15 @@
 #include "base/text.h"
 #include "dcs/cluster_watch.h"
 #include "dcs/etcd.h"
-#include "net/http_client.h"
 #include "net/log.h"
 #include "net/loop.h"
 #include "pool/follow.h"
 #include "pooler/access_policy.h"
+#include "pooler/leader_query.h"
 #include "wire/cluster_json.h"
 #include "wire/json_value.h"
 #include "wire/keys.h"
 #include "wire/rest_cluster.h"
-#include "wire/rest_status.h"
 
 namespace pgdba::pooler {
 
@@ -84,10 +83,10 @@ struct LeaderWatch::Impl {
   std::string config_json;
   model::Revision config_revision = 0, reported_revision = 0;
 
-  // What the leader's own agent has proved to us while etcd is away (docs/design/failover.md, section 3).
-  std::optional<net::HttpClient> agents;
-  BootTime agent_until{};
-  uint64_t agent_term = 0;
+  std::optional<LeaderQuery> query;
+  // Under the replica lease, the leader keeps serving when its keys expire.
+  std::optional<ClusterMember> last_leader;
+  std::string last_leader_url;
   std::string patroni_leader;
   uint64_t patroni_term = 0;
 
@@ -107,6 +106,33 @@ struct LeaderWatch::Impl {
       patroni_leader = now.leader;
       patroni_term = now.term;
     }
+  }
+
+  Duration configured_failure_timeout() const {
+    const model::ClusterView* view = watch->view();
+    return view != nullptr && view->config ? view->config->value.failure_timeout : Duration{};
+  }
+
+  // Combines what etcd shows with what the leader's agent has confirmed.
+  void confirm_leader(const model::ClusterView& view, ClusterNews& out) {
+    const Duration timeout = model::failure_timeout_in_force(view);
+    const bool replica_lease = timeout > Duration{};
+    // A lower term comes from an etcd that was restored.
+    const bool key_expired = replica_lease && !view.leader && last_leader && out.term == last.term;
+    const std::string name = key_expired ? view.term->value.leader : out.leader;
+    const auto listed = std::ranges::find(out.members, name, &ClusterMember::name);
+    if (listed != out.members.end()) {
+      last_leader = *listed;
+      last_leader_url = view.members.at(name).value.api_url;
+    } else if (!replica_lease || (last_leader && last_leader->name != name)) {
+      last_leader.reset();
+      last_leader_url.clear();
+    }
+    query->follow({last_leader_url, out.term, !out.own_term, ttl(), replica_lease ? timeout : configured_failure_timeout(), view.as_of});
+    out.fresh_until_us = query->confirmation().fresh_until(out.term, replica_lease, out.fresh_until_us, {});
+    if (!replica_lease || !last_leader || moment() >= out.fresh_until_us) return;
+    out.leader = name;
+    (listed != out.members.end() ? *listed : out.members.emplace_back(*last_leader)).leader = true;
   }
 
   ClusterNews look_at(const model::ClusterView& view) {
@@ -129,9 +155,6 @@ struct LeaderWatch::Impl {
     out.term = leads.term;
     out.own_term = leads.own_term;
     keep_patroni_term(out);
-    if (!out.leader.empty() && agent_term == out.term && agent_until > fresh_until) {
-      out.fresh_until_us = std::chrono::duration_cast<std::chrono::microseconds>(agent_until.time_since_epoch()).count();
-    }
     std::optional<Lsn> primary;
     if (view.status) primary = view.status->value.optime;
     for (const auto& [name, keyed] : view.members) {
@@ -153,6 +176,7 @@ struct LeaderWatch::Impl {
       }
       out.members.push_back(std::move(one));
     }
+    confirm_leader(view, out);
     out.switching = hold.holding_for() != 0;
     out.candidate = hold.candidate();
     return out;
@@ -237,45 +261,6 @@ struct LeaderWatch::Impl {
       Duration pause = loop.now() < lively_until ? kLivelyPause : std::min<Duration>(ttl() / 10, 200ms);
       if (const auto from = hold.holds_from()) pause = std::min<Duration>(pause, std::max<Duration>(pool::Micros(*from - moment()), 1ms));
       co_await changed.wait_for(pause);
-      tell();
-    }
-  }
-
-  // Etcd has proved nothing for a while. The leader's agent knows until when it is the leader, whatever etcd does: by an
-  // answer to a question that we sent at `sent` no longer than that from then on. Whoever leads after it has another term,
-  // and an agent that has seen one says so. Patroni's says only that it leads now (in failsafe mode as long as all members answer it).
-  Task<void> ask_agent() {
-    for (;;) {
-      co_await loop.sleep_for(100ms);
-      const model::ClusterView* view = watch->view();
-      if (view == nullptr || !view->leader || last.leader.empty() || loop.now() < view->as_of + ttl() / 4) continue;
-      auto member = view->members.find(view->leader->value);
-      if (member == view->members.end()) continue;
-      auto url = net::parse_url(member->second.value.api_url);
-      if (!url) continue;
-      const bool own = last.own_term;
-      url->target = own ? "/patroni" : "/primary";
-      const uint64_t term = last.term;
-      const BootTime sent = loop.now();
-      net::Request request;
-      Result<net::Response> answer = co_await agents->request(std::move(*url), std::move(request), loop.after(ttl() / 4));
-      if (!answer) continue;
-      BootTime until{};
-      if (own) {
-        auto status = wire::parse_status_answer(answer->body);
-        if (!status || !status->pgdba || static_cast<uint64_t>(status->pgdba->term) != term || status->pgdba->lock_ms.value_or(0) <= 0) continue;
-        // It stops its server a while before that (ha/settings.h: ttl/12); what is under way then shall have ended.
-        until = sent + std::chrono::milliseconds(*status->pgdba->lock_ms) - ttl() / 6;
-      } else if (answer->status == 200) {
-        until = sent + ttl() / 10;
-      } else {
-        continue;
-      }
-      if (agent_until < sent) {
-        log::info("pooler", "etcd is unreachable; leader confirmed directly, valid for {} ms", std::chrono::duration_cast<std::chrono::milliseconds>(until - sent).count());
-      }
-      agent_until = until;
-      agent_term = term;
       tell();
     }
   }
@@ -401,6 +386,7 @@ struct LeaderWatch::Impl {
       }
       wanted.state = static_cast<model::PoolerRecord::State>(part);
       if (options.drain) wanted.drain_ms = std::max<int64_t>(1, std::chrono::duration_cast<std::chrono::milliseconds>(*options.drain).count());
+      wanted.checks_lease = configured_failure_timeout() > Duration{} && query->reaches_leader();
       wanted.clients = counted->clients;
       wanted.waiting = counted->waiting;
       const bool recounted = holding_for == 0 && (record.clients != wanted.clients || record.waiting != wanted.waiting);
@@ -408,6 +394,7 @@ struct LeaderWatch::Impl {
       record.clients = wanted.clients;
       record.waiting = wanted.waiting;
       if (recounted || reported_revision != config_revision || record.drain_ms != wanted.drain_ms || record.blocked_by != wanted.blocked_by ||
+          record.checks_lease != wanted.checks_lease ||
           pool::must_write(record_mod, static_cast<pool::Part>(record.state), static_cast<uint64_t>(record.term), part,
                            static_cast<uint64_t>(wanted.term), holding_for)) {
         if (!co_await write(wanted)) co_await loop.sleep_for(20ms);
@@ -458,8 +445,8 @@ Result<void> LeaderWatch::start() {
   self.loop.spawn(self.watch->stay_fresh(), "freshness");
   self.loop.spawn(self.check_format(), "format");
   self.loop.spawn(self.teller(), "teller");
-  self.agents.emplace(self.loop, *of_agents);
-  self.loop.spawn(self.ask_agent(), "leader's agent");
+  self.query.emplace(self.loop, *of_agents, [&self] { self.tell(); });
+  self.loop.spawn(self.query->run(), "leader's agent");
   self.loop.spawn(self.register_and_drain(), "registration");
   self.loop.spawn(self.count_clients(), "count");
   self.thread = std::thread([&self] { self.loop.run(); });

@@ -15,6 +15,7 @@
 
 #include "base/error.h"
 #include "model/cluster.h"
+#include "model/replica_lease.h"
 
 namespace pgdba::wire {
 
@@ -70,5 +71,9 @@ Result<model::Switchover> parse_switchover(std::string_view text);
 std::string format_switchover(const model::Switchover& switchover);
 Result<model::PoolerRecord> parse_pooler(std::string_view text);
 std::string format_pooler(const model::PoolerRecord& record);
+
+// The body of POST /heartbeat.
+Result<model::Heartbeat> parse_heartbeat(std::string_view text);
+std::string format_heartbeat(const model::Heartbeat& heartbeat);
 
 }  // namespace pgdba::wire

@@ -6,6 +6,7 @@
 #include "base/text.h"
 #include "base/units.h"
 #include "model/postgres_settings.h"
+#include "model/replica_lease.h"
 #include "wire/json_tools.h"
 #include "wire/slots_json.h"
 
@@ -186,6 +187,11 @@ ConfigReading read_object(const js::object& object, const DynamicConfig& base) {
   f.boolean("synchronous_mode_strict", c.synchronous_mode_strict, base.synchronous_mode_strict);
   f.number("synchronous_node_count", c.synchronous_node_count, base.synchronous_node_count, 0, 1000,
            "an integer from 0 to 1000");
+  f.seconds({"failure_timeout"}, c.failure_timeout, base.failure_timeout, 0s);
+  if (c.failure_timeout != 0s && (c.failure_timeout < model::kMinFailureTimeout || c.failure_timeout > model::kMaxFailureTimeout)) {
+    out.warnings.emplace_back("failure_timeout: expected 0 (off) or 0.5 to 60 seconds; the previous value remains in effect");
+    c.failure_timeout = base.failure_timeout;
+  }
   f.boolean("failsafe_mode", c.failsafe_mode, base.failsafe_mode);
   f.boolean("pause", c.pause, base.pause);
   f.boolean("check_timeline", c.check_timeline, base.check_timeline);

@@ -26,7 +26,25 @@ auto parse_fields(std::string_view text, Read read) -> Result<decltype(read(std:
   return fields.result(read(fields));
 }
 
+Duration failure_timeout_of(int64_t ms) {
+  return std::chrono::milliseconds(std::clamp<int64_t>(ms, 0, to_ms(model::kMaxFailureTimeout)));
+}
+
 }  // namespace
+
+Result<model::Heartbeat> parse_heartbeat(std::string_view text) {
+  return parse_fields(text, [](Fields& f) {
+    return model::Heartbeat{f.text("leader"), f.text("to"), f.integer("term"), f.integer("serial"),
+                            failure_timeout_of(f.integer("timeout_ms"))};
+  });
+}
+
+std::string format_heartbeat(const model::Heartbeat& heartbeat) {
+  JsonWriter w;
+  w.begin_object().text("leader", heartbeat.leader).text("to", heartbeat.to).integer("term", heartbeat.term);
+  w.integer("serial", heartbeat.serial).integer("timeout_ms", to_ms(heartbeat.timeout)).end_object();
+  return w.take();
+}
 
 Result<model::TermRecord> parse_term(std::string_view text) {
   return parse_fields(text, [](Fields& f) {
@@ -35,6 +53,7 @@ Result<model::TermRecord> parse_term(std::string_view text) {
     r.leader = f.text("leader");
     r.from = f.text("from");
     r.cause = f.text("cause");
+    r.failure_timeout = failure_timeout_of(f.integer("failure_timeout_ms"));
     r.timeline = f.timeline("timeline");
     return r;
   });
@@ -43,6 +62,7 @@ Result<model::TermRecord> parse_term(std::string_view text) {
 std::string format_term(const model::TermRecord& r) {
   JsonWriter w;
   w.begin_object().integer("term", r.term).text("leader", r.leader).text("from", r.from).text("cause", r.cause);
+  if (r.failure_timeout != 0s) w.integer("failure_timeout_ms", to_ms(r.failure_timeout));
   w.unsigned_integer("timeline", r.timeline).end_object();
   return w.take();
 }
@@ -198,6 +218,7 @@ Result<model::PoolerRecord> parse_pooler(std::string_view text) {
     r.held = f.integer("held");
     r.in_flight = f.integer("in_flight");
     r.drain_ms = f.integer("drain_ms");
+    r.checks_lease = f.boolean("checks_lease");
     r.blocked_by = f.text("blocked_by");
     if (const auto* object = f.object("load")) {
       Fields load(*object);
@@ -213,6 +234,7 @@ std::string format_pooler(const model::PoolerRecord& r) {
   w.begin_object().text("state", word(kPoolerStates, r.state)).integer("term", r.term);
   w.integer("held", r.held).integer("in_flight", r.in_flight);
   if (r.drain_ms != 0) w.integer("drain_ms", r.drain_ms);
+  if (r.checks_lease) w.boolean("checks_lease", true);
   if (!r.blocked_by.empty()) w.text("blocked_by", r.blocked_by);
   if (r.clients >= 0)
     w.key("load").begin_object().integer("clients", r.clients).integer("waiting", r.waiting).end_object();

@@ -57,6 +57,7 @@ void write_replication(JsonWriter& w, const std::vector<WalSender>& senders) {
 void write_pgdba(JsonWriter& w, const PgdbaStatus& p) {
   w.key("pgdba").begin_object().text("version", p.version).integer("term", p.term);
   if (p.lock_ms) w.integer("lock_ms", *p.lock_ms);
+  if (p.support_ms) w.integer("support_ms", *p.support_ms);
   if (p.position) {
     w.key("position").begin_object().integer("term", p.position->term).unsigned_integer("tli", p.position->timeline);
     w.text("lsn", format_lsn(p.position->lsn)).end_object();
@@ -96,6 +97,7 @@ std::optional<PgdbaStatus> pgdba_of(const js::object& parent) {
   p.version = text_of(*object, "version").value_or("");
   p.term = std::max<int64_t>(0, integer_of(*object, "term").value_or(0));
   p.lock_ms = integer_of(*object, "lock_ms");
+  p.support_ms = integer_of(*object, "support_ms");
   if (const js::object* position = object_of(*object, "position")) {
     auto lsn = parse_lsn(text_of(*position, "lsn").value_or(""));
     int64_t tli = integer_of(*position, "tli").value_or(-1);

@@ -81,6 +81,8 @@ struct PgdbaStatus {
   bool wal_in_doubt = false;                // its WAL may be incomplete, so it will not lead (H4)
   std::vector<std::string> problems{};      // like `warnings`, but the cluster is not healthy while there is one
   std::optional<bool> agent_login{};        // whether PostgreSQL accepts a new login of the agent; absent: an older agent
+  // How much longer the replica lease rules out an election. Absent: only lock_ms applies. 0: there is no support.
+  std::optional<int64_t> support_ms{};
   bool operator==(const PgdbaStatus&) const = default;
 };
 

@@ -103,7 +103,7 @@ def test_rolling_update_under_write_load_loses_no_acknowledged_write(released_pr
         second = servers.named(wait_healthy(servers.all[0], program=INSTALLED))
         first, last = (server for server in servers.all if server is not second)
 
-        with servers.write_load() as journal:
+        with releases.write_load(servers.all) as journal:
             wait_for_writes(journal)
             new = {first: update(first, journal)}
             # Mixed versions: the old program hands over to the new one, and the new one back to an old one.

@@ -130,7 +130,7 @@ net::Response Api::read(const Call& call, Route route) const {
     }
     case Route::get_recovery: {
       if (node_.cluster() == nullptr) return render(bad_gateway("etcd has not been read yet"), call.json);
-      return json_response(recovery_json(*node_.cluster(), node_.dynamic().standby_cluster));
+      return json_response(recovery_json(*node_.cluster(), node_.dynamic()));
     }
     case Route::metrics: return metrics();
     default: break;
@@ -152,7 +152,8 @@ net::Response Api::health(const Call& call) const {
   wire::HealthInput in;
   in.status = &judged;
   in.has_cluster = node_.cluster_fresh();
-  in.believes_leader = node_.believes_leader() && gate_open && status.primary.has_value();
+  const bool supported = !status.pgdba || status.pgdba->support_ms.value_or(1) > 0;
+  in.believes_leader = node_.believes_leader() && supported && gate_open && status.primary.has_value();
   in.noloadbalance = node_.settings().tags.noloadbalance;
   in.leader_lsn = node_.leader_lsn();
   in.tags = &node_.settings().tags;

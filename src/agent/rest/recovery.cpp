@@ -3,6 +3,7 @@
 #include <set>
 
 #include "base/json_writer.h"
+#include "model/replica_lease.h"
 
 namespace pgdba::agent::rest {
 
@@ -58,7 +59,7 @@ std::set<std::string> all_names(const model::ClusterView& cluster) {
 
 }  // namespace
 
-std::string recovery_json(const model::ClusterView& cluster, bool standby_cluster) {
+std::string recovery_json(const model::ClusterView& cluster, const model::DynamicConfig& config) {
   JsonWriter w;
   w.begin_object();
   if (cluster.leader) {
@@ -67,7 +68,10 @@ std::string recovery_json(const model::ClusterView& cluster, bool standby_cluste
     w.null("leader");
   }
   w.boolean("cluster_known", cluster.initialize && !cluster.initialize->value.empty());
-  w.boolean("standby_cluster", standby_cluster);
+  w.boolean("standby_cluster", config.standby_cluster);
+  // The primary may then outlive its leader key. An etcd that has lost its data no longer shows the timeout.
+  if (config.failure_timeout > Duration{} || model::failure_timeout_in_force(cluster) > Duration{})
+    w.boolean("replica_lease", true);
   w.key("members").begin_array();
   for (const std::string& name : all_names(cluster)) write_member(w, cluster, name);
   w.end_array().end_object();

@@ -13,7 +13,7 @@ namespace pgdba::agent::rest {
 // elsewhere, "members": [{"name", "running", "system_id", "term", "timeline", "lsn", "recorded", "may_lead"}, …]}.
 // Unknown is null. Members are all that any record names. "recorded", whether a member has a record of its cluster, is
 // there only for those that have said in etcd that they have data.
-std::string recovery_json(const model::ClusterView& cluster, bool standby_cluster);
+std::string recovery_json(const model::ClusterView& cluster, const model::DynamicConfig& config);
 Task<wire::RestAnswer> recover(Node& node);
 
 }  // namespace pgdba::agent::rest

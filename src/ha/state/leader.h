@@ -6,6 +6,7 @@
 #include <string>
 
 #include "base/time.h"
+#include "ha/support.h"
 #include "model/cluster.h"
 #include "model/local.h"
 
@@ -22,6 +23,17 @@ struct NotServing {
   BootTime first{};       // since then; 0: it serves
   BootTime since{};       // the last time that it had just tried in earnest
   BootTime recovering{};  // it tries now
+};
+
+// The schedule of the replica lease.
+struct Heartbeats {
+  BootTime next_at{};
+  BootTime deadline{};  // for the guardian, from the grants
+  // When each condition last held.
+  BootTime serving_at{};
+  BootTime supported_at{};
+  BootTime unobstructed_at{};
+  bool inherited_writes = false;  // a previous agent's write of `sync` can still be applied (Y4)
 };
 
 // What it has done and seen since it took the lock. An acquisition begins anew: tenure = {}.
@@ -51,6 +63,8 @@ struct Tenure {
   BootTime active_streamed_at{};  // when somebody who is fit for that was last seen to stream
   std::map<std::string, StandbyStream> streams;
   NotServing not_serving;
+  Support support;
+  Heartbeats heartbeats;
 };
 
 // What a primary keeps in order, whichever acquisition it leads by.

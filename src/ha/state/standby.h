@@ -16,6 +16,7 @@ namespace pgdba::ha {
 struct LeaderCheck {
   model::Term term = 0;
   int failed = 0;
+  bool refused = false;  // by both ports, in the last probe that failed
   BootTime last_probe{};
   BootTime last_failed{};
   std::string evidence;

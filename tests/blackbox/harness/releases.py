@@ -188,14 +188,15 @@ class Servers:
                           f"{base}/etc/pgdba", f"{base}/lib/pgdba"]
         _pack(pathlib.Path(release, "servers.tar.gz"), "-C", "/", *arguments)
 
-    @contextlib.contextmanager
-    def write_load(self):
-        """A running Journal on a fourth machine. Its connections go to the three poolers in turn."""
-        with contextlib.closing(Server(self.switch, 9, SUBNET)) as client, _network_of(client):
-            passfile = shutil.copy(f"/proc/{self.all[0].first}/root{FOLDER}/pgpass", client.home)
-            poolers = _Poolers(itertools.cycle([server.address for server in self.all]), passfile)
-            with Journal(poolers, pause=0.02, patience=10, write_patience=60, read_write=False) as journal:
-                yield journal
+
+@contextlib.contextmanager
+def write_load(servers):
+    """A running Journal on another machine. Its connections go to the poolers of these servers in turn."""
+    with contextlib.closing(Server(servers[0].switch, 9, servers[0].address.rpartition(".")[0])) as client, _network_of(client):
+        passfile = shutil.copy(f"/proc/{servers[0].first}/root{FOLDER}/pgpass", client.home)
+        poolers = _Poolers(itertools.cycle([server.address for server in servers]), passfile)
+        with Journal(poolers, pause=0.02, patience=10, write_patience=60, read_write=False) as journal:
+            yield journal
 
 
 @dataclasses.dataclass(frozen=True)

@@ -176,7 +176,7 @@ TEST(Recovery, names_the_last_leader_and_its_voters_when_they_are_gone) {
   cluster.sync.emplace();
   cluster.sync->value = model::SyncState{"a", 1, {"b", "c"}};
   cluster.members["c"].value.xlog_location = Lsn{100};
-  const std::string told = recovery_json(cluster, false);
+  const std::string told = recovery_json(cluster, {});
   for (const char* name : {"a", "b", "c"}) EXPECT_NE(told.find(fmt::format("\"name\":\"{}\"", name)), std::string::npos) << told;
 }
 

@@ -11,14 +11,15 @@ struct Broken {
   const char* rule;
   uint64_t within;
   const char* promise;
+  std::string_view focus = kPoolFocus;
 };
 
-Verdict run(const char* rule, uint64_t seed, bool mutated) {
+Verdict run(const Broken& broken, uint64_t seed, bool mutated) {
   Options options;
   options.make_core = real_core();
-  options.focus = kPoolFocus;
+  options.focus = broken.focus;
   options.liveness = false;
-  auto flag = pool::find_rule(rule);
+  auto flag = pool::find_rule(broken.rule);
   if (mutated && flag) options.pool_rules.*(*flag) = false;
   World world(seed, options);
   return world.run();
@@ -30,8 +31,8 @@ TEST_P(PoolerMutation, IsCaught) {
   const Broken& broken = GetParam();
   ASSERT_TRUE(pool::find_rule(broken.rule)) << broken.rule;
   for (uint64_t seed = 1; seed <= broken.within; ++seed) {
-    Verdict verdict = run(broken.rule, seed, true);
-    if (!verdict.violation || run(broken.rule, seed, false).violation) continue;
+    Verdict verdict = run(broken, seed, true);
+    if (!verdict.violation || run(broken, seed, false).violation) continue;
     EXPECT_EQ(verdict.violation->promise, broken.promise) << verdict.violation->text;
     std::printf("%s: seed %d: %s: %s\n", broken.rule, static_cast<int>(seed), verdict.violation->promise.c_str(), verdict.violation->text.c_str());
     return;
@@ -43,10 +44,11 @@ INSTANTIATE_TEST_SUITE_P(Rules, PoolerMutation,
                          testing::Values(Broken{"newest_term_only", 60, "B"}, Broken{"fresh_view_only", 25, "B"}, Broken{"hold_in_switchover", 10, "C"},
                                          Broken{"owes_nothing", 5, "bytes"}, Broken{"verify_first", 15, "bytes"}, Broken{"doubt_is_said", 10, "bytes"},
                                          Broken{"waits_for_gate", 15, "bytes"}, Broken{"verify_after_promotion", 15, "bytes"},
-                                         Broken{"own_parameters", 5, "bytes"}, Broken{"whole_messages", 30, "bytes"}),
+                                         Broken{"own_parameters", 5, "bytes"}, Broken{"whole_messages", 30, "bytes"},
+                                         Broken{"supported_leader_only", 20, "Q", "q4"}),
                          [](const auto& each) { return std::string(each.param.rule); });
 
-TEST(PoolerMutation, EveryRuleHasOne) { EXPECT_EQ(pool::rule_names().size(), 10u); }
+TEST(PoolerMutation, EveryRuleHasOne) { EXPECT_EQ(pool::rule_names().size(), 11u); }
 
 }  // namespace
 }  // namespace pgdba::sim

@@ -136,12 +136,12 @@ Plan quiet_plan(const std::function<void(Plan&)>& prepare) {
   return plan;
 }
 
-class Told : public Brain {
+class Told : public RealCore {
  public:
   Told(Story& story, const ha::Self& self, const ha::Rules& rules)
-      : story_(story), name_(self.name), core_(self, rules) {}
+      : RealCore(self, rules), story_(story), name_(self.name) {}
   ha::Decision step(const ha::View& view) override {
-    ha::Decision decision = core_.step(view);
+    ha::Decision decision = RealCore::step(view);
     for (const ha::Action& action : decision.actions) story_.note(name_, action);
     return decision;
   }
@@ -149,7 +149,6 @@ class Told : public Brain {
  private:
   Story& story_;
   std::string name_;
-  ha::Core core_;
 };
 
 Options told(Story& story, const ha::Rules& rules) {

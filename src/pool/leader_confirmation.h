@@ -1,0 +1,34 @@
+// How long the leader's own agent has confirmed that no other member can become the primary.
+//
+// Invariant: while the replica lease is in force, a server is assigned only under such a confirmation, however recent
+// the view of etcd is. A confirmation counts from when it was requested, for its own term, and for at most ttl/2.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+
+#include "pool/core.h"
+
+namespace pgdba::pool {
+
+class LeaderConfirmation {
+ public:
+  void received(uint64_t term, Moment requested_at, Micros valid_for, Micros ttl) {
+    const Moment until = requested_at + std::min(valid_for, ttl / 2).count();
+    until_ = term == term_ ? std::max(until_, until) : until;
+    term_ = term;
+  }
+
+  // Never 0, which RouteState::fresh_until would take for "no limit".
+  [[nodiscard]] Moment until(uint64_t term) const { return term == term_ ? std::max<Moment>(until_, 1) : 1; }
+
+  [[nodiscard]] Moment fresh_until(uint64_t term, bool replica_lease, Moment by_etcd, const Rules& rules) const {
+    return replica_lease && rules.supported_leader_only ? until(term) : std::max(by_etcd, until(term));
+  }
+
+ private:
+  uint64_t term_ = 0;
+  Moment until_ = 0;
+};
+
+}  // namespace pgdba::pool
