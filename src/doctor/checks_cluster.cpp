@@ -153,6 +153,16 @@ constexpr std::array kClusterChecks = {
               },
           .says = "replication is asynchronous: the most recent writes can be lost if the primary fails",
           .mend = "pgdba cluster config set synchronous_mode=quorum{flag}"},
+    Check{.name = "failure-timeout",
+          .asks = kCluster,
+          .urgent =
+              [](const Fact& fact) {
+                return fact.is("mode", "on") && fact.is("replica_lease", "off") ? std::optional(Urgency::advice)
+                                                                                : std::nullopt;
+              },
+          .says = "failure_timeout is not set: a lost primary server stops writes for ttl, and an etcd outage stops "
+                  "them until it ends",
+          .mend = "pgdba cluster config set failure_timeout=1.5{flag}"},
 };
 
 }  // namespace

@@ -27,8 +27,11 @@ KINDS = {
     "nobody hears the primary": ("12 13", ALL, "23", "1"),
     "primary and one replica": ("12 21", ALL, "3", ""),
     "between the replicas": ("23 32", ALL, "123", ""),
-    "primary without etcd": ("12 21 13 31", ETCD, "23", ""),
-    "primary without replication": ("12 21 13 31", POSTGRES, "1", ""),
+    "primary without etcd": ("12 21 13 31", ETCD, "123", ""),
+    "primary without replication": ("12 21 13 31", POSTGRES, "23", "1"),
+    "no replica lease and primary alone": ("12 21 13 31", ALL, "23", "1"),
+    "no replica lease and primary without etcd": ("12 21 13 31", ETCD, "23", ""),
+    "no replica lease and primary without replication": ("12 21 13 31", POSTGRES, "1", ""),
     "no REST": ("12 21 13 31 23 32", REST, "123", ""),
 }
 
@@ -47,6 +50,8 @@ def psql(server, sql, more=""):
 def test_no_acknowledged_write_is_lost(servers, kind):
     ways, packets, writing, silent = KINDS[kind]
     db = dict(zip("123", three(servers)[1:]))
+    if kind.startswith("no replica lease"):
+        db["1"].pgdba("cluster", "config", "set", "failure_timeout=0", "--yes")
     wait_until("both replicas confirm", 30, lambda: db["1"].psql("select count(*) from pg_stat_replication where sync_state = 'quorum'").out.strip() == "2")
     numbers, over, acknowledged, newest = itertools.count(), threading.Event(), set(), dict.fromkeys(db, 0.0)
 

@@ -45,6 +45,7 @@ PatroniConfig container_patroni_config(ContainerEnvironment& env) {
                    {"host", "replication", "replicator", "samenet"}};
   auto& bootstrap = config.bootstrap.emplace();
   bootstrap.ttl = env.number("TTL");
+  bootstrap.replica_lease = env.text("SYNCHRONOUS_MODE") != "off";
   bootstrap.delay = env.number("BOOTSTRAP_DELAY");
   bootstrap.post_bootstrap = config.bin_dir + "/psql -Xq -v ON_ERROR_STOP=1 -f /run/pgdba/pooler.sql";
   if (const std::string mode = env.text("SYNCHRONOUS_MODE"); mode != "quorum")

@@ -31,6 +31,7 @@ struct CommonConfig {
 
 struct BootstrapConfig {
   int64_t ttl = 10;
+  bool replica_lease = false;  // with the default failure_timeout
   wire::JsonValue synchronous_mode = "quorum";
   wire::JsonValue::Object parameters;  // stored in etcd; they override the common ones
   std::optional<int64_t> delay;

@@ -140,6 +140,12 @@ Task<Result<void>> EtcdMembers::update(uint64_t id, std::string peer_url, BootTi
   co_return Result<void>{};
 }
 
+Task<Result<void>> EtcdMembers::transfer_leadership(uint64_t id, BootTime deadline) {
+  const std::string body = fmt::format(R"({{"targetID":"{}"}})", id);
+  const auto answer = co_await post(urls_, "/v3/maintenance/transfer-leadership", body, deadline);
+  co_return answer.map([](const std::string&) {});
+}
+
 Task<Result<std::vector<Server>>> EtcdMembers::servers(BootTime deadline) {
   const std::string body = wire::etcd::format_range(servers_prefix(cluster_), true, false);
   const auto answer = co_await post(urls_, "/v3/kv/range", body, deadline);
@@ -168,6 +174,7 @@ Task<EtcdProbe> EtcdMembers::probe(std::string peer_url, BootTime deadline) {
   if (!status) co_return out;
   out.id = status->header.member_id;
   out.has_leader = status->leader != 0;
+  out.leads = status->leader == out.id;
   const auto listed = co_await post(origin, "/v3/cluster/member/list", "{}", deadline);
   if (listed) out.members = wire::etcd::parse_members(*listed).value_or(std::vector<EtcdMember>());
   co_return out;

@@ -33,6 +33,7 @@ std::string initial_cluster(const std::vector<EtcdMember>& members, const NodeFi
 struct EtcdProbe {
   uint64_t id = 0;  // 0: no response
   bool has_leader = false;
+  bool leads = false;
   std::vector<EtcdMember> members;  // a learner does not list them
 };
 
@@ -48,6 +49,7 @@ class EtcdMembers {
   Task<Result<void>> promote(uint64_t id, BootTime deadline);
   Task<Result<void>> remove(uint64_t id, BootTime deadline);
   Task<Result<void>> update(uint64_t id, std::string peer_url, BootTime deadline);
+  Task<Result<void>> transfer_leadership(uint64_t id, BootTime deadline);  // the endpoint must be the leader
   // A quorum read of the server list. Unlike dcs::Store, it is not tied to one cluster ID.
   Task<Result<std::vector<Server>>> servers(BootTime deadline);
   // Asks the keeper, which responds even if etcd is down. The fields are `has_data`, `rebuilding` and `servers`.

@@ -8,6 +8,7 @@
 #include <csignal>
 
 #include "deploy/server/etcd_files.h"
+#include "deploy/server/etcd_leader.h"
 #include "deploy/server/etcd_repair.h"
 #include "deploy/server/join.h"
 #include "deploy/server/join_requirements.h"
@@ -224,8 +225,10 @@ Task<void> Keeper::keep_files() {
 
 Task<void> Keeper::repair_etcd() {
   EtcdRepair repair(loop_);
+  EtcdLeaderPlacement placement(loop_, store_);
   for (;;) {
     const bool complete = co_await repair.poll(node_);
+    if (complete) co_await placement.poll(node_);
     co_await loop_.sleep_for(complete ? kLook : Duration(1s));
   }
 }

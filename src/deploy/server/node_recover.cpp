@@ -117,8 +117,8 @@ Outcome<std::string> node_recover(Context& context, const NodeOptions& options) 
   std::string plan = fmt::format("run with {} as the only server.", node->self.name);
   if (!gone->empty())
     plan += fmt::format(
-        " Writes stored only on {} will be lost. If a removed server is still running or restarts, there may be two "
-        "primaries.",
+        " Writes stored only on {0} will be lost. If a removed server is still running or restarts, there may be two "
+        "primaries: continue only if PostgreSQL is stopped on {0}.",
         join(*gone, " and "));
   if (context.progress.dry_run()) {
     context.progress.plan(fmt::format("would {}\n", plan));

@@ -28,6 +28,7 @@ deploy::BootstrapConfig bootstrap_config(const NodeFile& node) {
   const auto limit = [&](const char* name, int64_t min) { return std::max(min, parse_int(adopted(name)).value_or(0)); };
   deploy::BootstrapConfig out;
   out.delay = 0;
+  out.replica_lease = true;
   out.parameters = {{"max_connections", limit("max_connections", 200)},
                     {"max_wal_senders", limit("max_wal_senders", 16)},
                     {"max_replication_slots", 16},
@@ -101,6 +102,7 @@ std::string etcd_text(const NodeFile& node, const EtcdStart& start) {
       .set("client-transport-security", security())
       .set("peer-transport-security", security())
       .set("pre-vote", true)
+      .set("election-timeout", 700)  // etcd waits up to twice as long, which is less than the default failure_timeout
       .set("enable-grpc-gateway", true)  // off by itself in 3.4 when the settings come from a file
       .set("auto-compaction-mode", "periodic")
       .set("auto-compaction-retention", "5m")

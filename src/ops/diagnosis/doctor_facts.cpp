@@ -160,8 +160,13 @@ void cluster_facts(const Sight& sight, const std::string& config, const Commands
   fact.set("programs", differing(programs)).set("servers", differing(servers));
   if (sight.leader_answers)
     fact.set("in_sync", static_cast<double>(std::ranges::count_if(sight.members, &MemberSight::in_sync)));
-  if (auto read = wire::parse_dynamic_config(config))
+  if (auto read = wire::parse_dynamic_config(config)) {
     fact.set("mode", read->config.synchronous_mode == model::SyncMode::off ? "off" : "on");
+    const auto runs_pgdba = [](const MemberSight& member) { return member.status && member.status->pgdba; };
+    const auto is_remote = [&](const MemberSight& member) { return member.host != sight.members.front().host; };
+    if (std::ranges::all_of(sight.members, runs_pgdba) && std::ranges::any_of(sight.members, is_remote))
+      fact.set("replica_lease", read->config.failure_timeout > Duration{} ? "on" : "off");
+  }
   facts[doctor::kCluster].push_back(std::move(fact));
   backup_facts(sight, config, commands, facts);
 }
