@@ -62,14 +62,11 @@ Done run_recover(CommandContext& context, const ops::RecoverOptions& options) {
   auto chosen = ops::choose_leader(holders, options.leader, action.target.flag());
   if (!chosen) return tl::unexpected(chosen.error());
   const ops::Holder& leader = **chosen;
-  const std::string cost = ops::possible_cost(holders, leader);
+  const std::string cost = ops::possible_cost(holders, leader) + ops::missing_members_warning(*told);
   const std::string upto = fmt::format("with its data up to {}", format_lsn(*leader.lsn));
   if (terminal.options().dry_run) {
     show_plan(terminal, fmt::format("would make {} the leader, {}.{}", leader.name, upto, cost), leader, *told);
     return Exit::done;
-  }
-  if (!options.others_stopped) {
-    if (auto stopped = ops::require_others_stopped(action, *told, leader); !stopped) return stopped;
   }
   if (auto sure = terminal.confirm(fmt::format("Make {} the leader, {}?{}", leader.name, upto, cost)); !sure) {
     return tl::unexpected(sure.error());

@@ -103,7 +103,6 @@ void add_recover(CLI::App& group, Parsed& parsed) {
   CLI::App* command = group.add_subcommand("recover", "Force a leader when automatic election is impossible after losing etcd data or members");
   add_target(*command, options->target, true);
   command->add_option("--leader", options->leader, "The new leader (default: the member with the newest data)")->type_name("MEMBER");
-  command->add_flag("--others-stopped", options->others_stopped, "Confirm that PostgreSQL is stopped on all missing members (required with failure_timeout)");
   command->add_option("--timeout", options->timeout_s, "Seconds to wait for the new leader (default: 120)")->check(CLI::Range(0.0, 1e6))->type_name("S");
   add_consent(*command, parsed);
   add_output(*command, parsed);

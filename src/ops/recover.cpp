@@ -35,18 +35,14 @@ Outcome<Sight> let_lead(ClusterAction& action, const Holder& leader, double time
   return *after;
 }
 
-Done require_others_stopped(const ClusterAction& action, const wire::JsonValue& recovery, const Holder& leader) {
+std::string missing_members_warning(const wire::JsonValue& recovery) {
   std::vector<std::string> missing;
   for (const Holder& holder : read_holders(recovery)) {
     if (!holder.running) missing.push_back(holder.name);
   }
-  if (missing.empty() || recovery["replica_lease"].is_null()) return Exit::done;
-  return give_up(
-      Exit::refused,
-      fmt::format("with failure_timeout, a primary keeps accepting writes without etcd: first make sure "
-                  "that PostgreSQL is stopped on {}",
-                  fmt::join(missing, " and ")),
-      fmt::format("pgdba cluster recover{} --leader {} --others-stopped", action.target.flag(), leader.name));
+  if (missing.empty() || recovery["replica_lease"].is_null()) return {};
+  return fmt::format(" A primary can keep accepting writes without etcd: continue only if PostgreSQL is stopped on {}.",
+                     fmt::join(missing, " and "));
 }
 
 Done nothing_to_recover(const ClusterAction& action, const std::string& leader, const std::string& wanted) {
