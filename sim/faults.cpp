@@ -148,6 +148,16 @@ void Injector::inject() {
     static constexpr Duration choices[] = {0s, 500ms, 1500ms, 4s};
     return edit_config([this](model::DynamicConfig& c) { c.failure_timeout = choices[dice_.below(4)]; });
   }
+  if (kind_ == Kind::block_incoming) {
+    const int victim = leader_mostly();
+    const Duration length = span();
+    world_.node(victim).heartbeats_bypass_cuts_until = world_.events.now() + length;
+    for (int other = 0; other < world_.plan.members; ++other) {
+      world_.network.cut(other, victim);
+      later(length, [&network = world_.network, other, victim] { network.join(other, victim); });
+    }
+    return;
+  }
   if (kind_ == Kind::lose_etcd) return lose_etcd(world_, dice_);
   if (kind_ >= Kind::freeze_pooler) return poolers();
   if (kind_ <= Kind::freeze_postgres || kind_ == Kind::kill_everything) {

@@ -48,6 +48,7 @@ class Node {
   bool disk_refuses = false;  // every change of a file fails, and a primary panics
   Time refuses_agent_until{};  // PostgreSQL rejects the observation query
   Time ignores_leader_until{};  // heartbeats and pings are lost, but replication continues
+  Time heartbeats_bypass_cuts_until{};  // a firewall blocks only incoming connections
   Postgres pg;
   Process agent;
   Process guardian;

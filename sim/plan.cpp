@@ -227,7 +227,7 @@ void draw_replica_lease(Plan& plan) {
   plan.failure_timeout = random.chance(0.3) ? 500ms : 1500ms;
   plan.drift = sometimes(random, 0.02);
   static constexpr Kind kinds[] = {Kind::isolate_member, Kind::isolate_member, Kind::cut_members, Kind::cut_members, Kind::cut_etcd,
-                                   Kind::etcd_quorum_loss, Kind::kill_agent, Kind::change_failure_timeout};
+                                   Kind::etcd_quorum_loss, Kind::kill_agent, Kind::change_failure_timeout, Kind::block_incoming};
   for (int i = static_cast<int>(random.between(1, 8)); i > 0; --i) {
     const Kind kind = kinds[random.below(std::size(kinds))];
     add(plan, random, kind, draw(random, 6s, plan.length - 1s));
@@ -247,6 +247,7 @@ std::string_view to_string(Fault::Kind kind) {
     case Kind::disk_hangs: return "disk_hangs";
     case Kind::refuse_agents: return "refuse_agents";
     case Kind::change_failure_timeout: return "change_failure_timeout";
+    case Kind::block_incoming: return "block_incoming";
     case Kind::freeze_pooler: return "freeze_pooler";
     case Kind::kill_pooler: return "kill_pooler";
     case Kind::cut_pooler: return "cut_pooler";

@@ -70,6 +70,7 @@ struct Fault {
     disk_hangs,        // writes neither end nor fail for a while, and whoever writes cannot be killed; drawn with dice of its own
     refuse_agents,     // one server or all refuse their agent's queries for a while, but serve clients (H5); drawn separately
     change_failure_timeout,  // drawn separately, where the plan has one
+    block_incoming,    // no member can connect to one member, whose heartbeats still arrive; drawn like the previous one
     freeze_pooler,     // these are drawn with dice of their own, where there are real poolers
     kill_pooler,
     cut_pooler,        // from etcd, a member or its clients

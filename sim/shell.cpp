@@ -68,6 +68,7 @@ void Shell::step() {
   } else if (!other_owner_since_) {
     other_owner_since_ = world_.events.now();
   }
+  if (decision.situation != situation_) world_.transitions.emplace(std::exchange(situation_, decision.situation), decision.situation);
   if (decision.state != state_) {
     state_ = decision.state;
     world_.note("{}: {}", node_.name, state_);
@@ -193,7 +194,8 @@ void Shell::judge_freeze() {
 void Shell::enqueue(ha::Action action) {
   if (world_.tracing() && !std::holds_alternative<ha::ProbePeer>(action.body) && !std::holds_alternative<ha::KeepAlive>(action.body) &&
       !std::holds_alternative<ha::ProveLock>(action.body) && !std::holds_alternative<ha::SetDeadline>(action.body) &&
-      !std::holds_alternative<ha::SendHeartbeat>(action.body) && !std::holds_alternative<ha::PingLeader>(action.body)) {
+      !std::holds_alternative<ha::SendHeartbeat>(action.body) && !std::holds_alternative<ha::PingLeader>(action.body) &&
+      !std::holds_alternative<ha::ProbeLink>(action.body)) {
     world_.note("{}: {}", node_.name, ha::describe(action));
   }
   if (std::holds_alternative<ha::WriteFreezeRecord>(action.body)) judge_freeze();
@@ -205,6 +207,7 @@ void Shell::enqueue(ha::Action action) {
   if (lane == ha::Lane::probe) {
     if (const auto* peer = std::get_if<ha::ProbePeer>(&action.body)) probe(action, *peer);
     if (const auto* sent = std::get_if<ha::SendHeartbeat>(&action.body)) send_heartbeat(action, sent->heartbeat);
+    if (const auto* link = std::get_if<ha::ProbeLink>(&action.body)) probe_link(action, *link);
     if (const auto* leader = std::get_if<ha::PingLeader>(&action.body)) ping(action, *leader);
     if (const auto* history = std::get_if<ha::FetchHistory>(&action.body)) fetch(action, *history);
     if (const auto* keep = std::get_if<ha::KeepRecord>(&action.body)) {

@@ -73,6 +73,7 @@ class Shell {
   std::function<void(bool)> report_once(const ha::Action& action, Duration timeout);
   void call(Node& other, Process& process, std::function<bool()> handle, std::function<void(bool)> then);
   void send_heartbeat(const ha::Action& action, const model::Heartbeat& heartbeat);
+  void probe_link(const ha::Action& action, const ha::ProbeLink& link);
   void ping(const ha::Action& action, const ha::PingLeader& ping);
   // shell_dcs.cpp
   struct Asked {
@@ -121,6 +122,7 @@ class Shell {
   std::vector<ha::Completion> local_completed_;  // reported with the next observation
   LaneState lanes_[3];  // lease, dcs, local
   std::string state_;
+  ha::Situation situation_ = ha::Situation::waits_for_etcd;
   std::optional<Time> other_owner_since_;
   uint64_t steps_ = 0;
   bool poked_ = false;

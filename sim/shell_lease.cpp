@@ -18,12 +18,13 @@ std::function<void(bool)> Shell::report_once(const ha::Action& action, Duration 
 
 void Shell::call(Node& other, Process& process, std::function<bool()> handle, std::function<void(bool)> then) {
   if (world_.events.now() < std::max(node_.ignores_leader_until, other.ignores_leader_until)) return;
-  auto serve = [this, &other, handle = std::move(handle), then = std::move(then)] {
-    world_.network.send(other.index, node_.index,
+  const int from = world_.events.now() < node_.heartbeats_bypass_cuts_until ? world_.network.etcd() : node_.index;
+  auto serve = [this, &other, from, handle = std::move(handle), then = std::move(then)] {
+    world_.network.send(other.index, from,
                         [this, then, result = handle()] { node_.agent.run(life_, [then, result] { then(result); }); });
   };
   // A connection does not outlive the process that accepted it.
-  world_.network.send(node_.index, other.index, [&process, life = process.life(), serve = std::move(serve)] {
+  world_.network.send(from, other.index, [&process, life = process.life(), serve = std::move(serve)] {
     if (process.alive()) process.run(life, serve);
   });
 }
@@ -46,6 +47,14 @@ void Shell::ping(const ha::Action& action, const ha::PingLeader& ping) {
   const auto respond = [] { return true; };
   call(other, other.agent, respond, end);
   if (other.pg.postmaster()) call(other, other.pg.server, respond, end);
+}
+
+void Shell::probe_link(const ha::Action& action, const ha::ProbeLink& link) {
+  const Node& other = world_.node(world_.find(link.name));
+  const auto end = report_once(action, link.timeout);
+  if (!world_.network.both_ways(node_.index, other.index)) return;
+  const bool open = other.pg.postmaster() && !world_.network.rejected(node_.index, other.index);
+  run(world_.network.latency() * 2, [end, open] { end(open); });
 }
 
 ha::Core::Status Shell::status() const {

@@ -72,6 +72,7 @@ class World {
   Network network;
   Etcd etcd;
   Checkers checkers;
+  std::set<std::pair<ha::Situation, ha::Situation>> transitions;  // that any agent has made
   Clients clients;
   std::unique_ptr<Pooled> pooled;  // null: this seed has no real pooler
   std::vector<std::string> trace;

@@ -96,7 +96,7 @@ bool is_routine(const ha::Action& action) {
   if (const auto* txn = std::get_if<ha::Txn>(&body)) return only_bookkeeping(*txn);
   return std::holds_alternative<ha::KeepAlive>(body) || std::holds_alternative<ha::ProveLock>(body) || std::holds_alternative<ha::SetDeadline>(body) ||
          std::holds_alternative<ha::ProbePeer>(body) || std::holds_alternative<ha::FetchHistory>(body) || std::holds_alternative<ha::ReadCluster>(body) ||
-         std::holds_alternative<ha::SendHeartbeat>(body) || std::holds_alternative<ha::PingLeader>(body) ||
+         std::holds_alternative<ha::SendHeartbeat>(body) || std::holds_alternative<ha::PingLeader>(body) || std::holds_alternative<ha::ProbeLink>(body) ||
          std::holds_alternative<ha::WriteWal>(body) || only_moves_slots(body);
 }
 
@@ -134,7 +134,7 @@ void ActionLog::decided(const ha::Decision& decision, BootTime now) {
     Told& told = told_["state: " + state_];
     if (now > told.at + kSayAgain) told = {now, 0};
     if (++told.again <= kMostTimes) {
-      log::info(kHaLog, "{}{}", state_, told.again == kMostTimes ? " (repeating; further occurrences are suppressed)" : "");
+      log::info(kHaLog, "{}{} situation={}", state_, told.again == kMostTimes ? " (repeating; further occurrences are suppressed)" : "", name_of(decision.situation));
     } else {
       log::debug(kHaLog, "{}", state_);
     }

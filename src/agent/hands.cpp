@@ -163,6 +163,8 @@ Task<ha::Completion> AgentHands::probe(ha::Body body) {
     auto granted = co_await it_.peers.send_heartbeat(*heartbeat);
     if (!granted) co_return broken(granted.error(), false);
     completion.succeeded = *granted;
+  } else if (const auto* link = std::get_if<ha::ProbeLink>(&body)) {
+    completion.succeeded = co_await it_.peers.probe_link(*link);
   } else if (const auto* ping = std::get_if<ha::PingLeader>(&body)) {
     completion.succeeded = co_await it_.peers.ping(*ping);
   } else if (const auto* fetch = std::get_if<ha::FetchHistory>(&body)) {

@@ -37,6 +37,9 @@ class OwnList {
 void add_cluster(const OwnFigures& in, OwnList& out) {
   const Duration none{0};
   out.add(own_metric("pgdba_term"), in.standing.term);
+  out.add(own_metric("pgdba_situation"), 1, std::string(name_of(in.standing.situation)));
+  if (const auto until = in.standing.supported_until)
+    out.seconds(own_metric("pgdba_support_seconds"), std::max<Duration>(none, *until - in.now));
   const bool leads = in.standing.leader && in.standing.deadline;
   out.seconds(own_metric("pgdba_lock_seconds"),
               leads ? std::max<Duration>(none, *in.standing.deadline - in.now) : none);

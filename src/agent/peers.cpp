@@ -98,6 +98,12 @@ Task<bool> Peers::ping(ha::PingLeader action) {
   co_return co_await responded->wait_until(deadline);
 }
 
+Task<bool> Peers::probe_link(ha::ProbeLink action) {
+  const auto pg = wire::parse_conn_url(action.conn_url);
+  if (!pg) co_return false;
+  co_return co_await net::port_is_open(loop_, pg->host, pg->port, loop_.after(action.timeout));
+}
+
 Task<ha::Peer> Peers::probe(std::string conn_url, std::string api_url, BootTime deadline) {
   ha::Peer peer;
   peer.asked_at = loop_.now();

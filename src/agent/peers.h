@@ -32,6 +32,7 @@ class Peers {
   // True: the member has granted the replica lease. An error: it refuses this agent's credentials or address.
   Task<Result<bool>> send_heartbeat(ha::SendHeartbeat action);
   Task<bool> ping(ha::PingLeader action);
+  Task<bool> probe_link(ha::ProbeLink action);
 
  private:
   Task<Result<net::Response>> get(std::string api_url, std::string path, BootTime deadline);

@@ -127,6 +127,8 @@ wire::NodeStatus make_status(const StatusInput& in) {
   own.wal_in_doubt = pg.novote && !pg.fresh_copy;
   own.warnings = in.warnings;
   own.situation = in.situation;
+  own.situation_name = name_of(in.standing.situation);
+  own.cannot_reach_leader = in.standing.cannot_reach_leader;
   own.config_revision = in.config_revision;
   status.pgdba = own;
   return status;

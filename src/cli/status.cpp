@@ -11,10 +11,16 @@ namespace pgdba::cli {
 
 namespace {
 
+bool no_replica_reaches_leader(const Sight& sight) {
+  size_t blocked = 0;
+  for (const MemberSight& member : sight.members) blocked += member.status && member.status->pgdba && member.status->pgdba->cannot_reach_leader;
+  return blocked > 0 && blocked + 1 >= static_cast<size_t>(sight.answers);
+}
+
 // Nagios: 0 fine, 1 serves but something is wrong, 2 does not serve, 3 nobody could be asked.
 int check_code(const deploy::FullSight& full) {
   if (full.sight.answers == 0) return full.down ? 2 : 3;
-  if (!full.sight.leader || !full.sight.leader_answers) return 2;
+  if (!full.sight.leader || !full.sight.leader_answers || no_replica_reaches_leader(full.sight)) return 2;
   return full.sight.problems.empty() && !full.sight.pause ? 0 : 1;
 }
 

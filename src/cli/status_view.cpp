@@ -72,6 +72,7 @@ JsonValue member_json(const MemberSight& member, const deploy::MachineSight* mac
   out.set("lag_bytes", member.lag_bytes).set("lag_seconds", member.lag_seconds).set("sync_state", member.sync_state);
   out.set("pending_restart", member.pending_restart);
   if (const std::string situation = situation_of(member); !situation.empty()) out.set("situation", situation);
+  if (member.status && member.status->pgdba && !member.status->pgdba->situation_name.empty()) out.set("situation_name", member.status->pgdba->situation_name);
   if (!machine) return out;
   auto node = std::ranges::find(machine->nodes, member.name, &deploy::MachineSight::Part::name);
   if (node == machine->nodes.end()) return out;

@@ -95,6 +95,7 @@ Lane lane_of(const Body& body) {
           [](const ProbePeer&) { return Lane::probe; },
           [](const SendHeartbeat&) { return Lane::probe; },
           [](const PingLeader&) { return Lane::probe; },
+          [](const ProbeLink&) { return Lane::probe; },
           [](const FetchHistory&) { return Lane::probe; },
           [](const KeepRecord&) { return Lane::probe; },
           [](const TendLogicalSlots&) { return Lane::probe; },
@@ -110,7 +111,7 @@ std::string_view name_of(const Body& body) {
       "apply_config", "start_pg",    "stop_pg",         "promote", "checkpoint",     "measure_wal",    "init_db",             "create_users",
       "ensure_pooler_auth", "clone", "rewind",          "record_timeline", "skip_timelines", "mark_novote", "clear_novote",   "probe_sync",
       "write_wal",   "end_walsender", "sync_slots",     "copy_slots", "set_deadline", "cancel_job", "answer",        "exit",                "probe_peer",
-      "fetch_history", "tend_logical_slots", "keep_record", "attend_pg", "finish_recovery", "send_heartbeat", "ping_leader"};
+      "fetch_history", "tend_logical_slots", "keep_record", "attend_pg", "finish_recovery", "send_heartbeat", "ping_leader", "probe_link"};
   static_assert(std::size(names) == std::variant_size_v<Body>);
   return names[body.index()];
 }

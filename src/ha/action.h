@@ -122,6 +122,7 @@ struct ProbePeer { std::string name; std::string conn_url; std::string api_url; 
 struct SendHeartbeat { std::string api_url; model::Heartbeat heartbeat; };  // -> succeeded: the lease was granted
 // -> succeeded, as soon as the leader's agent or its PostgreSQL responds. A connection that only the kernel accepts is no response.
 struct PingLeader { std::string name; std::string conn_url; std::string api_url; Duration timeout; };
+struct ProbeLink { std::string name; std::string conn_url; Duration timeout; };  // -> succeeded: a TCP handshake with PostgreSQL
 // Takes as long as the disk wants, so nothing may wait behind it. Standbys stream a new timeline from the start of its WAL segment,
 // while clients wait: so `before_hand_over` it leaves a segment that is not nearly empty.
 struct Checkpoint { bool before_hand_over = false; };
@@ -137,7 +138,7 @@ using Body = std::variant<GrantLease, KeepAlive, ProveLock, Txn, ReadCluster, Wr
                           ApplyConfig, StartPg, StopPg, Promote, Checkpoint, MeasureWal, InitDb, CreateUsers, EnsurePoolerAuth,
                           Clone, Rewind, RecordTimeline, SkipTimelines, MarkNovote, ClearNovote, ProbeSync, WriteWal, EndWalsender, SyncSlots, CopySlots,
                           SetDeadline, CancelJob, Answer, Exit, ProbePeer, FetchHistory, TendLogicalSlots, KeepRecord, AttendPg, FinishRecovery,
-                          SendHeartbeat, PingLeader>;
+                          SendHeartbeat, PingLeader, ProbeLink>;
 
 struct Action {
   ActionId id = 0;

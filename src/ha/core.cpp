@@ -38,6 +38,8 @@ Core::Status Core::status(BootTime now) const {
   s.deadline = impl_->deadline();
   s.leader = impl_->lease.owns_lock() && s.deadline && now < *s.deadline;
   if (s.leader) s.supported_until = impl_->supported_until(now);
+  s.situation = impl_->d.situation;
+  s.cannot_reach_leader = impl_->grantor.link().broken(now);
   s.term = impl_->newest_term;
   s.frozen = impl_->freeze.has_value();
   s.role = impl_->member_key.value.role;
@@ -74,6 +76,7 @@ template ActionId Core::Impl::emit(KeepRecord, std::string, TxnFor);
 template ActionId Core::Impl::emit(MarkNovote, std::string, TxnFor);
 template ActionId Core::Impl::emit(MeasureWal, std::string, TxnFor);
 template ActionId Core::Impl::emit(PingLeader, std::string, TxnFor);
+template ActionId Core::Impl::emit(ProbeLink, std::string, TxnFor);
 template ActionId Core::Impl::emit(ProbePeer, std::string, TxnFor);
 template ActionId Core::Impl::emit(ProbeSync, std::string, TxnFor);
 template ActionId Core::Impl::emit(Promote, std::string, TxnFor);
@@ -105,7 +108,8 @@ Decision Core::Impl::step(const View& view) {
   const bool first = v == nullptr;
   v = &view;
   now = view.now;
-  d = Decision{};
+  const Situation before = std::exchange(d, Decision{}).situation;
+  d.situation = before;
   d.wake_at = now + std::min<Duration>(b.ttl / 3, waits::kLongestSleep);
   d.observe_every = b.observe_every;
   if (exiting) return std::move(d);
@@ -126,8 +130,11 @@ Decision Core::Impl::step(const View& view) {
   }
   if (auto body = lease.next(now, b)) lease.sent(emit(*body, "lease"), *body);
   if (now < retry.local_at) wake(retry.local_at);
-  if (!fence() && keep_in_order()) {
+  if (fence()) {
+    d.situation = Situation::demotes;
+  } else if (keep_in_order()) {
     const Row& situation = find_situation();
+    d.situation = situation.situation;
     say(situation);
     (this->*situation.duty)();
     say_not_allowed_to_lead(situation.situation);
@@ -246,6 +253,7 @@ void Core::Impl::arm() {
 // What every situation wants: requests heard, our keys in etcd, nothing of a dead postmaster left. False: this step is over.
 bool Core::Impl::keep_in_order() {
   if (!v->cluster) {
+    d.situation = Situation::waits_for_etcd;
     d.state = "waiting for etcd";
     return false;
   }

@@ -40,6 +40,8 @@ class Core {
     std::optional<BootTime> supported_until;
     model::Term term = 0;
     bool frozen = false;
+    Situation situation = Situation::waits_for_etcd;
+    bool cannot_reach_leader = false;  // its heartbeats arrive, but connections to its PostgreSQL fail
     model::Role role = model::Role::uninitialized;
   };
   [[nodiscard]] Status status(BootTime now) const;

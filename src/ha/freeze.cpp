@@ -50,10 +50,12 @@ void Core::Impl::watch_leader() {
     }
     probe(leader, b.suspect_gap);
   }
+  const bool cut_off = leader_is_cut_off();
   const bool silent = leader_is_silent();
   if (!dcs_ready()) return;
   if (silent && leader_check.failed < 2) leader_check.evidence = "neither its agent nor PostgreSQL responded within failure_timeout";
-  bool suspect = leader_check.failed >= 2 || silent;
+  if (cut_off) leader_check.evidence = "its agent sends heartbeats, but connections to PostgreSQL fail";
+  bool suspect = leader_check.failed >= 2 || silent || cut_off;
   if (suspect && (mine == c().suspects.end() || mine->second.value.term != term)) {
     emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, c().leader ? c().leader->mod : 0}},
              {Write{Key{KeyKind::suspect, self.name}, model::Suspicion{term, leader, leader_check.evidence}, lease.id()}},

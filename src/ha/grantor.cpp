@@ -32,8 +32,10 @@ bool Grantor::receive(const model::Heartbeat& heartbeat, BootTime now) {
   if (const std::pair position(heartbeat.term, heartbeat.serial); position > newest_) {
     newest_ = position;
     released_ = release;
+    link_.heard(heartbeat, now);
   }
   if (release || released_ || !oldest_term_ || heartbeat.term < *oldest_term_) return false;
+  if (link_.demands_election(now)) return false;
   granted_until_ = std::max(granted_until_, now + heartbeat.timeout);
   leader_responded(now);
   return true;
@@ -59,7 +61,7 @@ Grantor::Watch Grantor::watch(BootTime now) {
 }
 
 void Grantor::leader_responded(BootTime at) {
-  heard_at_ = std::max(heard_at_, at);
+  if (!link_.demands_election(at)) heard_at_ = std::max(heard_at_, at);
 }
 
 }  // namespace pgdba::ha

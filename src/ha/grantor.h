@@ -11,6 +11,7 @@
 #include <utility>
 #include <vector>
 
+#include "ha/leader_link.h"
 #include "ha/rules.h"
 #include "model/replica_lease.h"
 
@@ -40,9 +41,11 @@ class Grantor {
   // Silence is counted only while this is called on time, so a member that was stalled starts again.
   Watch watch(BootTime now);
   void leader_responded(BootTime at);
+  LeaderLink& link() { return link_; }
 
  private:
   const Rules& rules_;
+  LeaderLink link_;
   Duration timeout_{};
   Duration backoff_{};  // replaces the timeout after recent failovers
   model::Term term_ = 0;

@@ -240,6 +240,7 @@ struct Core::Impl {
   void keep_failure_timeout();
   [[nodiscard]] std::optional<model::Term> oldest_term_to_grant() const;
   bool leader_is_silent();
+  bool leader_is_cut_off();  // its heartbeats arrive, but connections to its PostgreSQL fail
   bool bound_by_lease();  // true: this member must neither freeze nor take over yet
 
   // ---- takeover.cpp -----------------------------------------------------------------------------------------------

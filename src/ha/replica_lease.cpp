@@ -76,8 +76,13 @@ void Core::Impl::send_heartbeats() {
 void Core::Impl::broadcast_heartbeat(Duration timeout) {
   // A term does not outlive a reboot of its leader. A release follows a heartbeat of the same step.
   const int64_t serial = now.time_since_epoch().count() + (timeout == Duration{} ? 1 : 0);
+  const auto& answers = pg().answers;
+  const bool listening = running() && answers && !answers->in_recovery && !under_way<StopPg>();
+  // Clients are admitted only after a standby has streamed (G4). So a successor with the same fault does not yield.
+  const auto& sync_state = c().sync;
+  const bool yields = !pg().on_disk.gate_closed && sync_state && !sync_state->value.standbys.empty();
   for (const auto& [name, url] : tenure.support.recipients()) {
-    emit(SendHeartbeat{url, {self.name, name, current_term(), serial, timeout}}, "replica lease");
+    emit(SendHeartbeat{url, {self.name, name, current_term(), serial, timeout, listening, yields}}, "replica lease");
   }
 }
 
@@ -164,6 +169,18 @@ bool Core::Impl::leader_is_silent() {
     emit(PingLeader{leader->first, member.conn_url, member.api_url, grantor.timeout()}, "a heartbeat is overdue");
   }
   return watch.silent;
+}
+
+bool Core::Impl::leader_is_cut_off() {
+  const auto leader = c().members.find(leader_name());
+  if (leader == c().members.end()) return false;
+  LeaderLink& link = grantor.link();
+  const auto& answers = pg().answers;
+  const LeaderLink::Check check = link.check(answers ? answers->flush_lsn : Lsn{}, now);
+  wake(check.next);
+  if (check.overdue) observe(250ms);
+  if (check.probe) emit(ProbeLink{leader->first, leader->second.value.conn_url, link.timeout()}, "replica lease");
+  return grantor.timeout() > Duration{} && link.demands_election(now);
 }
 
 bool Core::Impl::bound_by_lease() {

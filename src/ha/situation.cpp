@@ -80,6 +80,41 @@ std::span<const Core::Impl::Row> Core::Impl::situations(Rows rows) {
   return kOthers;
 }
 
+std::string_view name_of(Situation situation) {
+  switch (situation) {
+    case Situation::waits_for_etcd: return "waits_for_etcd";
+    case Situation::demotes: return "demotes";
+    case Situation::reacquires_key: return "reacquires_key";
+    case Situation::bootstrap_failed: return "bootstrap_failed";
+    case Situation::paused: return "paused";
+    case Situation::leaves_newcomer: return "leaves_newcomer";
+    case Situation::shuts_down: return "shuts_down";
+    case Situation::readopts_by_name: return "readopts_by_name";
+    case Situation::standby_cluster: return "standby_cluster";
+    case Situation::serves_reads: return "serves_reads";
+    case Situation::leaves_freeze: return "leaves_freeze";
+    case Situation::wrote_keys_only: return "wrote_keys_only";
+    case Situation::cannot_serve: return "cannot_serve";
+    case Situation::hands_over: return "hands_over";
+    case Situation::crashed: return "crashed";
+    case Situation::restarts: return "restarts";
+    case Situation::leads: return "leads";
+    case Situation::refuses_agent: return "refuses_agent";
+    case Situation::starts: return "starts";
+    case Situation::becomes_primary: return "becomes_primary";
+    case Situation::superseded: return "superseded";
+    case Situation::lost_key: return "lost_key";
+    case Situation::has_just_taken: return "has_just_taken";
+    case Situation::ordered_to_lead: return "ordered_to_lead";
+    case Situation::frozen: return "frozen";
+    case Situation::etcd_replaced: return "etcd_replaced";
+    case Situation::no_leader: return "no_leader";
+    case Situation::returns: return "returns";
+    case Situation::follows: return "follows";
+  }
+  return {};
+}
+
 const Core::Impl::Row& Core::Impl::find_situation() {
   const auto holds = [this](const Row& row) { return row.holds(*this); };
   const std::span<const Row> anybody = situations(Rows::whoever_leads);

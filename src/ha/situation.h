@@ -2,9 +2,15 @@
 // done then and the sentence that the log shows.
 #pragma once
 
+#include <string_view>
+
 namespace pgdba::ha {
 
 enum class Situation {
+  // Before the table is consulted.
+  waits_for_etcd,  // etcd has not responded since the agent started.
+  demotes,         // The agent stops a server that must not accept writes.
+  reacquires_key,  // The leader key has expired or was deleted. The primary keeps running.
   // Whoever owns the leader lock.
   bootstrap_failed,  // Cluster creation failed. Nothing from the attempt is kept.
   paused,            // Maintenance mode. PostgreSQL and the lock are left unchanged.
@@ -35,5 +41,8 @@ enum class Situation {
   returns,          // The lock has this member's name, but from an earlier tenure.
   follows,          // Another member holds the lock.
 };
+
+// The identifier above, as logs, metrics and the REST API show it.
+std::string_view name_of(Situation situation);
 
 }  // namespace pgdba::ha

@@ -44,6 +44,7 @@ bool Core::Impl::take_back() {
     lease.moved(c().leader->mod, b);
     return false;
   }
+  d.situation = Situation::reacquires_key;
   d.state = "the leader key has disappeared: reacquiring it";
   wake(*deadline() - b.stop_budget - b.renew_every);
   if (!lease.may_take_back() || !dcs_ready()) return true;

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "ha/action.h"
+#include "ha/situation.h"
 #include "model/cluster.h"
 #include "model/local.h"
 
@@ -123,6 +124,7 @@ struct Decision {
   std::string state;         // one line for people: "no action. I am (pg-primary), the leader with the lock"
   // What a person should know and `status` shows, as long as it lasts: whole sentences that name the next command.
   std::vector<std::string> warnings;
+  Situation situation = Situation::waits_for_etcd;
 };
 
 }  // namespace pgdba::ha

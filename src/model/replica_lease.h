@@ -17,8 +17,10 @@ struct Heartbeat {
   std::string leader;
   std::string to;  // another member may have taken over the address
   Term term = 0;
-  int64_t serial = 0;  // increases within a term, also across restarts of the agent
-  Duration timeout{};  // zero: PostgreSQL has exited, and all earlier grants are released
+  int64_t serial = 0;      // increases within a term, also across restarts of the agent
+  Duration timeout{};      // zero: PostgreSQL has exited, and all earlier grants are released
+  bool listening = false;  // PostgreSQL runs as the primary
+  bool yields = false;     // the voters may replace this leader if they cannot connect to its PostgreSQL
   bool operator==(const Heartbeat&) const = default;
 };
 

@@ -3,6 +3,7 @@
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -29,6 +30,34 @@ Task<void> await_close(Tcp::socket& socket, Tcp::endpoint endpoint, bool& respon
   if (failed) co_return;
   auto [ec] = co_await socket.async_wait(Tcp::socket::wait_read, as_result);
   responded = !ec;
+}
+
+Task<void> half_open(Tcp::socket& socket, Tcp::endpoint endpoint, bool& responded) {
+  error_code failed;
+  socket.open(endpoint.protocol(), failed);
+  if (failed) co_return;
+  // The last ACK of the handshake is delayed, and closing the socket sends RST instead.
+  const int off = 0;
+  const linger reset{1, 0};
+  ::setsockopt(socket.native_handle(), IPPROTO_TCP, TCP_QUICKACK, &off, sizeof off);
+  ::setsockopt(socket.native_handle(), SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
+  co_await connect_once(socket, endpoint, failed);
+  responded = !failed;
+}
+
+using Attempt = Task<void> (*)(Tcp::socket&, Tcp::endpoint, bool&);
+
+Task<bool> any_address_responds(Loop& loop, std::string host, uint16_t port, BootTime deadline, Attempt attempt) {
+  auto addresses = co_await resolve(loop, host, deadline);
+  bool responded = false;
+  for (size_t i = 0; addresses && i < addresses->size() && !responded; ++i) {
+    error_code bad;
+    Tcp::endpoint endpoint(asio::ip::make_address((*addresses)[i], bad), port);
+    Tcp::socket socket(loop.context());
+    const BootTime limit = loop.after((deadline - loop.now()) / static_cast<int64_t>(addresses->size() - i));
+    co_await loop.run_until(attempt(socket, endpoint, responded), limit);
+  }
+  co_return responded;
 }
 
 Probe meaning(const error_code& ec) {
@@ -71,16 +100,12 @@ Task<Probe> probe_tcp(Loop& loop, std::string host, uint16_t port, BootTime dead
   co_return worst;
 }
 
+Task<bool> port_is_open(Loop& loop, std::string host, uint16_t port, BootTime deadline) {
+  return any_address_responds(loop, std::move(host), port, deadline, half_open);
+}
+
 Task<bool> process_responds(Loop& loop, std::string host, uint16_t port, BootTime deadline) {
-  auto addresses = co_await resolve(loop, host, deadline);
-  bool responded = false;
-  for (size_t i = 0; addresses && i < addresses->size() && !responded; ++i) {
-    error_code bad;
-    Tcp::endpoint endpoint(asio::ip::make_address((*addresses)[i], bad), port);
-    Tcp::socket socket(loop.context());
-    co_await loop.run_until(await_close(socket, endpoint, responded), deadline);
-  }
-  co_return responded;
+  return any_address_responds(loop, std::move(host), port, deadline, await_close);
 }
 
 }  // namespace pgdba::net

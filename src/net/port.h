@@ -21,6 +21,9 @@ std::string_view to_string(Probe probe);
 
 Task<Probe> probe_tcp(Loop& loop, std::string host, uint16_t port, BootTime deadline);
 
+// Begins a TCP handshake and resets it. The listening process is not woken, so PostgreSQL neither forks nor logs.
+Task<bool> port_is_open(Loop& loop, std::string host, uint16_t port, BootTime deadline);
+
 // Connects and sends nothing. True when a process has closed the connection in response; the kernel alone would leave it open.
 Task<bool> process_responds(Loop& loop, std::string host, uint16_t port, BootTime deadline);
 

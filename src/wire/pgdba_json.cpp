@@ -35,14 +35,15 @@ Duration failure_timeout_of(int64_t ms) {
 Result<model::Heartbeat> parse_heartbeat(std::string_view text) {
   return parse_fields(text, [](Fields& f) {
     return model::Heartbeat{f.text("leader"), f.text("to"), f.integer("term"), f.integer("serial"),
-                            failure_timeout_of(f.integer("timeout_ms"))};
+                            failure_timeout_of(f.integer("timeout_ms")), f.boolean("listening"), f.boolean("yields")};
   });
 }
 
 std::string format_heartbeat(const model::Heartbeat& heartbeat) {
   JsonWriter w;
   w.begin_object().text("leader", heartbeat.leader).text("to", heartbeat.to).integer("term", heartbeat.term);
-  w.integer("serial", heartbeat.serial).integer("timeout_ms", to_ms(heartbeat.timeout)).end_object();
+  w.integer("serial", heartbeat.serial).integer("timeout_ms", to_ms(heartbeat.timeout));
+  w.boolean("listening", heartbeat.listening).boolean("yields", heartbeat.yields).end_object();
   return w.take();
 }
 

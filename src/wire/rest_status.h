@@ -83,6 +83,8 @@ struct PgdbaStatus {
   std::optional<bool> agent_login{};        // whether PostgreSQL accepts a new login of the agent; absent: an older agent
   // How much longer the replica lease rules out an election. Absent: only lock_ms applies. 0: there is no support.
   std::optional<int64_t> support_ms{};
+  std::string situation_name{};             // see docs/states.md
+  bool cannot_reach_leader = false;         // connections to the leader's PostgreSQL fail
   bool operator==(const PgdbaStatus&) const = default;
 };
 

@@ -152,6 +152,13 @@ void add_reported_problems(Sight& sight) {
   std::map<std::string, std::vector<std::string>> reporters;
   for (const MemberSight& member : sight.members) {
     if (!member.status || !member.status->pgdba) continue;
+    if (const MemberSight* leader = sight.leader_sight();
+        leader != nullptr && member.status->pgdba->cannot_reach_leader) {
+      const std::string link =
+          fmt::format("cannot connect to PostgreSQL on the leader {} ({}:{}); check the network and the firewall",
+                      leader->name, leader->host, leader->port.value_or(5432));
+      reporters[link].push_back(member.name);
+    }
     for (const std::string& problem : member.status->pgdba->problems) reporters[problem].push_back(member.name);
   }
   for (const auto& [problem, names] : reporters)

@@ -117,6 +117,13 @@ def test_a_heartbeat_needs_credentials_the_right_recipient_and_the_current_term(
     assert [status(), status(login=False), status(to="other"), status(term=current["term"] - 1), status(term="x")] == [200, 401, 409, 409, 400]
 
 
+def test_the_situation_and_the_support_are_visible(leased):
+    for node, situation in ((leased.primary(), "leads"), (leased.replicas()[0], "follows")):
+        metrics = node.rest("/metrics")[1]
+        assert f'situation="{situation}"' in metrics and ("pgdba_support_seconds{" in metrics) == (situation == "leads")
+        assert json.loads(node.rest("/patroni")[1])["pgdba"]["situation_name"] == situation
+
+
 def test_a_timeout_out_of_range_is_refused(leased):
     refused = configure(leased, "failure_timeout=0.1", code=None)
     assert refused.code != 0 and "0.5 to 60 seconds" in refused.err

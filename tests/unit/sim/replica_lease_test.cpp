@@ -42,6 +42,24 @@ TEST_F(ReplicaLease, ReplacesAPrimaryThatReachesOnlyEtcd) {
   EXPECT_TRUE(serves(1) || serves(2));
 }
 
+TEST_F(ReplicaLease, ReplacesAPrimaryThatAcceptsNoConnections) {
+  world.node(0).heartbeats_bypass_cuts_until = Time::max();
+  cut(0, 1);
+  cut(0, 2);
+  wait(4800ms);
+  EXPECT_TRUE(serves(1) || serves(2));
+}
+
+TEST_F(ReplicaLease, FailsOverOnceWhenEveryMemberAcceptsNoConnections) {
+  const int before = world.checkers.primaries();
+  for (int member = 0; member < 3; ++member) {
+    world.node(member).heartbeats_bypass_cuts_until = Time::max();
+    cut(member, (member + 1) % 3);
+  }
+  wait(90s);
+  EXPECT_LE(world.checkers.primaries(), before + 1);
+}
+
 TEST_F(ReplicaLease, KeepsAPrimaryThatOneVoterReaches) {
   cut(0, 1);
   expect_service_for(30s);

@@ -51,6 +51,7 @@ function drawMembers() {
     const [, role, mood, follows, lag, timeline] = rows.children[index].children;
     role.textContent = roleText(member);
     mood.textContent = member.pending_restart ? `${member.state}, ${say('pending')}` : member.state;
+    if (member.situation && !['leads', 'follows', 'paused'].includes(member.situation)) mood.textContent += ` (${member.situation.replaceAll('_', ' ')})`;
     mood.className = member.answers ? '' : 'bad';
     follows.textContent = member.follows ?? '';
     lag.textContent = lagText(member);
