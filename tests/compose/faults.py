@@ -102,7 +102,7 @@ FAULTS = [
           start_rest(lambda leader: [leader, others(leader)[0]]), while_hurt="nothing"),
     Fault("docker kill of one etcd", stop_rest(lambda _: ETCDS[:1]), start_rest(lambda _: ETCDS[:1]), "same", errors="none"),
     Fault("docker kill of two etcds", stop_rest(lambda _: ETCDS[:2]), start_rest(lambda _: ETCDS[:2]), while_hurt="nothing",
-          hurt_for=13.0),  # longer than the lease
+          errors="none", hurt_for=13.0),  # longer than the lease
     Fault("docker compose restart", lambda stack, leader: stack.compose("restart"), while_hurt="nothing"),
     Fault("docker compose stop and start", stop_start, while_hurt="nothing"),
     Fault("docker compose down and up", down_up, while_hurt="nothing"),

@@ -10,7 +10,7 @@ from harness.journal import Journal, same_everywhere
 from harness.probe import PrimaryProbe
 from harness.promises import promise
 from harness.waiting import wait_until
-from stack import ETCDS, NODES, ROOT, WRITE, docker
+from stack import ETCDS, NODES, ROOT, WRITE, docker, http
 
 
 def writes_inside(name):
@@ -43,7 +43,18 @@ def test_fault(stack, fault, tell):
     wait_until("all nodes have the same rows", 30, lambda: same_everywhere(stack.endpoints()))
 
 
-def test_health_checks_say_no(stack):
+@pytest.fixture
+def no_replica_lease(stack):
+    def configure(seconds):
+        url = f"http://127.0.0.1:{NODES[stack.wait_healthy().leader()][1]}"
+        assert http(f"{url}/config", {"failure_timeout": seconds}, method="PATCH")[0] == 200
+        wait_until("the setting applies", 30, lambda: ("support_ms" in http(f"{url}/patroni")[1]) == bool(seconds))
+    configure(0)
+    yield
+    configure(1.5)
+
+
+def test_health_checks_say_no(stack, no_replica_lease):
     """While nobody may lead; a pooler that is new then does not say yes either, so `up --wait` would not return."""
     stack.wait_healthy()
     docker("kill", *ETCDS[:2])
