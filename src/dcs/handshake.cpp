@@ -11,6 +11,9 @@ namespace {
 constexpr Duration kFirstHandshakeTimeout = 1s;
 // Short enough that TCP's growing retransmission intervals do not delay recovery from a partition.
 constexpr Duration kLongestHandshakeTimeout = 4s;
+// Requests then try another endpoint. The second value applies once a handshake is overdue or has timed out.
+constexpr Duration kHandshakeWait = 300ms;
+constexpr Duration kOverdueHandshakeWait = 50ms;
 
 }  // namespace
 
@@ -21,6 +24,7 @@ struct Handshake::State {
   Duration timeout = kFirstHandshakeTimeout;
   Connection ready;
   BootTime ready_at{};
+  BootTime expected_by{};  // of the running handshake
   std::string origin;
   std::string error;  // of the last handshake
 };
@@ -56,9 +60,11 @@ Task<Result<Handshake::Connection>> Handshake::connection(BootTime limit) {
       Connection fresh = create_();
       state_->running = true;
       state_->error.clear();
+      if (state_->timeout == kFirstHandshakeTimeout) state_->expected_by = loop_.after(kHandshakeWait);
       state_->origin = fresh->url().origin();
       job_ = loop_.start(perform(loop_, std::move(fresh), state_), "etcd handshake");
     }
+    limit = std::min(limit, std::max(state_->expected_by, loop_.after(kOverdueHandshakeWait)));
     co_await state_->finished.wait_until(limit);
   }
 }
