@@ -140,7 +140,7 @@ SUITES = {
     "lint": Suite(lambda session: session.command("lint and formatting", "tools/lint"), "lint"),
     # Every other tests/schedules/long-NAME.txt is a part of make long.
     **{name: scheduled(name, "all") for name in SCHEDULES.suites() if name.startswith("long-")},
-    **{name: scheduled(name, "all", machine.lacks_root) for name in ("long-servers", "long-package", "long-released")},
+    **{name: scheduled(name, "all", machine.lacks_root) for name in ("long-servers", "long-package", "long-released", "long-stress")},
     "long-docker": Suite(long_compose, "all", machine.lacks_docker),
     "long-image": Suite(compiled_image, "all", machine.lacks_docker),
     "long-sim": Suite(long_sim, "test"),
