@@ -110,8 +110,11 @@ class Servers:
 class Pgdba(Servers):
     data = "/var/lib/pgdba/prod/data"
 
-    def start(self) -> None:
+    def create(self) -> None:
         nodes.three(lambda _: list(self.servers.values()))
+
+    def start(self) -> None:
+        self.create()
         self.passfile = pathlib.Path(self.switch.base, "pgpass")
         self.passfile.touch(0o600)
         self.passfile.write_text(self.servers["db1"].command("cat", f"{nodes.FOLDER}/pgpass").out)

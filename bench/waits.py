@@ -3,6 +3,7 @@
 
     bench/waits.py [--rounds 30] [--events postmaster,node,switchover] [--program NAME=PATH …] [--writers 16]
                    [--settings usual,idle,busy-disk,5-nodes,1ms,20ms] [--other-rounds 10] [--patroni-rounds 2] [--picture FILE.svg] [--json FILE]
+    bench/waits.py --outages [FAULT,…] [--outage-rounds 3] [--json FILE]
 
 Programs take turns, each on a cluster of its own, so that both meet the same noise. What the agents and PostgreSQL log says where the time goes.
 """
@@ -22,6 +23,8 @@ import time
 import typing
 
 import distant
+import outages
+from outage_faults import FAULTS
 
 systems = importlib.import_module("systems")  # has no types, and brings the tests' harness
 Traffic = importlib.import_module("harness.traffic").Traffic
@@ -223,7 +226,14 @@ def main() -> None:
     parser.add_argument("--writers", type=int, default=16)
     parser.add_argument("--picture", default=str(systems.ROOT / "build" / "waits.svg"))
     parser.add_argument("--json")
+    parser.add_argument("--outages", nargs="?", const=",".join(FAULTS), help="measure network and etcd faults instead; default: %(const)s")
+    parser.add_argument("--outage-rounds", type=int, default=3)
     options = parser.parse_args()
+    if options.outages:
+        if unknown := {*options.outages.split(",")} - {*FAULTS}:
+            parser.error(f"unknown faults: {', '.join(unknown)}")
+        outages.run(options.outages.split(","), options.outage_rounds, options.json)
+        return
     if unknown := {*options.settings.split(",")} - {*SETTINGS} or {*options.events.split(",")} - {*GOALS}:
         parser.error(f"not known: {', '.join(unknown)}")
     results: Results = {event: {} for event in options.events.split(",")}
