@@ -9,33 +9,56 @@ namespace pgdba::deploy {
 
 namespace {
 
+// docs/connect.md explains these values.
+constexpr const char* kLibpqConnectTimeout = "&connect_timeout=3";
+constexpr const char* kLibpqSocketTimeouts = "&tcp_user_timeout=10000&keepalives_idle=2&keepalives_interval=2";
+constexpr const char* kJdbcConnectTimeout = "&connectTimeout=3";
+constexpr const char* kJdbcSocketTimeout = "&socketTimeout=60";
+
 std::string address_list(const std::vector<net::PgTarget>& targets) {
   std::vector<std::string> addresses;
   for (const net::PgTarget& target : targets) addresses.push_back(node::host_port(target.host, target.port));
   return join(addresses, ",");
 }
 
+std::string tls_parameters(const net::PgTarget& target) {
+  return target.sslrootcert.empty() ? ""
+                                    : fmt::format("&sslmode={}&sslrootcert={}", target.sslmode, target.sslrootcert);
+}
+
 }  // namespace
+
+std::string application_url(const std::vector<net::PgTarget>& poolers) {
+  const std::string parameters = tls_parameters(poolers.front()) + kLibpqConnectTimeout + kLibpqSocketTimeouts;
+  return fmt::format("postgresql://USER@{}/DATABASE?{}", address_list(poolers), parameters.substr(1));
+}
 
 Urls Connections::urls() const {
   Urls out;
   if (members.empty()) return out;
-  const net::PgTarget& first = members.front();
-  const std::string tls =
-      first.sslrootcert.empty() ? "" : fmt::format("&sslmode={}&sslrootcert={}", first.sslmode, first.sslrootcert);
-  out.passfile = first.passfile;
-  out.libpq = fmt::format("postgresql://postgres@{}/postgres?target_session_attrs=read-write&connect_timeout=3{}",
-                          address_list(members), tls);
-  out.jdbc = fmt::format("jdbc:postgresql://{}/postgres?user=postgres&targetServerType=primary&connectTimeout=3{}",
-                         address_list(members), tls);
+  std::string libpq = tls_parameters(members.front());
+  std::string jdbc = libpq;
+  out.passfile = members.front().passfile;
+  out.libpq = fmt::format("postgresql://postgres@{}/postgres?target_session_attrs=read-write{}{}",
+                          address_list(members), libpq, kLibpqConnectTimeout);
+  out.jdbc = fmt::format("jdbc:postgresql://{}/postgres?user=postgres&targetServerType=primary{}{}",
+                         address_list(members), jdbc, kJdbcConnectTimeout);
+  // A pooler on the loopback address cannot become unreachable, and its plain URL also suits drivers that reject
+  // libpq's parameters.
+  if (!poolers.empty() && poolers.front().host != "127.0.0.1") {
+    out.libpq += kLibpqSocketTimeouts;
+    out.jdbc += kJdbcSocketTimeout;
+    libpq.append(kLibpqConnectTimeout).append(kLibpqSocketTimeouts);
+    jdbc.append(kJdbcConnectTimeout).append(kJdbcSocketTimeout);
+  }
   out.psql = fmt::format("psql '{}'", out.libpq);
   if (poolers.empty()) return out;
   const std::string base = fmt::format("postgresql://postgres@{}/postgres", address_list(poolers));
-  out.pooler.libpq = tls.empty() ? base : base + "?" + tls.substr(1);
-  out.pooler.jdbc = fmt::format("jdbc:postgresql://{}/postgres?user=postgres{}", address_list(poolers), tls);
+  out.pooler.libpq = libpq.empty() ? base : base + "?" + libpq.substr(1);
+  out.pooler.jdbc = fmt::format("jdbc:postgresql://{}/postgres?user=postgres{}", address_list(poolers), jdbc);
   out.pooler.psql =
-      fmt::format("PGPASSFILE={} psql {}", out.passfile, tls.empty() ? base : "'" + out.pooler.libpq + "'");
-  out.pooler_ro = base + "_ro?target_session_attrs=any" + tls;
+      fmt::format("PGPASSFILE={} psql {}", out.passfile, libpq.empty() ? base : "'" + out.pooler.libpq + "'");
+  out.pooler_ro = base + "_ro?target_session_attrs=any" + libpq;
   return out;
 }
 

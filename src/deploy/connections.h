@@ -40,6 +40,9 @@ struct Connections {
   [[nodiscard]] Variables libpq_variables() const;  // addresses, passfile and TLS; requires a member
 };
 
+// A libpq URL with timeouts, and with placeholders for the user and the database. Requires a pooler.
+[[nodiscard]] std::string application_url(const std::vector<net::PgTarget>& poolers);
+
 struct PsqlLaunch {
   Connections connections;
   std::string bin_dir{};  // empty: search PATH

@@ -16,6 +16,7 @@
 #include "client/write_probe.h"
 #include "deploy/common/pooler_login.h"
 #include "deploy/common/programs.h"
+#include "deploy/connections.h"
 #include "deploy/server/adopt.h"
 #include "deploy/server/join.h"
 #include "deploy/server/servers.h"
@@ -267,10 +268,11 @@ Outcome<std::string> join_line(const Context& context, const node::NodeFile& nod
 }
 
 void print_connection(const Context& context, const node::NodeFile& node) {
-  std::vector<std::string> poolers;
-  for (const node::Server& server : node.servers) poolers.push_back(node::host_port(server.address, node::kPoolerPort));
-  context.progress.say(fmt::format("applications: postgresql://USER@{}/DATABASE?sslmode=verify-ca&sslrootcert={}",
-                                   join(poolers, ","), node.authority_certificate()));
+  std::vector<net::PgTarget> poolers;
+  for (const node::Server& server : node.servers)
+    poolers.push_back(node::superuser_at(node, server.address, node::kPoolerPort));
+  context.progress.say("applications: " + application_url(poolers));
+  context.progress.say("this URL is for libpq; for JDBC, pgx and node-postgres, see docs/connect.md");
   context.progress.say(fmt::format("superuser: sudo -u postgres PGPASSFILE={} psql -h 127.0.0.1 -p {} postgres",
                                    node.passfile(), node::kPoolerPort));
 }
