@@ -52,9 +52,11 @@ Agent::Agent(Parts parts)
       watch_(loop_, store_, prefix_,
              [this] {
                note_cluster();
+               pooler_relay_.cluster_changed();
                wake_.notify();
              }),
       peers_(loop_, settings_, std::move(parts.peer_tls)),
+      pooler_relay_(loop_, store_, watch_, prefix_, local_.settings()),
       client_access_(loop_, *this, store_, prefix_, parts.settings_file),
       dynamic_(loop_, local_, client_access_, settings_, [this] { render_files(); }),
       hands_({loop_, store_, watch_, local_, peers_, prefix_, dynamic_}),
@@ -213,6 +215,7 @@ net::HttpServerOptions Agent::server_options() const {
     options.tls = tls;
   }
   options.doorkeeper = [this](const net::Request& head, const net::PeerAddress& peer) {
+    if (PoolerRelay::takes(head)) return pooler_relay_.refuse(head);
     return ui::Site::takes(head) ? site_.refuse_early(head, peer) : api_.refuse_early(head, peer);
   };
   return options;
@@ -221,6 +224,7 @@ net::HttpServerOptions Agent::server_options() const {
 Task<Result<void>> Agent::serve() {
   net::HttpHandler handler = [this](const net::Request& request, const net::PeerAddress& peer) {
     if (request.method == "POST" && request.target == kHeartbeatPath) return answer_heartbeat(request, peer);
+    if (PoolerRelay::takes(request)) return pooler_relay_.answer(request, peer);
     if (Backups::takes(request)) return backups_.answer(request, peer);
     if (ClientAccess::takes(request)) return client_access_.answer(request, peer);
     if (SettingsCheck::takes(request)) return settings_check_.answer(request, peer);

@@ -24,6 +24,7 @@
 #include "agent/outage_cause.h"
 #include "agent/peers.h"
 #include "agent/planned_restart.h"
+#include "agent/pooler_relay.h"
 #include "agent/rendering.h"
 #include "agent/rest/api.h"
 #include "agent/rest/node.h"
@@ -114,6 +115,7 @@ class Agent final : public rest::Node {
   LocalPg local_;
   dcs::ClusterWatch watch_;
   Peers peers_;
+  PoolerRelay pooler_relay_;
   ClientAccess client_access_;
   Dynamic dynamic_;
   AgentHands hands_;
