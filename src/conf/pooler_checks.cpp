@@ -13,7 +13,7 @@ namespace pgdba::conf {
 namespace {
 
 bool follows_cluster(const PoolerSettings& settings) {
-  return !settings.cluster_dcs.addresses.empty() || !settings.cluster_api.addresses.empty();
+  return settings.reads_cluster_keys() || !settings.cluster_api.addresses.empty();
 }
 
 void check_authentication(const PoolerConfig& config, std::vector<Contradiction>& out) {
@@ -87,8 +87,11 @@ void check_cluster(const PoolerSettings& settings, std::vector<Contradiction>& o
   if (!settings.cluster_dcs.addresses.empty() && !settings.cluster_api.addresses.empty()) {
     out.push_back({"cluster_api", "cluster_dcs and cluster_api are mutually exclusive: set only one"});
   }
+  if (!settings.cluster_agents.addresses.empty() && (!settings.cluster_dcs.addresses.empty() || !settings.cluster_api.addresses.empty())) {
+    out.push_back({"cluster_agents", "cluster_agents cannot be combined with cluster_dcs or cluster_api: set only one"});
+  }
   // Agents at https:// are checked with the same authorities.
-  if (!settings.cluster_dcs_ca_file.empty() && !settings.cluster_dcs.tls && !settings.cluster_api.tls) {
+  if (!settings.cluster_dcs_ca_file.empty() && !settings.cluster_dcs.tls && !settings.cluster_api.tls && !settings.cluster_agents.tls) {
     out.push_back({"cluster_dcs_ca_file", "cluster_dcs_ca_file has no effect: cluster_dcs is not etcds://", false});
   }
   if (!settings.cluster_dcs_cert_file.empty() && !settings.cluster_dcs.tls) {

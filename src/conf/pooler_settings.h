@@ -188,6 +188,8 @@ struct FollowingSettings {
   std::string cluster_scope;
   std::string cluster_namespace;
   ApiEndpoints cluster_api;
+  ApiEndpoints cluster_agents;
+  [[nodiscard]] bool reads_cluster_keys() const { return !cluster_dcs.addresses.empty() || !cluster_agents.addresses.empty(); }
   microseconds failover_hold_timeout{};     // how long clients are held while there is no primary
   microseconds switchover_drain_timeout{};  // how long transactions may finish in a planned switchover
   int32_t workers = 0;

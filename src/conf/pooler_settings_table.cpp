@@ -117,6 +117,7 @@ constexpr SettingRow kRows[] = {
     row<&S::client_tls_key_file>("client_tls_key_file", "", Y, E, "Private key of client_tls_cert_file."),
     row<&S::client_tls_protocols>("client_tls_protocols", "secure", Y, U, "TLS versions that clients may use."),
     row<&S::client_tls_sslmode>("client_tls_sslmode", "disable", Y, E, "Whether TLS and client certificates are allowed or required."),
+    row<&S::cluster_agents>("cluster_agents", "", N, U, "REST API addresses of agents that relay the cluster state from etcd."),
     row<&S::cluster_api>("cluster_api", "", N, E, "REST API addresses of the agents, used to find the primary."),
     row<&S::cluster_dcs>("cluster_dcs", "", N, E, "Addresses of etcd, used to find the primary."),
     row<&S::cluster_dcs_ca_file>("cluster_dcs_ca_file", "", N, U, "CA certificates used to verify etcd's certificate."),

@@ -167,7 +167,7 @@ pool::Database* ClientDirectory::database(std::string_view name) {
     return found->second->conf == nullptr ? nullptr : &found->second->database;
   }
   const Found lookup = find_entry(name);
-  if (lookup.conf == nullptr) return nullptr;
+  if (lookup.conf == nullptr || name.starts_with(kMemberDatabasePrefix)) return nullptr;
   auto entry = std::make_unique<Entry>();
   entry->conf = lookup.conf;
   entry->database = make_database(lookup, name);
@@ -293,7 +293,7 @@ pool::Directory::Lookup ClientDirectory::find_secret(pool::Client& client, std::
     return {};
   }
   // While nobody can be asked, what was answered last lets its user in: who has logged in before need not wait.
-  if (!core.is_open(asked->route)) {
+  if (!core.is_open(asked->route) && !uses_any_member(*asked)) {
     if (auto cached = secrets_.secret(user)) return {.secret = *cached};
   }
   ask(client, *asked, rules.auth_user, rules.auth_query, {.user = std::string(user), .there = there});
@@ -301,10 +301,12 @@ pool::Directory::Lookup ClientDirectory::find_secret(pool::Client& client, std::
 }
 
 void ClientDirectory::ask(pool::Client& client, pool::Database& asked, const std::string& as, std::string_view sql, Question question) {
+  if (uses_any_member(asked)) return query_all_members(client, asked, as, sql, question);
   pool::Core& core = worker_->core();
   pool::Client& own = core.open_own(core.pool_for(asked, as, settings_of(as)));
   question.waiting = client.id;
   question.asked_at = core.now();
+  question.leadership = news_.leadership();
   const Question& open = questions_[&own] = std::move(question);
   worker_->remember(client);
   std::string request;
@@ -334,6 +336,7 @@ void ClientDirectory::answered(pool::Client& own, bool ended, std::optional<Secr
   if (found == questions_.end()) return;
   Question question = std::move(found->second);
   questions_.erase(found);
+  if (!decides_login(own, ended, question, !problem.empty())) return;
   if (!question.database.empty()) {
     return name_answered(ended ? nullptr : &own, question, problem.empty() ? std::optional(secret.has_value()) : std::nullopt);
   }
@@ -428,7 +431,7 @@ void ClientDirectory::tick(pool::Moment now) {
   std::vector<pool::Client*> late;
   for (const auto& [own, question] : questions_) {
     const pool::Moment longest = follows_server(question.user) ? kListedSecretAfter : kKnownSecretAfter;
-    if (now - question.asked_at > longest && was_answered_before(question)) late.push_back(own);
+    if (now - question.asked_at > longest && (question.waiting == 0 || was_answered_before(question))) late.push_back(own);
   }
   for (pool::Client* own : late) answered(*own, false, std::nullopt, "the server has not answered; using cached credentials");
 }
@@ -485,15 +488,6 @@ std::string ClientDirectory::admit_client(const pool::Client& client, const pool
 
 void ClientDirectory::forget_client(const pool::Client& client, const pool::Database& database) {
   worker_->forget(client, database);
-}
-
-// Logins whose question was on its way when the primary went away: who is known need not wait for the next one.
-void ClientDirectory::answer_from_memory() {
-  std::vector<pool::Client*> known;
-  for (const auto& [own, question] : questions_) {
-    if (own->pool->database->route == pool::Route::primary && was_answered_before(question)) known.push_back(own);
-  }
-  for (pool::Client* own : known) answered(*own, false, std::nullopt, "the cluster currently has no leader");
 }
 
 }  // namespace pgdba::pooler

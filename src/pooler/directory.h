@@ -95,14 +95,20 @@ class ClientDirectory : public pool::Directory {
 
  private:
   struct Question {
-    uint64_t waiting = 0;  // the client's id
+    uint64_t waiting = 0;  // the client's id; 0: another member has answered
     std::string user{};      // whose secret is asked for, or
     std::string database{};  // of which it is asked whether it exists
     bool there = false;      // in the client's own database
     bool console = false;    // the client logs in to the console
     std::string answer{};    // bytes so far
     pool::Moment asked_at = 0;
+    uint64_t leadership = 0;
   };
+  struct MemberDatabase {
+    pool::Database database;
+    std::string member;
+  };
+  static constexpr std::string_view kMemberDatabasePrefix = "pgdba_lookup/";  // not available to clients
   struct Entry {
     pool::Database database;
     const conf::DatabaseEntry* conf = nullptr;
@@ -133,6 +139,12 @@ class ClientDirectory : public pool::Directory {
   bool wait_for_policy(pool::Client& client);
   void resume_logins();
   [[nodiscard]] std::string policy_refusal(const pool::Client& client, std::string_view database) const;  // empty: allowed
+  // directory_lookups.cpp
+  [[nodiscard]] bool uses_any_member(const pool::Database& database) const;
+  void query_all_members(pool::Client& client, const pool::Database& database, const std::string& user, std::string_view sql, const Question& question);
+  void repeat_lookup(pool::Client* own, uint64_t client_id);
+  void redirect_lookups();
+  bool decides_login(pool::Client& own, bool closed, const Question& question, bool failed);
   // real_names.cpp
   bool ask_whether_real(pool::Client& client, std::string_view name);
   void name_answered(pool::Client* own, const Question& question, std::optional<bool> real);
@@ -171,6 +183,7 @@ class ClientDirectory : public pool::Directory {
   uint64_t derivation_ = 0;     // counts the reloads
   std::map<std::string, std::unique_ptr<Entry>, std::less<>> databases_;
   std::map<std::string, std::unique_ptr<pool::User>, std::less<>> users_;
+  std::map<std::string, MemberDatabase, std::less<>> member_databases_;
   std::set<std::string, std::less<>> real_names_;
   std::unordered_map<pool::Client*, Question> questions_;     // by our own client
   std::unordered_map<pool::Pool*, pool::Moment> empty_since_;

@@ -30,7 +30,7 @@ bool is_from_this_machine(const Socket* socket) {
 }  // namespace
 
 bool ClientDirectory::exempt_from_policy(const pool::Client& client) const {
-  if (!loaded_->profile.generated || loaded_->config.settings.cluster_dcs.addresses.empty()) return true;
+  if (!loaded_->profile.generated || !loaded_->config.settings.reads_cluster_keys()) return true;
   if (!is_internal_role(client.user_name)) return owns_process(client);
   return loaded_->profile.remote_commands || is_from_this_machine(worker_->socket(client));
 }
@@ -44,12 +44,7 @@ bool ClientDirectory::wait_for_policy(pool::Client& client) {
 }
 
 void ClientDirectory::resume_logins() {
-  for (const uint64_t id : std::exchange(awaiting_policy_, {})) {
-    worker_->after_own(nullptr, id, [this](pool::Client& client) {
-      Lookup found = secret_of(client, client.login->database, client.user_name);
-      if (!found.pending) worker_->core().secret_found(client, std::move(found.secret));
-    });
-  }
+  for (const uint64_t id : std::exchange(awaiting_policy_, {})) repeat_lookup(nullptr, id);
 }
 
 std::string ClientDirectory::policy_refusal(const pool::Client& client, std::string_view database) const {

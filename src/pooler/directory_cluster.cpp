@@ -11,6 +11,7 @@
 namespace pgdba::pooler {
 
 Result<Target> ClientDirectory::target_of(const pool::Pool& pool) {
+  if (const auto lookup = member_databases_.find(pool.database->name); lookup != member_databases_.end()) return candidate_target(lookup->second.member);
   auto found = databases_.find(pool.database->name);
   if (found == databases_.end() || found->second->conf == nullptr) return fail(Errc::not_found, "database removed: \"" + pool.database->name + "\" is no longer configured");
   Entry& entry = *found->second;
@@ -113,6 +114,7 @@ void ClientDirectory::apply(const ClusterNews& news) {
   core.set_route(pool::Route::replica, readers);
   core.set_route(pool::Route::any, readers);
   retire_readers();
+  redirect_lookups();
   if (!questions_.empty() && !core.is_open(pool::Route::primary)) answer_from_memory();
 }
 

@@ -7,18 +7,15 @@
 #include <unistd.h>
 #include <utility>
 
-#include "base/format.h"
 #include "base/text.h"
-#include "dcs/cluster_watch.h"
-#include "dcs/etcd.h"
 #include "net/log.h"
 #include "net/loop.h"
 #include "pool/follow.h"
 #include "pooler/access_policy.h"
+#include "pooler/cluster_source.h"
 #include "pooler/leader_query.h"
 #include "wire/cluster_json.h"
 #include "wire/json_value.h"
-#include "wire/keys.h"
 #include "wire/rest_cluster.h"
 
 namespace pgdba::pooler {
@@ -29,10 +26,8 @@ constexpr Duration kDrainPoll = 5ms;
 // After a change of leader the workers try again each time they are told something: its gate opens within moments.
 constexpr Duration kLively = 3s;
 constexpr Duration kLivelyPause = 25ms;
-constexpr Duration kStorePatience = 1s;
 constexpr Duration kCountEvery = 2s;  // each write of our key wakes all agents
 constexpr Duration kNameBlockersEvery = 250ms;  // an ordinary drain is over before the first time
-constexpr std::string_view kFormatKey = "pgdba/format";
 
 // Of whoever listens here: one that was killed and started again takes its old key over, so that no switchover waits for
 // the dead until its lease ends. Several processes on one port need a name each.
@@ -50,17 +45,14 @@ struct LeaderWatch::Impl {
   std::function<void(const ClusterNews&)> news;
   AskLoad ask_load;
   net::Loop loop;
-  std::unique_ptr<dcs::Store> store;
-  std::string prefix;
-  bool format_known = false;
-  std::optional<dcs::ClusterWatch> watch;
+  std::unique_ptr<ClusterSource> source;
   net::Event changed{loop};
   net::Event drain_news{loop};
   std::thread thread;
   std::string id;
 
   // Our part in a switchover.
-  int64_t lease = 0;
+  bool registered = false;
   model::PoolerRecord record;
   model::Revision record_mod = 0;
   struct Counted {
@@ -91,7 +83,7 @@ struct LeaderWatch::Impl {
   uint64_t patroni_term = 0;
 
   Duration ttl() const {
-    const model::ClusterView* view = watch->view();
+    const model::ClusterView* view = source->view();
     return view != nullptr && view->config ? view->config->value.timings.ttl : Duration(30s);
   }
 
@@ -109,7 +101,7 @@ struct LeaderWatch::Impl {
   }
 
   Duration configured_failure_timeout() const {
-    const model::ClusterView* view = watch->view();
+    const model::ClusterView* view = source->view();
     return view != nullptr && view->config ? view->config->value.failure_timeout : Duration{};
   }
 
@@ -139,7 +131,7 @@ struct LeaderWatch::Impl {
     ClusterNews out;
     out.known = true;
     out.access = access;
-    out.trouble = watch->trouble();
+    out.trouble = source->trouble();
     out.as_of_us = std::chrono::duration_cast<std::chrono::microseconds>(view.as_of.time_since_epoch()).count();
     const BootTime fresh_until =
         view.as_of + lock_ttl.follow(std::chrono::duration_cast<pool::Micros>(ttl()), view.leader ? view.leader->mod : 0) / 2;
@@ -150,7 +142,7 @@ struct LeaderWatch::Impl {
     if (view.leader) leader = {view.leader->value, view.leader->create};
     if (view.term) term = {static_cast<uint64_t>(view.term->value.term), view.term->value.leader, view.term->mod};
     pool::Leadership leads = pool::leadership_of(leader, term);
-    out.number = succession.number_of(leads, watch->epoch(), out.system_identifier);
+    out.number = succession.number_of(leads, source->epoch(), out.system_identifier);
     out.leader = std::move(leads.leader);
     out.term = leads.term;
     out.own_term = leads.own_term;
@@ -218,25 +210,6 @@ struct LeaderWatch::Impl {
     drain_news.notify();
   }
 
-  // What a newer pgdba keeps in etcd would be misread. Before this nothing is told to the workers, and nothing written.
-  Task<void> check_format() {
-    const std::string key = prefix + std::string(kFormatKey);
-    Result<dcs::Range> range = fail(Errc::unavailable, "not asked yet");
-    while (!range) {
-      range = co_await store->range_prefix(key, dcs::Read::linearizable, loop.after(kStorePatience));
-      if (!range) co_await loop.sleep_for(100ms);  // the watch logs why, and accepts an etcd that was restored
-    }
-    for (const dcs::KeyValue& found : range->kvs) {
-      if (found.key != key) continue;
-      if (auto known = check_format_text("etcd's " + key, found.value); !known) {
-        options.refuse(known.error().text);
-        co_return;
-      }
-    }
-    format_known = true;
-    tell();
-  }
-
   void follow_config(const model::ClusterView& view) {
     if (!view.config || (view.config->mod == config_revision && view.config_json == config_json)) return;
     config_revision = view.config->mod;
@@ -246,8 +219,8 @@ struct LeaderWatch::Impl {
   }
 
   void tell() {
-    const model::ClusterView* view = watch->view();
-    if (view == nullptr || !format_known) return;
+    const model::ClusterView* view = source->view();
+    if (view == nullptr) return;
     follow_switchover(*view);
     follow_config(*view);
     const uint64_t before = last.number;
@@ -281,13 +254,13 @@ struct LeaderWatch::Impl {
         shared->done.notify();
       });
     });
-    while (!shared->value) co_await shared->done.wait_for(kStorePatience);
+    while (!shared->value) co_await shared->done.wait_for(1s);
     co_return *shared->value;
   }
 
   // When the clients that still block the switchover are disconnected; never, unless the operator asked for it.
   BootTime terminate_at() const {
-    const model::ClusterView* view = watch->view();
+    const model::ClusterView* view = source->view();
     if (view == nullptr || !view->failover || !view->failover->value.terminate_clients) return BootTime::max();
     // A request for a later time is not the cause of this switchover.
     if (view->failover->value.scheduled_at > loop.wall_now()) return BootTime::max();
@@ -320,25 +293,16 @@ struct LeaderWatch::Impl {
 
   // Writes our key when what it says has changed. False: not known to be written.
   Task<bool> write(model::PoolerRecord wanted) {
-    const std::string key = prefix + wire::keys::pooler(id);
     const model::Revision revision = config_revision;
     wire::JsonValue value = wire::parse_json_value(wire::format_pooler(wanted)).value_or(wire::JsonValue());
     value.set("config_revision", revision);
-    dcs::Txn txn({record_mod == 0 ? wire::etcd::Compare::absent(key) : wire::etcd::Compare::mod_is(key, record_mod)},
-                 {wire::etcd::Op::put(key, wire::format_json_value(value, JsonStyle::compact), lease)}, {wire::etcd::Op::range(key)});
-    const BootTime sent = loop.now();
-    Result<dcs::TxnResult> answer = co_await store->txn(std::move(txn), loop.after(kStorePatience));
-    if (!answer) co_return false;
-    if (!answer->succeeded) {
-      // Ours landed after all, or the lease took it away: the next try knows the revision.
-      const auto& kvs = answer->results.empty() ? std::vector<wire::KeyValue>() : answer->results[0].kvs;
-      record_mod = kvs.empty() ? 0 : kvs[0].mod;
-      co_return false;
-    }
-    record_mod = answer->header.revision;
+    const auto result = co_await source->write(wire::format_json_value(value, JsonStyle::compact), record_mod);
+    if (!result) co_return false;
+    // If an earlier write was applied after all, or the key has expired, the next attempt has the right revision.
+    record_mod = result->revision;
+    if (!result->written) co_return false;
     record = wanted;
     reported_revision = revision;
-    watch->wrote(sent, record_mod);
     co_return true;
   }
 
@@ -348,22 +312,21 @@ struct LeaderWatch::Impl {
     while (!last.known) co_await loop.sleep_for(20ms);
     for (;;) {
       const Duration lease_ttl = std::max<Duration>(ttl(), 2s);
-      if (lease == 0) {
-        Result<dcs::LeaseGrant> granted =
-            co_await store->lease_grant(std::chrono::duration_cast<std::chrono::seconds>(lease_ttl), loop.after(kStorePatience));
+      if (!registered) {
+        const auto granted = co_await source->begin_registration(lease_ttl);
         if (!granted) {
           co_await loop.sleep_for(500ms);
           continue;
         }
-        lease = granted->id;
+        registered = true;
         record_mod = 0;
         renewed = loop.now();
         record.state = model::PoolerRecord::State::holding;  // so that the first one is written
       }
       if (loop.now() - renewed > lease_ttl / 4) {
-        Result<dcs::KeepAlive> alive = co_await store->lease_keepalive(lease, loop.after(kStorePatience));
-        if (alive && alive->ttl.count() == 0) {
-          lease = 0;
+        const auto alive = co_await source->renew_registration();
+        if (alive && !*alive) {
+          registered = false;
           continue;
         }
         if (alive) renewed = loop.now();
@@ -406,8 +369,8 @@ struct LeaderWatch::Impl {
 
   // Our key goes with its lease, so that nobody waits for us.
   Task<void> leave(std::shared_ptr<std::promise<void>> left) {
-    if (lease != 0) {
-      auto revoked = co_await store->lease_revoke(lease, loop.after(500ms));
+    if (registered) {
+      auto revoked = co_await source->end_registration();
       if (!revoked) log::warning("pooler", "could not remove the pooler's registration, which will expire with its lease: {}", revoked.error().text);
     }
     left->set_value();
@@ -424,26 +387,17 @@ LeaderWatch::LeaderWatch(Options options, std::function<void(const ClusterNews&)
 
 Result<void> LeaderWatch::start() {
   Impl& self = *impl_;
-  dcs::EtcdOptions etcd;
-  etcd.endpoints = self.options.endpoints;
-  etcd.user = self.options.user;
-  etcd.password = self.options.password;
-  etcd.tls.ca_file = self.options.ca_file;
-  etcd.tls.cert_file = self.options.cert_file;
-  etcd.tls.key_file = self.options.key_file;
   net::TlsClientOptions tls;  // of agents at https://
   tls.ca_file = self.options.ca_file;
   auto of_agents = net::TlsContext::client(tls);
   if (!of_agents) return tl::unexpected(std::move(of_agents.error()));
-  auto store = dcs::make_etcd_store(self.loop, std::move(etcd));
-  if (!store) return tl::unexpected(std::move(store.error()));
-  self.store = std::move(*store);
-  self.prefix = wire::key_prefix(self.options.name_space, self.options.scope);
-  self.watch.emplace(self.loop, *self.store, self.prefix, [&self] { self.tell(); });
-  self.watch->want_fresh(500ms);
-  self.loop.spawn(self.watch->run(), "watch");
-  self.loop.spawn(self.watch->stay_fresh(), "freshness");
-  self.loop.spawn(self.check_format(), "format");
+  if (self.options.agents.empty()) {
+    auto source = make_etcd_source(self.loop, self.options, self.id, [&self] { self.tell(); });
+    if (!source) return tl::unexpected(std::move(source.error()));
+    self.source = std::move(*source);
+  } else {
+    self.source = make_agent_source(self.loop, self.options, self.id, *of_agents, [&self] { self.tell(); });
+  }
   self.loop.spawn(self.teller(), "teller");
   self.query.emplace(self.loop, *of_agents, [&self] { self.tell(); });
   self.loop.spawn(self.query->run(), "leader's agent");

@@ -1,4 +1,4 @@
-// Who leads the cluster, by etcd's watch: what the workers may lend on, and this pooler's part in a planned switchover.
+// Who leads the cluster, by a ClusterSource: what the workers may lend on, and this pooler's part in a planned switchover.
 //
 // Runs on a thread of its own (net::Loop) and gives each change to `news`, which is called there. Invariants:
 //   - `primary` is only what the key `leader` and the newest term say; without them the workers hold ("last known" counts
@@ -77,6 +77,9 @@ class LeaderWatch {
     // Describes the clients with a transaction in flight, and disconnects them if `terminate` is set. `answer` may be
     // called on any thread.
     std::function<void(bool terminate, std::function<void(std::string)> answer)> find_blockers = {};
+    // Instead of etcd's `endpoints`. The password is that of `user`, and can change with a reload.
+    std::vector<std::string> agents = {};
+    std::function<Secret()> agent_password = {};
   };
   struct Load {
     int in_flight = 0;

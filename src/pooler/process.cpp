@@ -291,7 +291,7 @@ Result<void> Process::watch_cluster() {
   const auto news = [this](const ClusterNews& now) {
     on_every_worker([now](Worker&, ClientDirectory& directory) { directory.apply(now); });
   };
-  if (settings.cluster_dcs.addresses.empty()) {
+  if (!settings.reads_cluster_keys()) {
     if (settings.cluster_api.addresses.empty()) return {};
     watch_.api = std::make_unique<ApiWatch>(ApiWatch::Options{.endpoints = urls_of(settings.cluster_api), .ca_file = settings.cluster_dcs_ca_file}, news);
     if (auto started = watch_.api->start(); !started) return fail(started.error().code, "cluster_api: " + started.error().text);
@@ -303,6 +303,17 @@ Result<void> Process::watch_cluster() {
       if (!login) return fail(login.error().code, "cluster_dcs_credentials: " + login.error().text);
       options.user = login->user;
       options.password = login->password;
+    }
+    options.agents = urls_of(settings.cluster_agents);
+    const std::string setting = options.agents.empty() ? "cluster_dcs: " : "cluster_agents: ";
+    if (!options.agents.empty()) {
+      options.user = settings.auth_user;
+      options.agent_password = [this, user = settings.auth_user] {
+        const auto current = loaded();
+        const Secret* password = current->userlist.find(user);
+        return password != nullptr ? *password : Secret();
+      };
+      if (options.agent_password().empty()) return fail(Errc::invalid, setting + "set auth_user, and add its password to auth_file");
     }
     options.ca_file = settings.cluster_dcs_ca_file;
     options.cert_file = settings.cluster_dcs_cert_file;
@@ -320,7 +331,7 @@ Result<void> Process::watch_cluster() {
     options.find_blockers = std::bind_front(&Process::find_blockers, this);
     watch_.dcs = std::make_unique<LeaderWatch>(std::move(options), news,
                                            [this](std::function<void(LeaderWatch::Load)> answer) { ask_load(std::move(answer)); });
-    if (auto started = watch_.dcs->start(); !started) return fail(started.error().code, "cluster_dcs: " + started.error().text);
+    if (auto started = watch_.dcs->start(); !started) return fail(started.error().code, setting + started.error().text);
   }
   for (const auto& worker : workers_) {
     worker->on_suspicion([this] {

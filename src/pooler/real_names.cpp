@@ -23,8 +23,8 @@ bool ClientDirectory::ask_whether_real(pool::Client& client, std::string_view na
   // While nobody leads, the servers that the suffix leads to know it as well.
   for (const std::string& where : {rules.auth_dbname, rules.auth_dbname + rule.conf->name.substr(1)}) {
     pool::Database* asked = database(where);
-    if (asked == nullptr || core.disabled(asked->name) || core.paused(asked->name) || !core.is_open(asked->route))
-      continue;
+    if (asked == nullptr || core.disabled(asked->name) || core.paused(asked->name)) continue;
+    if (!core.is_open(asked->route) && !uses_any_member(*asked)) continue;
     ask(client, *asked, rules.auth_user, kQuestion, {.database = std::string(name)});
     return true;
   }

@@ -80,6 +80,7 @@ pool::Pool* ClientDirectory::pool_of(const std::string& name, const std::string&
 }
 
 bool ClientDirectory::is_current(const pool::Server& server, const pool::Pool& pool) const {
+  if (member_databases_.contains(pool.database->name)) return server.config == loaded_->number;
   auto found = databases_.find(pool.database->name);
   return found != databases_.end() && server.config >= found->second->changed_in;
 }

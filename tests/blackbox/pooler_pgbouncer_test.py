@@ -15,7 +15,7 @@ from harness.waiting import wait_until
 
 
 # What differs, and why.
-OWN_SETTINGS = {"auth_seed_file", "cluster_api", "cluster_dcs", "cluster_dcs_ca_file", "cluster_dcs_cert_file", "cluster_dcs_credentials",
+OWN_SETTINGS = {"auth_seed_file", "cluster_agents", "cluster_api", "cluster_dcs", "cluster_dcs_ca_file", "cluster_dcs_cert_file", "cluster_dcs_credentials",
                 "cluster_dcs_key_file", "cluster_namespace", "cluster_scope", "failover_hold_timeout", "http_listen", "max_pinned_servers",
                 "prepared_statement_refresh", "server_give_way", "session_pinning", "session_tracking", "switchover_drain_timeout", "workers",
                 "server_socket_dirs", "workers_share_thread"}

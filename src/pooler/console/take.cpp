@@ -297,7 +297,7 @@ class Taker {
   void cluster(Snapshot& part) const {
     ClusterFigures& figures = part.cluster;
     const conf::PoolerSettings& settings = directory_.loaded().config.settings;
-    figures.configured = !settings.cluster_dcs.addresses.empty() || !settings.cluster_api.addresses.empty();
+    figures.configured = settings.reads_cluster_keys() || !settings.cluster_api.addresses.empty();
     if (!figures.configured) return;
     figures.news = directory_.cluster();
     const pool::RouteState& route = core_.route(pool::Route::primary);

@@ -32,8 +32,8 @@ TEST(PoolerSettings, the_table_is_sorted_and_complete) {
     EXPECT_EQ(find_setting(row.name), &row);
     EXPECT_TRUE(row.acted_on || !row.not_done.empty()) << row.name;
   }
-  // 98 of 1.25, two that will be in 1.26, and twenty of our own.
-  EXPECT_EQ(setting_rows().size(), 120u);
+  // 98 of 1.25, two that will be in 1.26, and 21 of our own.
+  EXPECT_EQ(setting_rows().size(), 121u);
   EXPECT_EQ(find_setting(""), nullptr);
   EXPECT_EQ(find_setting("zzz"), nullptr);
   EXPECT_EQ(find_setting("Pool_Mode"), nullptr);
