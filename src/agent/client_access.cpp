@@ -20,11 +20,12 @@ void insert_cidr(std::set<std::string>& addresses, const std::string& host) {
   if (const auto ip = conf::parse_ip(host)) addresses.insert(fmt::format("{}/{}", host, ip->size * 8));
 }
 
-std::set<std::string> read_server_addresses(const std::string& node_file) {
-  const auto node = wire::parse_json_value(os::read_data_file(node_file).value_or("")).value_or(wire::JsonValue());
+std::set<std::string> addresses_with_pooler(const wire::JsonValue& hosts) {
   std::set<std::string> out;
-  if (const auto* servers = node["servers"].as_list()) {
-    for (const wire::JsonValue& server : *servers) insert_cidr(out, server.text("address"));
+  if (const auto* list = hosts.as_list()) {
+    for (const wire::JsonValue& host : *list) {
+      if (host.text("role") != "witness") insert_cidr(out, host.text("address"));
+    }
   }
   return out;
 }
@@ -39,7 +40,15 @@ ClientAccess::ClientAccess(net::Loop& loop, rest::Node& node, dcs::Store& store,
       prefix_(std::move(prefix)),
       node_file_(os::folder_of(settings_file) + "/node.json"),
       profile_(conf::file_profile(os::read_data_file(settings_file).value_or(""))) {
-  if (profile_.server_list) servers_ = read_server_addresses(node_file_);
+  if (profile_.server_list) set_hosts(os::read_data_file(node_file_).value_or(""));
+}
+
+void ClientAccess::set_hosts(const std::string& node_json) {
+  const auto node = wire::parse_json_value(node_json).value_or(wire::JsonValue());
+  auto servers = addresses_with_pooler(node["servers"]);
+  if (servers.empty()) return;
+  servers_ = std::move(servers);
+  pooler_hosts_ = addresses_with_pooler(node["poolers"]);
 }
 
 bool ClientAccess::update_members(const model::ClusterView& view) {
@@ -53,9 +62,9 @@ bool ClientAccess::update_members(const model::ClusterView& view) {
 
 Task<void> ClientAccess::reload_servers() {
   if (!profile_.server_list) co_return;
-  const std::function<std::set<std::string>()> read = [path = node_file_] { return read_server_addresses(path); };
-  auto addresses = co_await loop_.offload(read);
-  if (!addresses.empty()) servers_ = std::move(addresses);
+  const std::function<std::string()> read = [path = node_file_] { return os::read_data_file(path).value_or(""); };
+  const std::string text = co_await loop_.offload(read);
+  set_hosts(text);
 }
 
 std::vector<std::string> ClientAccess::internal_rules(const conf::Hba& hba, wire::RequireTls require_tls) const {
@@ -78,6 +87,10 @@ std::vector<std::string> ClientAccess::internal_rules(const conf::Hba& hba, wire
   for (const std::string& address : poolers) {
     allow("all", postgres.superuser.username, address);
     allow(postgres.database, "pgdba_pooler,pgdba_monitor", address);
+    for (std::string& rule : conf::rules_for_pooler(hba, type, address)) out.push_back(std::move(rule));
+  }
+  for (const std::string& address : pooler_hosts_) {
+    allow(postgres.database, "pgdba_pooler", address);
     for (std::string& rule : conf::rules_for_pooler(hba, type, address)) out.push_back(std::move(rule));
   }
   if (profile_.tls && require_tls != wire::RequireTls::none) {

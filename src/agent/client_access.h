@@ -37,6 +37,7 @@ class ClientAccess {
   Task<net::Response> answer(const net::Request& request, const net::PeerAddress& peer);
 
  private:
+  void set_hosts(const std::string& node_json);
   [[nodiscard]] std::vector<std::string> internal_rules(const conf::Hba& hba, wire::RequireTls require_tls) const;
 
   net::Loop& loop_;
@@ -44,7 +45,7 @@ class ClientAccess {
   dcs::Store& store_;
   std::string prefix_, node_file_;
   conf::FileProfile profile_;
-  std::set<std::string> servers_, members_;  // in CIDR notation
+  std::set<std::string> servers_, members_, pooler_hosts_;  // in CIDR notation
 };
 
 }  // namespace pgdba::agent

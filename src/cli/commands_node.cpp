@@ -54,6 +54,14 @@ void add_cluster(CLI::App& command, deploy::NodeOptions& options) {
       ->type_name("NAME");
 }
 
+void add_role(CLI::App& command, deploy::NodeOptions& options) {
+  command
+      .add_option("--role", options.role,
+                  "Role of the new host: data (default), witness (only etcd) or pooler (only a pooler)")
+      ->check(CLI::IsMember({"data", "witness", "pooler"}))
+      ->type_name("ROLE");
+}
+
 void add_repair_commands(CLI::App& group, Parsed& parsed) {
   CLI::App* command = nullptr;
   auto leave =
@@ -114,6 +122,7 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
       ->required();
   command->add_flag("--allow-collation-mismatch", join->allow_collation_mismatch,
                     "Join even if libc or ICU collation versions differ from the cluster's");
+  add_role(*command, *join);
   add_self(*command, *join, parsed);
   auto token = add(*group, parsed, "token", "Print a join command for another server, valid for one hour",
                    print_join_command<deploy::node_token>, command);
@@ -121,6 +130,7 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
       ->add_option("--servers", token->servers, "Number of servers that can join with the token, 1 to 20 (default: 1)")
       ->check(CLI::Range(1, 20))
       ->type_name("N");
+  add_role(*command, *token);
   add_cluster(*command, *token);
   auto list = add(*group, parsed, "list",
                   "List all servers: PostgreSQL and etcd state, token issuers, certificate expiry", node_list, command);

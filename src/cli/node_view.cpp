@@ -33,12 +33,12 @@ Done node_list(CommandContext& context, const deploy::NodeOptions& options) {
   wire::JsonValue list = wire::JsonValue::list();
   for (const auto& server : node->servers) {
     const std::string& state = server.postgresql;
-    const bool good = state == "primary" || state == "streaming";
+    const bool good = state == "primary" || state == "streaming" || state == "none";
     const auto ends = parse_utc(server.certificate_ends);
     const bool old = ends && *ends < context.loop.wall_now() + kSoon;
     table.row({{server.name},
                {server.address},
-               {state, good ? Tint::good : Tint::bad},
+               {human && state == "none" ? "none (" + server.role + ")" : state, good ? Tint::good : Tint::bad},
                etcd_cell(context.terminal, node->quorum, server.name, server.etcd.value_or("-")),
                {server.authority ? "yes" : "no"},
                {server.certificate_ends.substr(0, 10), old ? Tint::bad : Tint::none}});
@@ -48,7 +48,7 @@ Done node_list(CommandContext& context, const deploy::NodeOptions& options) {
         .set("postgresql", state)
         .set("etcd", server.etcd)
         .set("authority", server.authority);
-    list.add(one.set("certificate_ends", server.certificate_ends));
+    list.add(one.set("certificate_ends", server.certificate_ends).set("role", server.role));
   }
   if (context.terminal.structured()) {
     wire::JsonValue out;
@@ -74,7 +74,8 @@ Done node_status(CommandContext& context, const deploy::NodeOptions& options) {
   out.set("etcd", node->etcd)
       .set("authority", node->authority)
       .set("certificate_ends", utc(node->certificate_ends))
-      .set("authority_ends", utc(node->authority_ends));
+      .set("authority_ends", utc(node->authority_ends))
+      .set("role", node->role);
   if (context.terminal.structured()) {
     context.terminal.show(out.set("etcd_quorum", etcd_quorum_json(node->quorum)));
     return Exit::done;

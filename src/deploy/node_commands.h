@@ -26,6 +26,7 @@ struct NodeOptions {
   bool allow_collation_mismatch = false;  // join
   bool delete_data = false;               // reset
   bool require_tls = false;               // create
+  std::string role = "data";              // join, token
 };
 Done node_join(Context& context, const NodeOptions& options);
 Done node_start(Context& context, const NodeOptions& options);
@@ -49,6 +50,7 @@ struct ServerList {
     std::optional<std::string> etcd;  // "voter", "learner" or "none"; unset if etcd could not be queried
     bool authority = false;
     std::string certificate_ends;
+    std::string role;
   };
   std::string cluster;
   std::vector<Entry> servers;
@@ -63,6 +65,7 @@ struct ServerStatus {
   std::optional<WallTime> certificate_ends, authority_ends;
   bool unfinished = false;  // `create` or `join` was interrupted
   EtcdQuorum quorum;
+  std::string role;
 };
 Outcome<ServerStatus> server_status(Context& context, const NodeOptions& options);
 

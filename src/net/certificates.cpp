@@ -175,7 +175,7 @@ bool is_due(std::string_view certificate, WallTime now) {
 }
 
 Result<std::string> sign_server(const Authority& authority, const std::string& public_key, const std::string& name,
-                                const std::string& address, int days) {
+                                const std::string& address, int days, CertificateUse use) {
   const Certificate issuer = read_certificate(authority.certificate);
   const Key signer = read_key(authority.key);
   const Key key(PEM_read_bio_PUBKEY(reader(public_key).get(), nullptr, nullptr, nullptr));
@@ -188,7 +188,8 @@ Result<std::string> sign_server(const Authority& authority, const std::string& p
   if (!out || X509_set_issuer_name(out.get(), X509_get_subject_name(issuer.get())) != 1 ||
       !extend(out.get(), issuer.get(), NID_basic_constraints, "critical,CA:FALSE") ||
       !extend(out.get(), issuer.get(), NID_key_usage, "critical,digitalSignature") ||
-      !extend(out.get(), issuer.get(), NID_ext_key_usage, "serverAuth,clientAuth") ||
+      !extend(out.get(), issuer.get(), NID_ext_key_usage,
+              use == CertificateUse::server_only ? "serverAuth" : "serverAuth,clientAuth") ||
       !extend(out.get(), issuer.get(), NID_authority_key_identifier, "keyid") ||
       !extend(out.get(), issuer.get(), NID_subject_alt_name, names) ||
       X509_sign(out.get(), signer.get(), EVP_sha256()) == 0) {

@@ -25,13 +25,16 @@ struct Authority {
 inline constexpr int kAuthorityDays = 3653;
 inline constexpr int kServerDays = 365;
 
+enum class CertificateUse { server_and_client, server_only };
+
 Result<KeyPair> make_key_pair();
 Result<Authority> make_authority(const std::string& cluster);
 bool contains_authority(std::string_view bundle, const std::string& cluster);  // one from make_authority(), by its name
-// For server and client use, with the name, the address, localhost and 127.0.0.1 as its names. It ends with the
+// With the name, the address, localhost and 127.0.0.1 as its names. It ends with the
 // authority at the latest.
 Result<std::string> sign_server(const Authority& authority, const std::string& public_key, const std::string& name,
-                                const std::string& address, int days = kServerDays);
+                                const std::string& address, int days = kServerDays,
+                                CertificateUse use = CertificateUse::server_and_client);
 
 // The key that a certificate is for, and that its successor is for, too: a server renews its certificate, not its key,
 // so that no moment has a key beside the certificate of another one.

@@ -119,6 +119,10 @@ std::optional<EtcdQuorum::Problem> missing_etcd_voters(const node::NodeFile& nod
 
 EtcdQuorum check_etcd_quorum(Context& context, node::NodeFile node, Duration timeout) {
   EtcdQuorum out;
+  if (node.self.role == node::Role::pooler) {
+    out.unchecked = "etcd was not checked: a pooler host has no access to it";
+    return out;
+  }
   if (const auto key = os::read_file(node.key()); !key) {
     out.unchecked = "etcd was not checked: " + (::getuid() == 0 ? key.error().text : "run the same command with sudo");
     if (::getuid() == 0) out.problems.push_back({out.unchecked, "sudo ls -l " + node.folder()});

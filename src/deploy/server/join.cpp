@@ -23,6 +23,10 @@ constexpr NamedSecret kSecrets[] = {{"superuser", &local::Secrets::superuser},
                                     {"rest", &local::Secrets::rest},
                                     {"pooler", &local::Secrets::pooler}};
 
+bool role_needs(Role role, const NamedSecret& secret) {
+  return role == Role::data || (role == Role::pooler && secret.field == &local::Secrets::pooler);
+}
+
 Task<Result<net::Response>> exchange(net::Loop& loop, std::string address, net::TlsClientOptions tls,
                                      net::Request request, BootTime deadline) {
   auto context = net::TlsContext::client(tls);
@@ -70,6 +74,7 @@ Result<Requirements> parse_requirements(std::string_view text) {
 std::string format_request(const JoinRequest& request) {
   JsonValue out;
   out.set("secret", request.secret.reveal()).set("name", request.name).set("address", request.address);
+  if (request.role != Role::data) out.set("role", role_name(request.role));
   if (!request.locales.empty()) out.set("locales", join(request.locales, " "));
   return wire::format_json_value(out.set("public_key", request.public_key).set("pg_major", request.pg_major),
                                  JsonStyle::compact);
@@ -79,12 +84,15 @@ Result<JoinRequest> parse_request(std::string_view text) {
   auto value = wire::parse_json_value(text);
   if (!value) return tl::unexpected(value.error());
   const std::string locales = value->text("locales");
+  const auto role = parse_role(value->text("role", "data"));
+  if (!role) return fail(Errc::invalid, "unknown role");
   return JoinRequest{Secret(value->text("secret")),
                      value->text("name"),
                      value->text("address"),
                      value->text("public_key"),
                      static_cast<int>(value->integer("pg_major")),
-                     locales.empty() ? std::vector<std::string>{} : split(locales, ' ')};
+                     locales.empty() ? std::vector<std::string>{} : split(locales, ' '),
+                     *role};
 }
 
 std::string format_requirements(const Requirements& requirements) {
@@ -98,10 +106,13 @@ std::string format_requirements(const Requirements& requirements) {
 }
 
 std::string format_admission(const Admission& admission) {
-  JsonValue out, servers = JsonValue::list(), secrets;
-  for (const Server& server : admission.servers) servers.add(json_of(server));
-  for (const NamedSecret& secret : kSecrets) secrets.set(secret.name, (admission.secrets.*secret.field).reveal());
-  out.set("self", json_of(admission.self)).set("servers", std::move(servers)).set("certificate", admission.certificate);
+  JsonValue out, secrets;
+  for (const NamedSecret& secret : kSecrets) {
+    if (role_needs(admission.self.role, secret)) secrets.set(secret.name, (admission.secrets.*secret.field).reveal());
+  }
+  out.set("self", json_of(admission.self))
+      .set("servers", json_of(admission.servers))
+      .set("certificate", admission.certificate);
   out.set("authority_key", admission.authority_key.reveal())
       .set("secrets", std::move(secrets))
       .set("now", format_utc(admission.now));
@@ -113,14 +124,12 @@ Result<Admission> parse_admission(std::string_view text) {
   if (!value) return tl::unexpected(value.error());
   Admission out;
   out.self = server_of((*value)["self"]);
-  if (const auto* servers = (*value)["servers"].as_list()) {
-    for (const JsonValue& server : *servers) out.servers.push_back(server_of(server));
-  }
+  out.servers = servers_of((*value)["servers"]);
   out.certificate = value->text("certificate");
   out.authority_key = Secret(value->text("authority_key"));
   for (const NamedSecret& secret : kSecrets) {
     out.secrets.*secret.field = Secret((*value)["secrets"].text(secret.name));
-    if ((out.secrets.*secret.field).empty())
+    if ((out.secrets.*secret.field).empty() && role_needs(out.self.role, secret))
       return fail(Errc::invalid, fmt::format("the response contains no password for {}", secret.name));
   }
   out.now = parse_utc(value->text("now")).value_or(WallTime{});
@@ -128,7 +137,7 @@ Result<Admission> parse_admission(std::string_view text) {
 }
 
 Result<void> check_major_version(const NodeFile& node, const JoinRequest& request) {
-  if (request.pg_major == node.pg_major) return {};
+  if (request.pg_major == node.pg_major || request.role != Role::data) return {};
   return fail(Errc::invalid, fmt::format("this cluster has PostgreSQL {0}, not {1}: apt-get install postgresql-{0}",
                                          node.pg_major, request.pg_major));
 }
@@ -191,6 +200,31 @@ Task<Result<Requirements>> fetch_requirements(net::Loop& loop, Token token, std:
       "the etcd version, collation versions and the routes to other servers: {} runs an older version of pgdba",
       token.address));
   co_return unknown;
+}
+
+Task<Result<void>> check_role_support(net::Loop& loop, std::string address, std::string ca_file) {
+  net::TlsClientOptions tls;
+  tls.ca_file = std::move(ca_file);
+  net::Request request;
+  request.target = "/roles";
+  const auto answer = co_await exchange(loop, address, std::move(tls), std::move(request), loop.after(3s));
+  if (!answer)
+    co_return fail(Errc::unavailable,
+                   fmt::format("could not check that {} supports --role ({}): start or remove that server first",
+                               address, answer.error().text));
+  if (answer->status == 200) co_return Result<void>();
+  co_return fail(Errc::denied,
+                 fmt::format("{} runs an older pgdba that does not support --role: update all servers first", address));
+}
+
+Task<Result<JsonValue>> post_to_keeper(net::Loop& loop, std::string address, std::string ca_file, const char* path,
+                                       const JoinRequest& request) {
+  net::TlsClientOptions tls;
+  tls.ca_file = std::move(ca_file);
+  auto answer = co_await exchange(loop, address, std::move(tls), post(path, request), loop.after(3s));
+  if (!answer) co_return tl::unexpected(std::move(answer.error()).context(address));
+  if (answer->status != 200) co_return refusal(address, *answer);
+  co_return wire::parse_json_value(answer->body);
 }
 
 Task<Result<std::string>> ask_to_renew(net::Loop& loop, NodeFile node, std::string address, std::string public_key,

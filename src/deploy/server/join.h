@@ -5,6 +5,8 @@
 //   POST /join        a JoinRequest; 200 with an Admission, or a refusal with its reason
 //   POST /renew       a JoinRequest without a secret, by a server that shows its certificate; 200 with a new one for
 //   its key
+//   GET  /roles       200 if the keeper supports witnesses and pooler hosts
+//   POST /pooler/…    see pooler_hosts.h
 #pragma once
 
 #include <string>
@@ -26,6 +28,7 @@ struct JoinRequest {
   std::string public_key;
   int pg_major = 0;
   std::vector<std::string> locales = {};  // that it has; empty: not known
+  Role role = Role::data;
   bool operator==(const JoinRequest&) const = default;
 };
 
@@ -65,6 +68,12 @@ Task<Result<Admission>> ask_to_join(net::Loop& loop, Token token, std::string ca
                                     BootTime deadline);
 Task<Result<Requirements>> fetch_requirements(net::Loop& loop, Token token, std::string ca_file, JoinRequest request,
                                               BootTime deadline);
+
+// Fails unless the keeper at `address` responds and supports witnesses and pooler hosts.
+Task<Result<void>> check_role_support(net::Loop& loop, std::string address, std::string ca_file);
+// A request without a client certificate. denied: the keeper refused it.
+Task<Result<wire::JsonValue>> post_to_keeper(net::Loop& loop, std::string address, std::string ca_file,
+                                             const char* path, const JoinRequest& request);
 
 // A new certificate for the key of this server, by one that has the authority's key. The present one must still be
 // good.

@@ -87,6 +87,7 @@ std::vector<std::string> collation_mismatches(const Progress& progress, const no
 }  // namespace
 
 std::string version_of_etcd(const node::NodeFile& node) {
+  if (node.etcd_program.empty()) return "";
   const std::string text = local::run_for_output({node.etcd_program, "--version"}, local::kQuickProgram).value_or("");
   constexpr std::string_view kBefore = "Version: ";  // "etcd Version: 3.4.23\n…"
   const size_t at = text.find(kBefore);
@@ -97,12 +98,13 @@ Outcome<void> check_source_address(const Context& context, const node::NodeFile&
   const auto source = source_address_for(destination);
   if (!source) context.progress.warn("could not check the route to " + source.error().text);
   if (!source || *source == node.self.address) return {};
-  return give_up(Exit::refused,
-                 fmt::format("the route to {} has the source address {}, not {}, so the other servers would reject "
-                             "this server's etcd connections. Nothing was changed",
-                             destination, *source, node.self.address),
-                 fmt::format("the same command with --address {}   or change the route shown by: ip route get {}",
-                             *source, destination));
+  return give_up(
+      Exit::refused,
+      fmt::format("the route to {} has the source address {}, not {}, so the other servers would reject "
+                  "this server's {} connections. Nothing was changed",
+                  destination, *source, node.self.address, node.self.role == node::Role::pooler ? "pooler" : "etcd"),
+      fmt::format("the same command with --address {}   or change the route shown by: ip route get {}", *source,
+                  destination));
 }
 
 Outcome<void> check_requirements(const Context& context, const node::NodeFile& node, const os::Identity& user,

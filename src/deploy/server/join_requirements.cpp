@@ -38,16 +38,8 @@ Task<Result<std::string>> etcd_cluster_version(net::Loop& loop, const NodeFile& 
   co_return fail(Errc::unavailable, "no etcd member reported the cluster version");
 }
 
-Task<Result<Requirements>> collect_requirements(net::Loop& loop, const NodeFile& node, const JoinRequest& request) {
-  if (auto valid = validate_token(node, request, loop.wall_now()); !valid) co_return tl::unexpected(valid.error());
-  if (auto same = check_major_version(node, request); !same) co_return tl::unexpected(same.error());
-  Requirements out;
-  size_t etcd_members = 0;
-  for (const Server& server : node.servers) {
-    if (server.name == request.name) continue;
-    out.addresses.push_back(server.address);
-    if (server.etcd) ++etcd_members;
-  }
+Task<Result<void>> add_collations(net::Loop& loop, const NodeFile& node, const JoinRequest& request,
+                                  Requirements& out) {
   const BootTime deadline = loop.after(10s);
   const auto in_use = co_await locales_in_use(loop, node, deadline);
   if (!in_use) out.unchecked.push_back("locales: " + in_use.error().text);
@@ -59,8 +51,37 @@ Task<Result<Requirements>> collect_requirements(net::Loop& loop, const NodeFile&
     out.collations.push_back(collation);
     if (!collation.icu && std::ranges::count(locales, collation.locale) == 0) locales.push_back(collation.locale);
   }
-  if (auto installed = check_locales(locales, request.locales); !installed) co_return tl::unexpected(installed.error());
-  if (etcd_members < kMostEtcd) {
+  co_return check_locales(locales, request.locales);
+}
+
+// An older server would take a witness for a data server, and would not serve a pooler host.
+Task<Result<void>> check_servers_support_roles(net::Loop& loop, const NodeFile& node, const std::string& joining) {
+  for (const Server& server : node.servers) {
+    if (!server.has_data() || server.name == node.self.name || server.name == joining) continue;
+    auto supported = co_await check_role_support(loop, server.address, node.authority_certificate());
+    if (!supported) co_return supported;
+  }
+  co_return Result<void>();
+}
+
+Task<Result<Requirements>> collect_requirements(net::Loop& loop, const NodeFile& node, const JoinRequest& request) {
+  if (auto valid = validate_token(node, request, loop.wall_now()); !valid) co_return tl::unexpected(valid.error());
+  if (auto same = check_major_version(node, request); !same) co_return tl::unexpected(same.error());
+  Requirements out;
+  size_t etcd_members = 0;
+  for (const Server& server : node.servers) {
+    if (server.name == request.name) continue;
+    out.addresses.push_back(server.address);
+    if (server.etcd) ++etcd_members;
+  }
+  Result<void> compatible;
+  if (request.role == Role::data) {
+    compatible = co_await add_collations(loop, node, request, out);
+  } else {
+    compatible = co_await check_servers_support_roles(loop, node, request.name);
+  }
+  if (!compatible) co_return tl::unexpected(compatible.error());
+  if (etcd_members < kMostEtcd && request.role != Role::pooler) {
     const auto version = co_await etcd_cluster_version(loop, node);
     if (!version) out.unchecked.push_back("the etcd version: " + version.error().text);
     out.etcd_version = version.value_or("");
@@ -73,7 +94,7 @@ Task<Result<Requirements>> collect_requirements(net::Loop& loop, const NodeFile&
 Result<void> validate_token(const NodeFile& node, const JoinRequest& request, WallTime now) {
   auto unsaved = parse_issued(os::read_file(node.tokens()).value_or("[]"));
   if (!unsaved) return tl::unexpected(unsaved.error());
-  return use_token(*unsaved, request.secret, request.name, request.address, now);
+  return use_token(*unsaved, request.secret, request.name, request.address, now, request.role);
 }
 
 Task<net::Response> answer_requirements(net::Loop& loop, NodeFile node, std::string body, std::string peer_address) {

@@ -14,6 +14,8 @@
 #include "deploy/server/join_requirements.h"
 #include "deploy/server/locales.h"
 #include "deploy/server/node_common.h"
+#include "deploy/server/pooler_hosts.h"
+#include "deploy/server/pooler_keeper.h"
 #include "deploy/server/renewal.h"
 #include "deploy/server/servers.h"
 #include "deploy/server/setup.h"
@@ -53,8 +55,8 @@ class Keeper {
   [[nodiscard]] Result<std::string> renew(const net::Request& request, const net::PeerAddress& peer) const;
   Task<void> check_removed();
   Task<void> follow_only_voter();
-  Task<void> keep_list();                          // of servers, the same here and in etcd
-  void note_servers(std::vector<Server> servers);  // in the files of this one
+  Task<void> keep_list();                                                       // of servers, the same here and in etcd
+  void note_servers(std::vector<Server> servers, std::vector<Server> poolers);  // in the files of this one
 
   net::Loop& loop_;
   NodeFile node_;
@@ -69,7 +71,8 @@ Result<void> Keeper::note_token(const JoinRequest& request) const {
   auto text = os::read_file(node_.tokens());
   auto tokens = text ? parse_issued(*text) : Result<std::vector<IssuedToken>>{};
   if (!tokens) return tl::unexpected(tokens.error());
-  if (auto good = use_token(*tokens, request.secret, request.name, request.address, loop_.wall_now()); !good)
+  if (auto good = use_token(*tokens, request.secret, request.name, request.address, loop_.wall_now(), request.role);
+      !good)
     return good;
   return os::write_atomic(node_.tokens(), format_issued(*tokens));
 }
@@ -78,7 +81,16 @@ Result<void> Keeper::note_token(const JoinRequest& request) const {
 Task<Result<std::vector<Server>>> Keeper::enlist(Server& server, const JoinRequest& request) {
   auto servers = co_await read_servers(store_, node_.cluster, loop_.after(5s));
   if (!servers) co_return tl::unexpected(std::move(servers.error()).context("etcd"));
-  for (const Server& other : *servers) {
+  auto poolers = co_await read_pooler_hosts(store_, node_, loop_.after(5s));
+  if (!poolers) co_return tl::unexpected(std::move(poolers.error()).context("etcd"));
+  std::vector<Server> hosts = *servers;
+  hosts.insert(hosts.end(), poolers->hosts.begin(), poolers->hosts.end());
+  for (const Server& other : hosts) {
+    if (other.name == server.name && other.role != server.role)
+      co_return fail(
+          Errc::denied,
+          fmt::format("{0} has joined with --role {1}: use another --name, or first run pgdba node leave {0}",
+                      other.name, role_name(other.role)));
     if (other.name == server.name && other.address != server.address)
       co_return fail(Errc::denied, fmt::format("{} is the name of the server at {}: join with another --name",
                                                other.name, other.address));
@@ -90,14 +102,25 @@ Task<Result<std::vector<Server>>> Keeper::enlist(Server& server, const JoinReque
               other.address, other.name, other.name));
   }
   if (auto used = note_token(request); !used) co_return tl::unexpected(used.error());
+  if (server.role == Role::pooler) {
+    std::erase_if(poolers->hosts, [&](const Server& other) { return other.name == server.name; });
+    poolers->hosts.push_back(server);
+    const auto written = co_await write_pooler_hosts(store_, node_, *poolers, loop_.after(5s));
+    if (!written) co_return tl::unexpected(written.error());
+    note_servers(*servers, poolers->hosts);
+    co_return std::move(*servers);
+  }
   std::erase_if(*servers, [&](const Server& other) { return other.name == server.name; });
   server.etcd = std::ranges::count_if(*servers, &Server::etcd) < static_cast<std::ptrdiff_t>(kMostEtcd);
-  server.authority =
-      std::ranges::count_if(*servers, &Server::authority) < static_cast<std::ptrdiff_t>(kMostAuthorities);
+  if (!server.etcd && server.role == Role::witness)
+    co_return fail(Errc::denied, fmt::format("etcd already has {} members, so a witness is not needed", kMostEtcd));
+  server.authority = server.has_data() && std::ranges::count_if(*servers, &Server::authority) <
+                                              static_cast<std::ptrdiff_t>(kMostAuthorities);
   if (auto put = co_await put_server(store_, node_.cluster, server, loop_.after(5s)); !put)
     co_return tl::unexpected(put.error());
   servers->push_back(server);
   std::ranges::sort(*servers, {}, &Server::name);
+  note_servers(*servers, poolers->hosts);
   co_return std::move(*servers);
 }
 
@@ -111,22 +134,21 @@ Task<Result<Admission>> Keeper::admit(JoinRequest request) {
   auto locales = co_await locales_in_use(loop_, node_, loop_.after(3s));
   if (!locales) {
     log::warning("keeper", "could not check the locales of {}: {}", request.name, locales.error().text);
-  } else if (auto good = check_locales(*locales, request.locales); !good) {
+  } else if (auto good = check_locales(*locales, request.locales); !good && request.role == Role::data) {
     co_return tl::unexpected(good.error());
   }
   auto authority = read_authority(node_);
   if (!authority) co_return tl::unexpected(authority.error());
   auto secrets = ensure_secrets(node_);
   if (!secrets) co_return tl::unexpected(secrets.error());
-  auto certificate = net::sign_server(*authority, request.public_key, request.name, request.address);
+  auto certificate = sign_for_role(*authority, request);
   if (!certificate) co_return tl::unexpected(certificate.error());
   Admission out;
   const auto ends = net::certificate_ends(*certificate);
-  out.self = {request.name, request.address, false, false, ends ? format_utc(*ends) : ""};
+  out.self = {request.name, request.address, false, false, ends ? format_utc(*ends) : "", request.role};
   auto servers = co_await enlist(out.self, request);
   if (!servers) co_return tl::unexpected(servers.error());
   out.servers = std::move(*servers);
-  note_servers(out.servers);
   out.certificate = std::move(*certificate);
   if (out.self.authority) out.authority_key = authority->key;
   out.secrets = std::move(*secrets);
@@ -165,7 +187,13 @@ Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerA
     state.set("has_data", has_etcd_wal(node_)).set("rebuilding", etcd_rebuild_running(node_));
     co_return answer_json(200, wire::format_json_value(state));
   }
+  if (request.method == "GET" && request.path() == "/roles") co_return answer_json(200, "{}");
   wire::JsonValue error;
+  if (request.method == "POST" && request.path().starts_with("/pooler/")) {
+    const auto result = co_await answer_pooler_host(loop_, store_, node_, request.target, request.body, peer.ip);
+    if (result) co_return answer_json(200, wire::format_json_value(*result));
+    co_return answer_json(403, wire::format_json_value(error.set("error", result.error().text)));
+  }
   if (request.method == "POST" && request.path() == "/renew") {
     auto certificate = renew(request, peer);
     log::info("keeper", "certificate renewal requested from={} answer={}", peer.ip,
@@ -197,9 +225,10 @@ Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerA
   co_return answer_json(200, format_admission(*admission));
 }
 
-void Keeper::note_servers(std::vector<Server> servers) {
+void Keeper::note_servers(std::vector<Server> servers, std::vector<Server> poolers) {
   NodeFile changed = node_;
   changed.servers = std::move(servers);
+  changed.poolers = std::move(poolers);
   if (const auto self = std::ranges::find(changed.servers, node_.self.name, &Server::name);
       self != changed.servers.end())
     changed.self = *self;
@@ -252,7 +281,7 @@ Task<void> Keeper::follow_only_voter() {
       !std::ranges::equal(*servers, node_.servers, {}, &Server::name, &Server::name) || *servers == node_.servers)
     co_return;
   const auto endpoints = node_.etcd_urls();
-  note_servers(*servers);
+  note_servers(*servers, node_.poolers);
   if (node_.etcd_urls() == endpoints) co_return;
   log::info("keeper", "restarting the services because the other server has a new address");
   if (const auto agent = find_service_process(node_, "agent")) os::send_signal(*agent, SIGUSR2);
@@ -285,7 +314,9 @@ Task<void> Keeper::keep_list() {
     self->certificate_ends = format_utc(*ends);
     if (!co_await put_server(store_, node_.cluster, *self, loop_.after(5s))) co_return;
   }
-  if (*servers != node_.servers) note_servers(std::move(*servers));
+  if (*servers != node_.servers) note_servers(std::move(*servers), node_.poolers);
+  const auto poolers = co_await read_pooler_hosts(store_, node_, loop_.after(5s));
+  if (poolers && poolers->hosts != node_.poolers) note_servers(node_.servers, poolers->hosts);
 }
 
 Task<void> serve(net::Loop& loop, Keeper& keeper, net::HttpServer& server, int& code) {
@@ -316,6 +347,7 @@ int keeper_main(const std::string& cluster) {
     log::fatal("keeper", node.error().text);
     return 1;
   }
+  if (node->self.role == Role::pooler) run_pooler_keeper(*node);
   net::Loop loop;
   auto store = open_store(loop, *node);
   if (!store) {

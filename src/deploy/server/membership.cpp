@@ -53,6 +53,7 @@ Result<Membership> query_membership(net::Loop& loop, const NodeFile& node) {
 }
 
 Result<void> exclude_removed_member(const NodeFile& node) {
+  if (!node.self.has_data()) return {};
   const std::string tags = "tags: {nosync: true, nofailover: true, noloadbalance: true}\n";
   const auto text = os::read_file(node.yaml());
   if (!text) return tl::unexpected(text.error());

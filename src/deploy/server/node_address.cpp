@@ -98,6 +98,11 @@ Done node_set_address(Context& context, const NodeOptions& options) {
   if (auto root = need_root("set-address"); !root) return tl::unexpected(root.error());
   const auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
+  if (node->self.role == node::Role::pooler)
+    return give_up(Exit::refused, "a pooler host has to join again to change its address",
+                   fmt::format("sudo pgdba node replace {0} --cluster {1}   (on a data server; then here: sudo pgdba "
+                               "node reset --cluster {1})",
+                               node->self.name, node->cluster));
   const auto address = choose_address(options.address);
   if (!address) return tl::unexpected(address.error());
   const bool unchanged = *address == node->self.address && !os::exists(previous_address_file(*node));

@@ -24,8 +24,13 @@ namespace pgdba::deploy {
 namespace {
 
 constexpr uint64_t kLeastDisk = 1024ull * 1024 * 1024;
-constexpr uint16_t kPorts[] = {node::kPostgresPort, node::kRestPort,     node::kPoolerPort,
-                               node::kEtcdPort,     node::kEtcdPeerPort, node::kJoinPort};
+
+std::vector<uint16_t> ports_of_role(node::Role role) {
+  if (role == node::Role::pooler) return {node::kPoolerPort};
+  if (role == node::Role::witness) return {node::kEtcdPort, node::kEtcdPeerPort, node::kJoinPort};
+  return {node::kPostgresPort, node::kRestPort,     node::kPoolerPort,
+          node::kEtcdPort,     node::kEtcdPeerPort, node::kJoinPort};
+}
 
 bool can_listen(const std::string& address, uint16_t port) {
   const os::Fd fd(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
@@ -70,9 +75,10 @@ std::optional<std::string> name_hint(const node::Server& self) {
 }
 
 // The rules are the operator's; we only say what they have to let through.
-std::optional<std::string> firewall_hint() {
+std::optional<std::string> firewall_hint(node::Role role) {
+  if (role == node::Role::pooler) return std::nullopt;
   std::vector<std::string> ports;
-  for (uint16_t port : kPorts) ports.push_back(std::to_string(port));
+  for (uint16_t port : ports_of_role(role)) ports.push_back(std::to_string(port));
   if (said_by({"ufw", "status"}).find("Status: active") != std::string::npos)
     return fmt::format(
         "ufw is active. For each of the other servers: sudo ufw allow proto tcp from ADDRESS to any port {}",
@@ -127,14 +133,15 @@ Outcome<void> check_server(const node::NodeFile& node) {
   if (auto problem = node.data_dir.empty() ? std::nullopt : node::problem_with_data(node.data_dir))
     problems.push_back(*problem);
   check_protected_paths(node, problems);
-  for (uint16_t port : kPorts) {
+  for (uint16_t port : ports_of_role(node.self.role)) {
     if (can_listen(node.self.address, port) && can_listen("127.0.0.1", port)) continue;
     std::string text = os::describe_holder(os::find_holder(port));
     if (port == node::kPostgresPort) text += " (Debian's own server: sudo systemctl disable --now postgresql)";
     if (port == node::kEtcdPort) text += " (Debian's own etcd: sudo systemctl disable --now etcd)";
     problems.push_back(std::move(text));
   }
-  if (auto good = node::check_locales({node::kLocale}, node::installed_locales()); !good && node.data_dir.empty())
+  if (auto good = node::check_locales({node::kLocale}, node::installed_locales());
+      !good && node.data_dir.empty() && node.self.has_data())
     problems.push_back(good.error().text);
   // Without it PostgreSQL before 15 collects no statistics, and so never vacuums.
   if (local::run_for_output({"getent", "hosts", "localhost"}, 10s).value_or("").empty())
@@ -142,7 +149,8 @@ Outcome<void> check_server(const node::NodeFile& node) {
   if (const std::string version = version_of_etcd(node); lacks_learners(version))
     problems.push_back(fmt::format("{} is etcd {}, and 3.4 or later is needed", node.etcd_program, version));
   struct statvfs disk {};
-  if (::statvfs("/var/lib", &disk) == 0 && disk.f_bavail * disk.f_frsize < kLeastDisk)
+  if (node.self.role != node::Role::pooler && ::statvfs("/var/lib", &disk) == 0 &&
+      disk.f_bavail * disk.f_frsize < kLeastDisk)
     problems.push_back(fmt::format("/var/lib has only {} left", human_bytes(disk.f_bavail * disk.f_frsize)));
   if (problems.empty()) return {};
   return give_up(Exit::refused, join(problems, "; ") + ". Nothing was changed",
@@ -151,7 +159,7 @@ Outcome<void> check_server(const node::NodeFile& node) {
 
 void warn_about_server(const Context& context, const node::NodeFile& node) {
   const std::string version = version_of_etcd(node);
-  if (dcs::ends_renewed_leases(version)) {
+  if (!version.empty() && dcs::ends_renewed_leases(version)) {
     context.progress.warn(
         fmt::format("etcd {} can revoke a healthy primary's leader lock after the etcd leader stalls; 3.4.31, "
                     "3.5.13 and later "
@@ -164,7 +172,7 @@ void warn_about_server(const Context& context, const node::NodeFile& node) {
     context.progress.warn(
         "the clock of this server is not synchronized; certificate and token expiry depend on it: sudo apt-get install "
         "chrony");
-  if (auto hint = firewall_hint()) context.progress.warn(*hint);
+  if (auto hint = firewall_hint(node.self.role)) context.progress.warn(*hint);
 }
 
 }  // namespace pgdba::deploy

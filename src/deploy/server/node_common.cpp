@@ -76,8 +76,9 @@ Outcome<node::NodeFile> find_node(const NodeOptions& options) {
 Target node_target(const node::NodeFile& node) {
   Target out;
   out.name = out.scope = node.cluster;
-  for (const node::Server& server : node.servers)
-    out.members.push_back({server.name, node::https(server.address, node::kRestPort)});
+  for (const node::Server& server : node.servers) {
+    if (server.has_data()) out.members.push_back({server.name, node::https(server.address, node::kRestPort)});
+  }
   out.cacert = node.authority_certificate();
   // Only root and the cluster's user may read it; everybody else may look, and change nothing.
   if (auto password = os::read_file(node.folder() + "/secrets/rest", 4096))
@@ -141,6 +142,13 @@ Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string&
   const auto address = choose_address(options.address);
   if (!address) return tl::unexpected(address.error());
   node.self.address = *address;
+  node.self.role = node::parse_role(options.role).value_or(node::Role::data);
+  if (node.self.role == node::Role::witness) {
+    const auto program = local::find_etcd();
+    if (!program) return tl::unexpected(as_failure(program.error()));
+    node.etcd_program = *program;
+  }
+  if (!node.self.has_data()) return node;
   std::string bin_dir = options.pg_bin_dir;
   const auto major = options.data_dir.empty() ? std::nullopt : node::data_major(options.data_dir);
   if (!options.data_dir.empty()) {
@@ -166,6 +174,7 @@ Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string&
 }
 
 std::vector<node::Server> newest_servers(Context& context, const node::NodeFile& node) {
+  if (node.self.role == node::Role::pooler) return node.servers;
   auto store = node::open_store(context.loop, node);
   if (!store) return node.servers;
   const BootTime deadline = context.loop.after(3s);
@@ -242,7 +251,7 @@ Outcome<void> wait_write(Context& context, const node::NodeFile& as_known, BootT
   });
 }
 
-Outcome<std::string> join_line(const Context& context, const node::NodeFile& node, int servers) {
+Outcome<std::string> join_line(const Context& context, const node::NodeFile& node, int servers, node::Role role) {
   auto lock = os::FileLock::take(node.tokens() + ".lock", 5s);
   if (!lock) return tl::unexpected(as_failure(lock.error()));
   std::vector<node::IssuedToken> tokens;
@@ -261,18 +270,22 @@ Outcome<std::string> join_line(const Context& context, const node::NodeFile& nod
   auto print = net::fingerprint(*certificate);
   if (!print) return tl::unexpected(as_failure(print.error()));
   const WallTime ends = std::chrono::floor<std::chrono::seconds>(now + node::kTokenLives);
-  tokens.push_back({net::sha256_hex(secret->reveal()), ends, servers, {}});
+  tokens.push_back({node::token_hash(*secret, role), ends, servers, {}});
   if (auto done = os::write_atomic(node.tokens(), node::format_issued(tokens)); !done)
     return tl::unexpected(as_failure(done.error()));
-  return "sudo pgdba node join " + node::format_token({node.cluster, node.self.address, ends, *print, *secret});
+  const std::string flag = role == node::Role::data ? "" : fmt::format("--role {} ", node::role_name(role));
+  return "sudo pgdba node join " + flag + node::format_token({node.cluster, node.self.address, ends, *print, *secret});
 }
 
 void print_connection(const Context& context, const node::NodeFile& node) {
   std::vector<net::PgTarget> poolers;
-  for (const node::Server& server : node.servers)
-    poolers.push_back(node::superuser_at(node, server.address, node::kPoolerPort));
+  for (const node::Server& server : node.servers) {
+    if (server.has_data()) poolers.push_back(node::superuser_at(node, server.address, node::kPoolerPort));
+  }
+  if (node.self.role == node::Role::pooler) poolers = {node::superuser_at(node, "127.0.0.1", node::kPoolerPort)};
   context.progress.say("applications: " + application_url(poolers));
   context.progress.say("this URL is for libpq; for JDBC, pgx and node-postgres, see docs/connect.md");
+  if (!node.self.has_data()) return;
   context.progress.say(fmt::format("superuser: sudo -u postgres PGPASSFILE={} psql -h 127.0.0.1 -p {} postgres",
                                    node.passfile(), node::kPoolerPort));
 }

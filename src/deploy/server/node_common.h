@@ -23,6 +23,8 @@ Target node_target(const node::NodeFile& node);
 // As etcd has them; what this server knew last where etcd does not answer.
 std::vector<node::Server> newest_servers(Context& context, const node::NodeFile& node);
 
+std::vector<node::Server> newest_pooler_hosts(Context& context, const node::NodeFile& node);
+
 std::optional<WallTime> certificate_expiry(const std::string& path);  // none: the file is not readable
 
 // `requested` if this machine has that address; by default, its only external address.
@@ -38,6 +40,7 @@ tl::unexpected<Failure> removed_from_cluster(const node::NodeFile& node);
 Outcome<os::Identity> prepare_server(const Context& context, const node::NodeFile& node);
 // Starts all services, and waits for this server's etcd member, its PostgreSQL and a write through its pooler.
 Done start_and_verify(Context& context, node::NodeFile node, const os::Identity& owner, BootTime deadline);
+Done verify_services(Context& context, node::NodeFile node, const os::Identity& owner, BootTime deadline);
 
 // Name, address and programs of this server for a cluster that it is about to belong to.
 Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string& cluster);
@@ -59,8 +62,15 @@ Outcome<void> enlist_self(Context& context, const node::NodeFile& node, BootTime
 // A write through this server's pooler, acknowledged; as the cluster's user.
 Outcome<void> wait_write(Context& context, const node::NodeFile& node, BootTime deadline);
 
+// node_pooler.cpp
+Done verify_pooler_host(Context& context, const node::NodeFile& node, BootTime deadline);
+Done leave_as_pooler_host(Context& context, const node::NodeFile& node, const os::Identity& owner,
+                          const NodeOptions& options);
+Done remove_pooler_host(Context& context, dcs::Store& store, const node::NodeFile& node, const std::string& name);
+
 // A new token of this server, and the line to type elsewhere; as the cluster's user.
-Outcome<std::string> join_line(const Context& context, const node::NodeFile& node, int servers);
+Outcome<std::string> join_line(const Context& context, const node::NodeFile& node, int servers,
+                               node::Role role = node::Role::data);
 void print_connection(const Context& context, const node::NodeFile& node);
 
 }  // namespace pgdba::deploy

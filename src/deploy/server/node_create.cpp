@@ -197,7 +197,7 @@ Outcome<std::string> node_token(Context& context, const NodeOptions& options) {
   auto identity = os::choose_identity(node->state());
   if (!identity) return tl::unexpected(as_failure(identity.error()));
   const os::ActAs act(*identity);
-  auto line = join_line(context, *node, options.servers);
+  auto line = join_line(context, *node, options.servers, node::parse_role(options.role).value_or(node::Role::data));
   if (!line) return tl::unexpected(line.error());
   context.progress.say(fmt::format("On {}, within an hour:", options.servers == 1
                                                                  ? "the new server"

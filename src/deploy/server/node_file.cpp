@@ -12,6 +12,7 @@ using wire::JsonValue;
 
 JsonValue json_of(const Server& server) {
   JsonValue out;
+  if (!server.has_data()) out.set("role", role_name(server.role));
   return out.set("name", server.name)
       .set("address", server.address)
       .set("etcd", server.etcd)
@@ -20,8 +21,23 @@ JsonValue json_of(const Server& server) {
 }
 
 Server server_of(const JsonValue& value) {
-  return {value.text("name"), value.text("address"), value.boolean("etcd"), value.boolean("authority"),
-          value.text("certificate_ends")};
+  return {
+      value.text("name"),         value.text("address"),          value.boolean("etcd"),
+      value.boolean("authority"), value.text("certificate_ends"), parse_role(value.text("role")).value_or(Role::data)};
+}
+
+JsonValue json_of(const std::vector<Server>& servers) {
+  JsonValue out = JsonValue::list();
+  for (const Server& server : servers) out.add(json_of(server));
+  return out;
+}
+
+std::vector<Server> servers_of(const JsonValue& list) {
+  std::vector<Server> out;
+  if (const auto* servers = list.as_list()) {
+    for (const JsonValue& server : *servers) out.push_back(server_of(server));
+  }
+  return out;
 }
 
 std::string host_port(const std::string& address, uint16_t port) {
@@ -50,16 +66,15 @@ std::vector<std::string> NodeFile::etcd_urls() const {
 }
 
 std::string format_node_file(const NodeFile& node) {
-  JsonValue servers = JsonValue::list();
-  for (const Server& server : node.servers) servers.add(json_of(server));
   JsonValue out;
   out.set("format", kFormat)
       .set("cluster", node.cluster)
       .set("self", json_of(node.self))
-      .set("servers", std::move(servers))
+      .set("servers", json_of(node.servers))
       .set("bin_dir", node.bin_dir)
       .set("pg_major", node.pg_major)
       .set("etcd_program", node.etcd_program);
+  if (!node.poolers.empty()) out.set("poolers", json_of(node.poolers));
   if (!node.data_dir.empty()) out.set("data_dir", node.data_dir);
   return wire::format_json_value(out) + "\n";
 }
@@ -75,9 +90,8 @@ Result<NodeFile> parse_node_file(std::string_view text, const std::string& path)
   NodeFile out;
   out.cluster = value->text("cluster");
   out.self = server_of((*value)["self"]);
-  if (const auto* servers = (*value)["servers"].as_list()) {
-    for (const JsonValue& server : *servers) out.servers.push_back(server_of(server));
-  }
+  out.servers = servers_of((*value)["servers"]);
+  out.poolers = servers_of((*value)["poolers"]);
   out.bin_dir = value->text("bin_dir");
   out.pg_major = static_cast<int>(value->integer("pg_major"));
   out.etcd_program = value->text("etcd_program");

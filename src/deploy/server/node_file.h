@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "base/error.h"
+#include "deploy/server/role.h"
 #include "wire/json_value.h"
 
 namespace pgdba::node {
@@ -32,6 +33,8 @@ struct Server {
   bool etcd = true;              // has a member of it
   bool authority = false;        // has the authority's key, and so lets servers join
   std::string certificate_ends;  // in UTC
+  Role role = Role::data;
+  [[nodiscard]] bool has_data() const { return role == Role::data; }
   bool operator==(const Server&) const = default;
 };
 
@@ -44,6 +47,7 @@ struct NodeFile {
   std::string etcd_program;                    // empty where there is none
   std::string data_dir;                        // of a PostgreSQL that was here before; empty: in state()
   std::map<std::string, std::string> adopted;  // the settings that one ran with; known only while the cluster is made
+  std::vector<Server> poolers = {};            // pooler hosts, which are not in `servers`
   bool operator==(const NodeFile&) const = default;
 
   [[nodiscard]] std::string folder() const;  // /etc/pgdba/CLUSTER
@@ -83,6 +87,8 @@ std::vector<std::string> clusters_here();  // names of those that this server be
 std::string format_server(const Server& server);
 wire::JsonValue json_of(const Server& server);
 Server server_of(const wire::JsonValue& value);
+wire::JsonValue json_of(const std::vector<Server>& servers);
+std::vector<Server> servers_of(const wire::JsonValue& list);
 Result<Server> parse_server(std::string_view text);
 
 }  // namespace pgdba::node

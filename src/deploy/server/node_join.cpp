@@ -1,6 +1,7 @@
 // `pgdba node join TOKEN`: this server becomes one of the cluster that made the token. Nothing is changed here before
 // that cluster has proved who it is and has let this server in.
 #include <fmt/format.h>
+#include <pwd.h>
 #include <unistd.h>
 
 #include <cstdlib>
@@ -9,6 +10,7 @@
 #include "base/human.h"
 #include "client/observe.h"
 #include "deploy/clusters.h"
+#include "deploy/common/programs.h"
 #include "deploy/server/etcd_members.h"
 #include "deploy/server/join.h"
 #include "deploy/server/join_checks.h"
@@ -63,9 +65,10 @@ struct Admitted {
   node::Admission admission;
 };
 
-tl::unexpected<Failure> join_failure(const node::Token& token, const Error& error) {
+tl::unexpected<Failure> join_failure(const node::Token& token, const NodeFile& node, const Error& error) {
+  const std::string flag = node.self.has_data() ? "" : fmt::format(" --role {}", node::role_name(node.self.role));
   return tl::unexpected(
-      as_failure(error, fmt::format("sudo pgdba node token   on {} creates a new token", token.address)));
+      as_failure(error, fmt::format("sudo pgdba node token{}   on {} creates a new token", flag, token.address)));
 }
 
 Result<node::Requirements> query_requirements(net::Loop& loop, const node::Token& token, const NodeFile& node) {
@@ -74,8 +77,13 @@ Result<node::Requirements> query_requirements(net::Loop& loop, const node::Token
   if (!authority) return tl::unexpected(authority.error());
   const Temporary file(*authority);
   if (!file.good()) return fail(Errc::denied, "could not write to /tmp");
-  const node::JoinRequest request{token.secret, node.self.name, node.self.address,
-                                  {},           node.pg_major,  node::installed_locales()};
+  if (!node.self.has_data()) {
+    const auto supported =
+        net::run_blocking(loop, node::check_role_support(loop, token.address, file.path()), deadline);
+    if (!supported) return tl::unexpected(supported.error());
+  }
+  const node::JoinRequest request{
+      token.secret, node.self.name, node.self.address, {}, node.pg_major, node::installed_locales(), node.self.role};
   return net::run_blocking(loop, node::fetch_requirements(loop, token, file.path(), request, deadline), deadline);
 }
 
@@ -85,7 +93,7 @@ Outcome<void> compare_with_cluster(Context& context, const NodeOptions& options,
   const auto required = query_requirements(context.loop, token, node);
   if (required) return check_requirements(context, node, user, *required, options.allow_collation_mismatch);
   if (!context.progress.dry_run() || required.error().code == Errc::denied)
-    return join_failure(token, required.error());
+    return join_failure(token, node, required.error());
   context.progress.warn("could not check versions, locales and routes: " + required.error().text);
   return {};
 }
@@ -93,15 +101,16 @@ Outcome<void> compare_with_cluster(Context& context, const NodeOptions& options,
 Outcome<Admitted> ask(Context& context, const node::Token& token, const NodeFile& node) {
   const BootTime deadline = context.loop.after(25s);
   auto authority = net::run_blocking(context.loop, node::fetch_authority(context.loop, token, deadline), deadline);
-  if (!authority) return join_failure(token, authority.error());
+  if (!authority) return join_failure(token, node, authority.error());
   const Temporary file(*authority);
   auto pair = net::make_key_pair();
   if (!file.good() || !pair) return give_up(Exit::failed, "could not write to /tmp or generate a key");
   node::JoinRequest request{token.secret,     node.self.name, node.self.address,
-                            pair->public_key, node.pg_major,  node::installed_locales()};
+                            pair->public_key, node.pg_major,  node::installed_locales(),
+                            node.self.role};
   auto admission = net::run_blocking(
       context.loop, node::ask_to_join(context.loop, token, file.path(), std::move(request), deadline), deadline);
-  if (!admission) return join_failure(token, admission.error());
+  if (!admission) return join_failure(token, node, admission.error());
   return Admitted{std::move(*authority), std::move(pair->private_key), std::move(*admission)};
 }
 
@@ -177,6 +186,24 @@ Outcome<void> wait_counted_on(Context& context, const NodeFile& node, BootTime d
   });
 }
 
+Done verify_joined(Context& context, const NodeFile& node, const os::Identity& owner, BootTime deadline) {
+  if (!node.self.has_data()) return verify_services(context, node, owner, deadline);
+  const os::ActAs act(owner);
+  if (auto follows = wait_counted_on(context, node, deadline); !follows) return tl::unexpected(follows.error());
+  context.progress.phase("PostgreSQL follows the primary as a synchronous standby");
+  if (auto wrote = wait_write(context, node, deadline); !wrote) return tl::unexpected(wrote.error());
+  context.progress.phase("a write through this server's pooler was acknowledged");
+  return Exit::done;
+}
+
+// The services run as `postgres`. Without PostgreSQL, no package has created that account.
+Result<os::Identity> create_service_user(const NodeFile& node) {
+  auto created = local::run_for_output(
+      {"/usr/sbin/useradd", "--system", "--user-group", "--home-dir", "/var/lib/postgresql", "postgres"});
+  if (!created) return tl::unexpected(std::move(created.error()).context("could not create the user postgres"));
+  return os::choose_identity(node.state());
+}
+
 }  // namespace
 
 Done node_join(Context& context, const NodeOptions& options) {
@@ -190,7 +217,8 @@ Done node_join(Context& context, const NodeOptions& options) {
     if (auto good = check_server(*node); !good) return tl::unexpected(good.error());
     warn_about_server(context, *node);
   }
-  auto identity = os::choose_identity(node->state());
+  const bool needs_user = !node->self.has_data() && ::getpwnam("postgres") == nullptr;
+  auto identity = needs_user ? Result<os::Identity>(os::current_identity()) : os::choose_identity(node->state());
   if (!identity) return tl::unexpected(as_failure(identity.error()));
   if (auto good = compare_with_cluster(context, options, *token, *node, *identity); !good)
     return tl::unexpected(good.error());
@@ -211,6 +239,8 @@ Done node_join(Context& context, const NodeOptions& options) {
   node->servers = admitted->admission.servers;
   context.progress.phase(fmt::format("{} accepted the join request of {}", token->address, node->self.name));
 
+  if (needs_user) identity = create_service_user(*node);
+  if (!identity) return tl::unexpected(as_failure(identity.error()));
   if (auto made = node::make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
   {
     const os::ActAs act(*identity);
@@ -228,11 +258,8 @@ Done node_join(Context& context, const NodeOptions& options) {
     if (!in) return tl::unexpected(in.error());
     context.progress.phase("this server is an etcd member");
   }
+  if (auto verified = verify_joined(context, *node, *identity, deadline); !verified) return verified;
   const os::ActAs act(*identity);
-  if (auto follows = wait_counted_on(context, *node, deadline); !follows) return tl::unexpected(follows.error());
-  context.progress.phase("PostgreSQL follows the primary as a synchronous standby");
-  if (auto wrote = wait_write(context, *node, deadline); !wrote) return tl::unexpected(wrote.error());
-  context.progress.phase("a write through this server's pooler was acknowledged");
   if (auto done = mark_half_made(*node, false); !done) return tl::unexpected(as_failure(done.error()));
   print_connection(context, *node);
   return Exit::done;

@@ -132,14 +132,15 @@ Outcome<void> leave_here(Context& context, const NodeFile& node, const os::Ident
   if (only_looks(context, self, node)) return {};
   const std::string data =
       node.data_dir.empty() ? fmt::format("in {} will be deleted", node.state()) : "will be kept in " + node.data_dir;
-  if (auto sure = context.progress.confirm(
-          fmt::format("{} will leave {}, and its copy of the data {}. Continue?", self.name, node.cluster, data));
+  if (auto sure =
+          context.progress.confirm(fmt::format("{} will leave {}, and its {} {}. Continue?", self.name, node.cluster,
+                                               self.has_data() ? "copy of the data" : "etcd data", data));
       !sure)
     return sure;
   // The agent hands over before it ends, for which it needs etcd.
   if (auto done = node::stop_services(node, {"agent", "pooler", "keeper"}, identity, patience); !done)
     return tl::unexpected(as_failure(done.error()));
-  context.progress.phase("PostgreSQL is stopped; another server is the leader");
+  if (self.has_data()) context.progress.phase("PostgreSQL is stopped; another server is the leader");
   if (auto done = forget(context, etcd, **store, node, self, *places); !done) return done;
   if (auto done = node::stop_services(node, {"etcd"}, identity, 20s); !done)
     return tl::unexpected(as_failure(done.error()));
@@ -198,7 +199,9 @@ void report_sync_set(Context& context, dcs::Store& store, const NodeFile& node, 
 Outcome<void> forget_dead(Context& context, const NodeFile& node, const Server& dead, Duration timeout) {
   const Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
-  if (rest.call({.url = node::https(dead.address, node::kRestPort) + "/liveness"}, 2s)) {
+  const std::string probe = dead.has_data() ? node::https(dead.address, node::kRestPort) + "/liveness"
+                                            : node::https(dead.address, node::kJoinPort) + "/roles";
+  if (rest.call({.url = probe}, 2s)) {
     return give_up(Exit::refused, fmt::format("{} is still running and would continue outside the cluster", dead.name),
                    fmt::format("sudo pgdba node leave   on {}", dead.name));
   }
@@ -215,7 +218,7 @@ Outcome<void> forget_dead(Context& context, const NodeFile& node, const Server& 
   if (auto done = wait_unregistered(context, **store, node, dead, timeout); !done) return done;
   if (auto done = forget(context, etcd, **store, node, dead, *places); !done) return done;
   context.progress.phase(fmt::format("{} was removed from {}", dead.name, node.cluster));
-  report_sync_set(context, **store, node, dead);
+  if (dead.has_data()) report_sync_set(context, **store, node, dead);
   return {};
 }
 
@@ -228,6 +231,7 @@ Done node_leave(Context& context, const NodeOptions& options) {
   auto identity = os::choose_identity(node->state());
   auto store = node::open_store(context.loop, *node);
   if (!identity) return tl::unexpected(as_failure(identity.error()));
+  if (node->self.role == node::Role::pooler) return leave_as_pooler_host(context, *node, *identity, options);
   if (!store) return tl::unexpected(as_failure(store.error()));
   auto servers = ask(context, node::read_servers(**store, node->cluster, context.loop.after(6s)), "etcd");
   if (!servers) return tl::unexpected(servers.error());
@@ -237,11 +241,14 @@ Done node_leave(Context& context, const NodeOptions& options) {
   // The replacement of this server can have the same name.
   if (name == node->self.name && leaving != node->servers.end() && leaving->address != node->self.address)
     return removed_from_cluster(*node);
+  if (leaving == node->servers.end() &&
+      std::ranges::count(newest_pooler_hosts(context, *node), name, &Server::name) > 0)
+    return remove_pooler_host(context, **store, *node, name);
   if (leaving == node->servers.end())
     return give_up(
         Exit::usage, fmt::format("{} has no server named {}", node->cluster, name),
         (name == node->self.name ? "sudo pgdba node reset --cluster " : "pgdba node list --cluster ") + node->cluster);
-  if (node->servers.size() == 1)
+  if (leaving->has_data() && std::ranges::count_if(node->servers, &Server::has_data) == 1)
     return give_up(Exit::refused,
                    fmt::format("{} is the last server of {} and holds the only copy of the data", name, node->cluster),
                    "pgdba node --help");
@@ -254,10 +261,21 @@ Done node_leave(Context& context, const NodeOptions& options) {
 }
 
 Outcome<std::string> node_replace(Context& context, const NodeOptions& options) {
+  NodeOptions replacement = options;
+  if (const auto node = find_node(options)) {
+    if (!node->self.has_data())
+      return give_up(Exit::refused, "this host cannot issue tokens; nothing was changed",
+                     "the same command on a data server");
+    for (const auto& hosts :
+         {node->servers, node->poolers, newest_servers(context, *node), newest_pooler_hosts(context, *node)}) {
+      const auto host = std::ranges::find(hosts, options.server, &Server::name);
+      if (host != hosts.end()) replacement.role = node::role_name(host->role);
+    }
+  }
   auto gone = node_leave(context, options);
   if (!gone) return tl::unexpected(gone.error());
   if (context.progress.dry_run()) return std::string();
-  return node_token(context, options);
+  return node_token(context, replacement);
 }
 
 }  // namespace pgdba::deploy

@@ -30,11 +30,14 @@ Outcome<ServerList> list_servers(Context& context, const NodeOptions& options) {
   Rest rest(context.loop, target.credentials, target.tls);
   const Sight sight = client::observe(rest, target, 2s);
   ServerList out{node->cluster, {}, check_etcd_quorum(context, *node, 2s)};
-  for (const node::Server& server : node->servers) {
+  std::vector<node::Server> hosts = node->servers;
+  for (node::Server& host : newest_pooler_hosts(context, *node)) hosts.push_back(std::move(host));
+  for (const node::Server& server : hosts) {
     const MemberSight* seen = sight.find(server.name);
     const std::string state = seen == nullptr ? "missing" : sight.leader == server.name ? "primary" : seen->state;
-    out.servers.push_back(
-        {server.name, server.address, state, etcd_role(out.quorum, server), server.authority, server.certificate_ends});
+    out.servers.push_back({server.name, server.address, server.has_data() ? state : "none",
+                           etcd_role(out.quorum, server), server.authority, server.certificate_ends,
+                           node::role_name(server.role)});
   }
   return out;
 }
@@ -53,7 +56,8 @@ Outcome<ServerStatus> server_status(Context& context, const NodeOptions& options
                       certificate_expiry(node->certificate()),
                       certificate_expiry(node->authority_certificate()),
                       half_made(*node),
-                      quorum};
+                      quorum,
+                      node::role_name(node->self.role)};
 }
 
 }  // namespace pgdba::deploy

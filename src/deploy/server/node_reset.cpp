@@ -4,6 +4,7 @@
 #include "deploy/server/directories.h"
 #include "deploy/server/membership.h"
 #include "deploy/server/node_common.h"
+#include "deploy/server/pooler_keeper.h"
 #include "os/durable.h"
 #include "pg/server/processes.h"
 
@@ -13,6 +14,14 @@ namespace {
 
 Outcome<void> check_reset(Context& context, const node::NodeFile& node, const os::Identity& owner, bool delete_data) {
   const os::ActAs act(owner);
+  if (node.self.role == node::Role::pooler) {
+    const auto listed = node::pooler_host_listed(context.loop, node);
+    if (!listed) context.progress.warn("could not verify that this pooler host was removed: " + listed.error().text);
+    if (!listed.value_or(false)) return {};
+    return give_up(Exit::refused,
+                   fmt::format("{} is still a pooler host of {}; nothing was changed", node.self.name, node.cluster),
+                   "sudo pgdba node leave --cluster " + node.cluster);
+  }
   const auto cluster = node::query_membership(context.loop, node);
   if (cluster && cluster->lists(node.self))
     return give_up(Exit::refused,

@@ -98,9 +98,15 @@ Done start_and_verify(Context& context, node::NodeFile node, const os::Identity&
   const BootTime network_up = std::min(deadline, context.loop.after(10s));
   while (!check_own_address(node) && context.loop.now() < network_up) std::this_thread::sleep_for(250ms);
   if (auto good = check_own_address(node); !good) return tl::unexpected(good.error());
+  return verify_services(context, std::move(node), owner, deadline);
+}
+
+Done verify_services(Context& context, node::NodeFile node, const os::Identity& owner, BootTime deadline) {
   const os::ActAs act(owner);
+  if (node.self.role == node::Role::pooler) return verify_pooler_host(context, node, deadline);
   if (auto ready = wait_for_own_etcd(context, node, deadline); !ready) return tl::unexpected(ready.error());
   if (node.self.etcd) context.progress.phase("the etcd member of this server is healthy");
+  if (!node.self.has_data()) return Exit::done;
   if (auto ready = wait_for_own_postgres(context, node, deadline); !ready) return tl::unexpected(ready.error());
   context.progress.phase("PostgreSQL is running on this server");
   if (auto wrote = wait_write(context, node, deadline); !wrote) return tl::unexpected(wrote.error());

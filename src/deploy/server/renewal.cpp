@@ -48,6 +48,7 @@ Result<void> tell_postgres(const NodeFile& node) {
 }
 
 Task<Result<void>> tell_pooler(net::Loop& loop, const NodeFile& node) {
+  if (!node.self.has_data()) co_return Result<void>{};
   net::PgTarget target;
   target.host = "127.0.0.1";
   target.port = kPoolerPort;

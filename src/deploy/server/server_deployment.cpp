@@ -31,16 +31,22 @@ Hints ServerDeployment::hints(const std::string& service) const {
                                        "   (on each server that is down; if none is, check the network; if most have "
                                        "lost their etcd data: sudo pgdba node rebuild-etcd)";
   if (::getuid() != 0 && target().name == node_.cluster) out.fix_credentials = "the same command with sudo";
+  if (!node_.self.has_data()) out.fix_credentials = "the same command on a data server";
   return out;
 }
 
 LocalFiles ServerDeployment::files() const {
   LocalFiles out;
-  out.passfile = node_.passfile();
-  out.secrets_dir = node_.in_folder("secrets");
-  out.pooler_ini = node_.pooler_ini();
-  out.add_member(node_.self.name, node_.data(), "");
-  out.disks = {{node_.self.name, node_.state()}, {node_.self.name, node_.data() + "/pg_wal"}};
+  out.disks = {{node_.self.name, node_.state()}};
+  if (node_.self.role != node::Role::witness) {
+    out.secrets_dir = node_.in_folder("secrets");
+    out.pooler_ini = node_.pooler_ini();
+  }
+  if (node_.self.has_data()) {
+    out.passfile = node_.passfile();
+    out.add_member(node_.self.name, node_.data(), "");
+    out.disks = {{node_.self.name, node_.state()}, {node_.self.name, node_.data() + "/pg_wal"}};
+  }
   for (const char* name : {"node.json", "patroni.yml", "pooler.ini", "pooler.local.ini", "etcd.yml"})
     out.configs.push_back({name, node_.in_folder(name)});
   for (const std::string& name : os::list_folder(node_.in_state("log")))
@@ -50,7 +56,9 @@ LocalFiles ServerDeployment::files() const {
 
 std::vector<CertificateExpiry> ServerDeployment::certificates(Context& context) const {
   std::vector<CertificateExpiry> out;
-  for (const node::Server& server : newest_servers(context, node_)) {
+  std::vector<node::Server> hosts = newest_servers(context, node_);
+  hosts.insert(hosts.end(), node_.poolers.begin(), node_.poolers.end());
+  for (const node::Server& server : hosts) {
     const auto own = server.name == node_.self.name ? certificate_expiry(node_.certificate()) : std::nullopt;
     out.push_back({server.name, own ? own : parse_utc(server.certificate_ends)});
   }
@@ -60,6 +68,9 @@ std::vector<CertificateExpiry> ServerDeployment::certificates(Context& context) 
 
 Outcome<Connections> ServerDeployment::connections() const {
   if (auto registered = ExternalDeployment::connections()) return registered;
+  if (!node_.self.has_data())
+    return give_up(Exit::refused, "this host does not have the superuser's password",
+                   "the same command on a data server");
   if (::access(node_.passfile().c_str(), R_OK) != 0)
     return give_up(
         Exit::failed, os::errno_text("could not read the superuser's password from " + node_.passfile()),
@@ -67,7 +78,7 @@ Outcome<Connections> ServerDeployment::connections() const {
   // This server comes first, because a failed server delays each connection by the timeout.
   std::vector<std::string> addresses = {node_.self.address};
   for (const node::Server& server : node_.servers) {
-    if (server.name != node_.self.name) addresses.push_back(server.address);
+    if (server.name != node_.self.name && server.has_data()) addresses.push_back(server.address);
   }
   Connections out;
   for (const std::string& host : addresses) {
@@ -87,6 +98,8 @@ Door ServerDeployment::member_connection(const Sight& sight, size_t index) const
   out.psql =
       fmt::format("sudo -u postgres PGPASSFILE={} psql -h {} -p {}", node_.passfile(), member.host, out.target.port);
   if (::access(node_.passfile().c_str(), R_OK) != 0) out.closed = "only root can query PostgreSQL: sudo pgdba doctor";
+  if (!node_.self.has_data())
+    out.closed = "this host does not have the superuser's password: run doctor on a data server";
   if (member.host.empty()) out.closed = "its address is not known";
   return out;
 }
@@ -94,7 +107,11 @@ Door ServerDeployment::member_connection(const Sight& sight, size_t index) const
 Outcome<PasswordStore> ServerDeployment::password_store() const {
   if (::getuid() != 0)
     return give_up(Exit::usage, "only root can change the files of this server", "the same command with sudo");
-  const auto write = [this](const local::Secrets& secrets) {
+  if (node_.self.role == node::Role::witness)
+    return give_up(Exit::refused, "a witness stores no passwords", "the same command on a data server");
+  const auto write = [this](const local::Secrets& secrets) -> Result<void> {
+    if (!node_.self.has_data() && !(secrets.superuser.empty() && secrets.replication.empty() && secrets.rewind.empty()))
+      return fail(Errc::denied, fmt::format("a pooler host stores only the password of {}", local::kPoolerUser));
     return node::write_secrets(node_, secrets).and_then([&] { return node::write_settings(node_, secrets, false); });
   };
   return owner().map([&](const os::Identity& user) {

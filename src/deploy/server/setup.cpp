@@ -123,11 +123,20 @@ Result<void> make_state_directories(const NodeFile& node, const os::Identity& id
 }
 
 Result<local::Secrets> ensure_secrets(const NodeFile& node) {
-  return local::ensure_secrets(as_cluster(node));
+  if (node.self.has_data()) return local::ensure_secrets(as_cluster(node));
+  local::Secrets secrets;
+  if (node.self.role == Role::witness) return secrets;
+  auto password = local::read_pooler_secret(as_cluster(node));
+  if (!password) return tl::unexpected(password.error());
+  secrets.pooler = std::move(*password);
+  return secrets;
 }
 
 Result<void> write_secrets(const NodeFile& node, const local::Secrets& secrets) {
-  return local::write_secrets(as_cluster(node), secrets);
+  if (node.self.has_data()) return local::write_secrets(as_cluster(node), secrets);
+  if (node.self.role == Role::witness) return {};
+  if (auto done = os::make_private_folder(node.in_folder("secrets")); !done) return done;
+  return os::write_atomic(node.in_folder("secrets/pooler"), secrets.pooler.reveal() + "\n");
 }
 
 Result<net::Authority> read_authority(const NodeFile& node) {
@@ -146,10 +155,18 @@ Result<void> write_certificates(const NodeFile& node, const std::string& authori
 }
 
 Result<void> write_settings(const NodeFile& node, const local::Secrets& secrets, bool first) {
+  if (node.self.role == Role::witness) return write_node_file(node);
   const std::string own = node.in_folder("pooler.local.ini");
   if (!os::exists(own)) {
     const std::string text = "; Your settings. They override pooler.ini, and pgdba never overwrites this file.\n";
     if (auto done = os::write_atomic(own, text, 0644); !done) return done;
+  }
+  if (node.self.role == Role::pooler) {
+    const std::string user =
+        fmt::format("\"{}\" \"{}\"\n", local::kPoolerUser, join(split(secrets.pooler.reveal(), '"'), "\"\""));
+    if (auto done = os::write_atomic(node.in_folder("userlist.txt"), user); !done) return done;
+    if (auto done = os::write_atomic(node.pooler_ini(), pooler_text(node)); !done) return done;
+    return write_node_file(node);
   }
   for (const auto& [path, text] : {std::pair{node.yaml(), agent_text(node, secrets, first)},
                                    {node.pooler_ini(), pooler_text(node)},

@@ -20,7 +20,7 @@ Result<void> make_state_directories(const NodeFile& node, const os::Identity& id
 // Creates the directory if necessary, and sets its owner and mode. Root.
 Result<void> give_folder(const std::string& path, mode_t mode, const os::Identity& identity);
 
-Result<local::Secrets> ensure_secrets(const NodeFile& node);  // those that are missing are made
+Result<local::Secrets> ensure_secrets(const NodeFile& node);  // a data server creates missing ones
 Result<void> write_secrets(const NodeFile& node, const local::Secrets& secrets);
 Result<net::Authority> read_authority(const NodeFile& node);
 

@@ -40,6 +40,22 @@ deploy::BootstrapConfig bootstrap_config(const NodeFile& node) {
   return out;
 }
 
+// Replaces the settings for etcd in a generated ini file.
+std::string with_cluster_agents(const NodeFile& node, const std::string& ini) {
+  std::vector<std::string> agents, lines;
+  for (const Server& server : node.servers) {
+    if (server.has_data()) agents.push_back(host_port(server.address, kRestPort));
+  }
+  for (const std::string& line : split(ini, '\n')) {
+    if (line.starts_with("cluster_dcs =")) {
+      lines.push_back("cluster_agents = https://" + join(agents, ","));
+    } else if (!line.starts_with("cluster_") || line.starts_with("cluster_dcs_ca_file =")) {
+      lines.push_back(line);
+    }
+  }
+  return join(lines, "\n");
+}
+
 }  // namespace
 
 std::string agent_text(const NodeFile& node, const local::Secrets& secrets, bool first) {
@@ -70,7 +86,8 @@ std::string pooler_text(const NodeFile& node) {
   config.auth_file = node.in_folder("userlist.txt");
   config.auth_seed_file = node.in_state("salt.seed");
   config.include = node.in_folder("pooler.local.ini");
-  return deploy::generate_pooler_ini(common_config(node), config);
+  const std::string ini = deploy::generate_pooler_ini(common_config(node), config);
+  return node.self.role == Role::pooler ? with_cluster_agents(node, ini) : ini;
 }
 
 std::string passfile_text(const local::Secrets& secrets) {
@@ -116,8 +133,10 @@ std::vector<Service> services(const NodeFile& node) {
   std::vector<Service> out;
   // etcd says that it is ready only with a majority, for which the boot of a server must not wait.
   if (node.self.etcd) out.push_back({"etcd", "etcd", {node.etcd_program, "--config-file=" + node.etcd_yaml()}, false});
-  out.push_back({"agent", "PostgreSQL and its HA agent", {"self", "agent", node.yaml()}, true, true});
-  out.push_back({"pooler", "connection pooler", {"self", "pooler", node.pooler_ini()}});
+  if (node.self.has_data())
+    out.push_back({"agent", "PostgreSQL and its HA agent", {"self", "agent", node.yaml()}, true, true});
+  if (node.self.role != Role::witness)
+    out.push_back({"pooler", "connection pooler", {"self", "pooler", node.pooler_ini()}});
   out.push_back({"keeper", "join service and address updates", {"self", "keeper", node.cluster}});
   return out;
 }

@@ -88,11 +88,28 @@ Result<std::vector<IssuedToken>> parse_issued(std::string_view text) {
   return out;
 }
 
-Result<void> use_token(std::vector<IssuedToken>& tokens, const Secret& secret, const std::string& name,
-                       const std::string& address, WallTime now) {
+std::string token_hash(const Secret& secret, Role role) {
   const std::string hash = net::sha256_hex(secret.reveal());
-  const auto found = std::ranges::find_if(tokens, [&](const IssuedToken& token) { return same(token.hash, hash); });
-  if (found == tokens.end()) return fail(Errc::denied, "the token was not issued by this server");
+  return role == Role::data ? hash : fmt::format("{}:{}", role_name(role), hash);
+}
+
+Result<void> use_token(std::vector<IssuedToken>& tokens, const Secret& secret, const std::string& name,
+                       const std::string& address, WallTime now, Role role) {
+  const auto issued_for = [&](Role wanted) {
+    const std::string hash = token_hash(secret, wanted);
+    return std::ranges::find_if(tokens, [&](const IssuedToken& token) { return same(token.hash, hash); });
+  };
+  auto found = issued_for(role);
+  // A witness controls etcd, so it is trusted like a data server. An application's host must not see such a token.
+  if (found == tokens.end() && role == Role::witness) found = issued_for(Role::data);
+  if (found == tokens.end()) {
+    for (const Role other : {Role::data, Role::witness, Role::pooler}) {
+      if (issued_for(other) != tokens.end())
+        return fail(Errc::denied, fmt::format("the token was issued for --role {}, not for --role {}", role_name(other),
+                                              role_name(role)));
+    }
+    return fail(Errc::denied, "the token was not issued by this server");
+  }
   if (now >= found->ends) return fail(Errc::denied, "the token expired at " + format_utc(found->ends));
   const std::string server = name + " " + address;
   if (std::ranges::find(found->used, server) != found->used.end()) return {};

@@ -12,6 +12,7 @@
 #include "base/error.h"
 #include "base/secret.h"
 #include "base/time.h"
+#include "deploy/server/role.h"
 
 namespace pgdba::node {
 
@@ -28,7 +29,7 @@ std::string format_token(const Token& token);  // holds the secret
 Result<Token> parse_token(std::string_view text);
 
 struct IssuedToken {
-  std::string hash;  // of the secret
+  std::string hash;  // token_hash()
   WallTime ends{};
   int servers = 1;                // so many may join with it
   std::vector<std::string> used;  // "name address" of those that have
@@ -37,12 +38,15 @@ struct IssuedToken {
 
 inline constexpr std::chrono::hours kTokenLives{1};
 
+// The role is a prefix of the hash, so an older keeper, which would ignore a separate field, rejects the token.
+std::string token_hash(const Secret& secret, Role role);
+
 std::string format_issued(const std::vector<IssuedToken>& tokens);
 Result<std::vector<IssuedToken>> parse_issued(std::string_view text);
 
 // Notes that this server joins with that secret, or refuses with the reason. The same server may come again within the
 // hour: its first try may have ended half-way.
 Result<void> use_token(std::vector<IssuedToken>& tokens, const Secret& secret, const std::string& name,
-                       const std::string& address, WallTime now);
+                       const std::string& address, WallTime now, Role role = Role::data);
 
 }  // namespace pgdba::node

@@ -1,0 +1,27 @@
+// What a host runs for its cluster.
+#pragma once
+
+#include <optional>
+#include <string_view>
+
+namespace pgdba::node {
+
+enum class Role {
+  data,     // PostgreSQL, the agent, a pooler, and etcd on the first five servers
+  witness,  // etcd
+  pooler,   // a pooler that follows the cluster through the agents
+};
+
+inline const char* role_name(Role role) {
+  if (role == Role::data) return "data";
+  return role == Role::witness ? "witness" : "pooler";
+}
+
+inline std::optional<Role> parse_role(std::string_view name) {
+  for (const Role role : {Role::data, Role::witness, Role::pooler}) {
+    if (name == role_name(role)) return role;
+  }
+  return std::nullopt;
+}
+
+}  // namespace pgdba::node
