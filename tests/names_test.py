@@ -10,6 +10,7 @@ import subprocess
 import sys
 
 DESIGN = "docs/design/failover.md"
+LEASE_DESIGN = "docs/design/replica-lease.md"
 FILE = re.compile(r"(?<![\w./<*-])((?:[\w.-]+/)*[\w-]+\.(?:h|cpp|py|md))(?![\w/]|\.\w)")
 FUNCTION = r"(?:\w+::)*(\w+)\(\)"
 PLACED = re.compile(rf"{FUNCTION} (?:in|of) ([\w/]+\.(?:h|cpp))|([\w/]+\.(?:h|cpp)),? {FUNCTION}")
@@ -108,7 +109,7 @@ def check_comments(repository, name, rules):
 
 def problems(root):
     repository = Repository(root)
-    rules = set(re.findall(r"^(?:- \*\*|\| )([A-Z]\d+[a-z]?)(?:\*\*| \|)", repository.text(DESIGN), re.M))
+    rules = set(re.findall(r"^(?:- \*\*|\| )([A-Z]\d+[a-z]?)(?:\*\*| \|)", repository.text(DESIGN) + repository.text(LEASE_DESIGN), re.M))
     for switch in re.findall(r'^\s*\{"(\w+)", &Rules::', repository.text("src/ha/rules.cpp"), re.M):
         if switch.upper() not in rules:
             yield f"{DESIGN}: no entry for the rule {switch.upper()} of src/ha/rules.cpp"

@@ -6,7 +6,7 @@ namespace {
 
 class ReplicaLease : public testing::Test {
  public:
-  ReplicaLease() { story.run("wait 6s"); }
+  ReplicaLease() { story.run("wait 31s"); }  // the first election starts a backoff of 3 * ttl
 
   void cut(int one, int other) {
     world.network.cut(one, other);

@@ -9,7 +9,7 @@ namespace pgdba::sim {
 namespace {
 
 // Does nothing; the tests move the world by hand.
-class Idle : public Brain {
+class IdleBrain : public Brain {
  public:
   ha::Decision step(const ha::View& view) override {
     ha::Decision decision;
@@ -35,7 +35,7 @@ struct Stage {
   }
   static Options options() {
     Options options;
-    options.make_core = [](const ha::Self&, const ha::Rules&) -> std::unique_ptr<Brain> { return std::make_unique<Idle>(); };
+    options.make_core = [](const ha::Self&, const ha::Rules&) -> std::unique_ptr<Brain> { return std::make_unique<IdleBrain>(); };
     return options;
   }
   void wait(Duration time) { world.run_until(world.events.now() + time); }
