@@ -135,22 +135,28 @@ unix_socket_dir =
   set("auth_dbname", "postgres");
   if (!config.superuser_lookup) set("auth_query", "SELECT uname, phash FROM pgdba.user_lookup($1)");
   set("admin_users", "postgres");
-  out += "\n; Leader discovery through etcd. A planned switchover waits for this pooler's transactions.\n";
-  set("cluster_dcs", (common.tls || common.etcd_tls ? "etcds://" : "etcd://") + join(common.etcd_hosts, ","));
+  const bool uses_etcd = config.cluster_agents.empty();
+  out += fmt::format("\n; Leader discovery through {}. A planned switchover waits for this pooler's transactions.\n",
+                     uses_etcd ? "etcd" : "the agents");
+  set("cluster_agents", config.cluster_agents);
+  if (uses_etcd)
+    set("cluster_dcs", (common.tls || common.etcd_tls ? "etcds://" : "etcd://") + join(common.etcd_hosts, ","));
   if (const auto& tls = common.etcd_tls) {
     set("cluster_dcs_ca_file", tls->ca);
     set("cluster_dcs_cert_file", tls->certificate);
     set("cluster_dcs_key_file", tls->key);
   }
-  set("cluster_scope", common.scope);
+  if (uses_etcd) set("cluster_scope", common.scope);
   set("failover_hold_timeout", config.failover_hold_timeout);
   if (const auto& tls = common.tls) {
     out += "\n; TLS is offered to clients; `require` instead of `prefer` rejects clients without TLS.\n";
     set("client_tls_sslmode", "prefer");
     set("server_tls_sslmode", "verify-ca");
     for (const char* key : {"server_tls_ca_file", "cluster_dcs_ca_file"}) set(key, tls->ca);
-    for (const char* key : {"client_tls_cert_file", "cluster_dcs_cert_file"}) set(key, tls->certificate);
-    for (const char* key : {"client_tls_key_file", "cluster_dcs_key_file"}) set(key, tls->key);
+    set("client_tls_cert_file", tls->certificate);
+    if (uses_etcd) set("cluster_dcs_cert_file", tls->certificate);
+    set("client_tls_key_file", tls->key);
+    if (uses_etcd) set("cluster_dcs_key_file", tls->key);
   }
   return config.include.empty() ? out : fmt::format("{}\n%include {}\n", out, config.include);
 }

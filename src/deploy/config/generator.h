@@ -59,6 +59,7 @@ struct PoolerIniConfig {
   int64_t listen_port = 6432, default_pool_size = 20, max_client_conn = 1000;
   std::string auth_file, auth_seed_file, failover_hold_timeout, include;
   bool superuser_lookup = false;  // for Patroni clusters, which lack the pooler's role and lookup function
+  std::string cluster_agents;     // replaces etcd
 };
 
 std::string generate_patroni_yaml(const CommonConfig& common, const PatroniConfig& config);

@@ -55,7 +55,8 @@ class Keeper {
   [[nodiscard]] Result<std::string> renew(const net::Request& request, const net::PeerAddress& peer) const;
   Task<void> check_removed();
   Task<void> follow_only_voter();
-  Task<void> keep_list();                                                       // of servers, the same here and in etcd
+  // Synchronizes the server list in node.json with the one in etcd.
+  Task<void> keep_list();
   void note_servers(std::vector<Server> servers, std::vector<Server> poolers);  // in the files of this one
 
   net::Loop& loop_;
@@ -181,9 +182,8 @@ Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerA
   if (request.method == "POST" && request.path() == "/requirements")
     co_return co_await answer_requirements(loop_, node_, request.body, peer.ip);
   if (request.method == "POST" && request.path() == "/etcd-data" && peer.certificate_verified) {
-    wire::JsonValue state, servers;
-    for (const Server& server : node_.servers) servers.add(json_of(server));
-    state.set("servers", std::move(servers));
+    wire::JsonValue state;
+    state.set("servers", json_of(node_.servers));
     state.set("has_data", has_etcd_wal(node_)).set("rebuilding", etcd_rebuild_running(node_));
     co_return answer_json(200, wire::format_json_value(state));
   }

@@ -25,10 +25,8 @@ void add_servers_known_to_peers(Context& context, node::NodeFile& node) {
     if (peer.name == node.self.name) continue;
     const BootTime deadline = context.loop.after(3s);
     const auto state = net::run_blocking(context.loop, etcd.data_state(peer.address, deadline), deadline);
-    const auto* listed = state ? (*state)["servers"].as_list() : nullptr;
-    if (listed == nullptr) continue;
-    for (const wire::JsonValue& entry : *listed) {
-      const node::Server server = node::server_of(entry);
+    if (!state) continue;
+    for (const node::Server& server : node::servers_of((*state)["servers"])) {
       const auto same = [&](const node::Server& own) {
         return own.name == server.name || own.address == server.address;
       };

@@ -40,20 +40,12 @@ deploy::BootstrapConfig bootstrap_config(const NodeFile& node) {
   return out;
 }
 
-// Replaces the settings for etcd in a generated ini file.
-std::string with_cluster_agents(const NodeFile& node, const std::string& ini) {
-  std::vector<std::string> agents, lines;
+std::string agent_endpoints(const NodeFile& node) {
+  std::vector<std::string> agents;
   for (const Server& server : node.servers) {
     if (server.has_data()) agents.push_back(host_port(server.address, kRestPort));
   }
-  for (const std::string& line : split(ini, '\n')) {
-    if (line.starts_with("cluster_dcs =")) {
-      lines.push_back("cluster_agents = https://" + join(agents, ","));
-    } else if (!line.starts_with("cluster_") || line.starts_with("cluster_dcs_ca_file =")) {
-      lines.push_back(line);
-    }
-  }
-  return join(lines, "\n");
+  return "https://" + join(agents, ",");
 }
 
 }  // namespace
@@ -86,8 +78,8 @@ std::string pooler_text(const NodeFile& node) {
   config.auth_file = node.in_folder("userlist.txt");
   config.auth_seed_file = node.in_state("salt.seed");
   config.include = node.in_folder("pooler.local.ini");
-  const std::string ini = deploy::generate_pooler_ini(common_config(node), config);
-  return node.self.role == Role::pooler ? with_cluster_agents(node, ini) : ini;
+  if (node.self.role == Role::pooler) config.cluster_agents = agent_endpoints(node);
+  return deploy::generate_pooler_ini(common_config(node), config);
 }
 
 std::string passfile_text(const local::Secrets& secrets) {
