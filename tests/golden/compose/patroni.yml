@@ -17,6 +17,7 @@ bootstrap:
     ttl: 10
     loop_wait: 3
     retry_timeout: 3
+    failure_timeout: 1.5
     maximum_lag_on_failover: 1048576
     synchronous_mode: quorum
     synchronous_node_count: 1

@@ -19,6 +19,7 @@ peer-transport-security:
   trusted-ca-file: /etc/pgdba/prod/ca.crt
   client-cert-auth: true
 pre-vote: true
+election-timeout: 700
 enable-grpc-gateway: true
 auto-compaction-mode: periodic
 auto-compaction-retention: "5m"
