@@ -64,7 +64,9 @@ void Core::Impl::send_heartbeats() {
   const bool replicates = answers && !answers->in_recovery && !answers->replication.empty();
   const bool leaving = orders.shutdown || tenure.planned_stop || disk_hangs();
   if (((replicates && !pg().on_disk.gate_closed) || serves_unobserved()) && !leaving) heartbeats.serving_at = now;
-  const bool serves = pg().process == model::PgProcess::running && now < heartbeats.serving_at + b.ttl / 2;
+  // After a crash, the server may be running again only for reads (G8).
+  const bool serves =
+      writability.may_write && pg().process == model::PgProcess::running && now < heartbeats.serving_at + b.ttl / 2;
   if (!serves && now >= lease.deadline().value_or(BootTime{})) return;
   if (now >= heartbeats.next_at) {
     heartbeats.next_at = now + timeout / 6;
