@@ -158,7 +158,9 @@ struct LeaderWatch::Impl {
         one.port = url->port;
       }
       one.leader = name == out.leader;
-      one.running = member.state == model::PgState::running;
+      // The key of a replaced primary remains until its lease expires.
+      const bool replaced = member.role == model::Role::primary && !out.leader.empty() && !one.leader;
+      one.running = member.state == model::PgState::running && !replaced;
       one.role = std::string(model::to_string(member.role));
       one.state = std::string(model::to_string(member.state));
       one.timeline = member.timeline;

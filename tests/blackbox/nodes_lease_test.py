@@ -71,6 +71,8 @@ def test_an_unreachable_primary_is_replaced(leased, fault):
             if packets != INCOMING:
                 drop(old, other, packets)
         wait_for_writes(journal)
+        for _ in range(4):  # the old primary's member key still exists, and made it look like a replica
+            assert others[0].psql("select inet_server_addr()", "postgres_ro", seconds=TTL).out.strip() != old.address
         assert old.command("curl", "-sko", "/dev/null", "-w", "%{http_code}", f"https://{old.address}:8008/primary").out == "503"
         assert old.command("env", "PGPASSFILE=/etc/pgdba/prod/pgpass", "timeout", 2, "psql", "-XAtc", "select inet_server_addr()", old.target(),
                            code=None).out.strip() != old.address, "the old primary's pooler still serves reads"
