@@ -375,7 +375,8 @@ void Agent::step() {
   follow_plan();
   const ha::View view = take_view();
   ha::Decision decision = core_->step(view);
-  tally_.leaders.note(view.cluster, cluster_fresh(), view.now);
+  const bool supported = view.now < core_->status(view.now).supported_until.value_or(BootTime{});
+  tally_.leaders.note(view.cluster, cluster_fresh() || supported, view.now);
   ++tally_.steps;
   tally_.actions += decision.actions.size();
   log_.decided(decision, view.now);

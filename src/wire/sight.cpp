@@ -165,6 +165,18 @@ void add_reported_problems(Sight& sight) {
     sight.problems.push_back(fmt::format("{}: {}", join(names, ", "), problem));
 }
 
+// Under the replica lease, a primary keeps serving although etcd does not confirm its lock.
+void find_supported_leader(Sight& out, std::map<std::string, MemberSight>& members) {
+  for (auto& [name, member] : members) {
+    const auto& status = member.status;
+    if (!status || !status->pgdba || status->pgdba->support_ms.value_or(0) <= 0) continue;
+    if (!status->cluster_unlocked || (out.leader && out.leader != name)) continue;
+    out.leader = name;
+    member.role = "leader";
+    out.problems.push_back(name + " remains the primary under the replica lease, but etcd does not confirm its lock");
+  }
+}
+
 // Lag and sync state of a member depend on what the leader says, so the leader is found first.
 void judge_members(Sight& out, std::map<std::string, MemberSight>& members, const ClusterReport* report, WallTime now) {
   const MemberSight* leader = nullptr;
@@ -269,6 +281,7 @@ Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<
   }
   // Everybody who answered knows that nobody holds the lock: the name in the report is of the past.
   if (out.answers > 0 && all_unlocked) out.leader.reset();
+  find_supported_leader(out, members);
   judge_members(out, members, report, now);
   for (const MemberSight& member : out.members) {
     if (!member.status || !member.status->pgdba) continue;

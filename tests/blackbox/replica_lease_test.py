@@ -1,6 +1,7 @@
 """failure_timeout on real PostgreSQL and etcd. The tests compare events with etcd's lease, not with a stopwatch."""
 import contextlib
 import json
+import re
 import signal
 import time
 
@@ -65,6 +66,9 @@ def test_the_primary_serves_through_an_etcd_outage(leased):
     with uninterrupted(leased, "no etcd") as journal, suspended(*leased.etcds()):
         time.sleep(TTL + 2)
         journal.settle(TTL)
+        status = leased.run("status", "--check", "--name", leased.name, code=1).out
+        assert "remains the primary under the replica lease" in status and "no leader" not in status
+        assert re.search(r"^pgdba_writable\S* 1$", leased.primary().rest("/metrics")[1], re.M)
         assert leased.primary().rest("/primary")[0] == 200
 
 

@@ -116,6 +116,8 @@ doctor::Fact unchecked_fact(const deploy::Door& door, const Told& told, bool has
                                            fact));
   }
   if (refused || (has_password && door.closed.empty())) return fact.set("remedy", fact.text("logs"));
+  if (reports("on a data server"))
+    return fact.set("remedy", fmt::format("sudo pgdba doctor{}   (on a data server)", commands.flag()));
   const bool needs_root = reports("sudo");
   return fact.set("remedy", fmt::format("{} pgdba doctor{}",
                                         needs_root ? "sudo" : "PGUSER=SUPERUSER PGPASSWORD=PASSWORD", commands.flag()));

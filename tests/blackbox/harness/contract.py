@@ -50,7 +50,7 @@ def check_contract(pgdba, name, kind, replica, directory):
     if run("stop", replica):
         assert state() != "streaming"
     run("start")
-    assert state() == "streaming"
+    assert (seen := state()) == "streaming", seen
 
     run("cluster config set", "max_timelines_history=17", "--yes")
     assert "max_timelines_history: 17" in run("cluster config show").out
