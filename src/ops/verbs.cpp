@@ -114,7 +114,7 @@ void Action::watch_failover(const client::WriteProbe* probe) {
   auto give_up = context_.loop.after(from_seconds(ttl + 7));
   std::string leader;
   while (leader.empty() && context_.loop.now() < give_up) {
-    Sight sight = deployment_.status(rest_, 200ms).sight;
+    Sight sight = deployment_.status(rest_, client::default_patience(target_) / 2).sight;
     if (sight.leader && sight.leader_answers && *sight.leader != old) leader = *sight.leader;
     if (leader.empty()) std::this_thread::sleep_for(20ms);
   }
@@ -134,7 +134,7 @@ Outcome<void> Action::watch_return(const std::vector<std::string>& names) {
   }
   deploy::FullSight full;
   while (!waiting.empty() && context_.loop.now() < deadline) {
-    full = deployment_.status(rest_, 200ms);
+    full = deployment_.status(rest_, client::default_patience(target_) / 2);
     std::erase_if(waiting, [&](const std::string& name) {
       const MemberSight* member = full.sight.find(name);
       bool leads = full.sight.leader == name && full.sight.leader_answers;
@@ -154,7 +154,7 @@ Outcome<void> Action::watch_return(const std::vector<std::string>& names) {
 
 Done Action::run() {
   const Progress& progress = context_.progress;
-  before_ = deployment_.status(rest_, 400ms).sight;
+  before_ = deployment_.status(rest_, client::default_patience(target_)).sight;
   auto names = resolve();
   if (!names) return tl::unexpected(names.error());
   if (names->empty()) {
