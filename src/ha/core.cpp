@@ -266,7 +266,10 @@ bool Core::Impl::keep_in_order() {
   if (exiting) return false;
   if (!pg().bootstrap_failed.empty()) return true;
   mark_panic();
-  if (hands_off()) return true;
+  if (hands_off()) {
+    if (owner()) keep_failure_timeout();
+    return true;
+  }
   end_leftovers();
   if (orders.shutdown) return true;
   move_lock_to_new_ttl();

@@ -7,7 +7,11 @@ namespace pgdba::ha {
 void Grantor::follow(const model::ClusterView& cluster, Duration ttl, BootTime now) {
   const Duration timeout = model::failure_timeout_in_force(cluster);
   // A pooler uses its view of etcd for ttl/2, and no timeout is longer. For a new agent, every value is a change.
-  if (timeout != timeout_ && rules_.q2_wait_after_start) {
+  // A rewritten key also counts, because this member may have missed a value in between.
+  const model::Revision term_mod = cluster.term ? cluster.term->mod : 0;
+  const bool rewritten =
+      std::exchange(term_mod_, term_mod) != term_mod && cluster.term && cluster.term->value.term == term_;
+  if ((timeout != timeout_ || rewritten) && rules_.q2_wait_after_start) {
     changes_settle_at_ = std::max(changes_settle_at_, now + std::max({ttl / 2, timeout, timeout_}));
   }
   const model::Revision sync_mod = cluster.sync ? cluster.sync->mod : 0;

@@ -49,6 +49,7 @@ class Grantor {
   Duration timeout_{};
   Duration backoff_{};  // replaces the timeout after recent failovers
   model::Term term_ = 0;
+  model::Revision term_mod_ = 0;
   model::Revision sync_mod_ = 0;
   std::vector<BootTime> failovers_;
 

@@ -14,7 +14,7 @@
 namespace pgdba::ha {
 
 Duration Core::Impl::configured_failure_timeout() const {
-  if (!sync_wanted() || config().failure_timeout == Duration{}) return {};
+  if (!sync_wanted() || config().pause || config().failure_timeout == Duration{}) return {};
   return std::chrono::floor<std::chrono::milliseconds>(std::min(config().failure_timeout, b.ttl / 2));
 }
 
@@ -29,7 +29,7 @@ std::optional<BootTime> Core::Impl::deadline() const {
 std::optional<BootTime> Core::Impl::supported_until(BootTime at) const {
   if (!tenure.support.known() && etcd.config.failure_timeout > Duration{}) return BootTime{};
   const Duration timeout = tenure.support.shortest_timeout();
-  if (timeout == Duration{} || etcd.config.pause) return std::nullopt;
+  if (timeout == Duration{}) return std::nullopt;
   if (tenure.heartbeats.inherited_writes) return BootTime{};
   const BootTime limit = at + std::min(Support::usable(timeout), waits::kLongestConfirmation);
   return std::min(limit, tenure.support.until(timeout, lease.deadline().value_or(BootTime{})));

@@ -26,7 +26,7 @@ struct Heartbeat {
 
 // Zero: only etcd's lease applies.
 inline Duration failure_timeout_in_force(const ClusterView& view) {
-  if (!view.term || (view.config && view.config->value.pause)) return {};
+  if (!view.term) return {};
   const bool patroni_leads = view.leader && view.leader->create > view.term->mod;
   return patroni_leads ? Duration{} : view.term->value.failure_timeout;
 }

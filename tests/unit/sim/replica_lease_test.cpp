@@ -98,6 +98,20 @@ TEST_F(ReplicaLease, FailsOverAtMostOnceWhenNoMemberReachesAnother) {
   EXPECT_LE(world.checkers.primaries(), before + 1);
 }
 
+TEST_F(ReplicaLease, StaysOffWhenTheLeaderMissesTheEndOfAPause) {
+  model::DynamicConfig config = world.bootstrap_config();
+  config.pause = true;
+  world.etcd.put_config(config);
+  wait(1s);
+  cut(0, world.network.etcd());
+  wait(5s);
+  cut(0, 1);
+  cut(0, 2);
+  world.etcd.put_config(world.bootstrap_config());
+  wait(15s);
+  EXPECT_TRUE(serves(1) || serves(2));
+}
+
 TEST_F(ReplicaLease, RefusesAForcedLeaderBesideASupportedPrimary) {
   cut(0, world.network.etcd());
   wait(15s);
