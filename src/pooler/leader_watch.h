@@ -1,4 +1,4 @@
-// Who leads the cluster, by a ClusterSource: what the workers may lend on, and this pooler's part in a planned switchover.
+// Tracks the leader through a ClusterSource, tells the workers which server they may use, and reports switchover drains.
 //
 // Runs on a thread of its own (net::Loop) and gives each change to `news`, which is called there. Invariants:
 //   - `primary` is only what the key `leader` and the newest term say; without them the workers hold ("last known" counts
