@@ -76,8 +76,11 @@ const parts = {
     const query = new pg.Query('select pg_sleep(20)')
     const ended = new Promise(resolve => query.on('error', resolve).on('end', resolve))
     db.query(query)
-    setTimeout(() => new pg.Client(url).cancel(db, query), 700)
+    const request = new pg.Client(url)
+    const delivered = new Promise(resolve => request.connection.on('end', resolve))
+    setTimeout(() => request.cancel(db, query), 700)
     print(failure(await ended))
+    await delivered
     print(await first(db, "select 'goes on' as it"))
   },
 

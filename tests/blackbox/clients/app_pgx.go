@@ -123,8 +123,10 @@ func copyBothWays(db, other *pgx.Conn) {
 }
 
 func cancel(db, other *pgx.Conn) {
-	time.AfterFunc(700*time.Millisecond, func() { _ = db.PgConn().CancelRequest(ctx) })
+	delivered := make(chan error)
+	time.AfterFunc(700*time.Millisecond, func() { delivered <- db.PgConn().CancelRequest(ctx) })
 	exec(db, "select pg_sleep(20)")
+	<-delivered
 	fmt.Println(rows(db, "select 'goes on'"))
 }
 

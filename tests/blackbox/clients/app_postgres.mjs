@@ -61,6 +61,7 @@ const parts = {
     const query = db`select pg_sleep(20)`
     setTimeout(() => query.cancel(), 700)
     await query.catch(error => print(failure(error)))
+    await new Promise(resolve => setTimeout(resolve, 300))  // the driver does not report the end of a cancel request
     print(await db`select 'goes on' as it`)
   },
 

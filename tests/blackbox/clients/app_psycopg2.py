@@ -84,11 +84,13 @@ def copy(db, other):
 
 
 def cancel(db, other):
-    threading.Timer(0.7, db.cancel).start()
+    request = threading.Timer(0.7, db.cancel)
+    request.start()
     try:
         run(db, "select pg_sleep(20)")
     except errors.QueryCanceled as error:
         print(error.pgcode, error)
+    request.join()  # PostgreSQL signals the backend twice, and the second signal could cancel the next statement
     print(run(db, "select 'goes on'"))
 
 

@@ -68,11 +68,13 @@ def copy(db, other):
 
 
 def cancel(db, other):
-    threading.Timer(0.7, db.cancel).start()
+    request = threading.Timer(0.7, db.cancel)
+    request.start()
     try:
         db.execute("select pg_sleep(20)")
     except errors.QueryCanceled as error:
         print(error.sqlstate, error)
+    request.join()  # PostgreSQL signals the backend twice, and the second signal could cancel the next statement
     print(db.execute("select 'goes on'").fetchone())
 
 
