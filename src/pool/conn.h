@@ -273,6 +273,17 @@ struct Stats {
   uint64_t client_parses = 0, server_parses = 0, binds = 0, logins = 0;
 };
 
+// What became of the clients that lost their server while transaction recovery was on. Each loss counts once.
+struct RecoveryCounters {
+  uint64_t committed = 0;     // the commit was confirmed
+  uint64_t retried = 0;       // run again before the client had seen a result
+  uint64_t replayed = 0;      // run again with identical results
+  uint64_t restored = 0;      // no transaction was open, and the session continues
+  uint64_t aborted = 0;       // rolled back on a connection that stays open (40001)
+  uint64_t unknown = 0;       // disconnected with an unknown outcome (08007)
+  uint64_t disconnected = 0;  // disconnected with another error
+};
+
 struct Failure {
   std::string text;
   std::string sqlstate;
@@ -370,6 +381,7 @@ struct Pool {
   bool serving = false;          // serve_queue() is at work
   PoolTimes times;
   Stats stats;
+  RecoveryCounters recoveries;
 };
 
 // An idle server on its way from one worker's pool to another's: nothing in it belongs to a worker any more.

@@ -249,6 +249,8 @@ void Core::close_server(Server& server, std::string_view why) {
   if (server_gone_) server_gone_();
 }
 
+bool Core::interrupt(Server& /*server*/, std::string_view /*why*/) { return false; }
+
 // What the client of a server that has died is told: nothing that is not certain, and nothing twice.
 Farewell Core::farewell_of(const Server& server) const {
   if (server.parting.said_goodbye) return {};  // in the server's own words

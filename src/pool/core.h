@@ -163,6 +163,9 @@ class Core {
 
   void close_client(Client& client, const Farewell& farewell);
   void close_server(Server& server, std::string_view why);
+  // Closes a server that is still connected, and recovers its client's transaction on another one. False: recovery does not apply to
+  // this client, and nothing has happened.
+  bool interrupt(Server& server, std::string_view why);
 
   // shutdown.cpp. Nothing is lent while paused. Closes those that wait for a server; all, also those that have one.
   void pause_all(bool paused);

@@ -37,6 +37,13 @@ struct Credentials {
   std::optional<KnownKeys> keys;
 };
 
+// What the agent of a member reports about the process whose crash stopped its PostgreSQL.
+enum class CrashReport : uint8_t {
+  unavailable,  // the member is not managed by an agent that reports crashes
+  not_named,    // no report names this backend
+  named,        // this backend crashed, or an unidentified process did
+};
+
 class Directory {
  public:
   virtual ~Directory() = default;
@@ -91,6 +98,8 @@ class Directory {
 
   // For a pool of Route::replica or Route::any. Nothing preferred: any server will do.
   virtual ReadMembers read_members(const Pool& /*pool*/) { return {}; }
+
+  virtual CrashReport crash_report(const std::string& /*member*/, uint32_t /*backend_pid*/) { return CrashReport::unavailable; }
 
   // The console "pgbouncer": empty text: it may; else why not.
   virtual std::string may_use_console(const Client& client, bool authenticated) = 0;

@@ -23,6 +23,9 @@ enum class PoolMode : uint8_t { session, transaction, statement };
 // also by asking the server after a transaction that calls a function, or by asking it after each transaction.
 enum class Tracking : uint8_t { off, text, functions, server };
 
+// What happens to a transaction whose server is lost (docs/design/transaction-recovery.md).
+enum class RecoveryMode : uint8_t { off, retry, replay };
+
 struct Sizes {
   int max_client_conn = 100;
   int default_pool_size = 20;
@@ -66,6 +69,9 @@ struct Settings : Sizes, Timeouts {
   bool application_name_add_host = false;
   std::string login_notify_message;
   Tracking session_tracking = Tracking::functions;
+  RecoveryMode transaction_recovery = RecoveryMode::off;
+  size_t transaction_recovery_size = 1 << 20;  // bytes per transaction
+  bool restore_listen = false;
   bool check_logins = false;       // login_checks.h; needs real PostgreSQL, so only the shell sets it
   bool refuse_pins = false;        // a client that needs one server for itself gets an error
   int max_pinned_servers = 0;      // that a pool keeps for such clients; they do not count against its size; 0: twice its size, at least 20
@@ -89,6 +95,7 @@ struct Database {
   Secret forced_password;
   std::optional<PoolMode> pool_mode;
   std::optional<Tracking> session_tracking;
+  std::optional<RecoveryMode> transaction_recovery;
   std::optional<int> pool_size, min_pool_size, reserve_pool_size, max_connections, max_client_connections;
   std::optional<Micros> server_lifetime, query_wait_timeout;
   std::string connect_query;
