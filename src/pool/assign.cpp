@@ -58,7 +58,7 @@ void Core::set_route(Route which, RouteState state) {
           if (server.term < known.term && settings_.rules.newest_term_only) old.push_back(&server);
         }
       }
-      for (Server* server : old) close_server(*server, "the primary has moved");
+      for (Server* server : old) recoveries_.server_lost(*server, LossCause::superseded, "the primary has moved");
       rouse_servers(pool, Rouse::one);
     }
     pool.readers.known = false;
@@ -159,6 +159,7 @@ void Core::link(Server& server, Client& client) {
   client.server = &server;
   server.client = &client;
   server.check.used = true;
+  server.guard.mode = RecoveryMode::off;
   if (server.left.reserved_until != 0 || server.left.firmly_reserved) picker_.assigned(server, client);
   const bool foreign_plans = server.left.function_plans != 0 && server.left.last_client != client.id;
   if (foreign_plans) [[unlikely]] session_settings_.check_function_plans(server, client);
@@ -174,6 +175,7 @@ void Core::link(Server& server, Client& client) {
   if (client.session.greeting.version != pool.welcome.version) [[unlikely]] refresh_welcome(client);
   if (client.session.role.contradicts(server.role)) [[unlikely]]
     return close_client(client, {.sqlstate = "28000", .text = "the role of this session has been dropped: connect again"});
+  if (client.recovery && recoveries_.inquires(server)) [[unlikely]] return;
   if (client.reader && replica_reads_.checks_position(server)) return;
   if (client.session.greeting.unchecked && server.start) [[unlikely]] return login_checks_.check_before_first_statement(server);
   if (server.parameters != client.session.parameters && settings_.rules.own_parameters && session_settings_.fit_settings(server, client)) return;
@@ -219,6 +221,7 @@ void Core::unlink(Server& server) {
   server.naming.forgets = server.naming.stalled = server.naming.looks = false;
   if (server.naming.changed) [[unlikely]] server.naming.changed = nullptr;
   server.ours.preface.clear();
+  server.guard.journal.reset();
   if (server.left.traces.kinds != 0) [[unlikely]] server.left.traces = {};
   if (!server.ours.portal_resets.empty()) [[unlikely]] server.ours.portal_resets.clear();
   want_input(*client, true);
@@ -449,6 +452,7 @@ void Core::chore_done(Server& server) {
   if (chore == Chore::connect_query) return connect_query_done(server);
   if (chore == Chore::session) return tracker_.session_known(server);
   if (chore == Chore::position) return replica_reads_.position_answered(server);
+  if (chore == Chore::inquiry) return recoveries_.inquiry_answered(server);
   if (chore == Chore::login) return login_checks_.answered(server);
   if (chore == Chore::check) server.check.used = false;
   if (chore == Chore::reset) server.left.unclean = false;

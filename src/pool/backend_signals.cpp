@@ -103,7 +103,7 @@ void BackendSignals::end_call(const Call& call, bool abandoned) {
 
 void BackendSignals::hold(Hold request) {
   const auto target = std::ranges::find(core_.clients_, request.pid, login_pid);
-  if (target == core_.clients_.end() || target->pool == nullptr) return answer(request, 0);
+  if (target == core_.clients_.end() || target->pool == nullptr || target->recovery) return answer(request, 0);
   request.target = &*target;
   request.since = core_.now_;
   holds_.push_back(std::move(request));

@@ -54,24 +54,23 @@ constexpr std::string_view kStatelessFunctions =
     "jsonb_path_query_tz jsonb_populate_record jsonb_populate_record_valid jsonb_populate_recordset jsonb_pretty "
     "jsonb_set jsonb_set_lax jsonb_strip_nulls jsonb_to_record jsonb_to_recordset jsonb_to_tsvector jsonb_typeof "
     "justify_days justify_hours justify_interval lag last_value lcm lead left length lgamma like_escape line ln "
-    "lo_close lo_creat lo_create lo_export lo_from_bytea lo_get lo_import lo_lseek lo_lseek64 lo_open lo_put "
-    "lo_tell lo_tell64 lo_truncate lo_truncate64 lo_unlink log log10 loread lower lower_inc lower_inf lowrite lpad "
+    "lo_close lo_get lo_lseek lo_lseek64 lo_open "
+    "lo_tell lo_tell64 log log10 loread lower lower_inc lower_inf lpad "
     "lseg ltrim macaddr8_set7bit make_date make_interval make_time make_timestamp make_timestamptz makeaclitem "
     "masklen max md5 min min_scale mod mode multirange multirange_intersect_agg_transfn mxid_age name nameconcatoid "
     "netmask network normalize notlike now npoints nth_value ntile num_nonnulls num_nulls numeric_div_trunc "
     "numeric_exp numeric_inc numeric_ln numeric_log numeric_sqrt nummultirange numnode numrange numrange_subdiff "
     "obj_description octet_length oid oidvectortypes overlay parse_ident pclose percent_rank percentile_cont "
-    "percentile_disc pg_advisory_xact_lock pg_advisory_xact_lock_shared pg_available_extension_versions "
-    "pg_available_extensions pg_available_wal_summaries pg_backup_start pg_backup_stop pg_basetype pg_backend_pid "
+    "percentile_disc pg_available_extension_versions "
+    "pg_available_extensions pg_available_wal_summaries pg_basetype pg_backend_pid "
     "pg_blocking_pids "
     "pg_char_to_encoding pg_clear_attribute_stats pg_clear_relation_stats pg_client_encoding "
     "pg_collation_actual_version pg_collation_for pg_collation_is_visible pg_column_compression "
     "pg_column_is_updatable pg_column_size pg_column_toast_chunk_id pg_conf_load_time pg_config "
-    "pg_control_checkpoint pg_control_init pg_control_recovery pg_control_system pg_copy_logical_replication_slot "
-    "pg_copy_physical_replication_slot pg_create_logical_replication_slot pg_create_physical_replication_slot "
-    "pg_create_restore_point pg_current_logfile pg_current_snapshot pg_current_wal_flush_lsn "
-    "pg_current_wal_insert_lsn pg_current_wal_lsn pg_current_xact_id pg_current_xact_id_if_assigned pg_cursor "
-    "pg_database_collation_actual_version pg_database_size pg_describe_object pg_drop_replication_slot "
+    "pg_control_checkpoint pg_control_init pg_control_recovery pg_control_system "
+    "pg_current_logfile pg_current_snapshot pg_current_wal_flush_lsn "
+    "pg_current_wal_insert_lsn pg_current_wal_lsn pg_current_xact_id_if_assigned pg_cursor "
+    "pg_database_collation_actual_version pg_database_size pg_describe_object "
     "pg_encoding_max_length pg_encoding_to_char pg_event_trigger_ddl_commands pg_event_trigger_dropped_objects "
     "pg_event_trigger_table_rewrite_oid pg_event_trigger_table_rewrite_reason "
     "pg_extension_config_dump pg_extension_update_paths pg_filenode_relation pg_function_is_visible pg_get_acl "
@@ -90,18 +89,16 @@ constexpr std::string_view kStatelessFunctions =
     "pg_is_other_temp_schema pg_is_wal_replay_paused pg_isolation_test_session_is_blocked pg_jit_available "
     "pg_last_committed_xact pg_last_wal_receive_lsn pg_last_wal_replay_lsn pg_last_xact_replay_timestamp "
     "pg_listening_channels pg_lock_status pg_log_backend_memory_contexts pg_log_standby_snapshot "
-    "pg_logical_emit_message pg_logical_slot_get_binary_changes pg_logical_slot_get_changes "
     "pg_logical_slot_peek_binary_changes pg_logical_slot_peek_changes pg_ls_archive_statusdir pg_ls_dir "
     "pg_ls_logdir pg_ls_logicalmapdir pg_ls_logicalsnapdir pg_ls_replslotdir pg_ls_summariesdir pg_ls_tmpdir "
-    "pg_ls_waldir pg_mcv_list_items pg_my_temp_schema pg_nextoid pg_notification_queue_usage pg_notify "
+    "pg_ls_waldir pg_mcv_list_items pg_my_temp_schema pg_nextoid pg_notification_queue_usage "
     "pg_numa_available pg_opclass_is_visible pg_operator_is_visible pg_opfamily_is_visible pg_options_to_table "
     "pg_partition_ancestors pg_partition_root pg_partition_tree pg_postmaster_start_time pg_prepared_statement "
-    "pg_prepared_xact pg_promote pg_read_binary_file pg_read_file pg_relation_filenode pg_relation_filepath "
+    "pg_prepared_xact pg_read_binary_file pg_read_file pg_relation_filenode pg_relation_filepath "
     "pg_relation_is_publishable pg_relation_is_updatable pg_relation_size pg_reload_conf "
-    "pg_replication_origin_advance pg_replication_origin_create pg_replication_origin_drop "
     "pg_replication_origin_oid pg_replication_origin_progress pg_replication_origin_session_is_setup "
-    "pg_replication_origin_session_progress pg_replication_origin_session_reset pg_replication_origin_session_setup "
-    "pg_replication_origin_xact_reset pg_replication_origin_xact_setup pg_replication_slot_advance "
+    "pg_replication_origin_session_progress "
+    "pg_replication_origin_xact_reset pg_replication_origin_xact_setup "
     "pg_restore_attribute_stats pg_restore_relation_stats pg_rotate_logfile pg_safe_snapshot_blocking_pids "
     "pg_sequence_last_value pg_sequence_parameters pg_settings_get_flags pg_show_all_file_settings "
     "pg_show_all_settings pg_show_replication_origin_status pg_size_bytes pg_size_pretty pg_sleep pg_sleep_for "
@@ -110,9 +107,9 @@ constexpr std::string_view kStatelessFunctions =
     "pg_stat_get_total_vacuum_time pg_statistics_obj_is_visible pg_stop_making_pinned_objects pg_switch_wal "
     "pg_sync_replication_slots pg_table_is_visible pg_table_size pg_tablespace_databases pg_tablespace_location "
     "pg_tablespace_size pg_timezone_abbrevs_abbrevs pg_timezone_abbrevs_zone pg_timezone_names "
-    "pg_total_relation_size pg_trigger_depth pg_try_advisory_xact_lock pg_try_advisory_xact_lock_shared "
+    "pg_total_relation_size pg_trigger_depth "
     "pg_ts_config_is_visible pg_ts_dict_is_visible pg_ts_parser_is_visible pg_ts_template_is_visible "
-    "pg_type_is_visible pg_typeof pg_visible_in_snapshot pg_wal_lsn_diff pg_wal_replay_pause pg_wal_replay_resume "
+    "pg_type_is_visible pg_typeof pg_visible_in_snapshot pg_wal_lsn_diff "
     "pg_wal_summary_contents pg_walfile_name pg_walfile_name_offset pg_xact_commit_timestamp "
     "pg_xact_commit_timestamp_origin pg_xact_status phraseto_tsquery pi plainto_tsquery plpgsql_call_handler "
     "plpgsql_validator point polygon popen pow power querytree quote_ident quote_literal quote_nullable radians "
@@ -120,7 +117,7 @@ constexpr std::string_view kStatelessFunctions =
     "regclass regexp_count regexp_instr regexp_like regexp_match regexp_matches regexp_replace "
     "regexp_split_to_array regexp_split_to_table regexp_substr regr_avgx regr_avgy regr_count regr_intercept "
     "regr_r2 regr_slope regr_sxx regr_sxy regr_syy repeat replace reverse right round row_number "
-    "row_security_active row_to_json rpad rtrim scale session_user set_bit set_byte set_masklen setval setweight "
+    "row_security_active row_to_json rpad rtrim scale session_user set_bit set_byte set_masklen setweight "
     "sha224 sha256 sha384 sha512 shobj_description sign similar_escape similar_to_escape sin sind sinh slope "
     "spg_poly_quad_compress split_part sqrt statement_timestamp stddev stddev_pop stddev_samp string_agg "
     "string_to_array string_to_table strip strpos substr substring sum system_user tan tand tanh text textlen "
@@ -128,18 +125,31 @@ constexpr std::string_view kStatelessFunctions =
     "to_regnamespace to_regoper to_regoperator to_regrole to_regtype to_regtypemod to_timestamp to_tsquery "
     "to_tsvector transaction_timestamp translate trim_array trim_scale trunc ts_debug ts_delete ts_filter "
     "ts_headline ts_lexize ts_parse ts_rank ts_rank_cd ts_token_type tsmultirange tsquery_phrase tsrange "
-    "tsrange_subdiff tstzmultirange tstzrange tstzrange_subdiff tsvector_to_array txid_current "
+    "tsrange_subdiff tstzmultirange tstzrange tstzrange_subdiff tsvector_to_array "
     "txid_current_if_assigned txid_current_snapshot txid_snapshot_xip txid_snapshot_xmax txid_snapshot_xmin "
     "txid_status txid_visible_in_snapshot unicode_assigned unicode_version unistr unnest upper upper_inc upper_inf "
     "uuid_extract_timestamp uuid_extract_version uuidv4 uuidv7 var_pop var_samp variance version "
     "websearch_to_tsquery width width_bucket xml xml_is_well_formed xml_is_well_formed_content "
     "xml_is_well_formed_document xmlagg xmlcomment xmltext xmlvalidate xpath xpath_exists ";
 
+constexpr std::string_view kWritingFunctions =
+    "lo_creat lo_create lo_from_bytea lo_import lo_put lo_truncate lo_truncate64 lo_unlink lowrite "
+    "pg_current_xact_id pg_logical_emit_message pg_notify setval txid_current ";
+
+constexpr std::string_view kUnrepeatableFunctions =
+    "lo_export pg_advisory_xact_lock pg_advisory_xact_lock_shared pg_backup_start pg_backup_stop "
+    "pg_copy_logical_replication_slot pg_copy_physical_replication_slot pg_create_logical_replication_slot "
+    "pg_create_physical_replication_slot pg_create_restore_point pg_drop_replication_slot "
+    "pg_logical_slot_get_binary_changes pg_logical_slot_get_changes pg_promote pg_replication_origin_advance "
+    "pg_replication_origin_create pg_replication_origin_drop pg_replication_origin_session_reset "
+    "pg_replication_origin_session_setup pg_replication_slot_advance pg_try_advisory_xact_lock "
+    "pg_try_advisory_xact_lock_shared pg_wal_replay_pause pg_wal_replay_resume ";
+
 // Open addressing; names are compared without regard to case.
 class NameTable {
  public:
-  NameTable() {
-    for (std::string_view list : {kSyntaxWords, kStatelessFunctions}) {
+  NameTable(std::initializer_list<std::string_view> lists) {
+    for (std::string_view list : lists) {
       for (size_t end = list.find(' '); end != std::string_view::npos; end = list.find(' ')) {
         slots_[slot_of(list.substr(0, end))] = list.substr(0, end);
         list.remove_prefix(end + 1);
@@ -163,7 +173,17 @@ class NameTable {
 }  // namespace
 
 bool is_stateless_builtin(std::string_view name) {
-  static const NameTable table;
+  static const NameTable table{kSyntaxWords, kStatelessFunctions};
+  return table.contains(name);
+}
+
+bool is_writing_builtin(std::string_view name) {
+  static const NameTable table{kWritingFunctions};
+  return table.contains(name);
+}
+
+bool is_unrepeatable_builtin(std::string_view name) {
+  static const NameTable table{kUnrepeatableFunctions};
   return table.contains(name);
 }
 

@@ -83,6 +83,7 @@ void Core::cancel(const wire::CancelKey& key, bool ask_others, Client* requester
     return none(kFailed);
   }
   Client& client = *found->second;
+  if (client.recovery && recoveries_.cancel(client)) return none(kSent);
   if (client.state == ClientState::waiting || (client.state == ClientState::active && client.queue.is_linked())) {
     cancel_waiting(client);
     return none(kSent);
@@ -97,6 +98,7 @@ void Core::wait_for_cancel(Client& requester) {
 }
 
 void Core::cancel_server(Server& server, Client* requester) {
+  server.guard.interrupted = true;
   if (requester != nullptr) {
     requester->login->cancels = server.id;
     requester->login->cancel_sent = !server.being_canceled;

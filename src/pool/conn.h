@@ -15,6 +15,7 @@
 
 #include "base/secret.h"
 #include "pool/commits.h"
+#include "pool/guarded_transaction.h"
 #include "pool/host.h"
 #include "pool/login_query.h"
 #include "pool/parameters.h"
@@ -35,6 +36,7 @@ namespace pgdba::pool {
 
 using Hook = boost::intrusive::list_member_hook<boost::intrusive::link_mode<boost::intrusive::auto_unlink>>;
 
+class Recovery;
 struct Pool;
 struct ClientLogin;
 struct ServerLogin;
@@ -68,7 +70,7 @@ enum class ClientState : uint8_t {
 enum class ServerState : uint8_t { connecting, login, idle, busy, active };
 
 // What a busy server, or one just lent, is doing for us. Its answers are hidden; an error closes it.
-enum class Chore : uint8_t { none, verify, connect_query, check, reset, parameters, session, login, position };
+enum class Chore : uint8_t { none, verify, connect_query, check, reset, parameters, session, login, position, inquiry };
 
 struct Conn {
   explicit Conn(bool client) : is_client(client) {}
@@ -128,6 +130,7 @@ struct Client : Conn {
   std::string user_name;
   Session session;
   std::unique_ptr<Reader> reader;
+  std::unique_ptr<Recovery> recovery;  // after the loss of its server
   std::unique_ptr<ClientLogin> login;  // gone once it is in
   uint64_t last_server = 0;            // its id
   uint64_t cancel_key = 0;             // as its BackendKeyData says
@@ -193,6 +196,7 @@ struct Leftovers {
   uint64_t last_client = 0;               // its id
   Traces traces;                          // what the client's statements may have left since it was last known
   std::unique_ptr<SessionQuery> query;    // with Chore::session
+  Traces asked;                           // the traces that have caused this query
   std::vector<Setting> kept;              // the settings that this query does not read
 };
 
@@ -211,6 +215,7 @@ struct Arrival {
 // What may still be said when a server's connection ends.
 struct Parting {
   bool said_goodbye = false;  // its FATAL has been passed on
+  bool terminated = false;    // by an administrator or a PANIC, so its transaction is not recovered
   bool cut_off = false;       // has the beginning of a message whose end is not sent any more
 };
 
@@ -229,6 +234,7 @@ struct Server : Conn {
   Chore chore = Chore::none;
   bool copying = false;
   Transaction transaction;
+  GuardedTransaction guard;
   Parting parting;
   bool close_when_free = false;
   LastCheck check;
@@ -254,6 +260,7 @@ struct Server : Conn {
   uint64_t config = 0;       // the shell's: by which reading of the configuration it was connected
   Arrival arrival;
   std::string member;        // of the cluster; empty where there is none
+  std::string starts;        // pgdba.starts when it was verified (primary_starts.h)
   std::string address;       // where it was connected to, for people
   std::string close_reason;  // with close_when_free
   Moment since = 0;          // in this state
@@ -312,6 +319,7 @@ struct Welcome {
 // Which privileges the pooler's own queries have in a pool. A denial is remembered for some seconds.
 struct PoolAccess {
   bool setting_functions = true;  // set_config(), current_setting() and pg_show_all_settings()
+  bool transaction_ids = true;    // pg_current_xact_id() and pg_current_xact_id_if_assigned()
 
   [[nodiscard]] CatalogAccess catalogs(Moment now) const { return now < reduced_until ? reduced_to : CatalogAccess::tables; }
   // False: nothing is left to do without.

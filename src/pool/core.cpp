@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "pool/client_login.h"
+#include "pool/recovery.h"
 #include "pool/server_login.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
@@ -27,7 +28,8 @@ Server::Server() : Conn(false) {}
 Server::~Server() = default;
 
 Core::Core(Host& host, Directory& directory, Ledger& ledger, const Settings& settings, StatementTable::Digest digest, size_t worker)
-    : host_(host), directory_(directory), ledger_(ledger), settings_(settings), statement_relay_(*this, digest), parameters_(settings.tracked), worker_(worker) {}
+    : host_(host), directory_(directory), ledger_(ledger), settings_(settings), statement_relay_(*this, digest), parameters_(settings.tracked),
+      guard_(*this, settings, digest), worker_(worker) {}
 
 Core::~Core() {
   while (!clients_.empty()) {
@@ -77,6 +79,7 @@ Client& Core::open_own(Pool& pool) {
 void Core::client_input(Client& client, std::string_view bytes) {
   if (client.dead) return;
   client.input_at = now_;
+  if (client.recovery && !bytes.empty()) [[unlikely]] return recoveries_.input(client, bytes);
   const size_t fresh = bytes.size();
   std::string joined;
   if (!client.held.empty()) {
@@ -147,6 +150,7 @@ size_t Core::idle_input(Client& client, std::string_view in) {
 }
 
 void Core::client_gone(Client& client) {
+  if (client.server != nullptr && client.server->guard.active()) guard_.client_left(client);
   if (!client.dead) close_client(client, {.text = {}, .reason = "client unexpected eof"});
 }
 
@@ -163,6 +167,7 @@ void Core::send_error(Client& client, std::string_view severity, std::string_vie
 
 void Core::close_client(Client& client, const Farewell& farewell) {
   if (client.dead) return;
+  if (client.recovery) return recoveries_.close(client, farewell);
   if (!farewell.text.empty()) host_.log(LogLevel::warning, &client, "pooler error: " + std::string(farewell.text));
   if (!client.own) {
     const std::string_view why = !farewell.reason.empty() ? farewell.reason : !farewell.text.empty() ? farewell.text : "client close request";
@@ -223,7 +228,7 @@ void Core::close_server(Server& server, std::string_view why) {
   if (server.state == ServerState::connecting || server.state == ServerState::login) --pool.connecting;
   ledger_.give_server(pool);
   Client* client = server.client;
-  const bool unsent = client != nullptr && (server.chore == Chore::login || server.chore == Chore::position);  // of its requests
+  const bool unsent = client != nullptr && (server.chore == Chore::login || server.chore == Chore::position || server.chore == Chore::inquiry);  // of its requests
   server.client = nullptr;
   if (client != nullptr && client->pass != 0) server.parting.cut_off = true;
   // Behind half a message it would be taken for more of that: a Query that lacks two bytes would be carried out.
@@ -249,15 +254,11 @@ void Core::close_server(Server& server, std::string_view why) {
   if (server_gone_) server_gone_();
 }
 
-bool Core::interrupt(Server& /*server*/, std::string_view /*why*/) { return false; }
-
 // What the client of a server that has died is told: nothing that is not certain, and nothing twice.
 Farewell Core::farewell_of(const Server& server) const {
   if (server.parting.said_goodbye) return {};  // in the server's own words
   // A client that keeps its server is ready for requests before it has sent any.
-  if (server.transaction.may_commit() && !server.requests.clean() && settings_.rules.doubt_is_said) {
-    return {.sqlstate = "08007", .text = "server connection lost: whether the transaction was committed is not known"};
-  }
+  if (server.transaction.may_commit() && !server.requests.clean() && settings_.rules.doubt_is_said) return kCommitUnknown;
   if (server.transaction.status() != 'I' || !server.requests.empty()) {
     return {.sqlstate = "08006", .text = "server connection lost: the transaction was rolled back"};
   }
@@ -275,7 +276,7 @@ void Core::server_lost(Server& server, std::string_view why) {
   }
   note_loss(*server.pool);
   if (!server.input_wanted) return;  // its last words lie unread; the shell comes to the end again behind them
-  close_server(server, why);
+  recoveries_.server_lost(server, LossCause::closed, why);
 }
 
 void Core::drained(Conn& conn) {
@@ -320,6 +321,7 @@ Pool* Core::find_pool(std::string_view database, std::string_view user) {
 
 void Core::tidy() {
   if (!signals_.idle()) [[unlikely]] signals_.progress();
+  if (!recoveries_.idle()) [[unlikely]] recoveries_.progress();
   if (!dead_.empty()) free_dead();
 }
 

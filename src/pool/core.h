@@ -4,8 +4,8 @@
 // the order in which they must happen. Between two calls no decision is pending: what can be lent is lent.
 //
 // Invariants: a server is lent to one client at a time and returns to its pool only when it owes nothing and is outside a
-// transaction; no byte of a client is lost, doubled or given to another one; what has been sent to a server is never sent
-// again to another one; a server of an older term than the newest known is never lent. While a server that no cluster moves has let
+// transaction; no byte of a client is lost, doubled or given to another one; only recovery.h sends a request
+// again to another server; a server of an older term than the newest known is never lent. While a server that no cluster moves has let
 // nobody in, one connection at a time knocks there; who waits hears of its refusal unless another server will be free.
 // Once a pool that follows a cluster has lost a server, each of its others answers the check query before it is lent again.
 //
@@ -25,11 +25,14 @@
 
 #include "pool/backend_signals.h"
 #include "pool/batch.h"
+#include "pool/commit_guard.h"
 #include "pool/conn.h"
 #include "pool/directory.h"
 #include "pool/host.h"
 #include "pool/internal_requests.h"
 #include "pool/login_checks.h"
+#include "pool/query_block.h"
+#include "pool/recovery_driver.h"
 #include "pool/replica_reads.h"
 #include "pool/sequence_values.h"
 #include "pool/server_picker.h"
@@ -74,6 +77,8 @@ struct Farewell {
   std::string_view severity = "FATAL";
   std::string_view reason = {};  // for the log, where the peer reads nothing or more
 };
+
+inline constexpr Farewell kCommitUnknown{.sqlstate = "08007", .text = "server connection lost: whether the transaction was committed is not known"};
 
 inline constexpr const char* kSwitchover = "a switchover";  // as RouteState::why
 
@@ -165,7 +170,7 @@ class Core {
   void close_server(Server& server, std::string_view why);
   // Closes a server that is still connected, and recovers its client's transaction on another one. False: recovery does not apply to
   // this client, and nothing has happened.
-  bool interrupt(Server& server, std::string_view why);
+  bool interrupt(Server& server, std::string_view why) { return recoveries_.take_over(server, LossCause::superseded, why); }
 
   // shutdown.cpp. Nothing is lent while paused. Closes those that wait for a server; all, also those that have one.
   void pause_all(bool paused);
@@ -206,8 +211,11 @@ class Core {
 
  private:
   friend class BackendSignals;
+  friend class CommitGuard;
   friend class InternalRequests;
   friend class LoginChecks;
+  friend class QueryBlock;
+  friend class RecoveryDriver;
   friend class ReplicaReads;
   friend class SequenceValues;
   friend class ServerPicker;
@@ -314,7 +322,9 @@ class Core {
   Step take_request(Client& client, Walk& walk);
   Step take_query(Client& client, Walk& walk);
   void pass_named(Client& client, Walk& walk);
-  Step take_traced_query(Client& client, const Walk& walk, Step step);
+  Step take_traced_query(Client& client, Walk& walk, Step step);
+  Step take_execute(Client& client, Walk& walk);
+  Step take_sync(Client& client, Walk& walk);
   bool suspect_query(Client& client, Traces traces);
   Step rewrite_named(Client& client, Walk& walk);
   void pass_before(Walk& walk);
@@ -331,17 +341,22 @@ class Core {
   Response take_response(Server& server, Walk& walk);
   Response take_ready(Server& server, Walk& walk);
   Response take_error(Server& server, Walk& walk);
+  bool ends_server(Server& server, Walk& walk);
   Response give_up(Server& server, Walk& walk, std::string_view why);
   void emit_due(Server& server, Walk& walk);
   size_t end_transaction(Server& server, std::string_view rest);
-  size_t idle_responses(Server& server, std::string_view in);
-  size_t chore_responses(Server& server, std::string_view in);
   void send_batch(Client& client);
+  void send_responses(Client& client, Batch& responses);
   void send_notification(Server& server, std::string_view message);
-  bool chore_survives(Server& server, std::string_view message);
   void on_error(Server& server, std::string_view body, bool duplicate);
   void on_parameter(Server& server, std::string_view body);
   void on_complete_tag(Server& server, std::string_view body);
+
+  // internal_responses.cpp: responses that no client waits for.
+  size_t idle_responses(Server& server, std::string_view in);
+  size_t chore_responses(Server& server, std::string_view in);
+  bool chore_survives(Server& server, std::string_view message);
+  bool ends_server(Server& server, const wire::Message& message);
 
   [[nodiscard]] Tracking tracking_of(const Pool& pool) const { return pool.database->session_tracking.value_or(settings_.session_tracking); }
   static int pinned_servers(const Pool& pool) { return pool.share != nullptr ? pool.share->pinned.load() : pool.pinned; }
@@ -412,6 +427,9 @@ class Core {
   const Settings& settings_;
   StatementRelay statement_relay_;
   ParameterSpace parameters_;
+  CommitGuard guard_;
+  QueryBlock query_block_{*this};
+  RecoveryDriver recoveries_{*this};
   LoginChecks login_checks_{*this};
   BackendSignals signals_{*this};
   ReplicaReads replica_reads_{*this};

@@ -6,7 +6,7 @@
 namespace pgdba::pool {
 
 std::span<const RuleName> rule_names() {
-  static constexpr std::array<RuleName, 11> names{{{"newest_term_only", &Rules::newest_term_only},
+  static constexpr std::array<RuleName, 15> names{{{"newest_term_only", &Rules::newest_term_only},
                                                    {"fresh_view_only", &Rules::fresh_view_only},
                                                    {"supported_leader_only", &Rules::supported_leader_only},
                                                    {"hold_in_switchover", &Rules::hold_in_switchover},
@@ -16,7 +16,11 @@ std::span<const RuleName> rule_names() {
                                                    {"verify_after_promotion", &Rules::verify_after_promotion},
                                                    {"doubt_is_said", &Rules::doubt_is_said},
                                                    {"own_parameters", &Rules::own_parameters},
-                                                   {"whole_messages", &Rules::whole_messages}}};
+                                                   {"whole_messages", &Rules::whole_messages},
+                                                   {"id_before_commit", &Rules::id_before_commit},
+                                                   {"id_boundary", &Rules::id_boundary},
+                                                   {"replicated_commit", &Rules::replicated_commit},
+                                                   {"identical_results", &Rules::identical_results}}};
   return names;
 }
 
@@ -91,11 +95,12 @@ RouteState reader_route(const ClusterState& state) {
 std::string_view verify_question() {
   return "SELECT pg_catalog.pg_is_in_recovery(), (SELECT system_identifier FROM pg_catalog.pg_control_system()),"
          " pg_catalog.current_setting('pgdba.term', true),"
-         " pg_catalog.current_setting('pgdba.ha_config', true) OPERATOR(pg_catalog.~~) '% gate=closed %'";
+         " pg_catalog.current_setting('pgdba.ha_config', true) OPERATOR(pg_catalog.~~) '% gate=closed %',"
+         " pg_catalog.current_setting('pgdba.starts', true)";
 }
 
 std::string judge_server(const Server& server, const std::vector<std::optional<std::string>>& row, const Expected& expected, const Rules& rules) {
-  if (row.size() != 4 || !row[0] || !row[1]) return "the server did not report its role";
+  if (row.size() < 4 || !row[0] || !row[1]) return "the server did not report its role";
   if (expected.system_identifier != 0 && *row[1] != std::to_string(expected.system_identifier)) return "the server belongs to another cluster";
   if (server.pool->database->route != Route::primary) return {};
   if (*row[0] != "f") return std::string(kNotYetPrimary);

@@ -33,6 +33,11 @@ void InternalRequests::append_flush() {
   wire::store_u32(at + 1, wire::kMinLength);
 }
 
+void InternalRequests::append_sync(Server& server) {
+  core_.batch_.own(std::string_view("S\0\0\0\4", 5));
+  server.requests.push(Request::sync);
+}
+
 // Sends messages that do not outlive the call, behind those of the batch.
 void InternalRequests::send(Server& server, std::string_view messages) {
   core_.batch_.pass(messages);

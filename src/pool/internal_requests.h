@@ -17,6 +17,7 @@ class InternalRequests {
   void append_query(std::string_view sql);
   void append_parse(std::string_view sql);
   void append_flush();
+  void append_sync(Server& server);  // the client receives its ReadyForQuery
   void send(Server& server, std::string_view messages);
   static void open_portal(Server& server, std::string& messages, std::string_view sql);
   static void execute_portal(Server& server, std::string& messages, size_t rows);

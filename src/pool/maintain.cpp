@@ -171,6 +171,7 @@ void Core::tick_lent(Pool& pool) {
       continue;
     }
     if (client == nullptr || client->own) continue;
+    if (!server.guard.withheld.empty()) guard_.release_slow_output(server);
     const User* user = client->user;
     const Micros query = user != nullptr && user->query_timeout ? *user->query_timeout : settings_.query_timeout;
     const Micros idle = user != nullptr && user->idle_transaction_timeout ? *user->idle_transaction_timeout : settings_.idle_transaction_timeout;

@@ -40,6 +40,9 @@ bool names_statement(char type, std::string_view message) {
   return body.size() <= before || body[before] != 0;
 }
 
+// Autocommit reads are recorded inline, without a call of CommitGuard.
+bool only_reads(const Server& server) { return !server.guard.complex && server.left.traces.kinds == 0; }
+
 }  // namespace
 
 // Which names hold, and which statements the server has, is not known: DISCARD has not been answered, or a Parse before the
@@ -77,9 +80,12 @@ void Core::pace(Conn& source, const Conn& sink) {
 // The requests before it have been answered, if there were any. False: it waits for the session to go on.
 [[gnu::always_inline]] inline bool Core::begin_requests(Client& client, const Walk& walk, bool starts_here) {
   Server& server = *client.server;
+  server.transaction.requests_begin(server.requests.unsynced());
+  const bool continues = std::exchange(server.guard.waiting, false) && server.guard.commit != CommitState::ended;
+  guard_.requests_begin(client, server);
+  if (continues) [[unlikely]] return true;
   if ((client.session_mode || client.session.pins != 0) && starts_here && session_waits(client, {walk.at, walk.have()})) return false;
   client.request_at = now_;
-  server.transaction.requests_begin();
   if (server.transaction.status() == 'I') client.transaction_at = now_;
   if (!server.ours.preface.empty() && server.ours.hidden == 0) [[unlikely]] {
     batch_.pass(server.ours.preface);
@@ -126,6 +132,14 @@ void Core::part_with(Client& client, const Walk& walk, const Farewell& farewell)
     pass_before(walk);
     return take_traced_query(client, walk, step);
   }
+  if (server.guard.active()) {
+    if (only_reads(server) && !server.requests.unsynced() && begins_with_select(text)) {
+      server.guard.access = Access::read;
+      server.guard.commit = CommitState::sent;
+    } else if (const Step guarded = guard_.query(client, walk, text, step == Step::taken); guarded != Step::passed) {
+      return guarded;
+    }
+  }
   note_use(server, text);
   server.requests.push(Request::query);
   if (!server.transaction.may_commit()) server.transaction.statement(ending_of_query(message, !whole));
@@ -133,7 +147,7 @@ void Core::part_with(Client& client, const Walk& walk, const Farewell& farewell)
 }
 
 // A Query that may change the session. `step` is `taken` if another Query has already replaced it.
-Step Core::take_traced_query(Client& client, const Walk& walk, Step step) {
+Step Core::take_traced_query(Client& client, Walk& walk, Step step) {
   Server& server = *client.server;
   const bool whole = walk.whole();
   const std::string_view text = text_of(walk.seen());
@@ -141,6 +155,7 @@ Step Core::take_traced_query(Client& client, const Walk& walk, Step step) {
   if (whole && tracker_.refuses(client, traces)) {
     internal_.append_query("statement refused by the pooler");  // PostgreSQL's syntax error also aborts the transaction
     server.requests.push(Request::query, Show::refused);
+    server.guard.lose_track();
     return Step::taken;
   }
   if (client.rewrite && step == Step::passed && whole && !traces.statements.empty()) {
@@ -152,6 +167,9 @@ Step Core::take_traced_query(Client& client, const Walk& walk, Step step) {
   const bool changed = translated && translated->text != text;
   const std::vector<Reset> resets = changed ? std::vector<Reset>() : std::exchange(traces.resets, {});
   if ((signals && !translated) || !suspect_query(client, std::move(traces))) return Step::incomplete;
+  if (server.guard.active()) {
+    if (const Step guarded = guard_.query(client, walk, text, step == Step::taken); guarded != Step::passed) return guarded;
+  }
   note_use(server, text);
   if (!server.transaction.may_commit()) server.transaction.statement(ending_of_query(walk.seen(), !whole));
   if (startup_resets_.send_query(client, text, resets)) return Step::taken;
@@ -163,27 +181,53 @@ Step Core::take_traced_query(Client& client, const Walk& walk, Step step) {
   return Step::taken;
 }
 
+[[gnu::always_inline]] inline Step Core::take_execute(Client& client, Walk& walk) {
+  Server& server = *client.server;
+  if (GuardedTransaction& guard = server.guard; guard.active()) {
+    if (only_reads(server) && walk.body().starts_with('\0') && guard.portals.of({}) == kRead) {
+      guard.access = Access::read;
+      guard.unanswered = true;
+    } else if (guard_.execute(client, walk) == Step::incomplete) {
+      return Step::incomplete;
+    }
+  }
+  if (!server.ours.portal_resets.empty()) [[unlikely]] return startup_resets_.execute(client, walk);
+  server.requests.push(Request::execute);
+  server.transaction.execute(walk.seen());
+  return Step::passed;
+}
+
+[[gnu::always_inline]] inline Step Core::take_sync(Client& client, Walk& walk) {
+  Server& server = *client.server;
+  if (GuardedTransaction& guard = server.guard; guard.active()) {
+    if (!guard.complex && guard.barrier == Barrier::open && guard.journal.complete()) {
+      guard.commit = CommitState::sent;
+      guard.parsed_unnamed = false;
+    } else if (guard_.sync(client, walk) == Step::incomplete) {
+      return Step::incomplete;
+    }
+  }
+  server.requests.push(Request::sync);
+  server.naming.fresh_unnamed = false;
+  return Step::passed;
+}
+
 // `lost`: the client is, too.
 [[gnu::always_inline]] inline Step Core::take_request(Client& client, Walk& walk) {
   Server& server = *client.server;
   Requests& requests = server.requests;
+  if (server.guard.barrier == Barrier::closed && guard_.stops_at_barrier(client, walk)) [[unlikely]] return Step::incomplete;
   switch (*walk.at) {
     case wire::frontend::query: return take_query(client, walk);
-    case wire::frontend::sync:
-      requests.push(Request::sync);
-      server.naming.fresh_unnamed = false;
-      return Step::passed;
+    case wire::frontend::sync: return take_sync(client, walk);
     case wire::frontend::function_call:
       if (walk.have() < kFunctionCallHead && !walk.whole()) return Step::incomplete;
       if (client.session.tracking != Tracking::off && calls_user_function(walk.seen())) server.left.traces.kinds |= trace::anything;
+      if (server.guard.active() && guard_.function_call(client, walk) == Step::incomplete) return Step::incomplete;
       requests.push(Request::function_call);
       if (!server.transaction.may_commit()) server.transaction.statement(Ending::none);
       return Step::passed;
-    case wire::frontend::execute:
-      if (!server.ours.portal_resets.empty()) [[unlikely]] return startup_resets_.execute(client, walk);
-      requests.push(Request::execute);
-      server.transaction.execute(walk.seen());
-      return Step::passed;
+    case wire::frontend::execute: return take_execute(client, walk);
     case wire::frontend::copy_done:
     case wire::frontend::copy_fail: requests.copy_ended_by_client(); return Step::passed;
     case wire::frontend::bind:
@@ -229,8 +273,13 @@ size_t Core::forward_requests(Client& client, std::string_view in) {
   }
   batch_.pass(walk.run, walk.at);
   flush_to_server(*client.server);
+  const auto done = static_cast<size_t>(walk.at - in.data());
+  if (GuardedTransaction& guard = client.server->guard; guard.active()) {
+    guard.journal.add({in.data(), done}, settings_.transaction_recovery_size);
+    if (!guard.deferred.empty()) [[unlikely]] query_block_.send_deferred(*client.server);
+  }
   if (client.server->requests.fake_is_due()) emit_fakes(client);
-  return static_cast<size_t>(walk.at - in.data());
+  return done;
 }
 
 // False: a Query of ours has to go first, and that waits until what is under way has been answered.
@@ -312,9 +361,7 @@ void Core::emit_fakes(Client& client) {
 
 void Core::flush_to_client(Client& client) {
   if (answers_.empty()) return;
-  client.backlog = !host_.send(client, answers_.take());
-  answers_.clear();
-  if (client.server != nullptr) pace(*client.server, client);
+  send_responses(client, answers_);
   // Nothing but its own reading slows down a client whose requests need no server.
   if (client.backlog) want_input(client, false);
 }

@@ -12,15 +12,6 @@ namespace pgdba::pool {
 
 namespace {
 
-// Messages that have to be seen as a whole are this short, or they are passed on unseen.
-constexpr size_t kMaxSeen = 65536;
-
-// A server that is nobody's may say these; anything else means that we have lost count.
-bool unasked(char type) {
-  return type == wire::backend::parameter_status || type == wire::backend::notice_response ||
-         type == wire::backend::notification_response;
-}
-
 bool is_own_notification(const Server& server, std::string_view message) {
   return message.size() >= wire::kHeadSize + 4 && wire::load_u32(message.data() + wire::kHeadSize) == server.key.pid;
 }
@@ -84,6 +75,15 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
   if (walk.size != 6 || !requests.ready()) return give_up(server, walk, "server sent an unexpected ReadyForQuery");
   server.transaction.ready(walk.at[5]);
   server.copying = false;
+  if (GuardedTransaction& guard = server.guard; guard.active()) {
+    if (!guard.complex && requests.empty()) {
+      guard.commit = CommitState::ended;
+      guard.barrier = Barrier::closed;
+      client.session.repeated = false;
+    } else {
+      guard_.ready(server, walk);
+    }
+  }
   if (server.left.undone && session_settings_.restore_startup(server)) [[unlikely]] return Response::hidden;
   // Between transactions the server goes back; in session mode, and with a replication connection, never.
   const bool lent_by_transaction = !client.session_mode && !client.replication;
@@ -110,6 +110,7 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
     return Response::shown;
   }
   if (!lent_by_transaction || (!requests.empty() && settings_.rules.owes_nothing)) return Response::shown;
+  if (server.guard.waiting) [[unlikely]] return Response::shown;  // its pipeline continues on this server
   if (client.session.pins != 0 && tracker_.unknown_of(server) == 0) [[unlikely]] {
     if (requests.empty()) server.left.traces = {};  // they describe only the running transaction
     return Response::shown;                         // it keeps its server
@@ -132,11 +133,22 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
   if ((server.left.traces.kinds & trace::setting) != 0) server.left.traces.kinds |= trace::listed;
   std::string replacement = walk.whole() ? StatementRelay::client_error(server, failed, body) : std::string();
   if (replacement.empty() && walk.whole() && server.ours.insertions) replacement = server.ours.insertions->with_client_position(walk.seen());
+  if (server.guard.active()) {
+    if (std::string other = guard_.failed(server, walk); !other.empty()) replacement = std::move(other);
+  }
   if (replacement.empty()) return Response::shown;
   pass_before(walk);
   batch_.pass(replacement);
   send_batch(*server.client);  // `replacement` lives no longer
   return Response::hidden;
+}
+
+// For an error or a notice. True: the server has been closed, and its client is being recovered.
+bool Core::ends_server(Server& server, Walk& walk) {
+  if (!server.guard.active() || !walk.whole() || !recoveries_.announced_loss(server, walk.body())) return false;
+  pass_before(walk);
+  send_batch(*server.client);
+  return ends_server(server, {*walk.at, walk.body()});
 }
 
 [[gnu::always_inline]] inline Core::Response Core::take_response(Server& server, Walk& walk) {
@@ -148,17 +160,24 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
     if (type == wire::backend::command_complete && walk.whole() && server.ours.insertions->complete(walk.body())) return Response::hidden;
     if (type == wire::backend::ready_for_query) server.ours.insertions.reset();
   }
+  if (server.guard.block_step != BlockStep::none) [[unlikely]] {
+    const Step step = query_block_.response(server, walk);
+    if (step != Step::passed) return step == Step::taken ? Response::hidden : step == Step::lost ? Response::lost : Response::incomplete;
+  }
   switch (type) {
     case wire::backend::parse_complete:
       if (requests.next_parse() != nullptr) StatementRelay::note_parsed(server);
       break;
+    case wire::backend::notice_response:
+      if (ends_server(server, walk)) return Response::lost;
+      server.guard.has_notice = true;
+      [[fallthrough]];
     case wire::backend::parameter_description:
     case wire::backend::data_row:
-    case wire::backend::notice_response:
       if (!requests.hides_next()) return Response::shown;
       if (!walk.whole()) return Response::incomplete;
       if (type == wire::backend::parameter_description) server.naming.parsed_types = walk.body();
-      if (type == wire::backend::data_row) statement_relay_.on_parser_settings(server, walk.body());
+      if (type == wire::backend::data_row && !CommitGuard::read_id(server, walk.body())) statement_relay_.on_parser_settings(server, walk.body());
       return Response::hidden;
     case wire::backend::no_data:
     case wire::backend::row_description:
@@ -174,10 +193,11 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
     case wire::backend::command_complete:
       if (!walk.whole() && walk.size < kMaxSeen) return Response::incomplete;
       on_complete_tag(server, walk.body());
+      if (server.guard.ending != Control::none) CommitGuard::completed(server, walk.body());
       server.copying = false;
       break;
     case wire::backend::ready_for_query: return walk.whole() ? take_ready(server, walk) : Response::incomplete;
-    case wire::backend::error_response: return take_error(server, walk);
+    case wire::backend::error_response: return ends_server(server, walk) ? Response::lost : take_error(server, walk);
     case wire::backend::parameter_status:
       if (walk.size > kMaxSeen) return give_up(server, walk, "server sent a parameter that is too long");
       if (!walk.whole()) return Response::incomplete;
@@ -185,13 +205,18 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
       return Response::shown;
     case wire::backend::notification_response:
       if (!walk.whole()) return walk.size < kMaxSeen ? Response::incomplete : Response::shown;
-      if (!is_own_notification(server, walk.seen())) return Response::shown;
+      // Notifications are not part of a transaction's results, and arrive only between transactions.
+      if (!is_own_notification(server, walk.seen()) && !server.guard.active()) return Response::shown;
       pass_before(walk);
       send_batch(*server.client);
+      if (!server.guard.withheld.empty()) guard_.release_output(server);
       send_notification(server, walk.seen());
       return Response::hidden;
     case wire::backend::copy_in_response:
-    case wire::backend::copy_both_response: requests.copy_in(); [[fallthrough]];
+    case wire::backend::copy_both_response:
+      requests.copy_in();
+      guard_.copy_begins(server);
+      [[fallthrough]];
     case wire::backend::copy_out_response: server.copying = true; return Response::shown;
     default: return Response::shown;  // COPY's data and end
   }
@@ -220,7 +245,9 @@ size_t Core::forward_responses(Server& server, std::string_view in) {
       walk.at += walk.size;
       continue;
     }
-    response = take_response(server, walk);
+    // A client that has half a message cannot be told anything.
+    const bool collects = !walk.whole() && server.guard.active() && walk.size <= std::max(settings_.transaction_recovery_size, kMaxSeen);
+    response = collects ? Response::incomplete : take_response(server, walk);
     if (response == Response::lost) return in.size();
     if (response == Response::hidden && !walk.whole()) response = Response::incomplete;
     if (response == Response::incomplete) break;
@@ -274,38 +301,14 @@ void Core::send_batch(Client& client) {
   size_t bytes = 0;
   for (const Slice& slice : batch_.take()) bytes += slice.size;
   client.pool->stats.sent += bytes;
-  client.backlog = !host_.send(client, batch_.take());
-  batch_.clear();
-  if (client.server != nullptr) pace(*client.server, client);
+  send_responses(client, batch_);
 }
 
-// A server that owes nothing: what it says of itself is noted, anything else makes it useless.
-size_t Core::idle_responses(Server& server, std::string_view in) {
-  size_t done = 0;
-  while (in.size() - done >= wire::kHeadSize) {
-    const char type = in[done];
-    const uint32_t length = wire::load_u32(in.data() + done + 1);
-    const size_t size = size_t{length} + 1;
-    if (length < wire::kMinLength || size > kMaxSeen || !unasked(type)) {
-      std::string why = "idle server got dirty";
-      if (type == wire::backend::error_response && in.size() - done >= size) {
-        if (auto fields = wire::parse_error_response(in.substr(done + wire::kHeadSize, size - wire::kHeadSize))) {
-          // Ended by an administrator, say: its last words.
-          const bool planned = fields->sqlstate == "57P01" && server.pool->database->route != Route::fixed && !route(Route::primary).open;
-          if (!planned) host_.log(LogLevel::warning, &server, std::string(fields->severity) + ": " + std::string(fields->message));
-          why = planned ? "the server was shut down for a change of primary" : "server conn crashed?";
-          note_loss(*server.pool);
-        }
-      }
-      close_server(server, why);
-      return in.size();
-    }
-    if (in.size() - done < size) return done;
-    if (type == wire::backend::parameter_status) on_parameter(server, in.substr(done + wire::kHeadSize, size - wire::kHeadSize));
-    if (type == wire::backend::notification_response && server.client != nullptr) send_notification(server, in.substr(done, size));
-    done += size;
-  }
-  return done;
+void Core::send_responses(Client& client, Batch& responses) {
+  if (client.server != nullptr && (client.recovery || client.server->guard.observes_output())) guard_.deliver(client, responses.take());
+  else client.backlog = !host_.send(client, responses.take());
+  responses.clear();
+  if (client.server != nullptr) pace(*client.server, client);
 }
 
 // What an error tells of the server itself.
@@ -341,6 +344,7 @@ void Core::on_complete_tag(Server& server, std::string_view body) {
   static constexpr std::string_view deallocate("DEALLOCATE ALL", 15), discard("DISCARD ALL", 12);
   static constexpr std::string_view one("DEALLOCATE", 11);
   if (body == one && !server.naming.deallocated.empty() && server.client != nullptr) {
+    CommitGuard::name_changes(*server.client, server.naming.deallocated);
     server.client->session.statements->remove(std::exchange(server.naming.deallocated, {}));
     return;
   }
@@ -348,7 +352,10 @@ void Core::on_complete_tag(Server& server, std::string_view body) {
   if (body == discard && server.client == nullptr) server.parameters = parameters_.with_own(server.parameters, {});
   server.statements.clear();
   ClientStatements* names = server.client != nullptr ? server.client->session.statements.get() : nullptr;
-  if (names != nullptr) names->clear();
+  if (names != nullptr) {
+    names->for_each_name([&](std::string_view name) { CommitGuard::name_changes(*server.client, name); });
+    names->clear();
+  }
   // What is under way behind it holds.
   for (const Undo& entry : server.requests.pending()) {
     if (!entry.statement || entry.unnamed || entry.handover || entry.show == Show::duplicate) continue;
@@ -376,86 +383,12 @@ void Core::on_parameter(Server& server, std::string_view body) {
   if (!index) return on_untracked(server, parsed->name, parsed->value);
   server.parameters = parameters_.with(server.parameters, *index, parsed->value);
   if (server.client != nullptr && server.chore == Chore::none && (server.ours.hidden == 0 || server.ours.restoring)) {
+    if (server.guard.active() && !server.guard.parameters_before) {
+      server.guard.parameters_before = server.client->session.parameters;
+      server.guard.complex = true;
+    }
     server.client->session.parameters = parameters_.with(server.client->session.parameters, *index, parsed->value);
   }
-}
-
-// False: the error has closed the server.
-bool Core::chore_survives(Server& server, std::string_view message) {
-  const std::string_view body = message.substr(wire::kHeadSize);
-  const wire::ErrorFields fields = wire::parse_error_response(body).value_or(wire::ErrorFields{});
-  if (server.chore == Chore::session) {
-    server.left.query->failed = true;  // it is asked again after the next transaction
-    server.left.query->denied = fields.sqlstate.starts_with("42");
-    if (fields.severity != "FATAL" || server.client == nullptr) return true;
-    send(*server.client, message);
-    server.parting.said_goodbye = true;
-  } else if (server.chore == Chore::login) {
-    server.login_query->read_error(body);
-  } else if (server.chore != Chore::position) {
-    chore_failed(server, body);
-    return false;
-  }
-  return true;
-}
-
-// Answers to our own housekeeping. They are for nobody; an error means that this server is not fit.
-size_t Core::chore_responses(Server& server, std::string_view in) {
-  size_t done = 0;
-  while (in.size() - done >= wire::kHeadSize) {
-    if (server.pass != 0) {
-      const size_t more = std::min<size_t>(server.pass, in.size() - done);
-      server.pass -= static_cast<uint32_t>(more);
-      done += more;
-      continue;
-    }
-    const char type = in[done];
-    const uint32_t length = wire::load_u32(in.data() + done + 1);
-    const size_t size = size_t{length} + 1;
-    if (length < wire::kMinLength) {
-      close_server(server, "server sent an invalid message");
-      return in.size();
-    }
-    if (in.size() - done < size) {
-      if (size <= kMaxSeen) return done;
-      if (server.chore == Chore::session) server.left.query->failed = true;  // a value that is not seen is still there
-      server.pass = static_cast<uint32_t>(size - (in.size() - done));
-      return in.size();
-    }
-    const std::string_view body = in.substr(done + wire::kHeadSize, size - wire::kHeadSize);
-    done += size;
-    if (type == wire::backend::parameter_status) on_parameter(server, body);
-    if (type == wire::backend::command_complete) on_complete_tag(server, body);
-    // It may have come to listen just now.
-    if (type == wire::backend::notification_response && server.client != nullptr) send_notification(server, in.substr(done - size, size));
-    if (server.chore == Chore::session && type == wire::backend::data_row) server.left.query->read_row(body);
-    if (server.chore == Chore::login && type == wire::backend::data_row) server.login_query->read_row(body);
-    if (type == wire::backend::data_row && (server.chore == Chore::verify || server.chore == Chore::position)) {
-      server.arrival.row.clear();
-      if (auto values = wire::parse_data_row(body)) {
-        for (const auto& value : *values) server.arrival.row.emplace_back(value ? std::optional<std::string>(*value) : std::nullopt);
-      }
-    }
-    if (type == wire::backend::error_response && !chore_survives(server, in.substr(done - size, size))) return in.size();
-    if (type == wire::backend::ready_for_query) {
-      server.transaction.ready(size == 6 ? body[0] : 'E');
-      if (server.transaction.status() != 'I') {
-        close_server(server, "an internal query left a transaction open");
-        return in.size();
-      }
-      // Nothing may follow: what comes next is the answer to what is sent from now on.
-      if (done < in.size()) {
-        done += idle_responses(server, in.substr(done));
-        if (server.dead || done < in.size()) {
-          close_server(server, "server sent an unexpected message");
-          return in.size();
-        }
-      }
-      chore_done(server);
-      return in.size();
-    }
-  }
-  return done;
 }
 
 }  // namespace pgdba::pool

@@ -14,6 +14,22 @@ void Requests::push(Undo undo) {
   undo_.push_back(std::move(undo));
 }
 
+bool Requests::has_batch_end() const {
+  for (size_t i = 0; i < count_; ++i) {
+    if (ends_batch(request_of(ring_[(first_ + i) & (capacity_ - 1)]))) return true;
+  }
+  return false;
+}
+
+std::vector<Request> Requests::of_client() const {
+  std::vector<Request> requests;
+  for (size_t i = 0; i < count_; ++i) {
+    const uint8_t entry = ring_[(first_ + i) & (capacity_ - 1)];
+    if (show_of(entry) != Show::hide && request_of(entry) != Request::copy_end) requests.push_back(request_of(entry));
+  }
+  return requests;
+}
+
 Requests::Failed Requests::error() {
   Failed failed;
   surplus_ += passed_over_;

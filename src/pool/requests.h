@@ -35,6 +35,8 @@ enum class Request : uint8_t {
   copy_end,  // a CopyDone or CopyFail sent before the server asked for data; nothing answers it
 };
 
+inline bool ends_batch(Request request) { return request == Request::sync || request == Request::query || request == Request::function_call; }
+
 enum class Show : uint8_t {
   forward,    // the client gets the answer
   hide,       // our own request: the client must not see the answer
@@ -66,6 +68,11 @@ class Requests {
   [[nodiscard]] bool clean() const { return count_ == 0 && !skipping_ && !unsynced_ && surplus_ == 0; }
   // The server may hold back responses until it receives a Sync or a Flush.
   [[nodiscard]] bool needs_flush() const { return count_ != 0 && unsynced_; }
+  [[nodiscard]] bool unsynced() const { return unsynced_; }
+  [[nodiscard]] bool in_copy() const { return in_copy_; }
+  [[nodiscard]] bool has_batch_end() const;
+  // The requests for which the client expects an answer.
+  [[nodiscard]] std::vector<Request> of_client() const;
   // How many ReadyForQuery are due is known exactly.
   [[nodiscard]] bool certain() const { return surplus_ == 0; }
   // A Parse or Close of a known statement is under way, and a Sync behind it: whether it happens is not known before it is
@@ -151,7 +158,7 @@ class Requests {
     while (count_ > 0) {
       const Request head = request_of(ring_[first_]);
       pop();
-      if (head == Request::sync || head == Request::query || head == Request::function_call) {
+      if (ends_batch(head)) {
         if (count_ == 0) unsynced_ = false;
         return true;
       }

@@ -20,6 +20,10 @@ struct Rules {
   bool doubt_is_said = true;      // a lost COMMIT is 08007, not 08006
   bool own_parameters = true;     // a server gets its client's parameters before the client's requests
   bool whole_messages = true;     // nothing of ours is said in the middle of a server's message
+  bool id_before_commit = true;   // a commit is sent only after its transaction ID has arrived
+  bool id_boundary = true;        // the status of an ID that a later start may have reused is not trusted
+  bool replicated_commit = true;  // a recovered commit is reported only after the synchronous standbys have it
+  bool identical_results = true;  // a replayed transaction continues only if its results are the same
 };
 
 struct RuleName {

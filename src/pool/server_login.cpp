@@ -22,6 +22,7 @@ constexpr std::string_view kStartingUp = "57P03";  // the server will be there s
 }  // namespace
 
 void Core::send(Conn& to, std::string_view bytes) {
+  if (bytes.empty()) return;
   const Slice slice{bytes.data(), bytes.size()};
   to.backlog = !host_.send(to, {&slice, 1});
 }
@@ -227,6 +228,8 @@ void Core::logged_in(Server& server) {
 
 // A login costs the new primary more than the first commit does, so one that has succeeded waits for the promotion.
 void Core::verify_answered(Server& server) {
+  if (server.pool->database->route == Route::primary && server.arrival.row.size() > kStartsColumn)
+    server.starts = server.arrival.row[kStartsColumn].value_or("");
   std::string why = directory_.judge(server, std::exchange(server.arrival.row, {}));
   if (server.arrival.ahead) return trade_servers(*server.pool);  // it has only been asked so that its next answer is quick
   const bool waited = server.arrival.early;

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "pool/parameters.h"
+#include "pool/session_objects.h"
 #include "pool/settings.h"
 #include "pool/statements.h"
 #include "pool/traces.h"
@@ -56,6 +57,11 @@ struct Session {
   uint32_t pins = 0;          // of traces.h; the client is pinned while any is set
   uint32_t signal_holds = 0;  // calls that may signal its server (backend_signals.h)
   int64_t pinned_at = 0;
+
+  // Transaction recovery (recovery.h).
+  std::unique_ptr<SessionObjects> objects;  // of a pinned client
+  bool repeated = false;                    // the current transaction is a second attempt
+  bool warned_of_mode = false;
 
   // Sequences (sequence_values.h).
   uint32_t draw = 0;            // draw_key() of its last statement that may have drawn from a sequence

@@ -33,6 +33,11 @@ constexpr std::array<ObjectQuery, 5> kObjectQueries{{
      "(SELECT 'p',NULL,NULL FROM pg_catalog.pg_prepared_statement() WHERE NOT pg_catalog.starts_with(name,'PGDBA_') "
      "LIMIT 1)"},
 }};
+constexpr std::string_view kAllChannels = "(SELECT 'n',c,NULL FROM pg_catalog.pg_listening_channels() c)";
+// The rows of internal queries have a size limit.
+constexpr std::string_view kAllPrepared =
+    "(SELECT 'p',name,CASE WHEN from_sql AND pg_catalog.length(statement) OPERATOR(pg_catalog.<) 16000 THEN statement "
+    "END FROM pg_catalog.pg_prepared_statement() WHERE NOT pg_catalog.starts_with(name,'PGDBA_'))";
 constexpr std::string_view kAnyTemporarySchema =
     "(SELECT 't',NULL,NULL WHERE pg_catalog.pg_my_temp_schema() OPERATOR(pg_catalog.<>) 0)";
 
@@ -46,22 +51,28 @@ std::string values_list(const std::vector<std::string>& names) {
   return list;
 }
 
-// What the definitions of these functions, and of the functions that they call, mention: custom parameters ('g'),
-// setseed() ('r'), LOAD ('d'), and lastval() or currval() ('v').
-std::string mentions(const std::vector<std::string>& functions) {
-  const auto matches = [](const char* pattern) {
-    return " FROM called,pg_catalog.pg_proc p,pg_catalog.regexp_matches(COALESCE(pg_catalog.pg_get_function_sqlbody("
-           "p.oid),p.prosrc) COLLATE pg_catalog.\"C\"," +
-           string_literal(pattern) +
-           ",'gi') m WHERE p.proname OPERATOR(pg_catalog.=) f AND p.oid OPERATOR(pg_catalog.>=) 16384";
-  };
-  return "(WITH RECURSIVE called(caller,f) AS (SELECT f,f::pg_catalog.name COLLATE pg_catalog.\"C\" FROM (" +
+std::string definition_matches(std::string_view pattern) {
+  return " FROM called,pg_catalog.pg_proc p,pg_catalog.regexp_matches(COALESCE(pg_catalog.pg_get_function_sqlbody("
+         "p.oid),p.prosrc) COLLATE pg_catalog.\"C\"," +
+         string_literal(pattern) +
+         ",'gi') m WHERE p.proname OPERATOR(pg_catalog.=) f AND p.oid OPERATOR(pg_catalog.>=) 16384";
+}
+
+// These functions and those that they call.
+std::string with_called(const std::vector<std::string>& functions) {
+  return "WITH RECURSIVE called(caller,f) AS (SELECT f,f::pg_catalog.name COLLATE pg_catalog.\"C\" FROM (" +
          values_list(functions) + ") v(f) UNION SELECT caller,pg_catalog.lower(m[1])::pg_catalog.name" +
-         matches(R"re((\w+)"?\s*\()re") + ") SELECT 'g',m[1] COLLATE pg_catalog.\"default\"," +
-         value_of_setting("m[1]") + matches(R"re((?:'|\mset\s+(?:session\s+)?"?)([a-z_]\w*(?:\.[a-z_]\w*)+))re") +
+         definition_matches(R"re((\w+)"?\s*\()re") + ')';
+}
+
+// What their definitions mention: custom parameters ('g'), setseed() ('r'), LOAD ('d'), and lastval() or currval()
+// ('v').
+std::string mentions(const std::vector<std::string>& functions) {
+  return '(' + with_called(functions) + " SELECT 'g',m[1] COLLATE pg_catalog.\"default\"," + value_of_setting("m[1]") +
+         definition_matches(R"re((?:'|\mset\s+(?:session\s+)?"?)([a-z_]\w*(?:\.[a-z_]\w*)+))re") +
          " UNION SELECT CASE WHEN m[1] IS NOT NULL THEN 'r' WHEN m[2] IS NOT NULL THEN 'd' ELSE 'v' END,"
          "caller COLLATE pg_catalog.\"default\",NULL" +
-         matches(R"re(\m(?:(setseed)|lastval|currval)\s*\(|(?:^|;|\mbegin)\s*(load)\s+')re") + ')';
+         definition_matches(R"re(\m(?:(setseed)|lastval|currval)\s*\(|(?:^|;|\mbegin)\s*(load)\s+')re") + ')';
 }
 
 // Returns no rows.
@@ -80,6 +91,17 @@ std::string stateless_among(const std::vector<std::string>& functions) {
 }
 
 }  // namespace
+
+std::string session_effects_query(const std::vector<std::string>& functions) {
+  const std::string command = R"re((?:^|[;'$]|\("|\m(?:begin|then|else|loop))(?:\s|--[^\n]*\n|/\*.*\*/)*)re";
+  const auto exists = [](const std::string& pattern) { return "EXISTS(SELECT" + definition_matches(pattern) + ')'; };
+  return '(' + with_called(functions) + " SELECT " +
+         exists(R"re(advisory_lock|\mtemp(?:orary)?\s+(?:table|view|sequence)|pg_temp|\mwith\s+hold|)re"
+                "dblink_connect|setseed|" +
+                command + R"re((?:prepare|deallocate|load)\s)re") +
+         ',' + exists("advisory_xact_lock") + ',' +
+         exists("set_config|" + command + R"re((?:set(?!\s+(?:local|constraints)\M)|reset|(?:un)?listen)\s)re") + ") e";
+}
 
 bool FunctionCatalog::are_stateless(const std::vector<std::string>& names, int64_t now) const {
   return !names.empty() && std::ranges::all_of(names, [&](const std::string& name) {
@@ -149,7 +171,10 @@ std::string SessionQuery::sql() const {
   }
   for (const ObjectQuery& query : kObjectQueries) {
     if ((request_.kinds & query.kind) == 0) continue;
-    add(query.kind == trace::temporary && !request_.catalogs ? kAnyTemporarySchema : query.sql);
+    if (request_.lists_objects && (query.kind == trace::channel || query.kind == trace::prepared))
+      add(query.kind == trace::channel ? kAllChannels : kAllPrepared);
+    else
+      add(query.kind == trace::temporary && !request_.catalogs ? kAnyTemporarySchema : query.sql);
   }
   return before + text;
 }
@@ -164,10 +189,16 @@ void SessionQuery::read_row(std::string_view body) {
   const std::string_view name = (*row)[1].value_or("");
   switch (kind) {
     case 't': found |= trace::temporary; return;
-    case 'n': found |= trace::channel; return;
+    case 'n':
+      found |= trace::channel;
+      channels.emplace_back(name);
+      return;
     case 'c': found |= trace::cursor; return;
     case 'l': found |= trace::lock; return;
-    case 'p': found |= trace::prepared; return;
+    case 'p':
+      found |= trace::prepared;
+      prepared.emplace(name, (*row)[2].value_or(""));
+      return;
     case 'f': functions[std::string(name)].stateless = true; return;
     case 'v': functions[std::string(name)].reads_sequences = true; return;
     case 'r':

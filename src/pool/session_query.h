@@ -47,6 +47,10 @@ class FunctionCatalog {
   std::set<std::string> parameters_;
 };
 
+// A subquery with three Boolean columns: whether the definitions of these functions, or of those that they call,
+// mention objects that outlive a rollback, transaction-level advisory locks, or other changes to the session.
+std::string session_effects_query(const std::vector<std::string>& functions);
+
 class SessionQuery {
  public:
   struct Request {
@@ -56,6 +60,7 @@ class SessionQuery {
     std::vector<std::string> functions;  // their definitions are searched for custom parameters
     std::string superuser;               // the login, if it can see settings that the current role cannot
     bool catalogs = true;                // system catalogs are readable
+    bool lists_objects = false;          // all channels and prepared statements are returned
   };
   struct Value {
     std::string name;
@@ -71,6 +76,8 @@ class SessionQuery {
   uint32_t found = 0;
   std::vector<Value> values;
   std::map<std::string, FunctionFacts> functions;
+  std::vector<std::string> channels;
+  std::map<std::string, std::string> prepared;  // the query string of each PREPARE; empty if it is not known
   bool failed = false;
   bool denied = false;  // it failed for lack of a privilege or of a function
 

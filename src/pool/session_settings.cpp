@@ -176,8 +176,12 @@ size_t SessionSettings::hidden_responses(Server& server, std::string_view in) {
       if (server.requests.size() > 1) core_.send_late_cancels(server);
       return done;
     }
+    if (core_.ends_server(server, message)) return in.size();
     const bool news = message.type == wire::backend::parameter_status || message.type == wire::backend::error_response;
-    if (server.ours.restoring && news) core_.send(*server.client, in.substr(done, message.size()));
+    if (server.ours.restoring && news) {
+      core_.batch_.pass(in.substr(done, message.size()));
+      core_.send_batch(*server.client);
+    }
     if (message.type == wire::backend::notification_response)
       core_.send_notification(server, in.substr(done, message.size()));
     done += message.size();

@@ -49,6 +49,7 @@ void SessionTracker::suspect(Client& client, Traces traces) {
   if ((traces.kinds & trace::settings) != 0)
     traces.settings.insert(traces.settings.end(), traces.guesses.begin(), traces.guesses.end());
   if (std::any_of(traces.settings.begin(), traces.settings.end(), moves_names)) traces.kinds |= trace::path;
+  if (!traces.settings.empty()) traces.kinds |= trace::sets;
   // Servers report these by themselves.
   std::erase_if(traces.settings, [&](const std::string& name) {
     const auto index = core_.parameters_.index_of(name);
@@ -166,11 +167,12 @@ std::vector<std::string> SessionTracker::unlisted_settings(const Server& server,
 }
 
 void SessionTracker::ask_session(Server& server, uint32_t unknown) {
-  const Traces traces = std::exchange(server.left.traces, {});
+  const Traces& traces = server.left.asked = std::exchange(server.left.traces, {});
   Pool& pool = *server.pool;
   SessionQuery::Request request;
   request.kinds = unknown | pool.functions.irreversible(traces.functions, core_.now_);
   request.settings = traces.settings;
+  request.lists_objects = server.client != nullptr && server.guard.active();
   if ((traces.kinds & trace::function) != 0) {
     constexpr size_t kSeveral = 2;
     const size_t current = core_.parameters_.parser_settings(*server.parameters)->hash;
@@ -227,6 +229,16 @@ std::vector<Setting> SessionTracker::own_settings(Server& server, const SessionQ
   return own;
 }
 
+void SessionTracker::remember_objects(Client& client, const SessionQuery& query, uint32_t pins) const {
+  Session& session = client.session;
+  if ((pins & (trace::channel | trace::prepared)) == 0 || query.failed || !query.request().lists_objects)
+    return session.objects.reset();
+  // Objects that were created while recovery was off have unknown settings.
+  const bool known = (client.server->left.asked.kinds & trace::parser) == 0 && (session.objects || session.pins == 0);
+  if (!session.objects) session.objects = std::make_unique<SessionObjects>();
+  session.objects->update(query, known ? core_.parameters_.parser_settings(*session.parameters)->hash : 0);
+}
+
 // The server has answered. Its client may have left meanwhile.
 void SessionTracker::session_known(Server& server) {
   const std::unique_ptr<SessionQuery> query = std::move(server.left.query);
@@ -250,6 +262,7 @@ void SessionTracker::session_known(Server& server) {
     leave_behind(server, pins);
     return core_.let_go(server);
   }
+  remember_objects(*client, *query, pins);
   if (server.pool->functions.read_sequences(request.functions)) core_.sequences_.note_call(*client);
   if (client->session.signal_holds != 0) pins |= trace::signaled;
   if (!query->failed)

@@ -32,6 +32,7 @@ class SessionTracker {
   [[nodiscard]] uint32_t unknown_state(const Server& server) const;
   [[nodiscard]] std::vector<std::string> unlisted_settings(const Server& server, const Traces& traces) const;
   void send_session_query(Server& server, SessionQuery::Request request);
+  void remember_objects(Client& client, const SessionQuery& query, uint32_t pins) const;
   std::vector<Setting> own_settings(Server& server, const SessionQuery& query);
 
   Core& core_;

@@ -44,6 +44,7 @@ bool StatementRelay::hand_over_statements(Client& client, const Traces& traces) 
       names.push_back(name);
     if (found == nullptr) continue;
     const StatementRef statement = *found;
+    CommitGuard::name_changes(client, name);
     client.session.statements->remove(name);
     prepare_again(server, statement, name);
     if ((traces.kinds & trace::deallocates) == 0 && name.size() <= kLongestIdentifier) describe_hidden(server, name);
@@ -67,8 +68,8 @@ Step StatementRelay::query_names_statements(Client& client, const Traces& traces
   if (core_.names_in_doubt(server) && core_.waits_for_names(client)) return Step::incomplete;
   const bool waited = std::exchange(server.naming.query_waits, false);
   if (std::exchange(server.naming.query_failed, false)) {
-    core_.batch_.own(std::string_view("S\0\0\0\4", 5));
-    server.requests.push(Request::sync);
+    core_.internal_.append_sync(server);
+    server.guard.lose_track();
     return Step::taken;
   }
   if (!hand_over_statements(client, traces)) {

@@ -182,6 +182,7 @@ void StatementRelay::describe_parsed(Server& server, const Statement& statement,
 // are.
 void StatementRelay::prepare_for(Client& client, std::string name, const StatementRef& statement) {
   Server& server = *client.server;
+  CommitGuard::name_changes(client, name);
   client.session.statements->set(name, statement);
   const bool unknown = settings_unknown(server, *statement);
   if (const ServerStatements::Known* known = server.statements.use(statement->id)) {
@@ -274,6 +275,7 @@ Step StatementRelay::parse_unnamed(Client& client, std::string_view message, siz
   if (kept && other.empty()) hand_over_statements(client, kept->traces);
   if (!other.empty()) core_.internal_.append_parse(other);
   server.transaction.parse(message);
+  if (server.guard.active()) CommitGuard::parse_unnamed(server, text, kept.get());
   note_use(server, text);
   server.requests.push({Request::parse,
                         Show::forward,
@@ -383,6 +385,12 @@ Step StatementRelay::rewrite_bind(Client& client, std::string_view message, size
                                                       : server.transaction.parsed_ending(parsed->statement.empty()));
   const bool unnamed = parsed->statement.empty();
   const Statement* bound = statement != nullptr ? statement->get() : unnamed ? client.session.unnamed.get() : nullptr;
+  if (server.guard.active()) {
+    if (statement != nullptr && parsed->portal.empty() && bound->effect.control != Control::execute)
+      server.guard.portals.bind({}, bound->effect);
+    else
+      CommitGuard::bind(client, parsed->portal, bound, unnamed);
+  }
   const Traces* traces = bound != nullptr ? &bound->traces : unnamed ? nullptr : client.session.prepared_traces.get();
   if (traces != nullptr && (traces->kinds == 0 || client.session.tracking == Tracking::off)) traces = nullptr;
   if (traces != nullptr) [[unlikely]] {
@@ -422,6 +430,10 @@ Step StatementRelay::rewrite_target(Client& client, std::string_view message) {
   Server& server = *client.server;
   const bool close = message[0] == wire::frontend::close;
   auto parsed = wire::parse_describe_or_close(message.substr(wire::kHeadSize));
+  if (!close && server.guard.active()) {
+    const bool of_ending = parsed && parsed->kind == 'P' && server.guard.portals.of(parsed->name).ends_transaction();
+    if (!of_ending) server.guard.unanswered = true;
+  }
   const bool named = parsed && parsed->kind == 'S' && !parsed->name.empty() && !server.requests.skipping();
   const StatementRef* found =
       named && client.session.statements ? client.session.statements->find(parsed->name) : nullptr;
@@ -455,6 +467,7 @@ Step StatementRelay::rewrite_target(Client& client, std::string_view message) {
   }
   if (close) {
     StatementRef statement = *found;
+    CommitGuard::name_changes(client, parsed->name);
     client.session.statements->remove(parsed->name);
     server.requests.push({Request::close, Show::fake, std::string(parsed->name), std::move(statement)});
     return Step::taken;

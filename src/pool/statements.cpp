@@ -23,6 +23,7 @@ std::shared_ptr<Statement> make_statement(std::string key, size_t body_size) {
   made->body_size = body_size;
   const std::string_view text = made->text();
   made->ending = ending_of_statement(text);
+  made->effect = effect_of(text);
   made->draws = may_draw(text);
   if (may_leave_traces(text)) made->traces = traces_of(text);
   return made;

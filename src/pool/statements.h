@@ -23,6 +23,7 @@
 #include <unordered_map>
 
 #include "pool/commits.h"
+#include "pool/effect.h"
 #include "pool/parameters.h"
 #include "pool/traces.h"
 
@@ -50,6 +51,7 @@ struct Statement {
   size_t body_size = 0;  // of a Parse, after the name: text, NUL, number of types, types
   size_t scope_size = 0;
   Ending ending = Ending::commit;  // what it does to a transaction block
+  Effect effect = kOpaque;
   Traces traces;                   // what it leaves in the session
   bool draws = true;               // it may take a value from a sequence
   bool complete = true;            // false: an unnamed one whose text was too long to keep
@@ -102,6 +104,9 @@ class ClientStatements {
   [[nodiscard]] const std::string* name_of(std::string_view server_name) const;  // null: none is for that statement
   bool remove(std::string_view name);
   void clear() { names_.clear(); }
+  void for_each_name(const std::function<void(std::string_view)>& visit) const {
+    for (const auto& entry : names_) visit(entry.first);
+  }
   [[nodiscard]] size_t size() const { return names_.size(); }
 
  private:

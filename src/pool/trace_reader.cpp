@@ -320,6 +320,10 @@ class Reading {
       pin(trace::lock);
     else if (is_one_of(word, {"pg_advisory_unlock", "pg_advisory_unlock_shared", "pg_advisory_unlock_all"}))
       found_.kinds |= trace::releases;
+    else if (is_writing_builtin(word))
+      found_.kinds |= trace::writes;
+    else if (is_unrepeatable_builtin(word))
+      found_.kinds |= trace::unrepeatable;
     else if (!is_stateless_builtin(word))
       found_.call(token.name());
   }

@@ -106,9 +106,9 @@ void Traces::add(const Traces& more) {
 }
 
 void Traces::call(std::string_view name) {
-  constexpr size_t kMost = 64;
   kinds |= trace::function;
-  if (functions.size() < kMost && std::ranges::find(functions, name) == functions.end()) functions.emplace_back(name);
+  if (functions.size() < kMostFunctions && std::ranges::find(functions, name) == functions.end())
+    functions.emplace_back(name);
 }
 
 void Traces::guess(std::string_view text) {

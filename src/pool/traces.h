@@ -34,17 +34,20 @@ inline constexpr uint32_t creates = 8192;    // what it makes is temporary if se
 inline constexpr uint32_t executes = 16384;  // leaves what the text of an earlier PREPARE does
 inline constexpr uint32_t listed = 32768;    // a setting that it names may not have been set: pg_settings knows
 
-inline constexpr uint32_t function = 1U << 16;     // calls a function that can leave anything
-inline constexpr uint32_t seed = 1U << 17;         // seeds random(), which lasts as long as the server process
-inline constexpr uint32_t parser = 1U << 18;       // changes a setting that PostgreSQL reads while parsing
-inline constexpr uint32_t signals = 1U << 19;      // calls pg_cancel_backend() or pg_terminate_backend()
-inline constexpr uint32_t signaled = 1U << 20;     // only as a pin: its client is the target of such a call
-inline constexpr uint32_t draws = 1U << 21;        // names INSERT or nextval()
-inline constexpr uint32_t snapshot = 1U << 22;     // calls pg_export_snapshot()
-inline constexpr uint32_t writable = 1U << 23;     // asks for read-write transactions
-inline constexpr uint32_t defaults = 1U << 24;     // has the commands of Traces::resets
-inline constexpr uint32_t dblink = 1U << 25;       // opens a connection that DISCARD ALL does not close
-inline constexpr uint32_t deallocates = 1U << 26;  // DEALLOCATE or DISCARD
+inline constexpr uint32_t function = 1U << 16;      // calls a function that can leave anything
+inline constexpr uint32_t seed = 1U << 17;          // seeds random(), which lasts as long as the server process
+inline constexpr uint32_t parser = 1U << 18;        // changes a setting that PostgreSQL reads while parsing
+inline constexpr uint32_t signals = 1U << 19;       // calls pg_cancel_backend() or pg_terminate_backend()
+inline constexpr uint32_t signaled = 1U << 20;      // only as a pin: its client is the target of such a call
+inline constexpr uint32_t draws = 1U << 21;         // names INSERT or nextval()
+inline constexpr uint32_t snapshot = 1U << 22;      // calls pg_export_snapshot()
+inline constexpr uint32_t writable = 1U << 23;      // asks for read-write transactions
+inline constexpr uint32_t defaults = 1U << 24;      // has the commands of Traces::resets
+inline constexpr uint32_t dblink = 1U << 25;        // opens a connection that DISCARD ALL does not close
+inline constexpr uint32_t deallocates = 1U << 26;   // DEALLOCATE or DISCARD
+inline constexpr uint32_t writes = 1U << 27;        // calls a built-in function that writes or notifies
+inline constexpr uint32_t unrepeatable = 1U << 28;  // takes a transaction-level advisory lock, or manages the server
+inline constexpr uint32_t sets = 1U << 29;          // as `setting`, but also for parameters that servers report
 
 inline constexpr uint32_t irreversible = library | seed | dblink;
 // What a query on the server can find, and what ties a client to that server.
@@ -63,6 +66,8 @@ struct Reset {
 };
 
 struct Traces {
+  static constexpr size_t kMostFunctions = 64;
+
   uint32_t kinds = 0;
   uint32_t pins = 0;                    // the kinds for which a successful statement is expected to pin its client
   std::vector<std::string> functions;   // with trace::function: their names, without the schema

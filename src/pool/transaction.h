@@ -21,9 +21,10 @@ class Transaction {
   [[nodiscard]] Ending parsed_ending(bool unnamed) const { return unnamed ? unnamed_statement_ : named_statements_; }
 
   // Requests. A message may be incomplete.
-  void requests_begin() {
-    may_commit_ = status_ == 'I';  // outside of a block every statement commits
-    block_ends_ = false;
+  // `unsynced`: earlier requests have been answered without a ReadyForQuery, so they may have ended the block.
+  void requests_begin(bool unsynced) {
+    may_commit_ = status_ == 'I' || (unsynced && may_commit_);  // outside of a block every statement commits
+    block_ends_ = unsynced && block_ends_;
   }
   void statement(Ending ending) {
     if (block_ends_ || (ending == Ending::commit && status_ != 'E')) may_commit_ = true;

@@ -9,6 +9,9 @@
 
 namespace pgdba::pool {
 
+// Messages that have to be seen as a whole are this short, or they are passed on unseen.
+inline constexpr size_t kMaxSeen = 65536;
+
 // What became of a request: it is relayed unchanged, was replaced, has to wait, or has closed the connection.
 enum class Step : uint8_t { passed, taken, incomplete, lost };
 

@@ -278,7 +278,7 @@ struct LeaderWatch::Impl {
     blockers.next_look = terminate ? loop.after(kNameBlockersEvery) : std::min(loop.after(kNameBlockersEvery), terminate_from);
     std::function<void(std::function<void(std::string)>)> ask = std::bind_front(options.find_blockers, terminate);
     std::string names = co_await from_workers<std::string>(std::move(ask));
-    if (terminate && !names.empty()) log::warning("pooler", "disconnected for the switchover: {}", names);
+    if (terminate && !names.empty()) log::warning("pooler", "interrupted for the switchover: {}", names);
     blockers.names = std::move(names);
   }
 

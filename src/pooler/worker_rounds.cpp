@@ -87,8 +87,8 @@ void Worker::end_round(bool ticks) {
     expire();
   }
   if (!held_.empty()) let_held_go(false);
-  if (!departures_.empty()) depart();
   core_.tidy();
+  if (!departures_.empty()) depart();
   for (Socket* socket : graves_) delete socket;
   graves_.clear();
 }

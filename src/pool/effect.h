@@ -1,0 +1,71 @@
+// Classifies a statement by what it does to its transaction.
+//
+// Invariant: a text that can commit is never classified as Control::none or Control::begin. Function calls are not
+// considered here; traces.h finds them.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <string>
+#include <string_view>
+
+namespace pgdba::pool {
+
+enum class Control : uint8_t {
+  none,
+  begin,
+  commit,
+  rollback,    // of the whole transaction
+  standalone,  // outside of a transaction block, it can commit internally or behaves differently
+  execute,     // EXECUTE, which depends on the prepared statement
+  opaque,      // can commit at a point that the pooler does not control
+};
+
+enum class Access : uint8_t {
+  none,
+  read,
+  may_write,
+  write,  // its first statement takes a snapshot and normally assigns a transaction ID
+};
+
+struct Effect {
+  Control control = Control::none;
+  Access access = Access::none;
+  bool copies = false;
+
+  [[nodiscard]] bool ends_transaction() const { return control == Control::commit || control == Control::rollback; }
+  bool operator==(const Effect&) const = default;
+};
+inline constexpr Effect kOpaque{Control::opaque, Access::may_write}, kRead{Control::none, Access::read};
+
+// The text can contain several statements.
+Effect effect_of(std::string_view text);
+
+inline bool begins_with_select(std::string_view text) {
+  return text.size() > 6 && (text[0] | 0x20) == 's' && (text[2] | 0x20) == 'l';
+}
+
+// The effects of the unnamed statement and of the portals of one transaction.
+class PortalEffects {
+ public:
+  void bind(std::string_view portal, Effect effect) {
+    if (portal.empty())
+      unnamed_ = effect;
+    else
+      bind_named(portal, effect);
+  }
+  [[nodiscard]] Effect of(std::string_view portal) const { return portal.empty() ? unnamed_ : of_named(portal); }
+  void clear() { *this = {}; }
+  [[nodiscard]] bool has_named() const { return !named_.empty(); }
+
+  Effect unnamed_statement = kOpaque;
+
+ private:
+  void bind_named(std::string_view portal, Effect effect);
+  [[nodiscard]] Effect of_named(std::string_view portal) const;
+
+  Effect unnamed_ = kOpaque;
+  std::map<std::string, Effect, std::less<>> named_;
+};
+
+}  // namespace pgdba::pool

@@ -1,0 +1,134 @@
+#include "pool/lost_transaction.h"
+
+#include <algorithm>
+
+#include "base/text.h"
+#include "pool/primary_starts.h"
+#include "wire/pg_build.h"
+
+namespace pgdba::pool {
+
+namespace {
+
+constexpr uint32_t kRestorable = trace::channel | trace::prepared;
+constexpr uint32_t kNeverRestored = trace::temporary | trace::cursor | trace::lock | trace::irreversible;
+constexpr uint32_t kNeverRepeated = trace::unrepeatable | trace::signals;
+constexpr uint32_t kSessionChanges = trace::sets | trace::settings | trace::resets | kRestorable;
+
+Outcome outcome_of(const Server& server, const std::vector<Request>& outstanding) {
+  const GuardedTransaction& guard = server.guard;
+  switch (guard.commit) {
+    case CommitState::unguarded: return Outcome::unknown;
+    case CommitState::ended: return Outcome::completed;
+    case CommitState::unsent:
+      return !guard.in_block && server.requests.clean() ? Outcome::completed : Outcome::not_committed;
+    case CommitState::sent: break;
+  }
+  const auto batches = std::ranges::count_if(outstanding, [](Request each) { return ends_batch(each); });
+  if (guard.batch_failed && (batches <= 1 || guard.barrier == Barrier::closed)) return Outcome::not_committed;
+  if (guard.ending == Control::rollback) return Outcome::completed;
+  if (guard.id != 0) return Outcome::commit_sent;
+  if (guard.id_checked) return Outcome::no_effect;
+  if (guard.access != Access::none && server.pool->database->route != Route::replica) return Outcome::presumed_read;
+  return guard.ending == Control::commit ? Outcome::no_effect : Outcome::not_committed;
+}
+
+// The guard has sent the end of the transaction only when nothing else was outstanding.
+std::string completion_of(const GuardedTransaction& guard, const std::vector<Request>& outstanding) {
+  std::string responses = guard.block_step != BlockStep::none ? guard.last_tag : std::string();
+  const bool owes_tag = guard.ending != Control::none && guard.commit != CommitState::ended;
+  for (const Request request : outstanding) {
+    if (request == Request::parse) wire::append_parse_complete(responses);
+    if (request == Request::bind) wire::append_bind_complete(responses);
+    if (request == Request::close) wire::append_close_complete(responses);
+    if (request == Request::describe) wire::append_no_data(responses);
+    if (owes_tag && (request == Request::execute || request == Request::query))
+      wire::append_command_complete(responses, guard.ending == Control::commit ? "COMMIT" : "ROLLBACK");
+    if (ends_batch(request)) wire::append_ready_for_query(responses, 'I');
+  }
+  return responses;
+}
+
+bool restores_listen(const Session& session, const Settings& settings) {
+  const std::string* value = find_setting(session.parameters->own, "pgdba.restore_listen");
+  if (value == nullptr || value->empty()) return settings.restore_listen;
+  return iequals(*value, "on") || iequals(*value, "true") || iequals(*value, "yes") || *value == "1";
+}
+
+// False: the session has state that cannot be created again.
+bool describe_session(const Server& server, const ParameterSpace& space, const Settings& settings,
+                      LostTransaction& lost) {
+  const Session& session = server.client->session;
+  const GuardedTransaction& guard = server.guard;
+  const Traces& traces = server.chore == Chore::session ? server.left.asked : server.left.traces;
+  const uint32_t kinds = traces.kinds;
+  if ((session.pins & ~kRestorable) != 0 || (kinds & kNeverRestored) != 0) return false;
+  if ((kinds & kNeverRepeated) != 0 && guard.commit != CommitState::ended) return false;
+  if (((session.pins | kinds) & trace::channel) != 0 && !restores_listen(session, settings)) return false;
+  if (traces.functions.size() >= Traces::kMostFunctions || !std::ranges::all_of(traces.functions, is_plain))
+    return false;
+  if (session.pins != 0) {
+    const size_t parser = space.parser_settings(*lost.parameters)->hash;
+    const auto commands = session.objects ? session.objects->commands(session.pins, parser) : std::nullopt;
+    if (!commands) return false;
+    wire::append_query(lost.restore_requests, *commands);
+  }
+  lost.functions = traces.functions;
+  lost.follows_commit = guard.follows_commit;
+  lost.commit_changes_session = (kinds & kSessionChanges) != 0 || (session.pins != 0 && (kinds & trace::releases) != 0);
+  // PREPARE, DEALLOCATE and DISCARD ALL are not transactional.
+  lost.rollback_changes_session = (kinds & trace::prepared) != 0 ||
+                                  ((kinds & trace::deallocates) != 0 && (session.pins | (kinds & trace::resets)) != 0);
+  const bool only_session_commands = guard.access == Access::none && guard.journal.complete() && !guard.had_error;
+  if (lost.commit_changes_session && guard.commit == CommitState::ended && !server.requests.unsynced() &&
+      only_session_commands && !guard.follows_commit) {
+    lost.restore_requests += guard.journal.requests();
+    lost.commit_changes_session = false;
+  }
+  return true;
+}
+
+}  // namespace
+
+StatementNames names_of(const Session& session) {
+  return {session.statements ? *session.statements : ClientStatements(), session.unnamed};
+}
+
+std::optional<LostTransaction> describe_loss(const Server& server, const ParameterSpace& space,
+                                             const Settings& settings) {
+  const GuardedTransaction& guard = server.guard;
+  const Session& session = server.client->session;
+  if (server.pass != 0 && server.chore == Chore::none) return std::nullopt;  // the client has half a message
+  LostTransaction lost;
+  lost.outstanding = guard.block_step != BlockStep::none ? std::vector{Request::query} : server.requests.of_client();
+  lost.outcome = outcome_of(server, lost.outstanding);
+  lost.parameters = guard.parameters_before ? guard.parameters_before : session.parameters;
+  if (lost.outcome == Outcome::unknown || !describe_session(server, space, settings, lost)) return std::nullopt;
+  lost.id = guard.id;
+  lost.term = server.term;
+  lost.start = current_start(server.starts);
+  lost.member = server.member;
+  lost.backend_pid = server.key.pid;
+  lost.running = !server.requests.empty();
+  lost.interrupted = guard.interrupted;
+  lost.repeated = session.repeated;
+  lost.saw_results = guard.mode == RecoveryMode::replay && guard.journal.responses().size() != 0;
+  lost.ending = guard.ending;
+  lost.withheld = guard.withheld;
+  for (size_t i = 0; i < space.names().size(); ++i) {
+    const std::optional<std::string>& value = lost.parameters->values[i];
+    if (value && value != session.parameters->values[i])
+      wire::append_parameter_status(lost.withheld, space.names()[i], *value);
+  }
+  lost.completion = completion_of(guard, lost.outstanding);
+  lost.failure = {.in_block = guard.in_block && guard.ending == Control::none,
+                  .reported = guard.batch_failed || server.transaction.failed(),
+                  .skipping = guard.batch_failed,
+                  .unread = server.client->pass,
+                  .portals = guard.portals};
+  lost.names_if_completed = names_of(session);
+  lost.names_before = guard.journal.names_before(lost.names_if_completed);
+  return lost;
+}
+
+}  // namespace pgdba::pool

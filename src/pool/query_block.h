@@ -1,0 +1,31 @@
+// Runs an autocommit Query in a transaction block of the pooler, so that its results arrive before it commits.
+//
+// Invariant: the client receives what the Query alone would have produced. Its last CommandComplete follows the commit,
+// and an error during the commit replaces it.
+#pragma once
+
+#include "pool/conn.h"
+#include "pool/walk.h"
+
+namespace pgdba::pool {
+
+class Core;
+
+class QueryBlock {
+ public:
+  explicit QueryBlock(Core& core) : core_(core) {}
+
+  // Before the Query is sent.
+  void open(Client& client, Walk& walk, Effect effect, bool read_only);
+  // Step::passed: the response is relayed as usual. Step::taken: the client does not receive it now.
+  Step response(Server& server, Walk& walk);
+  void send_deferred(Server& server);
+
+ private:
+  Step ready(Server& server, Walk& walk);
+  void send_tag(Server& server, Walk& walk);
+
+  Core& core_;
+};
+
+}  // namespace pgdba::pool
