@@ -77,6 +77,18 @@ void check_databases(const PoolerConfig& config, std::vector<Contradiction>& out
   }
 }
 
+void check_recovery(const PoolerConfig& config, std::vector<Contradiction>& out) {
+  for (const DatabaseEntry& entry : config.databases) {
+    if (entry.transaction_recovery.value_or(config.settings.transaction_recovery) == TransactionRecovery::off) continue;
+    const std::string_view conflict = recovery_conflict(config, entry);
+    if (conflict.empty()) continue;
+    out.push_back({"",
+                   fmt::format("transaction_recovery has no effect on database \"{}\" with {}: change that setting, or set transaction_recovery to off",
+                               shown(entry.name), conflict),
+                   false, entry.name});
+  }
+}
+
 void check_cluster(const PoolerSettings& settings, std::vector<Contradiction>& out) {
   if (!settings.cluster_dcs.addresses.empty() && settings.cluster_scope.empty()) {
     out.push_back({"cluster_dcs", "cluster_dcs needs cluster_scope, the name of the cluster"});
@@ -115,6 +127,7 @@ std::vector<Contradiction> check_pooler(const PoolerConfig& config) {
   std::vector<Contradiction> out;
   check_authentication(config, out);
   check_databases(config, out);
+  check_recovery(config, out);
   check_cluster(settings, out);
   check_sizes(settings, out);
   if (settings.client_tls_sslmode != SslMode::disable &&

@@ -21,7 +21,8 @@ constexpr const char* kPairs = ": expected key=value pairs separated by spaces, 
 constexpr auto kDatabaseKeys = std::to_array<std::string_view>(
     {"dbname", "host", "port", "user", "password", "auth_user", "auth_query", "auth_dbname", "connect_query", "client_encoding", "datestyle",
      "timezone", "application_name", "pool_size", "min_pool_size", "reserve_pool_size", "pool_mode", "max_db_connections",
-     "max_db_client_connections", "server_lifetime", "query_wait_timeout", "load_balance_hosts", "role", "max_lag", "session_tracking"});
+     "max_db_client_connections", "server_lifetime", "query_wait_timeout", "load_balance_hosts", "role", "max_lag", "session_tracking",
+     "transaction_recovery"});
 constexpr auto kUserKeys = std::to_array<std::string_view>(
     {"pool_mode", "pool_size", "reserve_pool_size", "max_user_connections", "max_user_client_connections", "query_timeout",
      "query_wait_timeout", "idle_transaction_timeout", "transaction_timeout", "client_idle_timeout"});
@@ -130,6 +131,12 @@ void read_tracking(Values& values, const std::string& value, DatabaseEntry& entr
   entry.session_tracking = tracking;
 }
 
+void read_recovery(Values& values, const std::string& value, DatabaseEntry& entry) {
+  TransactionRecovery mode{};
+  if (read_value(value, mode)) return values.bad("transaction_recovery", value, "off, retry or replay");
+  entry.transaction_recovery = mode;
+}
+
 std::optional<std::string>* text_member(DatabaseEntry& entry, std::string_view key) {
   if (key == "dbname") return &entry.dbname;
   if (key == "user") return &entry.user;
@@ -178,6 +185,8 @@ void read_database_pair(Values& values, const std::string& key, const std::strin
     read_max_lag(values, value, entry);
   } else if (key == "session_tracking") {
     read_tracking(values, value, entry);
+  } else if (key == "transaction_recovery") {
+    read_recovery(values, value, entry);
   } else {
     values.unknown(key);
   }

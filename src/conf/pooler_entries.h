@@ -52,6 +52,7 @@ struct DatabaseEntry {
   std::optional<Role> role;        // ours: which member of the cluster to connect to
   std::optional<int64_t> max_lag;  // ours, bytes: a replica that is further behind is passed over
   std::optional<SessionTracking> session_tracking;  // ours
+  std::optional<TransactionRecovery> transaction_recovery;  // ours
 
   [[nodiscard]] bool is_template() const { return name == "*"; }
   bool operator==(const DatabaseEntry&) const = default;

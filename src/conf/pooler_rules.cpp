@@ -56,6 +56,13 @@ PoolRules pool_rules(const PoolerConfig& config, const DatabaseEntry& database, 
   return out;
 }
 
+std::string_view recovery_conflict(const PoolerConfig& config, const DatabaseEntry& database) {
+  const auto shares_servers = [&](std::string_view user) { return pool_rules(config, database, database.name, user).pool_mode != PoolMode::session; };
+  if (!shares_servers("") && std::ranges::none_of(config.users, shares_servers, &UserEntry::name)) return "pool_mode = session";
+  if (database.session_tracking.value_or(config.settings.session_tracking) == SessionTracking::off) return "session_tracking = off";
+  return config.settings.max_prepared_statements > 0 ? "" : "max_prepared_statements = 0";
+}
+
 bool needs_reconnect(const DatabaseEntry& before, const DatabaseEntry& after) {
   return before.dbname != after.dbname || before.hosts != after.hosts || before.port != after.port ||
          before.user != after.user || before.connect_query != after.connect_query ||

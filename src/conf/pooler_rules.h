@@ -33,6 +33,9 @@ struct PoolRules {
 PoolRules pool_rules(const PoolerConfig& config, const DatabaseEntry& database, std::string_view requested,
                      std::string_view login_user);
 
+// The setting that rules out transaction recovery for every client of this entry, such as "pool_mode = session"; empty if there is none.
+std::string_view recovery_conflict(const PoolerConfig& config, const DatabaseEntry& database);
+
 // A reload that changes one of these closes the database's server connections as they are released.
 bool needs_reconnect(const DatabaseEntry& before, const DatabaseEntry& after);
 

@@ -30,6 +30,7 @@ enum class AuthType { any, trust, plain, md5, cert, hba, scram_sha_256, pam, lda
 enum class SslMode { disable, allow, prefer, require, verify_ca, verify_full };
 enum class SessionTracking { off, text, functions, server };
 enum class SessionPinning { keep, refuse };
+enum class TransactionRecovery { off, retry, replay };
 
 // "a, b": as written (so SHOW CONFIG prints that), and its names without blanks and empty ones.
 struct NameList {
@@ -205,6 +206,9 @@ struct SessionSettings {
   int32_t max_pinned_servers = 0;                         // in each pool; 0: twice its size, at least 20
   bool server_give_way = false;                           // to DROP DATABASE and its kin
   bool prepared_statement_refresh = false;                // a client's Parse goes to a server that has the statement, too
+  TransactionRecovery transaction_recovery = TransactionRecovery::off;
+  int32_t transaction_recovery_size = 0;  // bytes per transaction
+  bool restore_listen = false;
 };
 
 struct PoolerSettings : ProcessSettings, PoolingSettings, AuthSettings, PoolerLogSettings, ConnectionSettings, TlsSettings, NetworkSettings,

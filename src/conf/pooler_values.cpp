@@ -34,6 +34,8 @@ constexpr std::pair<std::string_view, SslMode> kSslModes[] = {
 constexpr std::pair<std::string_view, SessionTracking> kTrackings[] = {
     {"functions", SessionTracking::functions}, {"text", SessionTracking::text}, {"server", SessionTracking::server}, {"off", SessionTracking::off}};
 constexpr std::pair<std::string_view, SessionPinning> kPinnings[] = {{"keep", SessionPinning::keep}, {"refuse", SessionPinning::refuse}};
+constexpr std::pair<std::string_view, TransactionRecovery> kRecoveryModes[] = {
+    {"off", TransactionRecovery::off}, {"retry", TransactionRecovery::retry}, {"replay", TransactionRecovery::replay}};
 
 template <class Enum, size_t N>
 ReadProblem read_word(std::string_view text, const std::pair<std::string_view, Enum> (&words)[N], Enum& out) {
@@ -191,6 +193,9 @@ ReadProblem read_value(std::string_view text, AuthType& out) {
 ReadProblem read_value(std::string_view text, SslMode& out) {
   return read_word(text, kSslModes, out);
 }
+ReadProblem read_value(std::string_view text, TransactionRecovery& out) {
+  return read_word(text, kRecoveryModes, out);
+}
 ReadProblem read_value(std::string_view text, SessionTracking& out) {
   return read_word(text, kTrackings, out);
 }
@@ -275,6 +280,9 @@ std::string write_value(AuthType value) {
 }
 std::string write_value(SslMode value) {
   return word_of(value, kSslModes);
+}
+std::string write_value(TransactionRecovery value) {
+  return word_of(value, kRecoveryModes);
 }
 std::string write_value(SessionTracking value) {
   return word_of(value, kTrackings);

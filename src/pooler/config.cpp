@@ -51,6 +51,15 @@ pool::Tracking core_tracking(conf::SessionTracking tracking) {
   return pool::Tracking::server;
 }
 
+pool::RecoveryMode core_recovery(conf::TransactionRecovery mode) {
+  switch (mode) {
+    case conf::TransactionRecovery::retry: return pool::RecoveryMode::retry;
+    case conf::TransactionRecovery::replay: return pool::RecoveryMode::replay;
+    case conf::TransactionRecovery::off: break;
+  }
+  return pool::RecoveryMode::off;
+}
+
 }  // namespace
 
 tl::expected<Loaded, LoadFailure> load_config(const std::string& path, const Loaded* running) {
@@ -196,6 +205,9 @@ pool::Settings core_settings(const conf::PoolerSettings& from) {
   to.application_name_add_host = from.application_name_add_host;
   to.login_notify_message = from.login_notify_message;
   to.session_tracking = core_tracking(from.session_tracking);
+  to.transaction_recovery = core_recovery(from.transaction_recovery);
+  to.transaction_recovery_size = static_cast<size_t>(from.transaction_recovery_size);
+  to.restore_listen = from.restore_listen;
   to.check_logins = true;
   to.refuse_pins = from.session_pinning == conf::SessionPinning::refuse;
   to.max_pinned_servers = from.max_pinned_servers;
@@ -222,6 +234,7 @@ pool::Database core_database(const conf::DatabaseEntry& entry, const std::string
   if (entry.password) to.forced_password = *entry.password;
   to.pool_mode = core_mode(entry.pool_mode);
   if (entry.session_tracking) to.session_tracking = core_tracking(*entry.session_tracking);
+  if (entry.transaction_recovery) to.transaction_recovery = core_recovery(*entry.transaction_recovery);
   to.pool_size = entry.pool_size;
   to.min_pool_size = entry.min_pool_size;
   to.reserve_pool_size = entry.reserve_pool_size;

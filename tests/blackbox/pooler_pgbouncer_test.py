@@ -18,7 +18,7 @@ from harness.waiting import wait_until
 OWN_SETTINGS = {"auth_seed_file", "cluster_agents", "cluster_api", "cluster_dcs", "cluster_dcs_ca_file", "cluster_dcs_cert_file", "cluster_dcs_credentials",
                 "cluster_dcs_key_file", "cluster_namespace", "cluster_scope", "failover_hold_timeout", "http_listen", "max_pinned_servers",
                 "prepared_statement_refresh", "server_give_way", "session_pinning", "session_tracking", "switchover_drain_timeout", "workers",
-                "server_socket_dirs", "workers_share_thread"}
+                "server_socket_dirs", "workers_share_thread", "restore_listen", "transaction_recovery", "transaction_recovery_size"}
 GONE_IN_126 = {"suspend_timeout"}  # with -R; accepted here for the files of 1.25
 NEW_SINCE_124 = {"auth_ldap_options", "client_tls13_ciphers", "server_tls13_ciphers", "login_notify_message", "pool_idle_timeout",
                  "query_wait_notify", "scram_iterations", "transaction_timeout"}

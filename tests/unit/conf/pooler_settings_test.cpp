@@ -33,7 +33,7 @@ TEST(PoolerSettings, the_table_is_sorted_and_complete) {
     EXPECT_TRUE(row.acted_on || !row.not_done.empty()) << row.name;
   }
   // 98 of 1.25, two that will be in 1.26, and 21 of our own.
-  EXPECT_EQ(setting_rows().size(), 121u);
+  EXPECT_EQ(setting_rows().size(), 124u);
   EXPECT_EQ(find_setting(""), nullptr);
   EXPECT_EQ(find_setting("zzz"), nullptr);
   EXPECT_EQ(find_setting("Pool_Mode"), nullptr);
@@ -174,6 +174,9 @@ TEST(PoolerSettings, values) {
            {"unknown tracking", "session_tracking", "1", "!expected functions, text, server, off"},
            {"pinning", "session_pinning", "refuse", "refuse"},
            {"negative pins", "max_pinned_servers", "-1", "!out of range"},
+           {"recovery", "transaction_recovery", "Replay", "replay"},
+           {"unknown recovery", "transaction_recovery", "on", "!expected off, retry, replay"},
+           {"negative recovery size", "transaction_recovery_size", "-1", "!out of range"},
            {"list as written", "admin_users", "a , b,", "a , b,"},
            {"protocols", "client_tls_protocols", "TLSv1.2 : tlsv1.3", "TLSv1.2 : tlsv1.3"},
            {"unknown protocol", "client_tls_protocols", "sslv3",

@@ -34,5 +34,21 @@ TEST(Config, an_entry_may_track_sessions_in_its_own_way) {
   EXPECT_EQ(tracking("session_tracking=server"), pool::Tracking::server);
 }
 
+TEST(Config, transaction_recovery_reaches_the_core) {
+  const pool::Settings plain = core_settings(conf::default_pooler_settings());
+  EXPECT_EQ(plain.transaction_recovery, pool::RecoveryMode::off);
+  EXPECT_EQ(plain.transaction_recovery_size, 1048576U);
+  EXPECT_FALSE(plain.restore_listen);
+  EXPECT_EQ(core_of("transaction_recovery", "retry").transaction_recovery, pool::RecoveryMode::retry);
+  EXPECT_EQ(core_of("transaction_recovery_size", "4096").transaction_recovery_size, 4096U);
+  EXPECT_TRUE(core_of("restore_listen", "1").restore_listen);
+  const auto mode = [](std::string_view pairs) {
+    return core_database(conf::parse_database_entry("*", pairs).entry, "a").transaction_recovery;
+  };
+  EXPECT_EQ(mode("host=h"), std::nullopt);
+  EXPECT_EQ(mode("transaction_recovery=off"), pool::RecoveryMode::off);
+  EXPECT_EQ(mode("transaction_recovery=replay"), pool::RecoveryMode::replay);
+}
+
 }  // namespace
 }  // namespace pgdba::pooler
