@@ -55,6 +55,8 @@ class ClientDirectory : public pool::Directory {
   [[nodiscard]] ConsoleRights console_rights(const pool::Client& client) const;
   // The databases that are configured, and the ones that "*" has made.
   void each_database(const std::function<void(const pool::Database&, const conf::DatabaseEntry&)>& call) const;
+  // The entry that a database with a pool was created from; null if there is none.
+  [[nodiscard]] const conf::DatabaseEntry* entry_in_use(const std::string& name) const;
   // Whether a client may ask for it. Makes none of "*".
   [[nodiscard]] bool has_database(std::string_view name) const;
   // A "*_suffix" entry fits this name, but the server has a database that is called so.
@@ -155,6 +157,7 @@ class ClientDirectory : public pool::Directory {
   // The members that may serve this route now. `slack`: by how much max_lag may be exceeded.
   [[nodiscard]] std::vector<const ClusterMember*> members_for(pool::Route route, const Entry& entry, int slack) const;
   void retire_readers();
+  void abandon_lost_members();
   bool owns_process(const pool::Client& client) const;
   void note_change(const pool::RouteState& before, bool moved);
   Result<Target> cluster_target(const pool::Pool& pool, const Entry& entry);

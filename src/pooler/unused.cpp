@@ -79,6 +79,11 @@ pool::Pool* ClientDirectory::pool_of(const std::string& name, const std::string&
   return made == nullptr ? nullptr : &core.pool_for(*made, user, settings_of(user));
 }
 
+const conf::DatabaseEntry* ClientDirectory::entry_in_use(const std::string& name) const {
+  const auto found = databases_.find(name);
+  return found == databases_.end() ? nullptr : found->second->conf;
+}
+
 bool ClientDirectory::is_current(const pool::Server& server, const pool::Pool& pool) const {
   if (member_databases_.contains(pool.database->name)) return server.config == loaded_->number;
   auto found = databases_.find(pool.database->name);

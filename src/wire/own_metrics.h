@@ -56,6 +56,7 @@ inline constexpr Metric kAgentMetrics[] = {
 inline constexpr Metric kPoolerMetrics[] = {
     {"pgdba_pooler_version_info", "gauge", "version", "The version of pgdba"},
     {"pgdba_pooler_paused", "gauge", "", "1 after PAUSE"},
+    {"pgdba_pooler_recoveries_total", "counter", "database, outcome", "Outcomes of transaction recovery"},
     {"pgdba_pooler_cluster_open", "gauge", "", "1 if the primary is known and its servers can be assigned"},
     {"pgdba_pooler_cluster_term", "counter", "", "The term of the newest primary known"},
     {"pgdba_pooler_cluster_held_clients", "gauge", "", "Clients waiting for a connection to the primary"},

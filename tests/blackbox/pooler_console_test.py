@@ -75,6 +75,7 @@ COLUMNS = {
     "DNS_ZONES": ("zonename serial:q count:i", ""),
     "MEM": ("name size:i used:i free:i memtotal:i", ""),
     "STATE": ("key value", ""),
+    "RECOVERY": ("", "database mode committed:N retried:N replayed:N restored:N aborted:N unknown:N disconnected:N"),
     "CLUSTER": (
         "",
         "member host port:i role state timeline:i lag_bytes:q leader term:N routing waits_for held_clients:i in_flight:i last_change"
@@ -622,3 +623,27 @@ def test_a_leader_that_cannot_be_reached_does_not_fill_the_log(folder):
         pooler.stop()
         etcd.stop()
         kill_everything_below(folder)
+
+
+def test_recovery_modes_warnings_and_metrics(postgres):
+    def modes():
+        return {row["database"]: row["mode"] for row in made.ask("SHOW RECOVERY", "watcher")}
+    with open_folder() as folder:
+        made = Bench(folder, postgres, 2).start()
+        try:
+            assert set(modes().values()) == {"off"}
+            made.ask("SET transaction_recovery = replay")
+            assert modes() == {"postgres": "replay", "odd name": "replay", "other": "off"}
+            made.write(transaction_recovery="retry")
+            made.ask("RELOAD")
+            assert modes()["postgres"] == "retry"
+            made.wait_logged('no effect on database "other" with pool_mode = session')
+            assert made.logged().count("transaction_recovery has no effect") == 1
+            assert 'pgdba_pooler_recoveries_total{database="postgres",outcome="retried"} 0' in http(f"http://127.0.0.1:{made.http_port}/metrics")[1]
+            for changes, conflict in (({"max_prepared_statements": 0}, "max_prepared_statements = 0"), ({"session_tracking": "off"}, "session_tracking = off")):
+                made.write(transaction_recovery="retry", **changes)
+                made.ask("RELOAD")
+                made.wait_logged(f'no effect on database "postgres" with {conflict}')
+                assert modes()["postgres"] == "off"
+        finally:
+            made.stop_and_check()

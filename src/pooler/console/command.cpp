@@ -54,6 +54,7 @@ constexpr std::array kTopics = {
     Topic{"state", Show::state},
     Topic{"fds", Show::fds},
     Topic{"cluster", Show::cluster},
+    Topic{"recovery", Show::recovery},
     Topic{"pins", Show::pins},
 };
 

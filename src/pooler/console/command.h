@@ -56,6 +56,7 @@ enum class Show : uint8_t {
   state,
   fds,
   cluster,
+  recovery,
   pins,
 };
 

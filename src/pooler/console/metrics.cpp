@@ -141,6 +141,12 @@ void own(wire::MetricsWriter& out, const Snapshot& snapshot) {
   out.value({{"version", std::string(kVersion)}}, 1);
   out.family(own_metric("pgdba_pooler_paused"));
   out.value({}, int{snapshot.paused});
+  out.family(own_metric("pgdba_pooler_recoveries_total"));
+  for (const auto& [name, database] : snapshot.recovery) {
+    if (name.starts_with('*')) continue;
+    for (const auto& [outcome, counter] : kRecoveryOutcomes)
+      out.value({{"database", name}, {"outcome", outcome}}, database.counters.*counter);
+  }
   const ClusterFigures& cluster = snapshot.cluster;
   if (!cluster.configured) return;
   out.family(own_metric("pgdba_pooler_cluster_open"));

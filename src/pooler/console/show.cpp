@@ -20,6 +20,7 @@ constexpr std::string_view kHelp =
     "\n\tSHOW DNS_HOSTS|DNS_ZONES"
     "\n\tSHOW STATS|STATS_TOTALS|STATS_AVERAGES|TOTALS"
     "\n\tSHOW CLUSTER"
+    "\n\tSHOW RECOVERY"
     "\n\tSET key = arg"
     "\n\tRELOAD"
     "\n\tPAUSE [<db>]"
@@ -38,6 +39,15 @@ std::string_view name_of(pool::PoolMode mode) {
     case pool::PoolMode::session: return "session";
     case pool::PoolMode::transaction: return "transaction";
     case pool::PoolMode::statement: return "statement";
+  }
+  return "";
+}
+
+std::string_view name_of(pool::RecoveryMode mode) {
+  switch (mode) {
+    case pool::RecoveryMode::off: return "off";
+    case pool::RecoveryMode::retry: return "retry";
+    case pool::RecoveryMode::replay: return "replay";
   }
   return "";
 }
@@ -235,6 +245,14 @@ void pins(Table& table, const std::vector<ConnFigures>& clients) {
   }
 }
 
+void recovery(Table& table, const Snapshot& snapshot) {
+  for (const auto& [name, database] : snapshot.recovery) {
+    RowMaker row(table);
+    row << name << name_of(database.mode);
+    for (const auto& [outcome, counter] : kRecoveryOutcomes) row << database.counters.*counter;
+  }
+}
+
 // One row for each member; what is true of the whole cluster is in each of them.
 void cluster(Table& table, const Snapshot& snapshot) {
   const ClusterFigures& cluster = snapshot.cluster;
@@ -329,6 +347,7 @@ Table table_of(Show show, const Snapshot& snapshot) {
                       << "no";
       break;
     case Show::cluster: cluster(table, snapshot); break;
+    case Show::recovery: recovery(table, snapshot); break;
   }
   return table;
 }

@@ -45,6 +45,11 @@ void append(std::vector<T>& to, std::vector<T>& from) {
 
 }  // namespace
 
+void add(RecoveryFigures& sum, const RecoveryFigures& more) {
+  sum.mode = std::max(sum.mode, more.mode);
+  for (const auto& [outcome, counter] : kRecoveryOutcomes) sum.counters.*counter += more.counters.*counter;
+}
+
 void add(pool::Stats& sum, const pool::Stats& more) {
   for_each_figure(sum, more, [](uint64_t& to, uint64_t from) { to += from; });
 }
@@ -87,6 +92,7 @@ void merge(Snapshot& whole, Snapshot part) {
   append(whole.clients, part.clients);
   append(whole.servers, part.servers);
   whole.databases.merge(part.databases);
+  for (const auto& [name, database] : part.recovery) add(whole.recovery[name], database);
   for (auto& [name, user] : part.users) {
     auto [at, fresh] = whole.users.emplace(name, user);
     if (fresh) continue;

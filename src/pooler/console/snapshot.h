@@ -71,6 +71,22 @@ struct DatabaseFigures {
   std::optional<conf::Role> role;
 };
 
+struct RecoveryFigures {
+  pool::RecoveryMode mode = pool::RecoveryMode::off;  // also off where another setting rules recovery out
+  pool::RecoveryCounters counters;
+};
+
+// In the column order of SHOW RECOVERY.
+inline constexpr std::pair<const char*, uint64_t pool::RecoveryCounters::*> kRecoveryOutcomes[] = {
+    {"committed", &pool::RecoveryCounters::committed},
+    {"retried", &pool::RecoveryCounters::retried},
+    {"replayed", &pool::RecoveryCounters::replayed},
+    {"restored", &pool::RecoveryCounters::restored},
+    {"aborted", &pool::RecoveryCounters::aborted},
+    {"unknown", &pool::RecoveryCounters::unknown},
+    {"disconnected", &pool::RecoveryCounters::disconnected},
+};
+
 struct UserFigures {
   std::optional<int> pool_size, reserve_pool_size;
   std::optional<pool::PoolMode> mode;
@@ -94,6 +110,7 @@ struct Snapshot {
   std::vector<PoolFigures> pools;
   std::vector<ConnFigures> clients, servers;
   std::map<std::string, DatabaseFigures> databases;
+  std::map<std::string, RecoveryFigures> recovery;  // of each database entry, and each database that has a pool
   std::map<std::string, UserFigures> users;
   int login_clients = 0, used_clients = 0, used_servers = 0;
   struct {
@@ -115,6 +132,7 @@ void add_console(Snapshot& whole);
 // `part` of another worker goes into `whole`: the same pool's figures are added up.
 void merge(Snapshot& whole, Snapshot part);
 
+void add(RecoveryFigures& sum, const RecoveryFigures& more);
 void add(pool::Stats& sum, const pool::Stats& more);
 pool::Stats difference(const pool::Stats& later, const pool::Stats& earlier);
 

@@ -116,6 +116,7 @@ class Taker {
       if (database.name != "pgbouncer") part.databases.emplace(database.name, figures_of(database, entry));
     });
     users(part, loaded);
+    recovery(part, loaded.config);
     for (const pool::Client& client : core_.clients()) {
       if (client.own) continue;
       if (client.state == pool::ClientState::console) ++part.admin.console;
@@ -214,6 +215,18 @@ class Taker {
     figures.paused = core_.paused(database.name);
     figures.disabled = core_.disabled(database.name);
     return figures;
+  }
+
+  void recovery(Snapshot& part, const conf::PoolerConfig& config) const {
+    const auto mode_of = [&](const conf::DatabaseEntry* entry) {
+      if (entry == nullptr || !conf::recovery_conflict(config, *entry).empty()) return pool::RecoveryMode::off;
+      return core_database(*entry, entry->name).transaction_recovery.value_or(core_.settings().transaction_recovery);
+    };
+    for (const conf::DatabaseEntry& entry : config.databases) part.recovery[entry.name].mode = mode_of(&entry);
+    for (const auto& pool : core_.pools()) {
+      const std::string& name = pool->database->name;
+      add(part.recovery[name], {mode_of(directory_.entry_in_use(name)), pool->recoveries});
+    }
   }
 
   void users(Snapshot& part, const Loaded& loaded) const {
