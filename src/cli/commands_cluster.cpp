@@ -86,7 +86,7 @@ void add_move(CLI::App& group, Parsed& parsed, bool failover) {
                       "Accept the loss of acknowledged writes that the candidate has not received");
   else
     command->add_flag("--terminate-clients", options->terminate_clients,
-                      "Disconnect pooler clients whose transactions would block the switchover");
+                      "Interrupt pooler transactions that would block the switchover");
   command->add_option("--timeout", options->timeout_s, "Seconds to wait for the new leader (default: 60)")
       ->check(CLI::Range(0.0, 1e6))->type_name("S");
   add_consent(*command, parsed);

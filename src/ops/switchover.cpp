@@ -175,7 +175,7 @@ Outcome<LeaderChange> move_leader(Context& context, const MoveOptions& options) 
   std::string question = fmt::format("{} cluster {} from {} to {}?", options.failover ? "Fail over" : "Switch over",
                                      action.target.name.empty() ? before.scope : action.target.name, from, to);
   if (options.allow_data_loss) question += " Acknowledged writes may be lost.";
-  if (options.terminate_clients) question += " Pooler clients with long transactions will be disconnected.";
+  if (options.terminate_clients) question += " Pooler clients with long transactions will be disconnected, unless transaction recovery applies.";
   if (auto sure = progress.confirm(question); !sure) return tl::unexpected(sure.error());
   auto leader = carry_out_move(action, options);
   if (!leader) return tl::unexpected(leader.error());

@@ -66,6 +66,35 @@ void ClientDirectory::retire_readers() {
   }
 }
 
+// A silent member closes no connection, so its readers would wait for a TCP timeout. A client to which recovery does not apply keeps its
+// server, which may still work.
+void ClientDirectory::abandon_lost_members() {
+  pool::Core& core = worker_->core();
+  if (news_.leader.empty() || !news_.trouble.empty() || core.now() >= news_.fresh_until_us) return;
+  const auto is_lost = [&](const std::string& name) {
+    const auto member = std::ranges::find(news_.members, name, &ClusterMember::name);
+    // A replaced primary is fenced before its key expires.
+    return member == news_.members.end() || (member->role == "primary" && !member->running);
+  };
+  std::vector<pool::Server*> lost;
+  for (const auto& pool : core.pools()) {
+    if (pool->database->route != pool::Route::replica && pool->database->route != pool::Route::any) continue;
+    for (pool::ServerList* list : {&pool->arriving, &pool->busy, &pool->lent}) {
+      for (pool::Server& server : *list) {
+        if (!server.member.empty() && server.member != news_.leader && is_lost(server.member)) lost.push_back(&server);
+      }
+    }
+  }
+  constexpr std::string_view kReason = "its member has left the cluster";
+  for (pool::Server* server : lost) {
+    if (server->dead) continue;
+    // During these internal queries the client's request has not been sent, and returns to the queue.
+    const bool unused = server->client == nullptr || server->chore == pool::Chore::login || server->chore == pool::Chore::position;
+    if (unused) core.close_server(*server, kReason);
+    else core.interrupt(*server, kReason);
+  }
+}
+
 pool::ReadMembers ClientDirectory::read_members(const pool::Pool& pool) {
   pool::ReadMembers members;
   const auto found = databases_.find(pool.database->name);
@@ -114,6 +143,7 @@ void ClientDirectory::apply(const ClusterNews& news) {
   core.set_route(pool::Route::replica, readers);
   core.set_route(pool::Route::any, readers);
   retire_readers();
+  abandon_lost_members();
   redirect_lookups();
   if (!questions_.empty() && !core.is_open(pool::Route::primary)) answer_from_memory();
 }

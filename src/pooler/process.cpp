@@ -383,9 +383,7 @@ void Process::find_blockers(bool terminate, std::function<void(std::string)> ans
   found->missing = workers_.size();
   on_every_worker([found, terminate, answer = std::move(answer)](Worker& worker, ClientDirectory&) {
     const std::vector<ConnFigures> clients = clients_in_flight(worker);
-    for (const ConnFigures& client : clients) {
-      if (terminate) worker.core().kill_client(client.id);
-    }
+    if (terminate) end_transactions_in_flight(worker.core());
     std::unique_lock lock(found->mutex);
     found->clients.insert(found->clients.end(), clients.begin(), clients.end());
     if (--found->missing == 0) answer(describe_clients(std::move(found->clients)));

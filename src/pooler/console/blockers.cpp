@@ -8,6 +8,15 @@
 
 namespace pgdba::pooler {
 
+void end_transactions_in_flight(pool::Core& core) {
+  std::vector<const pool::Client*> clients;
+  (void)core.load(pool::Route::primary, &clients);
+  for (const pool::Client* client : clients) {
+    if (client->own || client->dead || client->server == nullptr) continue;
+    if (!core.interrupt(*client->server, "forced switchover")) core.kill_client(pool::Core::shown_id(*client));
+  }
+}
+
 std::string describe_clients(std::vector<ConnFigures> clients) {
   constexpr size_t kMostNamed = 3, kLongestName = 63;
   std::ranges::sort(clients, {}, [](const ConnFigures& client) { return std::pair(client.request_at, client.id); });

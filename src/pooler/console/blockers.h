@@ -4,6 +4,7 @@
 #include <string>
 #include <vector>
 
+#include "pool/core.h"
 #include "pooler/console/snapshot.h"
 
 namespace pgdba::pooler {
@@ -12,6 +13,9 @@ class Worker;
 
 // On the worker's thread.
 std::vector<ConnFigures> clients_in_flight(Worker& worker);
+
+// Disconnects these clients, except those whose transaction can be recovered on the next primary.
+void end_transactions_in_flight(pool::Core& core);
 
 // One line that names the oldest few; empty if there are none.
 std::string describe_clients(std::vector<ConnFigures> clients);
