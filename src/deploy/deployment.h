@@ -25,6 +25,7 @@ namespace pgdba::deploy {
 struct Hints {
   std::string start, logs, disk_usage, data_dir;  // of one service, on the machine where it runs
   std::string start_cluster, check_etcd, fix_credentials;
+  std::string disable_recovery;  // sets transaction_recovery to off in the poolers
 };
 
 // The files of the cluster on this machine.

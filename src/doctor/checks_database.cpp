@@ -2,6 +2,7 @@
 #include <array>
 
 #include "doctor/checks.h"
+#include "doctor/tables.h"
 
 namespace pgdba::doctor {
 
@@ -67,6 +68,13 @@ constexpr std::array kDatabaseChecks = {
           .says = "a prepared transaction of {owner} in {database} has been pending for {age:time}: it holds its "
                   "locks, even across a restart",
           .mend = "{psql} -d {database:shell} -c {statement:shell}"},
+    Check{.name = "external writes",
+          .asks = kExternalWrites,
+          .urgent =
+              [](const Fact& fact) { return fact.is("databases", "") ? std::nullopt : std::optional(Urgency::advice); },
+          .says =
+              "transaction recovery is on, so writes to other systems can happen twice in these databases: {databases}",
+          .mend = "{remedy}"},
 };
 
 }  // namespace

@@ -23,5 +23,7 @@ inline constexpr const char* kDisks = "disks";         // place, free, total
 inline constexpr const char* kFarDisks = "far disks";  // the same as an agent tells it; look: a command that shows more
 inline constexpr const char* kClocks = "clocks";       // ahead: seconds before the middle one of all members
 inline constexpr const char* kCertificates = "certificates";  // days, whose: "server" or "authority"
+// One row: databases (with transaction recovery and dblink or a foreign-data wrapper), remedy
+inline constexpr const char* kExternalWrites = "external writes";
 
 }  // namespace pgdba::doctor

@@ -62,6 +62,8 @@ FullSight ComposeDeployment::status(Rest& rest, Duration timeout) const {
 Hints ComposeDeployment::hints(const std::string& service) const {
   Hints out = LocalDeployment::hints(service);
   out.disk_usage = "docker system df";
+  out.disable_recovery = fmt::format("set TRANSACTION_RECOVERY=off in {}, then: {}",
+                                     local::env_file_path(cluster().compose->folder), out.start_cluster);
   return out;
 }
 

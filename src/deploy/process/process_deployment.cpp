@@ -39,6 +39,9 @@ Hints ProcessDeployment::hints(const std::string& service) const {
   Hints out = LocalDeployment::hints(service);
   out.disk_usage = fmt::format("df -h   (on {})", service);
   out.data_dir = cluster().data_dir(service);
+  out.disable_recovery = fmt::format(
+      "add transaction_recovery = off at the top of {0}/{1}, then: pgdba stop pooler{2} && pgdba start pooler{2}",
+      cluster().pooler_folder(), local::kOwnIni, target().flag());
   return out;
 }
 

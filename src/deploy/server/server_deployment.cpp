@@ -27,6 +27,10 @@ Hints ServerDeployment::hints(const std::string& service) const {
   out.start = start + where;
   out.logs = "sudo pgdba logs" + target().flag() + where;
   out.data_dir = node_.data();
+  out.disable_recovery = fmt::format(
+      "on each host with a pooler, add transaction_recovery = off at the top of {}, then: sudo systemctl restart "
+      "pgdba-{}-pooler",
+      node_.in_folder("pooler.local.ini"), node_.cluster);
   out.start_cluster = out.check_etcd = start +
                                        "   (on each server that is down; if none is, check the network; if most have "
                                        "lost their etcd data: sudo pgdba node rebuild-etcd)";

@@ -11,6 +11,7 @@
 #include "ops/config_access.h"
 #include "ops/diagnosis/doctor_facts.h"
 #include "ops/diagnosis/doctor_remedies.h"
+#include "ops/diagnosis/external_writes.h"
 #include "ops/recover.h"
 #include "wire/backup_plan.h"
 
@@ -157,6 +158,7 @@ Examination examine(Context& context, Rest& rest, const Deployment& deployment, 
   note_silence(seen);
   ask_for_disks(rest, deployment, seen, commands, patience);
   ask_members(context, seen, commands, !seen.files.passfile.empty(), std::max<Duration>(patience, kLeastForPostgres));
+  external_write_facts(context.loop, deployment, commands, std::max<Duration>(patience, kLeastForPostgres), seen);
   setting_facts(sight, seen.config, commands, seen.facts);
   access_facts(rest, sight, seen.config, commands.row(""), seen.facts);
   return seen;
