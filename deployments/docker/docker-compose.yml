@@ -200,6 +200,7 @@ services:
       REPLICATION_PASSWORD: "${REPLICATION_PASSWORD:?cp .env.example .env, then set the two passwords}"
       POOLER_PASSWORD: ${POOLER_PASSWORD:-}
       POOL_MODE: ${POOL_MODE:-transaction}
+      TRANSACTION_RECOVERY: ${TRANSACTION_RECOVERY:-off}
       DEFAULT_POOL_SIZE: ${DEFAULT_POOL_SIZE:-20}
       MAX_CLIENT_CONN: ${MAX_CLIENT_CONN:-1000}
     ports:

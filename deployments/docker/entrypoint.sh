@@ -51,6 +51,8 @@ check_node() {
 check_pooler() {
   passwords
   matches POOL_MODE 'session|transaction|statement' "session, transaction or statement"
+  export TRANSACTION_RECOVERY=${TRANSACTION_RECOVERY:-off}
+  matches TRANSACTION_RECOVERY 'off|retry|replay' "off, retry or replay"
   matches DEFAULT_POOL_SIZE "$number" "a number"
   matches MAX_CLIENT_CONN "$number" "a number"
   export FAILOVER_HOLD_TIMEOUT=${FAILOVER_HOLD_TIMEOUT:-30}

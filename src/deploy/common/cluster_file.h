@@ -73,6 +73,7 @@ struct ClusterFile {
   std::optional<Compose> compose;
   std::optional<Monitoring> monitoring;
   bool secure_etcd = false;  // etcd's client ports require a certificate
+  bool retry_transactions = false;  // the default of transaction_recovery, fixed when the cluster is created
   bool operator==(const ClusterFile&) const = default;
 
   // The places, all below root.

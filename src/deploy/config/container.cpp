@@ -69,6 +69,7 @@ PoolerIniConfig container_pooler_config(ContainerEnvironment& env) {
   config.auth_file = "/run/pgdba/userlist.txt";
   config.superuser_lookup = env.text("AUTH_USER") == "postgres";
   config.failover_hold_timeout = env.text("FAILOVER_HOLD_TIMEOUT");
+  if (const char* mode = std::getenv("TRANSACTION_RECOVERY")) config.transaction_recovery = mode;
   return config;
 }
 

@@ -125,6 +125,7 @@ unix_socket_dir =
   set("default_pool_size", config.default_pool_size);
   set("max_client_conn", config.max_client_conn);
   set("max_prepared_statements", 200);
+  if (config.pool_mode != "session") set("transaction_recovery", config.transaction_recovery);
   set("query_wait_timeout", 120);
   set("ignore_startup_parameters", "extra_float_digits");
   out += "\n; Clients log in with their PostgreSQL passwords, which auth_user looks up in auth_dbname.\n";

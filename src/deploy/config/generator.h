@@ -60,6 +60,7 @@ struct PoolerIniConfig {
   std::string auth_file, auth_seed_file, failover_hold_timeout, include;
   bool superuser_lookup = false;  // for Patroni clusters, which lack the pooler's role and lookup function
   std::string cluster_agents;     // replaces etcd
+  std::string transaction_recovery;
 };
 
 std::string generate_patroni_yaml(const CommonConfig& common, const PatroniConfig& config);

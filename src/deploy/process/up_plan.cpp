@@ -35,6 +35,7 @@ Outcome<ClusterFile> plan_new(const Context& context, const UpOptions& options, 
   plan.bin_dir = programs->bin_dir;
   plan.pg_major = programs->major;
   plan.etcd_program = *etcd;
+  plan.retry_transactions = true;
   plan.secure_etcd = options.secure_etcd;
   for (auto& member : plan.etcd) member.peer_tls = options.secure_etcd;
   plan.profile = local::parse_profile(options.profile).value_or(local::Profile::fast);

@@ -116,6 +116,7 @@ std::string format_admission(const Admission& admission) {
   out.set("authority_key", admission.authority_key.reveal())
       .set("secrets", std::move(secrets))
       .set("now", format_utc(admission.now));
+  if (admission.retry_transactions) out.set("retry_transactions", true);
   return wire::format_json_value(out, JsonStyle::compact);
 }
 
@@ -133,6 +134,7 @@ Result<Admission> parse_admission(std::string_view text) {
       return fail(Errc::invalid, fmt::format("the response contains no password for {}", secret.name));
   }
   out.now = parse_utc(value->text("now")).value_or(WallTime{});
+  out.retry_transactions = value->boolean("retry_transactions");
   return out;
 }
 

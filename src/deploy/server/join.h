@@ -47,6 +47,7 @@ struct Admission {
   Secret authority_key;  // empty: enough others have it
   local::Secrets secrets;
   WallTime now{};  // of the server that answers
+  bool retry_transactions = false;
 };
 
 std::string format_request(const JoinRequest& request);

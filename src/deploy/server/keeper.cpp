@@ -145,6 +145,7 @@ Task<Result<Admission>> Keeper::admit(JoinRequest request) {
   auto certificate = sign_for_role(*authority, request);
   if (!certificate) co_return tl::unexpected(certificate.error());
   Admission out;
+  out.retry_transactions = node_.retry_transactions;
   const auto ends = net::certificate_ends(*certificate);
   out.self = {request.name, request.address, false, false, ends ? format_utc(*ends) : "", request.role};
   auto servers = co_await enlist(out.self, request);

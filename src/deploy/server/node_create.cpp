@@ -138,6 +138,7 @@ Outcome<std::string> node_create(Context& context, const NodeOptions& options) {
   if (!node) return tl::unexpected(node.error());
   node->self.etcd = node->self.authority = true;
   node->servers = {node->self};
+  node->retry_transactions = true;
   const bool again = half_made(*node);
   if (!again) {
     if (auto good = check_server(*node); !good) return tl::unexpected(good.error());

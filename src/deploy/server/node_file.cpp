@@ -76,6 +76,7 @@ std::string format_node_file(const NodeFile& node) {
       .set("etcd_program", node.etcd_program);
   if (!node.poolers.empty()) out.set("poolers", json_of(node.poolers));
   if (!node.data_dir.empty()) out.set("data_dir", node.data_dir);
+  if (node.retry_transactions) out.set("retry_transactions", true);
   return wire::format_json_value(out) + "\n";
 }
 
@@ -96,6 +97,7 @@ Result<NodeFile> parse_node_file(std::string_view text, const std::string& path)
   out.pg_major = static_cast<int>(value->integer("pg_major"));
   out.etcd_program = value->text("etcd_program");
   out.data_dir = value->text("data_dir");
+  out.retry_transactions = value->boolean("retry_transactions");
   if (out.cluster.empty() || out.self.name.empty() || out.self.address.empty())
     return fail(Errc::invalid, path + " is missing the cluster name, server name or address");
   return out;

@@ -48,6 +48,7 @@ struct NodeFile {
   std::string data_dir;                        // of a PostgreSQL that was here before; empty: in state()
   std::map<std::string, std::string> adopted;  // the settings that one ran with; known only while the cluster is made
   std::vector<Server> poolers = {};            // pooler hosts, which are not in `servers`
+  bool retry_transactions = false;             // the default of transaction_recovery, fixed when the cluster is created
   bool operator==(const NodeFile&) const = default;
 
   [[nodiscard]] std::string folder() const;  // /etc/pgdba/CLUSTER

@@ -237,6 +237,7 @@ Done node_join(Context& context, const NodeOptions& options) {
                                       token->address, human_seconds(std::chrono::duration<double>(apart).count())));
   node->self = admitted->admission.self;
   node->servers = admitted->admission.servers;
+  node->retry_transactions = admitted->admission.retry_transactions;
   context.progress.phase(fmt::format("{} accepted the join request of {}", token->address, node->self.name));
 
   if (needs_user) identity = create_service_user(*node);

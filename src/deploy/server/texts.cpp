@@ -78,6 +78,7 @@ std::string pooler_text(const NodeFile& node) {
   config.auth_file = node.in_folder("userlist.txt");
   config.auth_seed_file = node.in_state("salt.seed");
   config.include = node.in_folder("pooler.local.ini");
+  if (node.retry_transactions) config.transaction_recovery = "retry";
   if (node.self.role == Role::pooler) config.cluster_agents = agent_endpoints(node);
   return deploy::generate_pooler_ini(common_config(node), config);
 }

@@ -64,6 +64,13 @@ TEST_F(ContainerConfig, the_superuser_uses_the_default_auth_query) {
   EXPECT_EQ(text.find("auth_query"), std::string::npos);
 }
 
+TEST_F(ContainerConfig, transaction_recovery_is_omitted_in_session_mode) {
+  environment["TRANSACTION_RECOVERY"] = "retry";
+  EXPECT_NE(generate("pooler.ini").find("\ntransaction_recovery = retry\n"), std::string::npos);
+  environment["POOL_MODE"] = "session";
+  EXPECT_EQ(generate("pooler.ini").find("transaction_recovery"), std::string::npos);
+}
+
 TEST_F(ContainerConfig, invalid_input_produces_no_output) {
   EXPECT_EQ(generate("other.conf", 78), "");
   environment["TTL"] = "ten";

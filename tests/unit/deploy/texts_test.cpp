@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include "deploy/server/join.h"
 #include "unit/golden.h"
 
 namespace pgdba::node {
@@ -30,6 +31,18 @@ TEST(NodeTexts, FilesOfTheFirstServerAndOfOneThatJoined) {
   expect_golden("node/patroni_joined.yml", agent_text(node, secrets(), false));
   expect_golden("node/pooler.ini", pooler_text(node));
   expect_golden("node/etcd.yml", etcd_text(node, {"db1=https://10.0.0.1:2380,db2=https://10.0.0.2:2380", true}));
+}
+
+TEST(NodeTexts, AServerThatJoinsKeepsTheRecoveryDefaultOfItsCluster) {
+  for (const bool retry : {false, true}) {
+    Admission admission;
+    admission.secrets = secrets();
+    admission.retry_transactions = retry;
+    NodeFile node = three_servers();
+    node.retry_transactions = parse_admission(format_admission(admission)).value().retry_transactions;
+    const std::string text = pooler_text(parse_node_file(format_node_file(node), "node.json").value());
+    EXPECT_EQ(text.find("\ntransaction_recovery = retry\n") != std::string::npos, retry);
+  }
 }
 
 TEST(NodeTexts, AnAdoptedServerKeepsItsHigherLimits) {
