@@ -48,6 +48,7 @@ auto with_slot(model::ClusterView& v, const Key& key, F f) {
     case KeyKind::term: return f(OptionalSlot<model::TermRecord>{v.term});
     case KeyKind::beat: return f(OptionalSlot<model::Beat>{v.beat});
     case KeyKind::released: return f(OptionalSlot<model::Released>{v.released});
+    case KeyKind::starts: return f(OptionalSlot<model::PrimaryStarts>{v.starts});
     case KeyKind::switchover: return f(OptionalSlot<model::Switchover>{v.switchover});
     case KeyKind::timeline:
       return f(MapSlot<uint32_t, model::TimelineRecord>{v.timelines, static_cast<uint32_t>(parse_int(key.name).value_or(0))});
@@ -145,7 +146,7 @@ std::string describe(const Key& key) {
   static constexpr std::string_view names[] = {"initialize", "config",  "leader",   "sync",       "status",
                                                "history",    "failover", "members",  "term",       "beat",
                                                "released",   "switchover", "timeline", "promise", "suspect",
-                                               "intent",     "pooler",     "data"};
+                                               "intent",     "pooler",     "data", "starts"};
   std::string text(names[static_cast<size_t>(key.kind)]);
   if (!key.name.empty()) text += "/" + key.name;
   return text;
@@ -172,6 +173,7 @@ std::string describe(const ha::Value& value) {
       return fmt::format("{{term {}, {}, from {}, {}, timeline {}}}", t.term, t.leader, t.from, t.cause, t.timeline);
     }
     std::string operator()(const model::Released& r) const { return fmt::format("{{term {}, {}}}", r.term, r.leader); }
+    std::string operator()(const model::PrimaryStarts& s) const { return fmt::format("{{{} starts}}", s.list.size()); }
     std::string operator()(const model::TimelineRecord& t) const { return fmt::format("{{term {}, {}, {}}}", t.term, t.node, t.nonce); }
     std::string operator()(const model::Promise& p) const {
       if (p.state == model::Promise::State::withdrawn) return "withdrawn";

@@ -11,10 +11,11 @@ import sys
 
 DESIGN = "docs/design/failover.md"
 LEASE_DESIGN = "docs/design/replica-lease.md"
+RECOVERY_DESIGN = "docs/design/transaction-recovery.md"
 FILE = re.compile(r"(?<![\w./<*-])((?:[\w.-]+/)*[\w-]+\.(?:h|cpp|py|md))(?![\w/]|\.\w)")
 FUNCTION = r"(?:\w+::)*(\w+)\(\)"
 PLACED = re.compile(rf"{FUNCTION} (?:in|of) ([\w/]+\.(?:h|cpp))|([\w/]+\.(?:h|cpp)),? {FUNCTION}")
-RULE = re.compile(r"\b([WLGHSYRDEF]\d{1,2}[a-z]?)\b")
+RULE = re.compile(r"\b([WLGHSYRDEFT]\d{1,2}[a-z]?)\b")
 CITES_RULES = ("src/ha/", "src/agent/", "src/pg/", "src/guardian/", "src/conf/", "src/pooler/", "sim/", "tests/unit/ha/", "tests/unit/sim/", "tests/unit/pg/")
 
 
@@ -109,7 +110,8 @@ def check_comments(repository, name, rules):
 
 def problems(root):
     repository = Repository(root)
-    rules = set(re.findall(r"^(?:- \*\*|\| )([A-Z]\d+[a-z]?)(?:\*\*| \|)", repository.text(DESIGN) + repository.text(LEASE_DESIGN), re.M))
+    designs = "".join(map(repository.text, (DESIGN, LEASE_DESIGN, RECOVERY_DESIGN)))
+    rules = set(re.findall(r"^(?:- \*\*|\| )([A-Z]\d+[a-z]?)(?:\*\*| \|)", designs, re.M))
     for switch in re.findall(r'^\s*\{"(\w+)", &Rules::', repository.text("src/ha/rules.cpp"), re.M):
         if switch.upper() not in rules:
             yield f"{DESIGN}: no entry for the rule {switch.upper()} of src/ha/rules.cpp"

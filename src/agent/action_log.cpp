@@ -19,7 +19,8 @@ constexpr int kMostTimes = 5;  // that a state is said within kSayAgain
 bool only_bookkeeping(const ha::Txn& txn) {
   using model::KeyKind;
   return txn.deletes.empty() && std::all_of(txn.puts.begin(), txn.puts.end(), [](const ha::Write& write) {
-           return write.key.kind == KeyKind::member || write.key.kind == KeyKind::status || write.key.kind == KeyKind::beat;
+           return write.key.kind == KeyKind::member || write.key.kind == KeyKind::status || write.key.kind == KeyKind::beat ||
+                  write.key.kind == KeyKind::starts;
          });
 }
 

@@ -32,6 +32,7 @@ struct Format {
   Result<std::string> operator()(const model::FailoverRequest& v) const { return checked(KeyKind::failover, v, wire::format_failover); }
   Result<std::string> operator()(const model::TermRecord& v) const { return checked(KeyKind::term, v, wire::format_term); }
   Result<std::string> operator()(const model::Released& v) const { return checked(KeyKind::released, v, wire::format_released); }
+  Result<std::string> operator()(const model::PrimaryStarts& v) const { return checked(KeyKind::starts, v, wire::format_starts); }
   Result<std::string> operator()(const model::TimelineRecord& v) const { return checked(KeyKind::timeline, v, wire::format_timeline); }
   Result<std::string> operator()(const model::Promise& v) const { return checked(KeyKind::promise, v, wire::format_promise); }
   Result<std::string> operator()(const model::Suspicion& v) const { return checked(KeyKind::suspect, v, wire::format_suspicion); }
@@ -68,6 +69,7 @@ std::string relative_key(const model::Key& key) {
     case KeyKind::term: return std::string(keys::term);
     case KeyKind::beat: return std::string(keys::beat);
     case KeyKind::released: return std::string(keys::released);
+    case KeyKind::starts: return std::string(keys::starts);
     case KeyKind::switchover: return std::string(keys::switchover);
     case KeyKind::timeline: return keys::timeline(static_cast<uint32_t>(parse_int(key.name).value_or(0)));
     case KeyKind::promise: return keys::promise(key.name);

@@ -171,6 +171,10 @@ Task<ha::Completion> AgentHands::probe(ha::Body body) {
     auto history = co_await it_.local.fetch_history(fetch->from, fetch->conn_url, fetch->next, it_.loop.after(2s));
     if (!history) co_return broken(history.error(), false);
     upstream = std::move(*history);
+  } else if (const auto* find = std::get_if<ha::FindStarts>(&body)) {
+    auto found = co_await it_.local.find_starts(find->search);
+    if (!found) co_return broken(found.error(), false);
+    completion.starts = std::move(*found);
   } else if (const auto* slots = std::get_if<ha::TendLogicalSlots>(&body)) {
     if (auto done = co_await it_.local.tend_logical_slots(*slots); !done) co_return broken(done.error(), false);
   } else if (const auto* keep = std::get_if<ha::KeepRecord>(&body)) {

@@ -256,6 +256,15 @@ Task<Result<ha::UpstreamHistory>> LocalPg::fetch_history(std::string from, std::
   co_return history;
 }
 
+Task<Result<std::vector<model::StartRecord>>> LocalPg::find_starts(model::StartSearch search) {
+  const uint64_t segment_size = observer_.wal_segment_size();
+  if (segment_size == 0) co_return fail(Errc::unavailable, "could not read pg_control");
+  std::function<Result<std::vector<model::StartRecord>>()> find = [layout = settings().layout, segment_size, search, promotion = server_.promotion()] {
+    return pg::find_start_records(layout, segment_size, search, promotion);
+  };
+  co_return co_await net::with_deadline(loop_, loop_.offload(find), loop_.after(kQuick));
+}
+
 Task<ha::Completion> LocalPg::carry_out(ha::Body body) {
   ha::Completion completion;
   completion.sent_at = loop_.now();

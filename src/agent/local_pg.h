@@ -52,6 +52,7 @@ class LocalPg {
   Task<Result<void>> checkpoint(bool before_hand_over);
   Task<Result<ha::UpstreamHistory>> fetch_history(std::string from, std::string conn_url, Lsn next, BootTime deadline);
   Task<Result<void>> tend_logical_slots(ha::TendLogicalSlots wanted);
+  Task<Result<std::vector<model::StartRecord>>> find_starts(model::StartSearch search);
 
   // What a clone from this source tries before pg_basebackup.
   std::function<std::vector<net::ProcessSpec>(const std::string& conn_url)> replica_methods;

@@ -17,7 +17,8 @@ Overloaded(F...) -> Overloaded<F...>;  // clang 16 needs it
 
 std::string key_text(const model::Key& key) {
   static constexpr std::string_view names[] = {"initialize", "config", "leader", "sync",     "status",  "history", "failover", "members/", "term",
-                                               "beat",       "released", "switchover", "timeline/", "promise/", "suspect/", "intent/", "pooler/", "data/"};
+                                               "beat",       "released", "switchover", "timeline/", "promise/", "suspect/", "intent/", "pooler/", "data/",
+                                               "starts"};
   return std::string(names[static_cast<size_t>(key.kind)]) + key.name;
 }
 
@@ -72,6 +73,7 @@ template Write::Write(model::Key, model::Suspicion, model::LeaseId);
 template Write::Write(model::Key, model::Intent, model::LeaseId);
 template Write::Write(model::Key, model::Switchover, model::LeaseId);
 template Write::Write(model::Key, model::DataWord, model::LeaseId);
+template Write::Write(model::Key, model::PrimaryStarts, model::LeaseId);
 template Write::Write(model::Key, PutBootstrapConfig, model::LeaseId);
 template Write::Write(model::Key, Value, model::LeaseId);
 Write::Write(const Write& other) = default;
@@ -97,6 +99,7 @@ Lane lane_of(const Body& body) {
           [](const PingLeader&) { return Lane::probe; },
           [](const ProbeLink&) { return Lane::probe; },
           [](const FetchHistory&) { return Lane::probe; },
+          [](const FindStarts&) { return Lane::probe; },
           [](const KeepRecord&) { return Lane::probe; },
           [](const TendLogicalSlots&) { return Lane::probe; },
           [](const Checkpoint&) { return Lane::probe; },  // takes as long as the disk wants: nothing waits behind it
@@ -111,7 +114,8 @@ std::string_view name_of(const Body& body) {
       "apply_config", "start_pg",    "stop_pg",         "promote", "checkpoint",     "measure_wal",    "init_db",             "create_users",
       "ensure_pooler_auth", "clone", "rewind",          "record_timeline", "skip_timelines", "mark_novote", "clear_novote",   "probe_sync",
       "write_wal",   "end_walsender", "sync_slots",     "copy_slots", "set_deadline", "cancel_job", "answer",        "exit",                "probe_peer",
-      "fetch_history", "tend_logical_slots", "keep_record", "attend_pg", "finish_recovery", "send_heartbeat", "ping_leader", "probe_link"};
+      "fetch_history", "tend_logical_slots", "keep_record", "attend_pg", "finish_recovery", "send_heartbeat", "ping_leader", "probe_link",
+      "find_starts"};
   static_assert(std::size(names) == std::variant_size_v<Body>);
   return names[body.index()];
 }

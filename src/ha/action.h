@@ -44,7 +44,7 @@ inline Compare none_of(model::KeyKind kind) { return {model::Key{kind, {}}, Comp
 using Value = std::variant<std::string /* leader, initialize */, model::SyncState, model::Status, model::Member,
                            std::vector<model::HistoryLine>, model::FailoverRequest, model::TermRecord, model::Released,
                            model::TimelineRecord, model::Promise, model::Suspicion, model::Intent, model::Switchover,
-                           model::Beat, model::DataWord>;
+                           model::Beat, model::DataWord, model::PrimaryStarts>;
 // config is written verbatim by the shell from the configured bootstrap.dcs (only at bootstrap and when it is missing).
 struct PutBootstrapConfig {};
 // Made from one of the above. All of that is in action.cpp: a variant of so many values costs each file that copies one half a second.
@@ -130,6 +130,7 @@ struct Checkpoint { bool before_hand_over = false; };
 struct FetchHistory { std::string from; std::string conn_url; Lsn next{}; };
 // Makes logical slots and advances them: takes as long as transactions last, or as there is WAL to decode.
 struct TendLogicalSlots { model::DeclaredSlots make; std::map<std::string, Lsn> advance; };
+struct FindStarts { model::StartSearch search; };  // -> Completion::starts
 struct KeepRecord { model::ClusterRecord record; };  // fsynced, beside the data directory; the next agent gets it as Self::record
 
 enum class Lane { lease, dcs, local, memory, probe };
@@ -138,7 +139,7 @@ using Body = std::variant<GrantLease, KeepAlive, ProveLock, Txn, ReadCluster, Wr
                           ApplyConfig, StartPg, StopPg, Promote, Checkpoint, MeasureWal, InitDb, CreateUsers, EnsurePoolerAuth,
                           Clone, Rewind, RecordTimeline, SkipTimelines, MarkNovote, ClearNovote, ProbeSync, WriteWal, EndWalsender, SyncSlots, CopySlots,
                           SetDeadline, CancelJob, Answer, Exit, ProbePeer, FetchHistory, TendLogicalSlots, KeepRecord, AttendPg, FinishRecovery,
-                          SendHeartbeat, PingLeader, ProbeLink>;
+                          SendHeartbeat, PingLeader, ProbeLink, FindStarts>;
 
 struct Action {
   ActionId id = 0;

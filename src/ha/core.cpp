@@ -70,6 +70,7 @@ template ActionId Core::Impl::emit(EndWalsender, std::string, TxnFor);
 template ActionId Core::Impl::emit(EnsurePoolerAuth, std::string, TxnFor);
 template ActionId Core::Impl::emit(Exit, std::string, TxnFor);
 template ActionId Core::Impl::emit(FetchHistory, std::string, TxnFor);
+template ActionId Core::Impl::emit(FindStarts, std::string, TxnFor);
 template ActionId Core::Impl::emit(FinishRecovery, std::string, TxnFor);
 template ActionId Core::Impl::emit(InitDb, std::string, TxnFor);
 template ActionId Core::Impl::emit(KeepRecord, std::string, TxnFor);
@@ -121,6 +122,7 @@ Decision Core::Impl::step(const View& view) {
     server.stopped_since = now;
   }
   absorb();
+  note_crashed_process();
   if (view.cluster) {
     note_cluster();
     keep_record();

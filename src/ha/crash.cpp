@@ -91,6 +91,7 @@ void Core::Impl::handle_crash() {
     return;
   }
   if (!dcs_ready()) return;
+  if (pg().crashed_pid != 0 && member_key.lost) return;  // poolers need the crash report before they see a new leader
   // A disk that cannot be read keeps nobody from an election.
   const bool unreadable = !pg().wal_end && has_voters() && now >= tenure.crashed_at + waits::kWalRead;
   if (!unreadable && !local_ready()) return;

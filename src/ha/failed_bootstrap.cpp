@@ -46,6 +46,7 @@ void Core::Impl::give_up_bootstrap() {
       txn.deletes.push_back(Key{KeyKind::timeline, fmt::format("{}", timeline)});
     if (c().sync) txn.deletes.push_back(Key{KeyKind::sync, {}});
     if (c().status) txn.deletes.push_back(Key{KeyKind::status, {}});
+    txn.deletes.push_back(Key{KeyKind::starts, {}});
     if (c().leader) txn.deletes.push_back(Key{KeyKind::leader, {}});
     // As it was written with the others; somebody's own stays.
     if (c().config && c().config->mod == initialize->mod) txn.deletes.push_back(Key{KeyKind::config, {}});

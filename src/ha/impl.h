@@ -17,6 +17,7 @@
 //   newcomer.cpp   a server or backup that was there before pgdba (G7)
 //   primary.cpp    the owner of the lock: start or promote, lead, keep the sync set (6), the gate
 //   history.cpp    the timelines before ours
+//   starts.cpp     transaction ID boundaries (T1-T4)
 //   crash.cpp      the owner whose postgres died (5)
 //   serving.cpp    the owner whose postgres or disk is of no use to anybody
 //   switchover.cpp planned change and shutdown (7)
@@ -106,6 +107,8 @@ struct Core::Impl {
   Orders orders;
   Tenure tenure;
   Upkeep upkeep;
+  OwnStart own_start;
+  CrashedProcess crashed_process;
   Draining draining;
   std::optional<Freeze> freeze;
   PastVotes votes;
@@ -169,6 +172,7 @@ struct Core::Impl {
   [[nodiscard]] model::Member member_record() const;
   [[nodiscard]] bool primary_changes(const model::Member& me) const;
   bool has_news(const model::Member& me);
+  void note_crashed_process();
   void keep_member_key();
   [[nodiscard]] std::optional<model::Term> term_of(uint32_t timeline) const;
   [[nodiscard]] model::Position position_on(uint32_t timeline, Lsn lsn) const;  // of a timeline that etcd does not know: the newest term
@@ -342,6 +346,12 @@ struct Core::Impl {
   void keep_history_files();
   [[nodiscard]] std::string why_timeline_ended() const;
   bool write_history();
+
+  // ---- starts.cpp -------------------------------------------------------------------------------------------------
+  std::optional<std::string> maintain_starts();  // the value of pgdba.starts; nullopt: clients must still wait for it
+  void identify_start();
+  void list_starts(const std::vector<model::StartRecord>& found);
+  void store_starts();
 
   // ---- held_restart.cpp -------------------------------------------------------------------------------------------
   bool restart_held();        // of a running primary that is to restart; true: it has the step

@@ -107,6 +107,11 @@ bool Core::Impl::configured(const PgConfig& want, const std::string& why) {
   return false;
 }
 
+void Core::Impl::note_crashed_process() {
+  if (pg().crashed_pid == 0 || crashed_process.incarnation == pg().incarnation) return;
+  crashed_process = {pg().crashed_pid, pg().incarnation, now + waits::kCrashReported};
+}
+
 model::Member Core::Impl::member_record() const {
   model::Member m;
   m.conn_url = self.conn_url;
@@ -156,6 +161,7 @@ model::Member Core::Impl::member_record() const {
   }
   m.pause = config().pause;
   m.grants_lease = config().failure_timeout > Duration{};
+  m.crashed_pid = now < crashed_process.reported_until ? crashed_process.pid : 0;
   m.lacks_wal = !rejoining.missing_wal.gone.empty();
   m.etcd_reset = etcd.reset_at.has_value();
   m.leaving_sync = orders.shutdown || rejoining.leave_sync || !present() || under_way<Clone>() || under_way<Rewind>();

@@ -234,7 +234,9 @@ void Core::Impl::lead() {
   bool leader_only = sync_active() && c().sync->value.leader == self.name && c().sync->value.standbys.empty() &&
                      pg().loaded->sync_names.kind == SyncNames::Kind::none;
   bool open = !sync_wanted() || leader_only || sync.confirmed_since_start() || (sync.commits_wait() && end_is_on(want.sync_names)) || !rules.g4_gate;
-  want.gate_closed = (want.gate_closed || tenure.gate_shut) && !open && tenure.opened_incarnation != pg().incarnation;
+  const std::optional<std::string> starts = maintain_starts();
+  want.gate_closed = (want.gate_closed || tenure.gate_shut) && !(open && starts) && tenure.opened_incarnation != pg().incarnation;
+  want.starts = want.gate_closed ? "" : starts.value_or("");
   if (ready && !want.gate_closed) tenure.opened_incarnation = pg().incarnation, tenure.gate_shut = false;
   if (want.gate_closed) observe(10ms);
 

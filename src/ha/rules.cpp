@@ -52,6 +52,10 @@ const std::vector<RuleName>& rule_names() {
       {"q5", &Rules::q5_wait_after_sync_change, "a member does not vote on grounds of silence for one timeout after sync changes"},
       {"q6", &Rules::q6_every_possible_sync, "support needs grants for every sync that may be in etcd"},
       {"q7", &Rules::q7_no_race_beside_lease, "an expired key starts no asynchronous election while voters may support the primary"},
+      {"t1", &Rules::t1_every_start, "starts that were never recorded in etcd are listed too"},
+      {"t2", &Rules::t2_only_ancestors, "a start is listed only if the primary's WAL contains it"},
+      {"t3", &Rules::t3_boundary_from_wal, "the boundary excludes the IDs assigned since the start"},
+      {"t4", &Rules::t4_one_postmaster, "each postmaster has a start of its own"},
   };
   return names;
 }

@@ -81,7 +81,14 @@ struct ReplicaLeaseRules {
   bool q7_no_race_beside_lease = true;  // an expired key starts no asynchronous election while voters may support the primary
 };
 
-struct Rules : ElectionRules, LockRules, WallRules, HandOverRules, SyncRules, RejoinRules, RecoveryRules, ReplicaLeaseRules {};
+struct BoundaryRules {
+  bool t1_every_start = true;        // starts that were never recorded in etcd are listed too
+  bool t2_only_ancestors = true;     // a start is listed only if the primary's WAL contains it
+  bool t3_boundary_from_wal = true;  // the boundary excludes the IDs assigned since the start
+  bool t4_one_postmaster = true;     // each postmaster has a start of its own
+};
+
+struct Rules : ElectionRules, LockRules, WallRules, HandOverRules, SyncRules, RejoinRules, RecoveryRules, ReplicaLeaseRules, BoundaryRules {};
 
 // Every switch by its name ("w1" … ), for the command line of the simulator and its mutation test.
 struct RuleName {

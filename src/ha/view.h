@@ -41,6 +41,7 @@ struct Completion {
   model::LeaseId lease = 0;      // GrantLease
   Duration ttl{};                // GrantLease, KeepAlive: as answered; 0 = the lease is gone
   EtcdTerm etcd_term;
+  std::vector<model::StartRecord> starts{};  // FindStarts: all of them, oldest first
 };
 
 // What another member said over REST and what its ports answered, last time we asked.

@@ -11,6 +11,7 @@ inline constexpr Duration kLongestSleep = 10s;  // between two steps, or a third
 // ---- a new primary --------------------------------------------------------------------------------------------------
 inline constexpr Duration kPromotion = 5s;      // or the lease time; then the server is stopped
 inline constexpr Duration kGateOpens = 3s;      // then the checkpoint and the history wait for that no longer
+inline constexpr Duration kStartRecorded = 1s;  // for the search of the WAL, and again for etcd; then clients enter
 inline constexpr Duration kMemberKeyLags = 1s;  // in what only people read, while writes wait for the new primary
 inline constexpr Duration kClientsReturn = 1s;  // then it sees to the pooler's role, and to slots that nobody waits for
 inline constexpr Duration kOrderedRecovery =
@@ -19,6 +20,7 @@ inline constexpr Duration kOrderedRecovery =
 // ---- a primary whose PostgreSQL died --------------------------------------------------------------------------------
 inline constexpr Duration kWalRead = 2s;  // where it ends; then the voters are asked, who need not know
 inline constexpr Duration kStandbysTellPosition = 500ms;
+inline constexpr Duration kCrashReported = 60s;  // in the member key
 inline constexpr Duration kHandOver = 1200ms;  // the standby that was offered the lock takes it
 inline constexpr Duration kElection =
     3s;  // the voters have it; else the primary starts again, or after a PANIC lets it go

@@ -107,6 +107,8 @@ struct Member {
   bool etcd_reset = false;
   // Ours: failure_timeout is set, and this member implements the replica lease.
   bool grants_lease = false;
+  // Ours: the child process whose crash recently stopped PostgreSQL; see LocalPg. nullopt: the agent does not report crashes.
+  std::optional<int> crashed_pid{};
   [[nodiscard]] bool runs_pgdba() const { return !pgdba_version.empty(); }
   bool operator==(const Member&) const = default;
 };
@@ -263,6 +265,23 @@ struct Released {
   bool operator==(const Released&) const = default;
 };
 
+// One start of a primary, by promotion or in place.
+struct PrimaryStart {
+  std::string token;
+  std::optional<uint64_t> boundary;  // its first unused transaction ID; nullopt: not known
+  uint32_t timeline = 0;
+  Lsn timeline_begin;  // distinguishes timelines that have the same number
+  Lsn reached;         // the WAL contains no later start before this position
+  bool operator==(const PrimaryStart&) const = default;
+};
+
+// pgdba/starts: the recent starts in the ancestry of the last primary that wrote the key, oldest first.
+struct PrimaryStarts {
+  uint64_t system_id = 0;
+  std::vector<PrimaryStart> list;
+  bool operator==(const PrimaryStarts&) const = default;
+};
+
 struct ClusterView {
   Revision revision = 0;      // of the reading
   uint64_t cluster_id = 0;    // etcd's; another one means that etcd was wiped or restored
@@ -284,6 +303,7 @@ struct ClusterView {
   std::optional<Keyed<TermRecord>> term;
   std::optional<Keyed<Beat>> beat;
   std::optional<Keyed<Released>> released;
+  std::optional<Keyed<PrimaryStarts>> starts;
   std::optional<Keyed<Switchover>> switchover;
   std::map<std::string, Keyed<Promise>> promises;
   std::map<uint32_t, Keyed<TimelineRecord>> timelines;

@@ -81,6 +81,7 @@ struct PgConfig {
   bool gate_closed = true;  // pg_hba rejects every client but ours and replication
   Term term = 0;            // pgdba.term; 0 on a standby
   bool awaits_timeline = false;  // clients wait until this standby has flushed the first WAL of its leader's new timeline
+  std::string starts{};          // pgdba.starts; empty except on a primary that accepts clients
   bool operator==(const PgConfig&) const = default;
 };
 
@@ -116,15 +117,32 @@ struct PgAnswers {
   int client_sessions = 0;        // client backends that are not ours
   int client_transactions = 0;    // of these, inside a transaction
   bool pooler_auth_present = false;  // primary: the pooler's role and function are as pg/sql/users.cpp makes them
+  std::map<uint32_t, Lsn> timeline_ends;  // primary: where its history leaves each ancestor; empty until that file was read
+  std::optional<WallTime> started;        // pg_postmaster_start_time()
 
   // Shown in REST and in the member key; nothing is decided on them.
   int server_version = 0;                   // 150020
-  std::optional<WallTime> started;          // pg_postmaster_start_time()
   Lsn written_lsn;                          // standby: written by the walreceiver or replayed, whichever is further
   Lsn upstream_end_lsn;                     // standby: the walreceiver's latest_end_lsn; 0 without one
   std::optional<WallTime> replay_timestamp;  // pg_last_xact_replay_timestamp()
   std::map<std::string, ValueChange> pending_restart;  // settings that wait for a restart
   std::string not_archived;                 // primary: the segment at which archive_command fails; empty: it does not
+};
+
+// A WAL record that precedes a start of a primary: the end of a recovery, or a shutdown checkpoint.
+struct StartRecord {
+  uint32_t timeline = 0;
+  Lsn end;
+  std::optional<uint64_t> next_xid;
+};
+
+// The part of a running primary's WAL to search for such records.
+struct StartSearch {
+  uint32_t timeline = 0;
+  std::map<uint32_t, Lsn> timeline_ends;
+  Lsn from;
+  Lsn replayed;  // where its recovery ended; 0: it needed none
+  Lsn flushed;
 };
 
 struct LocalPg {
@@ -155,6 +173,7 @@ struct LocalPg {
   uint64_t incarnation = 0;        // changes with each postmaster; 0: none has been seen
   bool exit_unexpected = false;    // the last postmaster ended although nobody here had told it to
   bool exit_after_panic = false;   // its log says PANIC on an fsync or write of WAL (H4)
+  int crashed_pid = 0;             // the child process whose crash stopped it; 0: none; -1: not identified
   // End of the last valid record on disk and its timeline. Stopped: after MeasureWal. Stopping: when pg_control says "shut
   // down", which it says after the last backend has gone and the shutdown record is on disk.
   std::optional<Position> wal_end;

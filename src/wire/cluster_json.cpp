@@ -78,6 +78,7 @@ Result<Member> parse_member(std::string_view text) {
   m.ready_term = std::max<int64_t>(0, integer_of(*object, "pgdba_ready_term").value_or(0));
   m.leaving_sync = true_of(*object, "pgdba_leaving_sync");
   m.grants_lease = true_of(*object, "pgdba_grants_lease");
+  if (auto pid = integer_of(*object, "pgdba_crashed_pid")) m.crashed_pid = static_cast<int>(*pid);
   m.lacks_wal = true_of(*object, "pgdba_lacks_wal");
   m.etcd_reset = true_of(*object, "pgdba_etcd_reset");
   return m;
@@ -104,6 +105,7 @@ std::string format_member(const Member& m) {
   if (m.ready_term != 0) w.integer("pgdba_ready_term", m.ready_term);
   if (m.leaving_sync) w.boolean("pgdba_leaving_sync", true);
   if (m.grants_lease) w.boolean("pgdba_grants_lease", true);
+  if (m.crashed_pid) w.integer("pgdba_crashed_pid", *m.crashed_pid);
   if (m.lacks_wal) w.boolean("pgdba_lacks_wal", true);
   if (m.etcd_reset) w.boolean("pgdba_etcd_reset", true);
   w.end_object();

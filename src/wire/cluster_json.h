@@ -59,6 +59,8 @@ Result<model::Beat> parse_beat(std::string_view text);
 std::string format_beat(const model::Beat& beat);
 Result<model::Released> parse_released(std::string_view text);
 std::string format_released(const model::Released& record);
+Result<model::PrimaryStarts> parse_starts(std::string_view text);
+std::string format_starts(const model::PrimaryStarts& starts);
 Result<model::TimelineRecord> parse_timeline(std::string_view text);
 std::string format_timeline(const model::TimelineRecord& record);
 Result<model::Promise> parse_promise(std::string_view text);

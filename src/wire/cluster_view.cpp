@@ -66,6 +66,7 @@ bool put_value(ClusterView& view, const KeyName& key, const KeyValue& kv) {
     case KeyKind::term: return put(view.term, kv, parse_term(kv.value));
     case KeyKind::beat: return put(view.beat, kv, parse_beat(kv.value));
     case KeyKind::released: return put(view.released, kv, parse_released(kv.value));
+    case KeyKind::starts: return put(view.starts, kv, parse_starts(kv.value));
     case KeyKind::switchover: return put(view.switchover, kv, parse_switchover(kv.value));
     case KeyKind::promise: return put(view.promises, name, kv, parse_promise(kv.value));
     case KeyKind::suspect: return put(view.suspects, name, kv, parse_suspicion(kv.value));
@@ -97,6 +98,7 @@ void remove_value(ClusterView& view, const KeyName& key) {
     case KeyKind::term: view.term.reset(); break;
     case KeyKind::beat: view.beat.reset(); break;
     case KeyKind::released: view.released.reset(); break;
+    case KeyKind::starts: view.starts.reset(); break;
     case KeyKind::switchover: view.switchover.reset(); break;
     case KeyKind::promise: view.promises.erase(name); break;
     case KeyKind::suspect: view.suspects.erase(name); break;

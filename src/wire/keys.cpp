@@ -33,6 +33,7 @@ constexpr std::pair<std::string_view, KeyKind> kPlain[] = {{keys::initialize, Ke
                                                            {keys::term, KeyKind::term},
                                                            {keys::beat, KeyKind::beat},
                                                            {keys::released, KeyKind::released},
+                                                           {keys::starts, KeyKind::starts},
                                                            {keys::switchover, KeyKind::switchover}};
 
 constexpr std::pair<std::string_view, KeyKind> kNamed[] = {

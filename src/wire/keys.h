@@ -31,6 +31,7 @@ enum class KeyKind {
   term,
   beat,
   released,
+  starts,
   promise,
   timeline,
   suspect,
@@ -61,6 +62,7 @@ inline constexpr std::string_view optime_leader = "optime/leader";
 inline constexpr std::string_view term = "pgdba/term";
 inline constexpr std::string_view beat = "pgdba/beat";
 inline constexpr std::string_view released = "pgdba/released";
+inline constexpr std::string_view starts = "pgdba/starts";
 inline constexpr std::string_view switchover = "pgdba/switchover";
 
 std::string member(std::string_view name);   // members/<name>

@@ -58,6 +58,7 @@ MemberReport report_of(const std::string& name, const model::Member& member, con
   r.pending_restart_reason = member.pending_restart_reason;
   r.scheduled_restart = member.scheduled_restart;
   r.tags = member.tags;
+  r.crashed_pid = member.crashed_pid;
   if (!r.is_leader()) {
     Lsn leader = view.status ? view.status->value.optime : Lsn{};
     set_lag(r.receive_lag, r.receive_lsn, member.receive_lsn, leader);
@@ -90,6 +91,7 @@ void write_member(JsonWriter& w, const MemberReport& m) {
     write_lag(w, "replay_", m.replay_lag, m.replay_lsn);
     write_lag(w, "", m.lag, m.lsn);
   }
+  if (m.crashed_pid) w.integer("pgdba_crashed_pid", *m.crashed_pid);
   w.end_object();
 }
 
@@ -108,6 +110,7 @@ MemberReport read_member(const js::object& object) {
   m.name = text_of(object, "name").value_or("");
   m.role = text_of(object, "role").value_or("");
   m.state = text_of(object, "state").value_or("");
+  if (auto pid = integer_of(object, "pgdba_crashed_pid")) m.crashed_pid = static_cast<int>(*pid);
   m.api_url = text_of(object, "api_url").value_or("");
   m.host = text_of(object, "host").value_or("");
   auto port = integer_of(object, "port");

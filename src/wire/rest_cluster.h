@@ -34,6 +34,7 @@ struct MemberReport {
   std::optional<Lsn> receive_lsn;
   std::optional<Lsn> replay_lsn;
   std::optional<Lsn> lsn;
+  std::optional<int> crashed_pid{};  // as in the member key
   [[nodiscard]] bool is_leader() const { return role == "leader" || role == "standby_leader"; }
   bool operator==(const MemberReport&) const = default;
 };

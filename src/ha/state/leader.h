@@ -6,6 +6,7 @@
 #include <string>
 
 #include "base/time.h"
+#include "ha/action.h"
 #include "ha/support.h"
 #include "model/cluster.h"
 #include "model/local.h"
@@ -77,6 +78,18 @@ struct Upkeep {
   BootTime status_at{};
   uint64_t history_files_of = 0;  // the postmaster under which they were made
   BootTime unserved_since{};      // a standby of an earlier timeline runs and does not stream
+};
+
+// The start of the running primary, and the starts before it.
+struct OwnStart {
+  std::optional<WallTime> postmaster;  // its start time
+  BootTime deadline{};                 // of the search, and then of the first write to etcd
+  ActionId search = 0;
+  std::optional<std::vector<model::StartRecord>> found;  // empty if the search failed
+  model::PrimaryStarts starts;
+  bool listed = false;  // `starts` ends with this start
+  bool published = false;
+  BootTime written_at{};
 };
 
 // A planned change of primary, or a restart for which poolers hold. It has its record in etcd; this is what the record

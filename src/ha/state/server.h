@@ -26,6 +26,13 @@ struct ServerTimes {
   BootTime leftovers_at{};    // the last attempt to end what a dead postmaster left
 };
 
+// The last crash of a child process, for the member key.
+struct CrashedProcess {
+  int pid = 0;
+  std::optional<uint64_t> incarnation;
+  BootTime reported_until{};
+};
+
 // Whether our PostgreSQL may acknowledge writes, and what the guardian was told about it.
 struct Writability {
   bool may_write = false;  // it may be out of recovery

@@ -117,6 +117,7 @@ std::string ha_conf(const Settings& settings, const FileInputs& inputs, const Pg
   set(out, "pgdba.ha_config", format_ha_config(config));
   set(out, "pgdba.config_generation", generation);
   set(out, "pgdba.term", std::to_string(config.term));
+  set(out, "pgdba.starts", config.starts);
   // Only the agent restarts PostgreSQL, through the gate (H3).
   set(out, "restart_after_crash", "off");
   set(out, "hot_standby", "on");

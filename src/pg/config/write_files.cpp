@@ -129,14 +129,18 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
 
 namespace {
 
+std::string_view ha_conf_value(std::string_view ha_conf, std::string_view name) {
+  const std::string key = fmt::format("\n{} = '", name);
+  auto at = ha_conf.find(key);
+  if (at == std::string_view::npos) return {};
+  auto from = at + key.size();
+  return ha_conf.substr(from, ha_conf.find('\'', from) - from);
+}
+
 std::optional<PgConfig> ha_config_in(std::string_view ha_conf) {
-  constexpr std::string_view kKey = "\npgdba.ha_config = '";
-  auto at = ha_conf.find(kKey);
-  if (at == std::string_view::npos) return std::nullopt;
-  auto from = at + kKey.size();
-  auto parsed = parse_ha_config(ha_conf.substr(from, ha_conf.find('\'', from) - from));
-  if (!parsed) return std::nullopt;
-  return *parsed;
+  auto parsed = parse_ha_config(ha_conf_value(ha_conf, "pgdba.ha_config"));
+  if (parsed) parsed->starts = ha_conf_value(ha_conf, "pgdba.starts");
+  return parsed;
 }
 
 }  // namespace

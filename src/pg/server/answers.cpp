@@ -136,6 +136,7 @@ std::string observation_query(int major, const Settings& settings) {
       " current_setting('pgdba.ha_config', true) AS ha_config,"
       " current_setting('pgdba.config_generation', true) AS generation,"
       " current_setting('pgdba.term', true) AS term,"
+      " current_setting('pgdba.starts', true) AS starts,"
       " current_setting('synchronous_standby_names') AS sync_names,"
       " current_setting('primary_conninfo') AS conninfo,"
       " current_setting('restore_command') AS restore_command"
@@ -197,6 +198,7 @@ std::optional<RawAnswers> read_answers(const net::Rows& rows, BootTime asked_at,
   out.ha_config = text_of(rows, "ha_config");
   out.generation = text_of(rows, "generation");
   out.term = text_of(rows, "term");
+  out.starts = text_of(rows, "starts");
   out.sync_names = text_of(rows, "sync_names");
   out.conninfo = text_of(rows, "conninfo");
   out.restore_command = text_of(rows, "restore_command");
@@ -218,6 +220,7 @@ std::optional<PgConfig> loaded_config(const RawAnswers& raw) {
     config->sync_names = *names;
   }
   config->term = parse_int(raw.term).value_or(0);
+  config->starts = raw.starts;
   if (raw.conninfo.empty()) {
     if (config->upstream == PgConfig::Upstream::member) {
       config->upstream = PgConfig::Upstream::none;

@@ -18,6 +18,7 @@ struct RawAnswers {
   std::string ha_config;     // pgdba.ha_config as this session has it
   std::string generation;
   std::string term;        // pgdba.term
+  std::string starts;      // pgdba.starts
   std::string sync_names;  // synchronous_standby_names
   std::string conninfo;    // primary_conninfo
   std::string restore_command;

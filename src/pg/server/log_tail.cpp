@@ -217,7 +217,31 @@ std::string exit_reason_in(const std::string& path) {
   return reason;
 }
 
+int crashed_process_in(const std::string& path) {
+  constexpr std::string_view kPid = " (PID ", kCrash = "terminating any other active server processes";
+  int crashed = 0, exited = -1;
+  for (const std::string& line : split(log_from(path, 0, 256 * 1024), '\n')) {
+    if (is_start(line)) crashed = 0, exited = -1;
+    if (line.find(kPid) == std::string::npos && line.find(kCrash) == std::string::npos) continue;
+    const std::string message = message_with(line, "LOG");
+    if (message.ends_with(kCrash)) crashed = exited;
+    const size_t at = message.find(kPid);
+    const size_t end = std::min(message.find(") was terminated by ", at), message.find(") exited with ", at));
+    if (end == std::string::npos) continue;
+    const auto pid = parse_int(message.substr(at + kPid.size(), end - at - kPid.size()));
+    exited = message.find("parallel worker") < at ? -1 : static_cast<int>(pid.value_or(-1));
+  }
+  return crashed;
+}
+
 }  // namespace
+
+int crashed_process(const Layout& layout, const std::string& log_file) {
+  for (const std::string& path : collector_files(layout)) {
+    if (const int pid = crashed_process_in(path); pid != 0) return pid;
+  }
+  return crashed_process_in(log_file);
+}
 
 std::string first_fatal_line(std::string_view log) {
   for (const std::string& line : split(log, '\n')) {

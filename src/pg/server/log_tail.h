@@ -23,5 +23,8 @@ bool log_says_panic(const Layout& layout, const std::string& log_file);
 std::string first_fatal_line(std::string_view log);
 // Why the server exited or failed to start since it last accepted connections; empty: its log does not say. Blocking.
 std::string exit_reason(const Layout& layout, const std::string& log_file);
+// The child process whose crash stopped the server since its last start. 0: the log reports no crash. -1: it does not identify
+// the process, or the process was a parallel worker, whose backend it does not name. Blocking.
+int crashed_process(const Layout& layout, const std::string& log_file);
 
 }  // namespace pgdba::pg

@@ -1,6 +1,7 @@
 #include "pg/server/observe.h"
 
 #include <fmt/format.h>
+#include <sys/wait.h>
 
 #include <algorithm>
 #include <mutex>
@@ -60,6 +61,7 @@ struct Observer::Impl {
   // These facts hold for one postmaster, and end with it.
   struct PostmasterFacts {
     bool exhausted = false;
+    bool was_running = false;
     uint32_t received_timeline = 0;  // of the last walreceiver seen streaming
     std::string proved_nonce;
     std::optional<Drained> drained;  // at these positions replay was seen to have nothing left to read
@@ -85,6 +87,7 @@ struct Observer::Impl {
   bool seen_bad = false;
   std::optional<bool> panicked;  // what the log said of the end of this incarnation
   uint64_t panicked_in = 0;
+  int crashed_pid = 0;
   bool in_a_hurry = false;  // parameters_changed()
   std::string not_archived;
 
@@ -214,14 +217,15 @@ Task<void> Observer::Impl::read_processes(LocalPg& out) {
 // A PANIC counts whoever stopped what came after it, and in whose life: only a shutdown record takes it back (H4).
 Task<void> Observer::Impl::read_log(LocalPg& out, BootTime deadline) {
   if (out.process != PgProcess::stopped) panicked.reset();
+  if (out.process == PgProcess::running) learned.was_running = true;
   if (out.process != PgProcess::stopped || out.data != DataDir::present) co_return;
   const bool clean = out.control && (out.control->state == model::ControlState::shut_down ||
                                      out.control->state == model::ControlState::shut_down_in_recovery);
   if (clean) co_return;
   if (panicked_in != out.incarnation || !panicked) {
-    auto found = std::make_shared<bool>(false);
+    auto found = std::make_shared<std::pair<bool, int>>();
     std::function<Result<void>()> read = [found, layout = server.settings().layout, log = server.settings().log_file]() -> Result<void> {
-      *found = log_says_panic(layout, log);
+      *found = {log_says_panic(layout, log), crashed_process(layout, log)};
       return {};
     };
     auto done = co_await net::with_deadline(loop, loop.offload(read), deadline);
@@ -229,10 +233,14 @@ Task<void> Observer::Impl::read_log(LocalPg& out, BootTime deadline) {
       out.all_dead = false;  // nothing is started, handed over or measured before this is known
       co_return;
     }
-    panicked = *found;
+    std::tie(panicked, crashed_pid) = *found;
+    // After the crash of a child, the postmaster exits with code 1, wherever its log goes.
+    const int status = server.guard().status().exit_status.value_or(0);
+    if (crashed_pid == 0 && learned.was_running && WIFEXITED(status) && WEXITSTATUS(status) == 1) crashed_pid = -1;
     panicked_in = out.incarnation;
   }
   out.exit_after_panic = *panicked;
+  out.crashed_pid = crashed_pid;
 }
 
 Task<Result<RawAnswers>> Observer::Impl::query(BootTime deadline) {
@@ -429,6 +437,9 @@ Task<void> Observer::Impl::ask(LocalPg& out, BootTime deadline) {
     learned.proved_nonce.clear();
     learned.drained.reset();
     learned.received_timeline = 0;
+    for (const History& history : last_files->histories->all) {
+      if (history.timeline == raw->answers.timeline) raw->answers.timeline_ends = history.ends;
+    }
   }
   for (model::Slot& slot : raw->answers.slots) slot.made = last_files && last_files->made_slots.contains(slot.name);
   if (raw->answers.replay_paused) raw->answers.outgrown = co_await outgrown(deadline);
@@ -448,6 +459,8 @@ Observer::Observer(Server& server) : impl_(std::make_unique<Impl>(server)) {}
 Observer::~Observer() = default;
 
 void Observer::parameters_changed() { impl_->in_a_hurry = true; }
+
+uint64_t Observer::wal_segment_size() const { return impl_->control && *impl_->control ? (*impl_->control)->segment_size : 0; }
 
 void Observer::set_members(std::map<std::string, std::string> conn_url_by_name) {
   impl_->members = std::move(conn_url_by_name);

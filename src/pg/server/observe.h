@@ -35,6 +35,8 @@ class Observer {
   // wal_end's Position has term 0: pg/ knows no terms.
   Task<model::LocalPg> observe(BootTime deadline);
 
+  [[nodiscard]] uint64_t wal_segment_size() const;  // 0: pg_control has not been read
+
   struct Impl;
 
  private:

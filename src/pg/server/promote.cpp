@@ -25,6 +25,12 @@ constexpr const char* kReadyQuestion =
     "archives, "
     "(greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0')::bigint AS received";
 
+// The columns are evaluated in order. The snapshot supplies the epoch; age() reads the next ID when it is called.
+constexpr const char* kReplayProgressQuery =
+    "SELECT pg_last_wal_replay_lsn() AS replayed, x::text::bigint + age(x::xid) AS next_xid, "
+    "pg_is_in_recovery() AS in_recovery FROM pg_snapshot_xmax(pg_current_snapshot()) x";
+constexpr int kPollsPerProgress = 16;  // keeps the search of the WAL short after a long replay
+
 // Counts the sessions whose commits might not wait, and ends them if $1 says so.
 std::string sessions_question(bool had_no_sync_names) {
   return fmt::format(
@@ -43,6 +49,7 @@ Task<void> Server::rehearse_promotion(BootTime deadline) {
   const std::vector<std::optional<std::string>> nothing(3, std::string());
   (void)co_await db_->query(std::string(kWrongRules), {}, deadline);
   (void)co_await db_->query(kReadyQuestion, nothing, deadline);
+  (void)co_await db_->query(kReplayProgressQuery, {}, deadline);
   (void)co_await db_->query(sessions_question(had_no_sync_names_), with(std::string("false")), deadline);
 }
 
@@ -61,12 +68,23 @@ Task<Result<void>> Server::end_sessions_that_would_not_wait(BootTime deadline) {
                  "not promoted: could not terminate sessions whose commits would not wait for a standby");
 }
 
+// A failure only leaves the transaction ID boundary unknown.
+Task<void> Server::read_replay_progress(uint32_t timeline, BootTime deadline) {
+  auto row = co_await query(kReplayProgressQuery, {}, deadline);
+  if (!row || !row->boolean(0, "in_recovery").value_or(false)) co_return;
+  const auto replayed = row->lsn(0, "replayed");
+  const auto next_xid = row->integer(0, "next_xid");
+  if (replayed && next_xid) promotion_ = ReplayProgress{timeline, *replayed, static_cast<uint64_t>(*next_xid)};
+}
+
 // The question is a small one: it competes with the promotion for the processor.
-Task<Result<void>> Server::leave_recovery(BootTime deadline) {
+Task<Result<void>> Server::leave_recovery(uint32_t timeline, BootTime deadline) {
+  co_await read_replay_progress(timeline, deadline);
   auto asked = co_await query("SELECT pg_promote(false)", {}, deadline);
   if (!asked) co_return tl::unexpected(std::move(asked.error()).context("while promoting"));
   open_probe_session();
-  while (loop_.now() < deadline) {
+  for (int poll = 1; loop_.now() < deadline; ++poll) {
+    if (poll % kPollsPerProgress == 0) co_await read_replay_progress(timeline, deadline);
     co_await loop_.sleep_for(2ms);
     auto state = co_await query("SELECT pg_is_in_recovery()", {}, deadline);
     if (!state) co_return tl::unexpected(std::move(state.error()).context("while promoting"));
@@ -101,7 +119,7 @@ Task<Result<void>> Server::promote(model::PgConfig loaded, uint32_t timeline, Bo
         return clear_initdb(layout);
       };
       if (auto cleared = co_await on_files(written); !cleared) co_return cleared;
-      co_return co_await leave_recovery(deadline);
+      co_return co_await leave_recovery(timeline, deadline);
     }
     if (loop_.now() >= patience)
       co_return fail(Errc::timeout, "not promoted: PostgreSQL has not loaded its configuration as a primary");

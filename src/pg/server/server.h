@@ -35,6 +35,7 @@
 #include "pg/server/install.h"
 #include "pg/settings.h"
 #include "pg/wal/known_histories.h"
+#include "pg/wal/start_records.h"
 #include "pg/wal/wal_end.h"
 
 namespace pgdba::pg {
@@ -94,6 +95,7 @@ class Server {
   // when `timeline` or a later one has a history file here (R1; Errc::conflict; 0: whichever comes next). Done when out of
   // recovery; a primary: done at once. No client's session outlives it whose commits might not wait for standbys (Y6).
   Task<Result<void>> promote(model::PgConfig loaded, uint32_t timeline, BootTime deadline);
+  [[nodiscard]] const std::optional<ReplayProgress>& promotion() const { return promotion_; }  // of the last promote()
   Task<Result<void>> checkpoint(BootTime deadline);  // beside the other actions, on a connection of its own
   Task<Result<void>> measure_wal(
       BootTime deadline);  // MeasureWal; the Observer then shows it until the next start or job
@@ -161,7 +163,8 @@ class Server {
   Task<Result<void>> connected(BootTime deadline);
   void open_probe_session();
   Task<void> rehearse_promotion(BootTime deadline);
-  Task<Result<void>> leave_recovery(BootTime deadline);
+  Task<Result<void>> leave_recovery(uint32_t timeline, BootTime deadline);
+  Task<void> read_replay_progress(uint32_t timeline, BootTime deadline);
   Task<Result<void>> end_sessions_that_would_not_wait(BootTime deadline);
   Task<Result<void>> check_inputs(BootTime deadline);
   Task<StartSettings> settings_to_start_with(bool as_primary, BootTime deadline);
@@ -193,6 +196,7 @@ class Server {
   std::vector<std::string> known_databases_;
   std::shared_ptr<net::PgConnection> probe_session_;
   std::optional<model::Position> wal_end_;
+  std::optional<ReplayProgress> promotion_;
   std::string confirmed_generation_;
   std::string signalled_generation_;
   bool had_no_sync_names_ = false;  // a checkpointer that is at work may still go by that configuration

@@ -29,8 +29,10 @@ constexpr uint16_t kLongPage = 0x0002;
 constexpr uint16_t kFirstIsOverwriteContrecord = 0x0008;
 
 constexpr uint8_t kRmXlog = 0;
+constexpr uint8_t kXlogCheckpointShutdown = 0x00;
 constexpr uint8_t kXlogSwitch = 0x40;
 constexpr uint8_t kXlogRestorePoint = 0x70;
+constexpr uint8_t kXlogEndOfRecovery = 0x90;
 constexpr uint8_t kRmXact = 1;
 constexpr uint8_t kXactOpMask = 0x70;
 constexpr uint8_t kXactCommit = 0x00;
@@ -110,7 +112,11 @@ void WalReader::seek(uint64_t position) {
 }
 
 bool WalReader::seek_segment(uint64_t segment) {
-  for (uint64_t at = segment * size_;; at += kPage) {
+  return seek_page(segment * size_);
+}
+
+bool WalReader::seek_page(uint64_t position) {
+  for (uint64_t at = position / kPage * kPage;; at += kPage) {
     const unsigned char* header = page(at);
     if (header == nullptr) return false;
     const bool continued = (load<uint16_t>(header + 2) & kFirstIsContrecord) != 0;
@@ -128,6 +134,25 @@ bool WalReader::step() {
 bool WalReader::is_commit() const {
   const uint8_t operation = record_[16] & kXactOpMask;
   return record_[17] == kRmXact && (operation == kXactCommit || operation == kXactCommitPrepared);
+}
+
+uint32_t WalReader::xid() const {
+  return load<uint32_t>(record_.data() + 4);
+}
+
+bool WalReader::is_end_of_recovery() const {
+  return record_[17] == kRmXlog && (record_[16] & ~kInfoMask) == kXlogEndOfRecovery;
+}
+
+bool WalReader::is_shutdown_checkpoint() const {
+  return record_[17] == kRmXlog && (record_[16] & ~kInfoMask) == kXlogCheckpointShutdown;
+}
+
+std::optional<uint64_t> WalReader::checkpoint_next_xid() const {
+  constexpr size_t kSize = 88, kNextXid = 24;  // of struct CheckPoint
+  const std::string_view data = main_data(record_);
+  if (data.size() != kSize) return std::nullopt;
+  return load<uint64_t>(reinterpret_cast<const unsigned char*>(data.data()) + kNextXid);
 }
 
 std::optional<WallTime> WalReader::transaction_time() const {

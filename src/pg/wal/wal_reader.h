@@ -32,11 +32,16 @@ class WalReader {
   void use(uint32_t timeline);          // accepts pages of this timeline and of earlier ones
   void seek(uint64_t position);         // to the start of a record
   bool seek_segment(uint64_t segment);  // to the first record that starts in this segment or later
+  bool seek_page(uint64_t position);    // to the first record that starts on the page of this position or later
   bool step();                          // reads the next record; false: there is no valid one
 
   // These describe the current record, after a successful step().
   [[nodiscard]] uint64_t start() const { return start_.value_or(0); }
   [[nodiscard]] bool is_commit() const;
+  [[nodiscard]] uint32_t xid() const;  // 0: the record belongs to no transaction
+  [[nodiscard]] bool is_end_of_recovery() const;
+  [[nodiscard]] bool is_shutdown_checkpoint() const;  // also written at the end of crash recovery
+  [[nodiscard]] std::optional<uint64_t> checkpoint_next_xid() const;
   [[nodiscard]] std::optional<WallTime> transaction_time() const;  // of a commit, an abort or PREPARE TRANSACTION
   [[nodiscard]] std::optional<std::string_view> restore_point() const;
 

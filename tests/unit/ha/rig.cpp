@@ -43,6 +43,7 @@ void with_slot(model::ClusterView& etcd, const Key& key, F f) {
     case KeyKind::term: return f(etcd.term);
     case KeyKind::beat: return f(etcd.beat);
     case KeyKind::released: return f(etcd.released);
+    case KeyKind::starts: return f(etcd.starts);
     case KeyKind::switchover: return f(etcd.switchover);
     case KeyKind::member: return in(etcd.members, key.name);
     case KeyKind::timeline: return in(etcd.timelines, static_cast<uint32_t>(parse_int(key.name).value_or(0)));
