@@ -41,6 +41,7 @@ ClusterNews ApiFollower::follow(const std::string& body) {
     one.role = member.role;
     one.state = member.state;
     one.timeline = member.timeline.value_or(0);
+    one.crashed_pid = member.crashed_pid;
     if (member.replay_lag) one.lag_bytes = static_cast<int64_t>(*member.replay_lag);
     else if (member.lag) one.lag_bytes = static_cast<int64_t>(*member.lag);
     // A leader that is being stopped, started or demoted serves nobody.

@@ -17,6 +17,7 @@
 #include "pool/core.h"
 #include "pool/directory.h"
 #include "pooler/config.h"
+#include "pooler/crash_reports.h"
 #include "pooler/leader_watch.h"
 #include "pooler/secrets.h"
 #include "pooler/worker.h"
@@ -93,6 +94,7 @@ class ClientDirectory : public pool::Directory {
   std::string verify_query(const pool::Pool& pool) override;
   std::string judge(const pool::Server& server, const std::vector<std::optional<std::string>>& row) override;
   pool::ReadMembers read_members(const pool::Pool& pool) override;
+  pool::CrashReport crash_report(const std::string& member, uint32_t backend_pid) override { return crashes_.lookup(member, backend_pid); }
   void forget_client(const pool::Client& client, const pool::Database& database) override;
 
  private:
@@ -176,6 +178,7 @@ class ClientDirectory : public pool::Directory {
   std::string seed_;
   SecretCache& secrets_;
   ClusterNews news_;
+  CrashReports crashes_;
   std::vector<uint64_t> awaiting_policy_;  // client ids
   size_t next_replica_ = 0;
   LeaderChange change_;

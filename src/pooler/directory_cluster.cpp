@@ -128,6 +128,7 @@ Result<Target> ClientDirectory::candidate_target(const std::string& name) const 
 void ClientDirectory::apply(const ClusterNews& news) {
   const bool moved = news.leadership() != news_.leadership();
   news_ = news;
+  crashes_.update(news.members);
   if (news.access != nullptr) resume_logins();
   bool leader_known = false;
   for (const ClusterMember& member : news.members) leader_known = leader_known || (member.leader && !member.host.empty());

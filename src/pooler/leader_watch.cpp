@@ -164,6 +164,7 @@ struct LeaderWatch::Impl {
       one.role = std::string(model::to_string(member.role));
       one.state = std::string(model::to_string(member.state));
       one.timeline = member.timeline;
+      one.crashed_pid = member.crashed_pid;
       const auto position = member.replay_lsn ? member.replay_lsn : member.xlog_location;
       if (primary && position) {
         one.lag_bytes = one.leader ? 0 : static_cast<int64_t>(lag_bytes(*primary, *position));

@@ -39,6 +39,7 @@ struct ClusterMember {
   std::string state;
   uint32_t timeline = 0;
   int64_t lag_bytes = -1;    // behind the primary's last known position; -1: not known
+  std::optional<int> crashed_pid{};  // as in the member key
 };
 
 struct ClusterNews {
