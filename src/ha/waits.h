@@ -21,7 +21,7 @@ inline constexpr Duration kOrderedRecovery =
 inline constexpr Duration kWalRead = 2s;  // where it ends; then the voters are asked, who need not know
 inline constexpr Duration kStandbysTellPosition = 500ms;
 inline constexpr Duration kCrashReported = 60s;  // in the member key
-inline constexpr Duration kHandOver = 1200ms;  // the standby that was offered the lock takes it
+inline constexpr Duration kHandOver = 1200ms;    // the standby that was offered the lock takes it
 inline constexpr Duration kElection =
     3s;  // the voters have it; else the primary starts again, or after a PANIC lets it go
 inline constexpr Duration kCannotServe = 10s;  // or twice the lease time, if longer; then the lock is let go

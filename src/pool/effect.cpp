@@ -50,7 +50,7 @@ Effect effect_of_statement(const sql::Token& first, const sql::Lexer& rest) {
   if (first.is("copy"))
     return {Control::none, statement_has(rest, {"stdin"}) ? Access::write : Access::may_write, true};
   if (matches(first, {"create", "alter", "drop", "grant", "revoke", "comment", "refresh"}) &&
-      !statement_has(rest, {"concurrently", "database", "tablespace", "subscription", "system"}))
+      !statement_has(rest, {"concurrently", "database", "tablespace", "subscription", "system", "timescaledb"}))
     return {Control::none, Access::write};
   return {Control::standalone, Access::may_write};
 }

@@ -99,6 +99,8 @@ std::string_view verify_question() {
          " pg_catalog.current_setting('pgdba.starts', true)";
 }
 
+std::string starts_of(const std::vector<std::optional<std::string>>& row) { return row.size() > 4 && row[3] != "t" ? row[4].value_or("") : ""; }
+
 std::string judge_server(const Server& server, const std::vector<std::optional<std::string>>& row, const Expected& expected, const Rules& rules) {
   if (row.size() < 4 || !row[0] || !row[1]) return "the server did not report its role";
   if (expected.system_identifier != 0 && *row[1] != std::to_string(expected.system_identifier)) return "the server belongs to another cluster";

@@ -85,7 +85,8 @@ RouteState reader_route(const ClusterState& state);
 
 // Asked of each new server of a cluster; judge_server() gets the row. Empty: it is the right one.
 std::string_view verify_question();
-inline constexpr size_t kStartsColumn = 4;
+// pgdba.starts from that row. Empty while the primary blocks clients, because its commits may not be replicated yet (G4).
+std::string starts_of(const std::vector<std::optional<std::string>>& row);
 // A leader that is being promoted has these two answers. A connection that got in before its gate closed is kept, and lent only
 // when the server itself says that the gate is open (G4). It is asked again with a pause behind the question.
 inline constexpr std::string_view kNotYetPrimary = "the server is not (yet) primary", kNotYetOpen = "the server does not accept clients yet";

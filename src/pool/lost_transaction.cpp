@@ -102,6 +102,8 @@ std::optional<LostTransaction> describe_loss(const Server& server, const Paramet
   LostTransaction lost;
   lost.outstanding = guard.block_step != BlockStep::none ? std::vector{Request::query} : server.requests.of_client();
   lost.outcome = outcome_of(server, lost.outstanding);
+  const bool may_complete = lost.outcome != Outcome::not_committed && guard.barrier == Barrier::closed;
+  if (server.client->pass != 0 && (may_complete || lost.outcome == Outcome::completed)) return std::nullopt;
   lost.parameters = guard.parameters_before ? guard.parameters_before : session.parameters;
   if (lost.outcome == Outcome::unknown || !describe_session(server, space, settings, lost)) return std::nullopt;
   lost.id = guard.id;

@@ -156,7 +156,7 @@ void Recovery::statement_failed(std::string_view sqlstate) {
 }
 
 bool Recovery::allows_commit() {
-  if (output_ == Output::compared) diverge();
+  if (output_ == Output::compared && !read_only_) diverge();
   return !run_failed_;
 }
 

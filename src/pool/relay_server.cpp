@@ -110,7 +110,7 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
     return Response::shown;
   }
   if (!lent_by_transaction || (!requests.empty() && settings_.rules.owes_nothing)) return Response::shown;
-  if (server.guard.waiting) [[unlikely]] return Response::shown;  // its pipeline continues on this server
+  if (server.guard.waiting && !client.held.empty()) [[unlikely]] return Response::shown;  // its pipeline continues on this server
   if (client.session.pins != 0 && tracker_.unknown_of(server) == 0) [[unlikely]] {
     if (requests.empty()) server.left.traces = {};  // they describe only the running transaction
     return Response::shown;                         // it keeps its server

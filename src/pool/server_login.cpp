@@ -228,8 +228,7 @@ void Core::logged_in(Server& server) {
 
 // A login costs the new primary more than the first commit does, so one that has succeeded waits for the promotion.
 void Core::verify_answered(Server& server) {
-  if (server.pool->database->route == Route::primary && server.arrival.row.size() > kStartsColumn)
-    server.starts = server.arrival.row[kStartsColumn].value_or("");
+  if (server.pool->database->route == Route::primary) server.starts = starts_of(server.arrival.row);
   std::string why = directory_.judge(server, std::exchange(server.arrival.row, {}));
   if (server.arrival.ahead) return trade_servers(*server.pool);  // it has only been asked so that its next answer is quick
   const bool waited = server.arrival.early;
