@@ -140,8 +140,8 @@ class Listener(socketserver.ThreadingTCPServer):
     request_queue_size = 128
 
     def __init__(self, handler):
-        [self.port] = ports.free_ports(1)
-        super().__init__(("127.0.0.1", self.port), handler)
+        super().__init__(("127.0.0.1", 0), handler)
+        self.port = self.server_address[1]
         threading.Thread(target=self.serve_forever, args=(0.1,), daemon=True).start()
 
     def close(self):

@@ -14,19 +14,28 @@ from differential.testbed import running_testbed
 from harness.tree import ROOT
 
 
-def check_seeds(seeds, seconds, pooled=True):
+def check_seeds(seeds, seconds, pooled=True, recovery="off"):
     excluded = EXCLUDED_FAMILIES if pooled else ()
-    with running_testbed(pooled=pooled) as testbed:
+    with running_testbed(pooled=pooled, recovery=recovery) as testbed:
         findings = search(testbed, seeds, seconds, tuple(family for family in FAMILIES if family not in excluded))
     if findings.groups:
         command = "/usr/bin/python3 tests/blackbox/differential --seeds SEED" + (f" --without {','.join(excluded)}" if pooled else " --direct")
-        pytest.fail(f"{findings}\nTo repeat it: {command}", pytrace=False)
+        pytest.fail(f"{findings}\nTo repeat it: {command} --recovery {recovery}", pytrace=False)
     print(findings.summary())
     assert findings.steps > 0
 
 
 def test_one_minute(program):
     check_seeds(range(1, 201), 60)
+
+
+def test_with_transaction_recovery(program):
+    check_seeds(range(1, 101), 30, recovery="retry")
+
+
+@pytest.mark.timeout(1000)
+def test_ten_minutes_with_replay(program):
+    check_seeds(itertools.count(1_000_000), 600, recovery="replay")
 
 
 @pytest.mark.timeout(4000)

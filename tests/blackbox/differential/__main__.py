@@ -39,6 +39,7 @@ def parse_arguments():
     add("--shrink-seconds", type=float, default=60, help="time limit for shrinking one failure (default: 60)")
     add("--shrink-limit", type=int, default=3, help="shrink at most this many failures of each kind (default: 3)")
     add("--timeout", type=float, default=10, help="seconds to wait for an answer (default: 10)")
+    add("--recovery", choices=("off", "retry", "replay"), default="off", help="the value of transaction_recovery (default: off)")
     add("--direct", action="store_true", help="compare two direct runs, to check the test itself")
     add("--print", action="store_true", help="print the program of the first seed and exit")
     return parser.parse_args()
@@ -48,7 +49,7 @@ def main():
     options = parse_arguments()
     families = [name for name in options.only if name not in options.without]
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))  # stops the servers
-    with running_testbed(options.postgres, options.pgdba, not options.direct, options.timeout) as testbed:
+    with running_testbed(options.postgres, options.pgdba, not options.direct, options.timeout, options.recovery) as testbed:
         if options.print:
             print(generate(options.seeds[0], families, testbed.catalog))
             return 0
