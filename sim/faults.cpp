@@ -420,6 +420,7 @@ void Injector::start_outside(Node& victim) {
     victim.page = {};
     // The configuration in the data directory itself is that of a server at rest, whatever the agent's own says.
     if (victim.pg.dir.standby_signal) victim.put_standby_signal();
+    victim.pg.dir.on_disk.starts.clear();
     victim.pg.start();
   });
 }

@@ -47,6 +47,11 @@ void with_replica_lease(Plan& plan, Random& random) {
   plan.poolers = plan.pooled_writers = 1;
 }
 
+void with_open_transactions(Plan& plan, Random& random) {
+  calm(plan, random);
+  plan.long_statement = 0.3;
+}
+
 const std::map<std::string_view, Recipe> kRecipes = {
     {"q1", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
     {"q2", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
@@ -55,6 +60,10 @@ const std::map<std::string_view, Recipe> kRecipes = {
     {"q5", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
     {"q6", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
     {"q7", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
+    {"t1", {SyncMode::quorum, {Kind::scene}, 4s, with_open_transactions}},
+    {"t2", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
+    {"t3", {SyncMode::quorum, {Kind::kill_everything, Kind::crash_backend}, 3s, with_open_transactions}},
+    {"t4", {SyncMode::quorum, {Kind::kill_everything, Kind::crash_backend}, 3s, with_open_transactions}},
     {"w1", {SyncMode::quorum, {Kind::scene}, 4s, calm_and_long}},
     {"w2", {SyncMode::quorum, {Kind::scene}, 4s, calm_and_long}},
     {"w4", {SyncMode::quorum, {Kind::scene}, 4s,
@@ -195,6 +204,7 @@ const std::vector<Focus>& focuses() {
       {"h1", 20}, {"h2", 20},  {"h3", 60}, {"h4", 60},  {"y1", 20}, {"y2", 600}, {"y3", 200}, {"y4", 20}, {"y6", 60}, {"r1", 20}, {"r2", 20},
       {"r3", 20, true}, {"r4", 60, true}, {"s1", 20}, {"l6", 20}, {"d1", 20}, {"d2", 20},
       {"q1", 40}, {"q2", 40}, {"q3", 40}, {"q4", 40}, {"q5", 40}, {"q6", 40}, {"q7", 40},
+      {"t1", 60}, {"t2", 60}, {"t3", 20}, {"t4", 20},
   };
   return all;
 }

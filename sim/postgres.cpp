@@ -28,6 +28,7 @@ void Postgres::start() {
   server.be_born();
   postmaster_ = true;
   ++incarnation_;
+  started_ = WallTime(std::chrono::duration_cast<std::chrono::microseconds>(world_.events.now()));
   exit_unexpected = false;
   exit_after_panic = false;
   told_to_stop = false;
@@ -80,8 +81,11 @@ void Postgres::become_primary() {
   recovery_.exhausted = true;
   visible_base_ = dir.wal.size();
   recovery_.replayed = dir.wal.size();
-  append(Record::Kind::checkpoint);
+  recover_xids();
+  const bool crashed = world_.records[dir.wal.back()].kind != Record::Kind::shutdown;
+  world_.records[append(Record::Kind::checkpoint)].ends_crash_recovery = crashed;
   dir.checkpoint = dir.wal.size() - 1;
+  run_background_worker();
   world_.note("{}: postgres is PRIMARY on timeline {}, term {}, {}", world_.name(member_), timeline(), loaded_.term,
               loaded_.gate_closed ? "gate closed" : "GATE OPEN");
   world_.checkers.on_primary(member_);
@@ -246,6 +250,8 @@ void Postgres::promote(std::function<void(bool)> done) {
     phase_ = Phase::primary;
     was_primary_ = true;
     recovery_.exhausted = true;
+    recover_xids();
+    run_background_worker();
     world_.note("{}: PROMOTED to timeline {}, term {}, at {}", world_.name(member_), timeline(), loaded_.term, format_lsn(end()));
     world_.checkers.on_primary(member_);
     sessions.promoted();
@@ -309,6 +315,7 @@ void Postgres::take_reload() {
   loaded_ = dir.on_disk;
   if (!loaded_.gate_closed) sessions_ended_ = false;
   if (other_term && phase_ == Phase::primary) world_.checkers.on_primary(member_);
+  world_.xid_checker.check(member_);
   auto delay = [this] {
     return world_.random.chance(world_.plan.slow_reload) ? draw_skewed(world_.random, 5ms, world_.plan.slow_reload_max)
                                                         : draw(world_.random, 100us, 5ms);

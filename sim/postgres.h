@@ -79,6 +79,7 @@ struct Connection {
 };
 
 enum class WriteResult { ok, failed, unknown };
+enum class XidStatus { committed, aborted, in_progress, future };
 
 class Postgres {
  public:
@@ -104,9 +105,10 @@ class Postgres {
 
   // ---- use
   // `written`: where the write stands in the log, as soon as it does.
-  void client_write(bool old_session, std::function<void(WriteResult)> reply, std::function<void(RecordId)> written = {});
+  // `xid`: the open transaction to commit; 0: a new one.
+  void client_write(bool old_session, std::function<void(WriteResult)> reply, std::function<void(RecordId)> written = {}, Xid xid = 0);
   bool client_read();
-  RecordId append(Record::Kind kind);
+  RecordId append(Record::Kind kind, Xid commits = 0);
   void probe_sync(std::function<void(bool)> done);
   void end_walsender(int pid);
   void reset_connections(int other);  // a firewall's resets: both ends hear of it
@@ -118,6 +120,13 @@ class Postgres {
   // A base backup of this server under `application_name`, acknowledging what it has not got (mutation w9).
   std::shared_ptr<Connection> open_clone(int down, const std::string& application_name);
   void close(const std::shared_ptr<Connection>& connection);
+
+  // ---- transaction IDs of a primary (transactions.cpp). After recovery, those that the WAL does not show are assigned again.
+  Xid assign_xid();  // the transaction is open until client_write() commits it, it is aborted, or the server stops
+  void abort_xid(Xid xid) { open_xids_.erase(xid); }
+  [[nodiscard]] XidStatus xid_status(Xid xid) const;  // a commit that waits for a standby is in progress
+  [[nodiscard]] const std::string& starts() const { return loaded_.starts; }
+  [[nodiscard]] std::vector<model::StartRecord> find_starts(Lsn from, bool saw_promotion) const;  // empty: the WAL was removed
 
   // ---- slots (slots.cpp)
   void remove_old_wal();
@@ -171,6 +180,9 @@ class Postgres {
   void server_ended();
   void postmaster_gone();
   void drop_clients();
+  // transaction IDs (transactions.cpp)
+  void recover_xids();
+  void run_background_worker();
   // configuration and the startup process (postgres.cpp)
   void take_reload();
   void take_sync_flag();
@@ -197,7 +209,7 @@ class Postgres {
   void release(const Connection& connection);
   void release_to(Lsn end, int count);
   void acknowledge(RecordId record);
-  void commit(std::function<void(WriteResult)> reply, std::function<void(RecordId)> written);
+  void commit(std::function<void(WriteResult)> reply, std::function<void(RecordId)> written, Xid xid);
   void wait_for_standbys(RecordId record, std::function<void(WriteResult)> reply);
 
   World& world_;
@@ -231,6 +243,9 @@ class Postgres {
   Lsn released_;
   size_t visible_base_ = 0;
   int statements_ = 0;
+  WallTime started_{};
+  Xid next_xid_ = 0;
+  std::set<Xid> open_xids_;
 };
 
 }  // namespace pgdba::sim

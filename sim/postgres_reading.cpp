@@ -71,11 +71,17 @@ void Postgres::look(model::LocalPg& out) const {
   model::PgAnswers& a = out.answers.emplace();
   a.in_recovery = phase_ != Phase::primary;
   a.timeline = timeline();
+  if (world_.options.xid_boundaries) a.started = started_;
   a.flush_lsn = reported_position();
   a.replay_lsn =
       recovery_.replayed == 0 ? Lsn{} : world_.records[dir.wal[std::min(recovery_.replayed, dir.wal.size()) - 1]].end;
   if (phase_ == Phase::primary) {
     a.insert_lsn = Lsn{end().bytes + (wait_for_disk_ > 0 ? 8 : 0)};
+    uint32_t parent = 0;
+    for (const auto& [number, begin] : dir.timeline_starts) {
+      if (parent != 0) a.timeline_ends[parent] = begin;
+      parent = number;
+    }
   } else {
     a.wal_exhausted = recovery_.exhausted;
     a.replay_paused = a.outgrown = recovery_.outgrown;

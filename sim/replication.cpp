@@ -167,8 +167,11 @@ void Postgres::end_walsender(int pid) {
 
 // ---- streaming ----------------------------------------------------------------------------------------------------
 
-RecordId Postgres::append(Record::Kind kind) {
+RecordId Postgres::append(Record::Kind kind, Xid commits) {
   Record record;
+  record.commits = commits;
+  if (!dir.wal.empty()) record.next_xid = std::max(world_.records[dir.wal.back()].next_xid, commits + 1);
+  if (kind == Record::Kind::checkpoint || kind == Record::Kind::shutdown) record.next_xid = std::max(record.next_xid, next_xid_);
   record.kind = kind;
   record.author = static_cast<uint8_t>(member_);
   record.timeline = timeline() == 0 ? 1 : timeline();
@@ -187,6 +190,7 @@ void Postgres::begin_timeline() {
   ++next;
   Record record;
   record.kind = Record::Kind::end_of_recovery;
+  record.next_xid = world_.records[dir.wal.back()].next_xid;
   record.author = static_cast<uint8_t>(member_);
   record.timeline = next;
   record.index = static_cast<uint32_t>(dir.wal.size());
@@ -309,35 +313,41 @@ void Postgres::release_to(Lsn end, int count) {
   }
 }
 
-void Postgres::acknowledge(RecordId record) { world_.checkers.on_acknowledged(record, member_); }
+void Postgres::acknowledge(RecordId record) {
+  open_xids_.erase(world_.records[record].commits);
+  world_.checkers.on_acknowledged(record, member_);
+}
 
-void Postgres::client_write(bool old_session, std::function<void(WriteResult)> reply, std::function<void(RecordId)> written) {
+void Postgres::client_write(bool old_session, std::function<void(WriteResult)> reply, std::function<void(RecordId)> written, Xid xid) {
   // The gate keeps new connections out; a session from before it was closed goes on (G5).
   bool may = old_session && !sessions_ended_ ? postmaster_ && answers() : takes_clients();
   if (!may || phase_ != Phase::primary) {
+    abort_xid(xid);
     reply(WriteResult::failed);
     return;
   }
   Duration work = world_.random.chance(world_.plan.long_statement) ? draw_skewed(world_.random, 5ms, 3s) : draw_skewed(world_.random, 100us, 2ms);
+  if (xid == 0) xid = assign_xid();
   ++statements_;
   // The statement runs in a backend: it needs the server's memory, not its postmaster.
-  run(work, [this, reply = std::move(reply), written = std::move(written)]() mutable {
+  run(work, [this, reply = std::move(reply), written = std::move(written), xid]() mutable {
     --statements_;
-    commit(std::move(reply), std::move(written));
+    commit(std::move(reply), std::move(written), xid);
   });
 }
 
-void Postgres::commit(std::function<void(WriteResult)> reply, std::function<void(RecordId)> written) {
+void Postgres::commit(std::function<void(WriteResult)> reply, std::function<void(RecordId)> written, Xid xid) {
   if (phase_ != Phase::primary) return reply(WriteResult::failed);
   if (disk_hangs_for() > 0s) {
     ++wait_for_disk_;
-    return run(disk_hangs_for(), [this, reply = std::move(reply), written = std::move(written)]() mutable {
+    return run(disk_hangs_for(), [this, reply = std::move(reply), written = std::move(written), xid]() mutable {
       --wait_for_disk_;
       if (dying_at_) return reply(WriteResult::unknown);  // a signal that has waited is the first that it hears of
-      commit(std::move(reply), std::move(written));
+      commit(std::move(reply), std::move(written), xid);
     });
   }
-  RecordId record = append(Record::Kind::write);
+  RecordId record = append(Record::Kind::write, xid);
+  world_.xid_checker.on_committed(member_, record);
   world_.checkers.on_written(record);
   if (written) written(record);
   run(draw_skewed(world_.random, 50us, world_.plan.disk), [this, reply = std::move(reply), record, life = server.life()]() mutable {

@@ -427,6 +427,31 @@ class Scene {
     w.etcd.put_config(config);
   }
 
+  // The next primary crashes before etcd has its start, but after it has reused a transaction ID.
+  void t1() {
+    w.node(l).pg.crash_backend();
+    hold([](const EtcdRequest& r) { return put_of<model::PrimaryStarts>(r, KeyKind::starts) != nullptr; }, 20s, [this] {
+      later(300ms, [this] {
+        if (w.leader() >= 0) w.node(w.leader()).pg.crash_backend();
+      });
+    });
+  }
+
+  // The next primary records its start and fails before any member has its timeline. L returns with commits that it lacked.
+  void t2() {
+    cut(l, b, 1s);
+    cut(l, c, 1s);
+    cut(b, c, ttl + 3s);
+    later(100ms, [this] {
+      power_off(l, ttl + 3s);
+      hold([name = w.name(l)](const EtcdRequest& r) { return r.who != name && put_of<model::PrimaryStarts>(r, KeyKind::starts) != nullptr; }, 1ms, [this] {
+        later(50ms, [this] {
+          if (w.leader() >= 0) power_off(w.leader(), 15s);
+        });
+      });
+    });
+  }
+
   World& w;
   Random dice;
   int l = 0;
@@ -444,6 +469,7 @@ void play_scene(World& world, std::string_view rule, uint64_t dice) {
       {"l3", &Scene::l3}, {"l5", &Scene::l5}, {"h2", &Scene::h2}, {"s1", &Scene::s1}, {"y1", &Scene::y1}, {"y4", &Scene::y4}, {"r2", &Scene::r2},
       {"w14", &Scene::w14}, {"l7", &Scene::l7}, {"l8", &Scene::l8}, {"d1", &Scene::d1}, {"d2", &Scene::d2}, {"l6", &Scene::l6}, {"g7", &Scene::g7}, {"g8", &Scene::g8},
       {"q1", &Scene::q1}, {"q2", &Scene::q2}, {"q3", &Scene::q3}, {"q4", &Scene::q4}, {"q5", &Scene::q5}, {"q6", &Scene::q6}, {"q7", &Scene::q7},
+      {"t1", &Scene::t1}, {"t2", &Scene::t2},
   };
   auto found = scenes.find(rule);
   if (found == scenes.end() || world.leader() < 0 || !world.settled()) return;

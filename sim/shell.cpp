@@ -210,6 +210,7 @@ void Shell::enqueue(ha::Action action) {
     if (const auto* link = std::get_if<ha::ProbeLink>(&action.body)) probe_link(action, *link);
     if (const auto* leader = std::get_if<ha::PingLeader>(&action.body)) ping(action, *leader);
     if (const auto* history = std::get_if<ha::FetchHistory>(&action.body)) fetch(action, *history);
+    if (const auto* find = std::get_if<ha::FindStarts>(&action.body)) find_starts(action, find->search.from);
     if (const auto* keep = std::get_if<ha::KeepRecord>(&action.body)) {
       run(draw_skewed(world_.random, 300us, world_.plan.disk * 3), [this, action, record = keep->record] {
         if (!node_.disk_refuses) node_.cluster_record = record;
@@ -389,6 +390,15 @@ void Shell::probe(const ha::Action& action, const ha::ProbePeer& wanted) {
       return;
     }
     finished(peer);
+  });
+}
+
+void Shell::find_starts(const ha::Action& action, Lsn from) {
+  const Postgres& pg = node_.pg;
+  std::vector<model::StartRecord> found;
+  if (pg.is_primary()) found = pg.find_starts(from, promoted_life_ == pg.server.life());
+  run(draw_skewed(world_.random, 300us, world_.plan.disk * 3) + pg.disk_hangs_for(), [this, action, found] {
+    report(action, found.empty() ? Outcome::failed : Outcome::done, [&found](ha::Completion& c) { c.starts = found; });
   });
 }
 

@@ -69,6 +69,7 @@ class Shell {
   void overtake(std::string_view why);
   void probe(const ha::Action& action, const ha::ProbePeer& peer);
   void fetch(const ha::Action& action, const ha::FetchHistory& history);
+  void find_starts(const ha::Action& action, Lsn from);
   // shell_lease.cpp
   std::function<void(bool)> report_once(const ha::Action& action, Duration timeout);
   void call(Node& other, Process& process, std::function<bool()> handle, std::function<void(bool)> then);
@@ -145,6 +146,7 @@ class Shell {
   std::vector<Proof> proofs_;
   // the job under way in the local lane
   enum class Job { none, init, clone, rewind } job_ = Job::none;
+  uint64_t promoted_life_ = 0;  // of the server that this agent promoted
   std::shared_ptr<Connection> clone_connection_;
   uint64_t server_life_ = 0;  // of the server that the local action under way talks to; 0: none
 };

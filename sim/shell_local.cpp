@@ -238,7 +238,7 @@ void Shell::promote(uint64_t turn, const ha::Promote& a, int tries) {
   if (a.timeline != 0 && !pg.dir.known_timelines.empty() && *pg.dir.known_timelines.rbegin() >= a.timeline) {
     return finish(kLocal, turn, Outcome::failed);
   }
-  server_life_ = pg.server.life();
+  server_life_ = promoted_life_ = pg.server.life();
   pg.dir.pristine = false;
   if (world_.options.rules.y6_sessions_of_standby) pg.end_sessions_that_would_not_wait();
   pg.promote([this, turn](bool done) { node_.agent.run(life_, [this, turn, done] { finish(kLocal, turn, done ? Outcome::done : Outcome::failed); }); });

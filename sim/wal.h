@@ -10,6 +10,7 @@
 namespace pgdba::sim {
 
 using RecordId = uint32_t;
+using Xid = uint64_t;  // a transaction ID; 0: none
 
 struct Record {
   enum class Kind : uint8_t { initdb, write, other, checkpoint, shutdown, end_of_recovery };
@@ -21,6 +22,9 @@ struct Record {
   uint32_t timeline = 1;
   uint32_t index = 0;         // place in every log that holds it
   Lsn end;
+  Xid commits = 0;
+  Xid next_xid = 3;           // after the replay of this record
+  bool ends_crash_recovery = false;
 };
 
 // All records of one world.

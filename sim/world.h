@@ -23,6 +23,7 @@
 #include "plan.h"
 #include "pooled_client.h"
 #include "wal.h"
+#include "xid_checker.h"
 
 namespace pgdba::sim {
 
@@ -34,6 +35,7 @@ struct Options {
   bool trace = false;
   bool poolers = true;            // real poolers, where the seed has them
   bool liveness = true;           // judge C and D as well
+  bool xid_boundaries = true;     // agents record them, and a background worker commits at each start
   std::set<size_t> without;       // faults of the plan to leave out (minimising)
 };
 
@@ -72,6 +74,7 @@ class World {
   Network network;
   Etcd etcd;
   Checkers checkers;
+  XidChecker xid_checker{*this};
   std::set<std::pair<ha::Situation, ha::Situation>> transitions;  // that any agent has made
   Clients clients;
   std::unique_ptr<Pooled> pooled;  // null: this seed has no real pooler

@@ -154,6 +154,7 @@ class Told : public RealCore {
 Options told(Story& story, const ha::Rules& rules) {
   Options options;
   options.rules = rules;
+  options.xid_boundaries = false;  // the expected transcripts depend on the sequence of random delays
   options.make_core = [&story](const ha::Self& self, const ha::Rules& each) -> std::unique_ptr<Brain> {
     return std::make_unique<Told>(story, self, each);
   };
