@@ -158,6 +158,9 @@ TEST(ClusterJson, our_keys_round_trip) {
   EXPECT_EQ(value(parse_beat(format_beat(beat))), beat);
   Released released{9, "a"};
   EXPECT_EQ(value(parse_released(format_released(released))), released);
+  const model::PrimaryStarts starts{UINT64_MAX, {{"a.1", std::nullopt, 1, {}, Lsn{64}}, {"b.2", uint64_t{1} << 40, 3, Lsn{96}, Lsn{128}}}};
+  EXPECT_EQ(value(parse_starts(format_starts(starts))), starts);
+  EXPECT_FALSE(parse_starts(R"({"starts":[{"token":"a:1,b"}]})"));
   TimelineRecord timeline{9, "a", "c0ffee", 0, {}};
   EXPECT_EQ(value(parse_timeline(format_timeline(timeline))), timeline);
   timeline.parent = 3;
