@@ -141,7 +141,10 @@ void Core::Impl::store_starts() {
     own_start.published = true;
     return;
   }
-  if (!dcs_ready() || now < own_start.written_at + (own_start.published ? kAdvanceBusy : waits::kRetrySoon)) return;
+  // A standby that was just cloned lacks the WAL before its base backup.
+  const bool standbys_changed = stored && own_start.written_under != pg().loaded->sync_names;
+  const bool due = now >= own_start.written_at + (own_start.published ? kAdvanceBusy : waits::kRetrySoon);
+  if (!dcs_ready() || !(due || standbys_changed)) return;
   if (stored) {
     Lsn& reached = own_start.starts.list.back().reached;
     const Lsn acknowledged = acknowledged_lsn(*pg().answers, pg().loaded->sync_names);
@@ -150,6 +153,7 @@ void Core::Impl::store_starts() {
     reached = acknowledged;
   }
   own_start.written_at = now;
+  own_start.written_under = pg().loaded->sync_names;
   emit(Txn{{unchanged(model::KeyKind::leader, c().leader)},
            {Write{model::Key{model::KeyKind::starts, {}}, own_start.starts, 0}},
            {}},

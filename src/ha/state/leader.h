@@ -90,6 +90,7 @@ struct OwnStart {
   bool listed = false;  // `starts` ends with this start
   bool published = false;
   BootTime written_at{};
+  model::SyncNames written_under;
 };
 
 // A planned change of primary, or a restart for which poolers hold. It has its record in etcd; this is what the record
