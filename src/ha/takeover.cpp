@@ -141,6 +141,17 @@ std::string Core::Impl::why_leader_is_gone() const {
   return leader + " was lost";
 }
 
+// A former primary that is behind a position which a standby had received from it has lost WAL (H4). A power loss can erase
+// every local trace of that. Its promise then proves nothing to a candidate that lacks this WAL too.
+static bool hides_lost_wal(const model::ClusterView& cluster, const std::string& voter, const model::Position& promised, const model::Position& candidate) {
+  const auto led = cluster.timelines.find(promised.timeline);
+  if (led == cluster.timelines.end() || led->second.value.node != voter) return false;
+  return std::ranges::any_of(cluster.timelines, [&](const auto& later) {
+    const model::TimelineRecord& record = later.second.value;
+    return record.parent == promised.timeline && std::max(promised, candidate) < model::Position{promised.term, record.parent, record.begins};
+  });
+}
+
 void Core::Impl::try_takeover(const model::Keyed<Promise>& mine) {
   std::string why;
   if (!election_wanted(why) && c().leader && c().leader->value != mine.value.leader) return;
@@ -152,6 +163,7 @@ void Core::Impl::try_takeover(const model::Keyed<Promise>& mine) {
   for (const auto& [name, promise] : c().promises) {
     // One of another term is about to be withdrawn; in a restored etcd its voter may be streaming again (W13).
     const bool of_this_term = promise.value.term == (c().term ? c().term->value.term : 0);
+    if (rules.h4_not_behind_voters && hides_lost_wal(c(), name, promise.value.position, mine.value.position)) continue;
     if (promise.value.state == Promise::State::active && of_this_term && s.standbys.contains(name)) counted.emplace_back(name, &promise);
   }
   int needed = s.quorum + 1;

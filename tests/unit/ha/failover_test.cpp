@@ -201,6 +201,19 @@ TEST(Failover, an_etcd_that_was_wiped_is_written_again_for_data_with_more_timeli
   EXPECT_NE(told.find("the last leader is recreating the cluster's keys, term 1"), std::string::npos) << told;
 }
 
+// c led timeline 1, and a had received it up to `begins`.
+TEST(Failover, a_former_primary_that_lost_wal_does_not_complete_an_election) {
+  for (const uint64_t begins : {0x1000U, 0x1100U}) {
+    Rig b("b");
+    b.on("took over from c", [&](Rig& rig, const std::string&) {
+      rig.etcd.timelines[1].value.node = "c";
+      rig.etcd.timelines[2] = {model::TimelineRecord{1, "a", "n2", 1, Lsn{begins}}, rig.etcd.revision, rig.etcd.revision, 0};
+    });
+    const std::string told = b.run("a: took over from c\na: lost\nc: suspects the leader\nc: promises");
+    EXPECT_EQ(told.find("leader b") != std::string::npos, begins == 0x1000) << told;
+  }
+}
+
 // An operator works on the server: whatever dies stays as it is until the pause is over.
 TEST(Failover, in_pause_nothing_is_started_or_handed_over) {
   Rig a("a");
