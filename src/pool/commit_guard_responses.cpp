@@ -103,7 +103,6 @@ void CommitGuard::next_in_pipeline(Server& server, const Walk& walk) const {
     if (pending.unnamed) guard.journal.keep_name("", pending.previous);
     if (!pending.client_name.empty())
       guard.journal.keep_name(pending.client_name, pending.request == Request::close ? pending.statement : nullptr);
-    if (!server.client->session.statements) break;
   }
   if (server.client->session.unnamed) guard.journal.keep_name("", server.client->session.unnamed);
   guard.commit = server.requests.has_batch_end() ? CommitState::sent : CommitState::unsent;
@@ -149,6 +148,7 @@ void CommitGuard::release_slow_output(Server& server) {
 
 void CommitGuard::release_output(Server& server) {
   server.guard.withholds = false;
+  if (server.guard.withheld.empty()) return;
   deliver(*server.client, {});
   core_.pace(server, *server.client);
 }

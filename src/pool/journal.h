@@ -53,6 +53,8 @@ class Journal {
 
   [[nodiscard]] bool complete() const { return !abandoned_; }
   [[nodiscard]] bool comparable() const { return !undigested_; }
+  // The next responses belong to this transaction, and the client has received none of its results.
+  [[nodiscard]] bool can_withhold() const { return complete() && comparable() && unsent_ == 0; }
   [[nodiscard]] std::string_view requests() const { return {buffer_.data() + begin_, end_ - begin_}; }
   [[nodiscard]] const StreamDigest& responses() const { return responses_; }
   [[nodiscard]] StatementNames names_before(StatementNames current) const;

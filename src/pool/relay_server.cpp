@@ -146,9 +146,14 @@ Core::Response Core::take_error(Server& server, Walk& walk) {
 // For an error or a notice. True: the server has been closed, and its client is being recovered.
 bool Core::ends_server(Server& server, Walk& walk) {
   if (!server.guard.active() || !walk.whole() || !recoveries_.announced_loss(server, walk.body())) return false;
+  // A dying backend flushes its partial results together with this message. They would prevent a retry.
+  GuardedTransaction& guard = server.guard;
+  if (guard.mode == RecoveryMode::retry && !server.client->recovery && guard.journal.can_withhold()) guard.withholds = true;
   pass_before(walk);
   send_batch(*server.client);
-  return ends_server(server, {*walk.at, walk.body()});
+  if (ends_server(server, {*walk.at, walk.body()})) return true;
+  guard_.release_output(server);
+  return false;
 }
 
 [[gnu::always_inline]] inline Core::Response Core::take_response(Server& server, Walk& walk) {
@@ -209,7 +214,7 @@ bool Core::ends_server(Server& server, Walk& walk) {
       if (!is_own_notification(server, walk.seen()) && !server.guard.active()) return Response::shown;
       pass_before(walk);
       send_batch(*server.client);
-      if (!server.guard.withheld.empty()) guard_.release_output(server);
+      guard_.release_output(server);
       send_notification(server, walk.seen());
       return Response::hidden;
     case wire::backend::copy_in_response:

@@ -147,7 +147,8 @@ void StatementRelay::on_described(Server& server, std::string_view result_messag
   if (actual->shape != shape) actual = statements_.renew(actual, shape, naming.parsed_types);
   Client& client = *server.client;
   if (unnamed && client.session.unnamed == statement) client.session.unnamed = actual;
-  const StatementRef* current = unnamed ? nullptr : client.session.statements->find(*naming.parsed_name);
+  if (unnamed || !client.session.statements) return;
+  const StatementRef* current = client.session.statements->find(*naming.parsed_name);
   if (current != nullptr && *current == statement) client.session.statements->set(*naming.parsed_name, actual);
 }
 

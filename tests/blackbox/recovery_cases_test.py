@@ -184,6 +184,16 @@ def test_only_the_statement_of_the_crashed_backend_is_not_repeated(lossy, pooler
     lossy.cluster.wait_healthy()
 
 
+def test_results_that_arrive_with_the_last_message_of_a_backend_are_discarded(lossy, pooler):
+    primary = lossy.cluster.primary()
+    with pooler.wire("retry") as client:
+        client.send(query("select n, pg_sleep(n) is null from generate_series(0, 1) n"))
+        backend_that(primary, "PgSleep")
+        os.kill(int(primary.sql("select pid from pg_stat_activity where backend_type = 'checkpointer'")[0]), signal.SIGKILL)
+        assert client.rows() == [("0", "f"), ("1", "f")]
+    lossy.cluster.wait_healthy()
+
+
 def test_only_a_forced_switchover_interrupts_a_transaction(lossy, pooler, client):
     cluster, old = lossy.cluster, lossy.cluster.primary()
     client.sql(f"begin; {WRITE}")

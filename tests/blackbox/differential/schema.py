@@ -76,6 +76,6 @@ select sequencename, last_value::text from pg_sequences order by 1, 2
 # What a session must release when it disconnects.
 HELD = """
 select 'advisory lock ' || objid from pg_locks where locktype = 'advisory' union all
-select 'open transaction' from pg_locks where locktype = 'transactionid' or mode = 'RowExclusiveLock' group by pid union all
+select 'open transaction' from pg_locks where locktype = 'virtualxid' and pid <> pg_backend_pid() union all
 select 'temporary table ' || relname from pg_class where relpersistence = 't' and relkind = 'r' order by 1
 """

@@ -69,7 +69,7 @@ TEST(PoolerSettings, each_row_reads_and_copies_its_own_member) {
     bool taken = false;
     for (const char* value :
          {"7", "512", "1", "0", "transaction", "trust", "require", "tlsv1.2", "etcd://a:1", "http://a:1", "h:1",
-                              "server", "refuse"}) {
+                              "server", "refuse", "retry"}) {
       PoolerSettings trial = defaults;
       if (row.read(trial, value) || row.write(trial) == row.write(defaults)) continue;
       changed = trial;
