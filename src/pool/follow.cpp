@@ -99,7 +99,9 @@ std::string_view verify_question() {
          " pg_catalog.current_setting('pgdba.starts', true)";
 }
 
-std::string starts_of(const std::vector<std::optional<std::string>>& row) { return row.size() > 4 && row[3] != "t" ? row[4].value_or("") : ""; }
+std::string starts_of(const std::vector<std::optional<std::string>>& row) {
+  return row.size() > 4 && row[0] == "f" && row[3] != "t" ? row[4].value_or("") : "";
+}
 
 std::string judge_server(const Server& server, const std::vector<std::optional<std::string>>& row, const Expected& expected, const Rules& rules) {
   if (row.size() < 4 || !row[0] || !row[1]) return "the server did not report its role";

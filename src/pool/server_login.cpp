@@ -228,7 +228,7 @@ void Core::logged_in(Server& server) {
 
 // A login costs the new primary more than the first commit does, so one that has succeeded waits for the promotion.
 void Core::verify_answered(Server& server) {
-  if (server.pool->database->route == Route::primary) server.starts = starts_of(server.arrival.row);
+  if (!is_for_readers(*server.pool)) server.starts = starts_of(server.arrival.row);
   std::string why = directory_.judge(server, std::exchange(server.arrival.row, {}));
   if (server.arrival.ahead) return trade_servers(*server.pool);  // it has only been asked so that its next answer is quick
   const bool waited = server.arrival.early;
@@ -357,7 +357,8 @@ bool Core::others_serve(const Pool& pool) {
 
 // Whether this failure may come from the primary's being on the move: it goes away, starts, or is gated (28000, the gate of G4).
 bool Core::moving(const Pool& pool, const Failure& failure) const {
-  return pool.database->route != Route::fixed && (!failure.from_server || failure.sqlstate.starts_with("57P") || failure.sqlstate == "28000");
+  const bool gated = failure.sqlstate == "28000" && failure.text.find("pg_hba.conf") != std::string::npos;  // NOLOGIN has the same code
+  return pool.database->route != Route::fixed && (!failure.from_server || failure.sqlstate.starts_with("57P") || gated);
 }
 
 }  // namespace pgdba::pool

@@ -173,11 +173,14 @@ int64_t ClientDirectory::closed_us() const {
 }
 
 std::string ClientDirectory::verify_query(const pool::Pool& pool) {
-  if (pool.database->route == pool::Route::fixed) return {};
+  // A fixed host can be the primary of a cluster, whose transaction ID boundaries recovery needs.
+  const bool recovers = pool.database->transaction_recovery.value_or(settings_.transaction_recovery) != pool::RecoveryMode::off;
+  if (pool.database->route == pool::Route::fixed && !recovers) return {};
   return std::string(pool::verify_question());
 }
 
 std::string ClientDirectory::judge(const pool::Server& server, const std::vector<std::optional<std::string>>& row) {
+  if (server.pool->database->route == pool::Route::fixed) return {};
   return pool::judge_server(server, row, {.system_identifier = news_.system_identifier, .number = news_.leadership(), .term = news_.term,
                                     .own_term = news_.own_term});
 }

@@ -219,3 +219,11 @@ def test_an_invalid_mode_is_reported(client):
     client.sql("set pgdba.transaction_recovery = yes")
     client.send(query("select 1"))
     assert b"Available values: off, retry, replay." in dict(client.finish())["N"]
+
+
+def test_a_role_that_cannot_log_in_does_not_wait_for_a_failover(lossy):
+    """PostgreSQL uses the same SQLSTATE as for a primary that blocks clients."""
+    lossy.cluster.primary().sql("create role locked nologin password 'secret'", 30)
+    with lossy.pooler({"postgres": "role=primary", "locked": "dbname=postgres role=primary user=locked password=secret"}) as pooler:
+        with pytest.raises(Failed, match="28000 .* is not permitted to log in"):
+            pooler.wire(database="locked")

@@ -5,10 +5,7 @@ on earlier programs.
 """
 import contextlib
 import dataclasses
-import http.server
-import json
 import os
-import threading
 
 from harness.cluster import PROGRAM
 from harness.pooler import CHOSEN_BIN, Pooler, answers, open_folder, running_postgres
@@ -25,7 +22,7 @@ from .settings import read_settings
 MAX_CONNECTIONS = 30
 # Programs may enable parallel query and JIT compilation, which would only cost time. Autovacuum would invalidate plans at random.
 SERVER_SETTINGS = (f"max_connections={MAX_CONNECTIONS}", "autovacuum=off", "max_worker_processes=0", "jit_provider=none", "max_wal_size=64MB",
-                   "pgdba.starts=1:3")
+                   "pgdba.starts=1:3")  # without it, transaction recovery holds no commit
 OTHER_SESSIONS = "from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid()"
 RESETS_PER_VACUUM = 40
 
@@ -121,32 +118,14 @@ class Testbed:
 
 
 @contextlib.contextmanager
-def leader_endpoint(port):
-    """A cluster_api that names this server. The pooler holds commits only for the primary of a cluster."""
-    body = json.dumps({"members": [{"name": "only", "role": "leader", "state": "running", "host": "127.0.0.1", "port": port, "timeline": 1}]}).encode()
-
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def do_GET(self):
-            self.wfile.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
-
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
-        try:
-            yield f"http://127.0.0.1:{server.server_port}"
-        finally:
-            server.shutdown()
-
-
-@contextlib.contextmanager
 def running_testbed(binaries=CHOSEN_BIN, program=PROGRAM, pooled=True, seconds=20, recovery="off"):
-    with running_postgres(*SERVER_SETTINGS, binaries=binaries) as postgres, open_folder() as folder, leader_endpoint(postgres.port) as api:
+    with running_postgres(*SERVER_SETTINGS, binaries=binaries) as postgres, open_folder() as folder:
         postgres.sql(f"create database {schema.DATABASE}")
         pooler = None
         if pooled:
             users = "".join(f'"{role}" ""\n' for role in schema.LOGIN_ROLES)
-            settings = {} if recovery == "off" else {"cluster_api": api, "transaction_recovery": recovery}
-            pooler = Pooler(folder, {"*": "role=primary" if settings else f"host=127.0.0.1 port={postgres.port}"}, users, pool_mode="transaction",
-                            server_login_retry=0, **settings)  # login-revoked
+            pooler = Pooler(folder, {"*": f"host=127.0.0.1 port={postgres.port}"}, users, pool_mode="transaction",
+                            transaction_recovery=recovery, server_login_retry=0)  # login-revoked
             pooler.arguments[0] = os.path.abspath(program)
         with Wire(postgres.port, database=schema.DATABASE, seconds=120) as administrator:
             yield Testbed(postgres, administrator, pooler, seconds)
