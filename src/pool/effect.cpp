@@ -44,9 +44,9 @@ Effect effect_of_statement(const sql::Token& first, const sql::Lexer& rest) {
   if (matches(first, {"rollback", "abort"})) return effect_of_ending(Control::rollback, rest);
   if (first.is("prepare")) return rest.peek().is("transaction") ? kOpaque : Effect{};
   if (first.is("execute")) return {Control::execute, Access::may_write};
+  if (first.is("lock")) return {Control::standalone, Access::read};  // its success is a result
   if (matches(first, {"savepoint", "release"})) return {Control::standalone};
-  if (matches(first, {"set", "reset", "show", "deallocate", "discard", "listen", "unlisten", "close", "lock"}))
-    return {};
+  if (matches(first, {"set", "reset", "show", "deallocate", "discard", "listen", "unlisten", "close"})) return {};
   if (first.is("copy"))
     return {Control::none, statement_has(rest, {"stdin"}) ? Access::write : Access::may_write, true};
   if (matches(first, {"create", "alter", "drop", "grant", "revoke", "comment", "refresh"}) &&

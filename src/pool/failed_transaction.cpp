@@ -74,6 +74,10 @@ bool FailedTransaction::answer_request(const wire::Message& request, ClientState
   const bool simple = ends_batch(request.type);
   if (simple && state_.skipping) return true;
   const Effect effect = effect_of_request(request, statements);
+  const bool begins_with_rollback =
+      request.type == wire::frontend::query && effect.control == Control::opaque &&
+      effect_of(request.body.substr(0, request.body.find(';'))).control == Control::rollback;
+  if (begins_with_rollback && state_.in_block) return false;
   const bool rolls_back = effect.control == Control::rollback && state_.in_block && !state_.skipping;
   if (rolls_back && simple) {
     wire::append_command_complete(responses, "ROLLBACK");

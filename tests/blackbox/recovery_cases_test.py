@@ -1,4 +1,5 @@
 """The limits of transaction recovery, and the cases in which a naive recovery would give a false result."""
+import contextlib
 import os
 import signal
 import time
@@ -95,6 +96,17 @@ def test_state_that_is_never_taken_again(lossy, client, statement):
     assert error_of(client) == "08006"
 
 
+def test_a_table_lock_is_not_retried_and_a_rollback_needs_no_error(lossy, pooler):
+    with pooler.wire("retry") as first, pooler.wire("retry") as second:
+        for client in (first, second):
+            client.sql("begin")
+            client.sql("lock writes in share mode")
+        lossy.relay.disconnect()
+        wait_until("both transactions have failed", 30, lambda: outcomes(pooler) == {"aborted": 2})
+        assert error_of(first, "commit") == "40001" and first.status == "I"
+        assert second.sql("rollback; select 1") == [("1",)] and second.status == "I"
+
+
 def test_listen_and_prepare_survive_a_switchover(lossy, pooler, client):
     client.sql("set pgdba.restore_listen = on")
     client.sql(f"""{WRITE}; listen "A ""b"; prepare p(int) as select $1 + 1, ';' -- comment""")
@@ -166,13 +178,15 @@ def test_a_terminated_or_canceled_statement_is_not_repeated(lossy, client):
 
 @pytest.mark.parametrize("database", ["postgres", "postgres_ro"])
 def test_only_the_statement_of_the_crashed_backend_is_not_repeated(lossy, pooler, database):
-    def backend(client):
-        return client.sql("begin; select inet_server_port(), pg_backend_pid()")[0]
-
-    with pooler.wire(database=database) as culprit, pooler.wire(database=database) as second, pooler.wire(database=database) as third:
-        port, pid = backend(culprit)
-        ports = [other.value("select inet_server_port()") for other in (second, third)]
-        bystander = (second, third)[ports.index(port)]
+    with contextlib.ExitStack() as stack:
+        by_port = {}
+        while True:  # until two clients are on the same member
+            culprit = stack.enter_context(pooler.wire(database=database))
+            [(port, pid)] = culprit.sql("begin; select inet_server_port(), pg_backend_pid()")
+            if bystander := by_port.get(port):
+                break
+            by_port[port] = culprit
+        bystander.sql("rollback")
         bystander.sql("begin; select 1")
         for each in (culprit, bystander):
             each.send(query("select 2 from pg_sleep(1)"))

@@ -207,7 +207,8 @@ TEST(Failover, a_former_primary_that_lost_wal_does_not_complete_an_election) {
     Rig b("b");
     b.on("took over from c", [&](Rig& rig, const std::string&) {
       rig.etcd.timelines[1].value.node = "c";
-      rig.etcd.timelines[2] = {model::TimelineRecord{1, "a", "n2", 1, Lsn{begins}}, rig.etcd.revision, rig.etcd.revision, 0};
+      rig.etcd.timelines[2] = {model::TimelineRecord{1, "a", "n2", 1, Lsn{begins}}, rig.etcd.revision,
+                               rig.etcd.revision, 0};
     });
     const std::string told = b.run("a: took over from c\na: lost\nc: suspects the leader\nc: promises");
     EXPECT_EQ(told.find("leader b") != std::string::npos, begins == 0x1000) << told;

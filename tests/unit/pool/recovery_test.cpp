@@ -54,7 +54,7 @@ TEST(PoolEffect, assigns_an_id_only_before_a_leading_write) {
   EXPECT_EQ(effect_of("set transaction isolation level serializable; delete from t").access, Access::may_write);
   EXPECT_EQ(effect_of("with d as (delete from t) select").access, Access::may_write);
   EXPECT_EQ(effect_of("select 'update' from t").access, Access::read);
-  EXPECT_EQ(effect_of("lock t").access, Access::none);
+  EXPECT_EQ(effect_of("lock t").access, Access::read);
 }
 
 TEST(PoolStarts, an_id_is_judged_by_the_later_boundaries) {
