@@ -279,9 +279,6 @@ class LossyCluster:
                 wait_until("the pooler reaches the cluster", 30, lambda: pooler.value(database=next(iter(databases))))
                 yield pooler
                 pooler.quit()
-            except AssertionError:
-                print(pooler.tail(20))
-                raise
             finally:
                 self.relay.disarm()
                 pooler.stop()

@@ -114,10 +114,14 @@ def prepared(program):
         yield lossy.cluster
 
 
-def test_broken_connection(prepared):
-    """The scenarios run concurrently, because each cut is followed by a pause."""
-    cases = [(name, "replay") for name in [*STREAMED, *BLOCKS]] + [(name, "retry") for name in SCENARIOS if name != "read and write in a pipeline"]
-    with concurrent.futures.ThreadPoolExecutor(len(cases)) as threads:
+ALL_CASES = [(name, "replay") for name in [*STREAMED, *BLOCKS]] + [(name, "retry") for name in SCENARIOS if name != "read and write in a pipeline"]
+MAIN_CASES = [("simple write", "retry"), ("extended write", "retry"), ("extended block", "retry"), ("simple block", "replay"), ("pipelined reads", "replay")]
+
+
+@pytest.mark.parametrize("cases", [MAIN_CASES, ALL_CASES], ids=["main", "all"])
+def test_broken_connection(prepared, cases):
+    """The scenarios run concurrently, because each cut is followed by a pause. More threads would starve the proxies, which share this process."""
+    with concurrent.futures.ThreadPoolExecutor(5) as threads:
         results = [threads.submit(cut_everywhere, prepared, name, mode) for name, mode in cases]
     failures = [str(result.exception()) for result in results if result.exception()]
     assert not failures, "\n\n".join(failures)
