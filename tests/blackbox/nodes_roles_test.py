@@ -96,18 +96,18 @@ def test_the_cluster_survives_any_silent_server(cluster, lost):
     wait_until("the etcd leader is not on the primary", 60, lambda: not leads_etcd(cluster.primary), every=0.5)
     login, server = new_login(cluster, f"without_{lost}"), getattr(cluster, lost)
     idle, busy = (Session(cluster.endpoints.conninfo(), 10) for _ in range(2))
-    assert idle.query("select 1", 10).outcome == busy.query("begin", 10).outcome == "ok"
+    assert idle.query("select 1", 10).outcome == busy.query("begin", 10).outcome == busy.query("select 1", 10).outcome == "ok"
     fault = f"silent {lost}{' with the etcd leader' if leads_etcd(server) else ''}"
     with writes(cluster, fault) as journal, silent(server), concurrent.futures.ThreadPoolExecutor() as pool:
         first_login = pool.submit(ask, login, "select 1", 60)
         wait_for_writes(journal)
         answer = busy.query("select 1", 5)
-        assert "server connection lost" in answer.text + "".join(busy.notices) if lost == "primary" else answer.outcome == "ok", answer
+        assert "rolled back because its server was lost" in answer.text if lost == "primary" else answer.outcome == "ok", answer
         assert idle.query("select 1", 30).outcome == "ok"
         assert first_login.result()
         time.sleep(TTL + 2)
         assert "db4-6432@" in etcdctl(cluster.witness if lost != "witness" else cluster.primary, "get", "--prefix", "/service/prod/pgdba/pooler/").out
-    assert lost == "primary" or journal.count("ok") == len(journal.snapshot())
+    assert journal.count("ok") == len(journal.snapshot())
     idle.close()
     busy.close()
 

@@ -43,6 +43,21 @@ def test_fault(stack, fault, tell):
     wait_until("all nodes have the same rows", 30, lambda: same_everywhere(stack.endpoints()))
 
 
+@pytest.mark.parametrize("name", ["docker kill of the primary", "network disconnect of the primary"])
+def test_no_error_with_transaction_recovery(stack, name):
+    def configure(mode):
+        stack.write_env(TRANSACTION_RECOVERY=mode)
+        stack.up()
+    configure("retry")
+    try:
+        stack.wait_healthy()
+        outcome, verdict = suffer(stack, next(fault for fault in FAULTS if fault.name == name), stack.pooled())
+        verdict.check(at_least=50)
+        assert outcome.errors == 0 and outcome.after != outcome.before, outcome
+    finally:
+        configure("off")
+
+
 @pytest.fixture
 def no_replica_lease(stack):
     def configure(seconds):
