@@ -235,6 +235,7 @@ void Core::Impl::lead() {
                      pg().loaded->sync_names.kind == SyncNames::Kind::none;
   bool open = !sync_wanted() || leader_only || sync.confirmed_since_start() || (sync.commits_wait() && end_is_on(want.sync_names)) || !rules.g4_gate;
   const std::optional<std::string> starts = maintain_starts();
+  if (!pg().loaded->gate_closed && pg().loaded->term == newest_term) want.gate_closed = false;  // an earlier agent has opened it
   want.gate_closed = (want.gate_closed || tenure.gate_shut) && !(open && starts) && tenure.opened_incarnation != pg().incarnation;
   want.starts = want.gate_closed ? "" : starts.value_or("");
   if (ready && !want.gate_closed) tenure.opened_incarnation = pg().incarnation, tenure.gate_shut = false;
