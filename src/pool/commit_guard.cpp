@@ -95,7 +95,9 @@ bool CommitGuard::waits(Client& client, Walk& walk) {
     core_.batch_.own(std::string_view("f\0\0\0\x17unexpected message\0", 24));
     server.requests.copy_ended_by_client();
   }
-  server.naming.forgets = true;
+  // The Flush of an earlier wait does not cover the requests that were sent since.
+  if (server.requests.needs_flush()) core_.internal_.append_flush();
+  server.naming.forgets = server.naming.stalled = true;
   server.guard.waiting = core_.waits_for_names(client);
   return server.guard.waiting;
 }
