@@ -26,7 +26,7 @@ constexpr const char* kUsage =
     "  --seed S        replay one seed with its trace\n"
     "  --jobs J        threads (default: one per processor)\n"
     "  --mutate RULE   switch one rule of ha/rules.h or pool/rules.h off\n"
-    "  --focus RULE    the directed schedule for RULE (of ha/rules.h, or \"pool\")\n"
+    "  --focus RULE    the directed schedule for RULE (of ha/rules.h, \"pool\" or \"recovery\")\n"
     "  --minimise      with --seed: leave out the faults that the violation does not need\n"
     "  --safety-only   judge A and B only, not C and D\n"
     "  --poolers       most seeds also have clients that go through real poolers (src/pool)\n"
@@ -105,7 +105,7 @@ bool parse(int argc, char** argv, Arguments& arguments) {
         arguments.options.pool_rules.*(*pool) = false;
         continue;
       }
-      if (rule == pgdba::sim::kPoolFocus && word == "--focus") {
+      if ((rule == pgdba::sim::kPoolFocus || rule == pgdba::sim::kRecoveryFocus) && word == "--focus") {
         arguments.options.focus = rule;
         continue;
       }
@@ -202,6 +202,7 @@ int run_many(const Arguments& arguments) {
   std::atomic<uint64_t> next{arguments.first};
   std::atomic<uint64_t> violations{0}, waits{0}, acknowledged{0}, primaries{0}, done{0}, steps{0}, events{0};
   std::atomic<uint64_t> pooled_ok{0}, pooled_failed{0}, pooled_unknown{0}, pooled_reads{0};
+  std::map<std::string, uint64_t> recoveries;
   std::mutex printing;
   uint64_t end = arguments.first + arguments.seeds;
   auto begun = std::chrono::steady_clock::now();
@@ -220,9 +221,10 @@ int run_many(const Arguments& arguments) {
       pooled_failed += verdict.pooled.failed;
       pooled_unknown += verdict.pooled.unknown;
       pooled_reads += verdict.pooled.reads;
+      std::lock_guard lock(printing);
+      for (const auto& [outcome, count] : verdict.pooled.recoveries) recoveries[outcome] += count;
       if (!verdict.violation) continue;
       ++violations;
-      std::lock_guard lock(printing);
       fmt::print("seed {}: {} at {:.3f} s: {}\n", seed, verdict.violation->promise,
                  std::chrono::duration<double>(verdict.violation->at).count(), verdict.violation->text);
       std::fflush(stdout);
@@ -237,6 +239,7 @@ int run_many(const Arguments& arguments) {
              events.load());
   fmt::print("through real poolers: {} transactions ok, {} failed, {} indeterminate; {} reads\n", pooled_ok.load(), pooled_failed.load(),
              pooled_unknown.load(), pooled_reads.load());
+  for (const auto& [outcome, count] : recoveries) fmt::print("recovery, {}: {}\n", outcome, count);
   return violations > 0 ? 1 : 0;
 }
 

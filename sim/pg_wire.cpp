@@ -46,6 +46,7 @@ void Session::start() {
 void Session::leave() {
   if (over_) return;
   over_ = true;
+  abort_transaction();
   stream_->close(1);
 }
 
@@ -76,7 +77,12 @@ void Session::promoted() {
 
 void Session::flush() {
   if (out_.empty() || over_) return;
-  stream_->send(1, std::move(out_));
+  size_t sent = 0;
+  for (wire::Message next; !silent_ && wire::read_message(std::string_view(out_).substr(sent), next) == wire::Scan::complete;) {
+    fails_at({Boundary::Before::response, next.type});
+    if (!silent_) sent += next.size();
+  }
+  stream_->send(1, out_.substr(0, sent));
   out_.clear();
 }
 
@@ -87,7 +93,7 @@ void Session::error(std::string_view severity, std::string_view sqlstate, std::s
   fields.message = text;
   wire::append_error(out_, fields);
   if (status_ == 'T') status_ = 'E';
-  writes_.clear();
+  abort_transaction();
 }
 
 void Session::ready() {
@@ -115,12 +121,14 @@ void Session::work() {
       world_.checkers.violate("bytes", fmt::format("{} was sent something that is no message", world_.name(member_)));
       return;
     }
+    if (fails_at({Boundary::Before::request, message.type})) return;
     const std::string body(message.body);
     const char type = message.type;
     in_.erase(0, message.size());
     this->message(type, body);
   }
-  if (stage_ == Stage::ready) flush();
+  // PostgreSQL may send responses early, but recovery must not depend on that.
+  if (stage_ == Stage::ready && (skipping_ || world_.plan.recovery == pool::RecoveryMode::off)) flush();
 }
 
 void Session::first_packet() {
@@ -155,7 +163,7 @@ void Session::refuse(std::string_view sqlstate, std::string_view text) {
 bool Session::parse(std::string_view body) {
   auto parsed = wire::parse_parse(body);
   if (!parsed) return false;
-  if (status_ == 'E') return refuse("25P02", "current transaction is aborted"), true;
+  if (status_ == 'E' && parsed->query != "COMMIT") return refuse("25P02", "current transaction is aborted"), true;
   if (!parsed->name.empty() && statements_.contains(parsed->name)) return refuse("42P05", "prepared statement already exists"), true;
   statements_[std::string(parsed->name)] = parsed->query;
   wire::append_parse_complete(out_);
@@ -167,11 +175,10 @@ bool Session::bind(std::string_view body) {
   if (!parsed) return false;
   auto found = statements_.find(parsed->statement);
   auto values = wire::parse_bind_values(parsed->rest);
-  if (found == statements_.end() || !values || values->values.size() != 1 || !values->values[0]) {
+  if (found == statements_.end() || !values || values->values.size() != (found->second.find('?') != std::string::npos ? 1 : 0)) {
     return refuse("26000", "prepared statement does not exist"), true;
   }
-  portal_sql_ = found->second;
-  portal_parameter_ = *values->values[0];
+  portals_[std::string(parsed->portal)] = {found->second, std::string(values->values.empty() ? "" : values->values[0].value_or(""))};
   wire::append_bind_complete(out_);
   return true;
 }
@@ -179,6 +186,10 @@ bool Session::bind(std::string_view body) {
 bool Session::describe(std::string_view body) {
   auto parsed = wire::parse_describe_or_close(body);
   if (!parsed) return false;
+  if (const auto found = statements_.find(parsed->name); found != statements_.end() && found->second == "COMMIT") {  // also in a failed block
+    wire::append_parameter_description(out_, {});
+    return wire::append_no_data(out_);
+  }
   if (status_ == 'E' || !statements_.contains(parsed->name)) return refuse(status_ == 'E' ? "25P02" : "26000", "cannot describe this"), true;
   wire::append_parameter_description(out_, std::array<uint32_t, 1>{25});
   wire::append_row_description(out_, std::array<wire::Column, 1>{});
@@ -188,7 +199,7 @@ bool Session::describe(std::string_view body) {
 bool Session::close(std::string_view body) {
   auto parsed = wire::parse_describe_or_close(body);
   if (!parsed) return false;
-  if (auto found = statements_.find(parsed->name); found != statements_.end()) statements_.erase(found);
+  if (auto found = statements_.find(parsed->name); found != statements_.end() && parsed->kind == 'S') statements_.erase(found);
   wire::append_close_complete(out_);
   return true;
 }
@@ -202,14 +213,18 @@ void Session::message(char type, std::string_view body) {
     case wire::frontend::parse: whole = parse(body); break;
     case wire::frontend::bind: whole = bind(body); break;
     case wire::frontend::describe: whole = describe(body); break;
-    case wire::frontend::execute:
-      if (!execute(portal_sql_, portal_parameter_, false)) skipping_ = true;
+    case wire::frontend::execute: {
+      const auto& [sql, parameter] = portals_[std::string(body.substr(0, body.find('\0')))];
+      if (!execute(sql, parameter, false)) skipping_ = true;
+      break;
+    }
+    case wire::frontend::flush:
+      if (world_.plan.recovery != pool::RecoveryMode::off) flush();
       break;
     case wire::frontend::close: whole = close(body); break;
     case wire::frontend::sync:
       skipping_ = false;
-      if (status_ == 'I' && !writes_.empty()) return commit({});
-      return ready();
+      return end_batch();
     default: break;
   }
   if (!whole) world_.checkers.violate("bytes", fmt::format("{} was sent a broken message of type {}", world_.name(member_), type));
@@ -218,9 +233,9 @@ void Session::message(char type, std::string_view body) {
 void Session::say_what_it_is() {
   const std::string id = std::to_string(pg_.dir.system_id), term = std::to_string(pg_.loaded().term);
   const bool standby = pg_.phase() != Postgres::Phase::primary && pg_.phase() != Postgres::Phase::stopping;
-  const std::array<wire::Value, 4> row{wire::Value(standby ? "t" : "f"), wire::Value(id), pg_.loaded().term > 0 ? wire::Value(term) : wire::Value(),
-                                       wire::Value(pg_.loaded().gate_closed ? "t" : "f")};
-  wire::append_row_description(out_, std::array<wire::Column, 4>{});
+  const std::array<wire::Value, 5> row{wire::Value(standby ? "t" : "f"), wire::Value(id), pg_.loaded().term > 0 ? wire::Value(term) : wire::Value(),
+                                       wire::Value(pg_.loaded().gate_closed ? "t" : "f"), wire::Value(pg_.starts())};
+  wire::append_row_description(out_, std::array<wire::Column, 5>{});
   wire::append_data_row(out_, row);
   wire::append_command_complete(out_, "SELECT 1");
   ready();
@@ -240,17 +255,6 @@ void Session::query(const std::string& sql) {
       });
     });
   }
-  if (sql == "BEGIN") {
-    if (status_ == 'I') status_ = 'T';
-    wire::append_command_complete(out_, "BEGIN");
-    return ready();
-  }
-  if (sql == "COMMIT") {
-    if (status_ == 'T' && !writes_.empty()) return commit("COMMIT");
-    wire::append_command_complete(out_, status_ == 'E' ? "ROLLBACK" : "COMMIT");
-    status_ = 'I';
-    return ready();
-  }
   if (sql.empty()) {
     wire::append_empty_query_response(out_);
     return ready();
@@ -269,17 +273,24 @@ void Session::query(const std::string& sql) {
     }
     return ready();
   }
-  if (!execute(sql, {}, true)) return ready();
-  if (status_ == 'I' && !writes_.empty()) return commit({});
+  execute(sql, {}, true);
+  if (stage_ == Stage::ready) end_batch();
+}
+
+void Session::end_batch() {
+  if (status_ == 'I' && xid_ != 0) return commit({});
+  if (status_ == 'I') abort_transaction();
   ready();
 }
 
 // "INSERT tag", "SELECT tag", "DIVIDE tag" (by zero), or with ? the tag is the parameter; a comment names whose text it is.
 bool Session::execute(const std::string& sql, std::string_view parameter, bool describe) {
+  if (sql == "COMMIT" || sql == "ROLLBACK") return end_block(sql == "COMMIT", describe), true;
   if (status_ == 'E') {
     error("ERROR", "25P02", "current transaction is aborted");
     return false;
   }
+  if (const auto succeeded = transaction_statement(sql, describe)) return *succeeded;
   const std::string_view verb = std::string_view(sql).substr(0, 7);
   std::string_view rest = std::string_view(sql).substr(std::min<size_t>(7, sql.size()));
   const std::string_view tag = rest.starts_with('?') ? parameter : rest;
@@ -300,10 +311,7 @@ bool Session::execute(const std::string& sql, std::string_view parameter, bool d
     return false;
   }
   if (verb == "INSERT ") {
-    if (pg_.phase() != Postgres::Phase::primary) {
-      error("ERROR", "25006", "cannot execute INSERT in a read-only transaction");
-      return false;
-    }
+    if (!assign_xid()) return false;
     if (pg_.loaded().gate_closed) world_.checkers.violate("bytes", fmt::format("{} was sent INSERT {} behind its closed gate", world_.name(member_), tag));
     writes_.emplace_back(tag);
   }
@@ -314,14 +322,15 @@ bool Session::execute(const std::string& sql, std::string_view parameter, bool d
   return true;
 }
 
-void Session::commit(std::string tag_line) {
+void Session::commit(std::string tag_line, bool then_ready) {
   stage_ = Stage::busy;
   std::vector<std::string> tags = std::move(writes_);
   writes_.clear();
+  const Xid xid = std::exchange(xid_, 0);
   auto self = shared_from_this();
   pg_.client_write(
       true,
-      [self, tag_line = std::move(tag_line)](WriteResult result) {
+      [self, then_ready, tag_line = std::move(tag_line)](WriteResult result) {
         if (self->over_) return;
         // Whoever is told to go while it waits for a standby says nothing of its commit.
         if (result == WriteResult::unknown) return self->leave();
@@ -333,10 +342,16 @@ void Session::commit(std::string tag_line) {
         if (!tag_line.empty()) wire::append_command_complete(self->out_, tag_line);
         self->status_ = 'I';
         self->stage_ = Stage::ready;
-        self->ready();
+        if (then_ready) self->ready();
         self->work();
       },
-      [self, tags = std::move(tags)](RecordId record) { self->world_.pooled->written(tags, record, self->member_); });
+      [self, xid, tags = std::move(tags), reads = std::exchange(reads_, {})](RecordId record) {
+        self->world_.pooled->written(tags, record, self->member_);
+        for (const auto& [tag, value] : reads) self->world_.pooled->read_value(tag, value);
+        // The commit of a backend that ends during its wait is visible, although no standby has it.
+        if (self->fails_at({Boundary::Before::replication, 'C'})) self->pg_.abort_xid(xid);
+      },
+      xid);
 }
 
 // ---- sessions -----------------------------------------------------------------------------------------------------

@@ -13,8 +13,10 @@
 #include <string_view>
 #include <vector>
 
+#include "message_faults.h"
 #include "stream.h"
 #include "wal.h"
+#include "wire/pg_parse.h"
 
 namespace pgdba::sim {
 
@@ -55,12 +57,21 @@ class Session : public std::enable_shared_from_this<Session> {
   void query(const std::string& sql);
   // What one statement does; false: an error was sent.
   bool execute(const std::string& sql, std::string_view parameter, bool describe);
-  // Ends the transaction, or what is an implicit one; then `tail`.
-  void commit(std::string tag_line);
+  // Ends the transaction, explicit or implicit. `then_ready`: a ReadyForQuery follows.
+  void commit(std::string tag_line, bool then_ready = true);
+  void end_batch();
   void ready();
   void error(std::string_view severity, std::string_view sqlstate, std::string_view text);
   void flush();
   void leave();
+  // pg_wire_transactions.cpp
+  void result(std::initializer_list<wire::Value> row, bool describe);
+  bool assign_xid();
+  void abort_transaction();
+  void end_block(bool commits, bool simple);
+  bool transaction_status(std::string_view id);
+  std::optional<bool> transaction_statement(std::string_view sql, bool simple);  // as execute(); nothing: it is another statement
+  bool fails_at(Boundary boundary);
 
   World& world_;
   int member_;
@@ -75,7 +86,11 @@ class Session : public std::enable_shared_from_this<Session> {
   bool skipping_ = false;  // to the next Sync
   std::vector<std::string> writes_;  // tags of the transaction that is open
   std::map<std::string, std::string, std::less<>> statements_;
-  std::string portal_sql_, portal_parameter_;
+  std::map<std::string, std::pair<std::string, std::string>> portals_;  // text and parameter
+  std::vector<std::pair<std::string, std::string>> reads_;              // tags and values of the open transaction's volatile reads
+  Xid xid_ = 0;
+  bool read_only_ = false;
+  bool stalled_ = false, silent_ = false;  // after a MessageFault, it reads nothing or sends nothing
   std::string application_name_;
 };
 

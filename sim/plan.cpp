@@ -257,6 +257,20 @@ std::string_view to_string(Fault::Kind kind) {
   return kNames[static_cast<size_t>(kind)];
 }
 
+// A third of the seeds have the usual faults in addition to those between messages.
+static void focus_on_recovery(Plan& plan, Random& random) {
+  plan.recovery = random.chance(0.5) ? pool::RecoveryMode::retry : pool::RecoveryMode::replay;
+  plan.fresh = false;
+  if (random.chance(0.8)) plan.mode = SyncMode::quorum;
+  if (random.below(3) == 0) {
+    draw_faults(plan, random);
+  } else if (random.chance(0.25)) {  // every recovery is a restart in place
+    for (size_t i = 1; i < plan.tags.size(); ++i) plan.tags[i].nofailover = true;
+  }
+  draw_poolers(plan);
+  draw_replica_lease(plan);
+}
+
 Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
   Random random(seed);
   Plan plan;
@@ -276,6 +290,8 @@ Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
     draw_hanging_disks(plan);
     draw_refusals(plan);
     draw_replica_lease(plan);
+  } else if (focus == kRecoveryFocus) {
+    focus_on_recovery(plan, random);
   } else if (focus == kPoolFocus) {
     draw_faults(plan, random);
     draw_poolers(plan);

@@ -12,6 +12,7 @@
 #include "base/random.h"
 #include "events.h"
 #include "model/cluster.h"
+#include "pool/settings.h"
 #include "model/names.h"
 
 namespace pgdba::sim {
@@ -129,6 +130,7 @@ struct Traffic {
   bool pool_checks = false;   // check query and lifetime often
   Duration pool_wait = 120s;  // query_wait_timeout
   double pooler_backlog = 0;  // a socket that does not take all at once
+  pool::RecoveryMode recovery = pool::RecoveryMode::off;  // also enables MessageFaults
 };
 
 struct Plan : Weather, Traffic {
@@ -154,8 +156,10 @@ struct Plan : Weather, Traffic {
 
 // The focus of the pooler's own rules (pool/rules.h).
 inline constexpr std::string_view kPoolFocus = "pool";
+// Poolers with transaction recovery.
+inline constexpr std::string_view kRecoveryFocus = "recovery";
 
-// `focus`: empty, the name of a rule of ha/rules.h, or kPoolFocus.
+// `focus`: empty, the name of a rule of ha/rules.h, kPoolFocus or kRecoveryFocus.
 Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers = true);
 std::string describe(const Plan& plan);
 

@@ -3,7 +3,7 @@
 
 namespace pgdba::sim {
 
-Pooled::Pooled(World& world) : world_(world) {
+Pooled::Pooled(World& world) : message_faults(world), world_(world) {
   const Plan& plan = world.plan;
   pool::Settings settings;
   settings.pool_mode = pool::PoolMode::transaction;
@@ -14,6 +14,7 @@ Pooled::Pooled(World& world) : world_(world) {
   settings.server_lifetime = plan.pool_checks ? std::chrono::seconds(5) : std::chrono::seconds(3600);
   settings.query_wait_timeout = std::chrono::duration_cast<pool::Micros>(plan.pool_wait);
   settings.refresh_statements = plan.pool_checks;
+  settings.transaction_recovery = plan.recovery;
   settings.rules = world.options.pool_rules;
   for (int i = 0; i < plan.poolers; ++i) poolers_.push_back(std::make_unique<SimPooler>(world, i, settings));
   for (int i = 0; i < plan.pooled_writers; ++i) clients_.push_back(std::make_unique<PooledClient>(world, *this, i, false));
@@ -47,28 +48,60 @@ bool Pooled::served(Time since, std::string* missing) const {
   return true;
 }
 
+bool Pooled::recovers() const { return world_.plan.recovery != pool::RecoveryMode::off; }
+
+bool Pooled::is_on_newest(const Attempt& attempt) const {
+  const int newest = world_.checkers.newest();
+  return newest >= 0 && holds(world_.records, world_.node(newest).pg.dir.wal, attempt.record);
+}
+
 void Pooled::written(const std::vector<std::string>& tags, RecordId record, int member) {
   const Checkers& checkers = world_.checkers;
+  const Postgres& pg = world_.node(member).pg;
   for (const std::string& tag : tags) {
     Known& known = tags_[tag];
-    if (known.written) world_.checkers.violate("bytes", fmt::format("{} is executed a second time, by {}", tag, world_.name(member)));
-    if (known.denied) world_.checkers.violate("bytes", fmt::format("{} is written by {} after its client was told that it failed", tag, world_.name(member)));
-    known.written = true;
-    known.record = record;
-    known.member = member;
-    known.late = checkers.newest() >= 0 && checkers.newest() != member && world_.node(member).pg.loaded().term < checkers.newest_term();
+    for (const Attempt& earlier : known.attempts) {
+      if (recovers() && !holds(world_.records, pg.dir.wal, earlier.record)) continue;
+      world_.checkers.violate("bytes", fmt::format("{} is executed a second time, by {}", tag, world_.name(member)));
+    }
+    const bool late = checkers.newest() >= 0 && checkers.newest() != member && pg.loaded().term < checkers.newest_term();
+    known.attempts.push_back({record, member, pg.server.life(), late});
+    if (known.denied) failed_writes_.push_back(tag);
+  }
+  check_failed_writes();
+}
+
+// Runs with every commit, and therefore on every later primary.
+void Pooled::check_failed_writes() {
+  for (const std::string& tag : failed_writes_) {
+    for (const Attempt& attempt : tags_[tag].attempts) {
+      if (recovers() && !is_on_newest(attempt)) continue;
+      world_.checkers.violate("bytes", fmt::format("{} was reported as failed, and {} has written it", tag, world_.name(attempt.member)));
+    }
   }
 }
 
+void Pooled::read_value(const std::string& tag, const std::string& value) {
+  if (values_.try_emplace(tag, value).first->second == value) return;
+  world_.checkers.violate("bytes", fmt::format("the transaction of {} commits after reading another value than its client received", tag));
+}
+
 void Pooled::told_ok(const std::string& tag) {
-  const Known& known = tags_[tag];
+  const std::vector<Attempt>& attempts = tags_[tag].attempts;
   const Records& records = world_.records;
-  if (!known.written || !records[known.record].acknowledged) {
+  const int newest = world_.checkers.newest();
+  for (const Attempt& attempt : attempts) {
+    // A commit that a later start has recovered must now survive like an acknowledged one.
+    const bool earlier_start = attempt.member != newest || attempt.server_life != world_.node(newest).pg.server.life();
+    if (recovers() && earlier_start && is_on_newest(attempt)) world_.checkers.on_acknowledged(attempt.record, newest);
+  }
+  const auto found = std::ranges::find_if(attempts, [&](const Attempt& each) { return records[each.record].acknowledged; });
+  if (found == attempts.end()) {
     world_.checkers.violate("A", fmt::format("the client of {} was told that it is committed, and {}", tag,
-                                             known.written ? "no server had said so" : "no server has executed it"));
+                                             attempts.empty() ? "no server has executed it" : "no server had said so"));
     return;
   }
-  const int newest = world_.checkers.newest();
+  const Attempt& known = *found;
   if (newest < 0 || newest == known.member) return;
   const DataDirectory& dir = world_.node(newest).pg.dir;
   if (dir.kind != model::DataDir::present || holds(records, dir.wal, known.record)) return;
@@ -81,9 +114,10 @@ void Pooled::told_ok(const std::string& tag) {
 void Pooled::told_failed(const std::string& tag, const std::string& why) {
   Known& known = tags_[tag];
   known.denied = true;
-  if (known.written) {
-    world_.checkers.violate("bytes", fmt::format("{} was told to have failed ({}), and {} has written it", tag, why, world_.name(known.member)));
-  }
+  if (known.attempts.empty()) return;
+  world_.note("{} has a commit record, and is reported as failed: {}", tag, why);
+  failed_writes_.push_back(tag);
+  check_failed_writes();
 }
 
 }  // namespace pgdba::sim

@@ -20,6 +20,8 @@ void PooledClient::bad(std::string text) {
 
 std::string PooledClient::tag() { return fmt::format("{}-{}", name_, ++count_); }
 
+bool PooledClient::with_recovery(double chance) { return world_.plan.recovery != pool::RecoveryMode::off && world_.pooled_random.chance(chance); }
+
 void PooledClient::run(Duration delay, std::function<void()> fn) {
   world_.events.after(delay, [this, session = session_, fn = std::move(fn)] {
     if (session == session_) fn();
@@ -100,13 +102,22 @@ void PooledClient::send() {
 }
 
 void PooledClient::ask(const std::string& sql, const std::shared_ptr<Unit>& unit, bool ends) {
-  wire::append_query(out_, sql);
-  const bool control = sql == "BEGIN" || sql == "COMMIT";
+  const bool control = sql == "BEGIN" || sql == "COMMIT", varies = sql.starts_with("VALUES");
+  if (control && with_recovery(0.5)) {
+    wire::append_parse(out_, "", sql, {});
+    wire::append_bind(out_, "", "", {});
+    wire::append_execute(out_, "");
+    wire::append_sync(out_);
+    wants_.push_back({'1', {}, unit, false});
+    wants_.push_back({'2', {}, unit, false});
+  } else {
+    wire::append_query(out_, sql);
+  }
   if (!control) {
     wants_.push_back({'T', {}, unit, false});
-    wants_.push_back({'D', sql.substr(7), unit, false});
+    wants_.push_back({'D', sql.substr(7), unit, false, varies});
   }
-  wants_.push_back({'C', control ? sql : unit->reads ? "SELECT 1" : "INSERT 0 1", unit, false});
+  wants_.push_back({'C', control ? sql : unit->reads || varies ? "SELECT 1" : "INSERT 0 1", unit, false});
   wants_.push_back({'Z', unit->block && !ends ? "T" : "I", unit, ends});
   unit->end_sent = unit->end_sent || ends;
 }
@@ -154,8 +165,8 @@ void PooledClient::begin_work() {
   const auto unit_of = [this](bool block) {
     auto unit = std::make_shared<Unit>();
     unit->block = block;
-    unit->reads = reader_;
-    unit->divides = !reader_ && world_.pooled_random.chance(0.04);
+    unit->reads = reader_ || with_recovery(0.2);
+    unit->divides = !unit->reads && world_.pooled_random.chance(0.04);
     units_.push_back(unit);
     return unit;
   };
@@ -174,6 +185,7 @@ void PooledClient::begin_work() {
       auto unit = unit_of(true);
       plan_ = {"BEGIN", "INSERT", "COMMIT"};
       if (random.chance(0.4)) plan_.insert(plan_.begin() + 1, "EXTENDED");
+      if (with_recovery(0.5)) plan_.insert(plan_.begin() + 1, "VALUES " + tag());
       return go_on();
     }
     case 1: {  // a block at once
@@ -283,6 +295,7 @@ bool PooledClient::message(char type, std::string_view body) {
   if (type == wire::backend::data_row) {
     auto row = wire::parse_data_row(body);
     for (size_t i = 0; row && i < row->size(); ++i) got += (i == 0 ? "" : "|") + std::string((*row)[i].value_or("NULL"));
+    if (want.varies) return all_.read_value(want.text, got), true;
   } else if (type == wire::backend::command_complete) {
     got = wire::parse_command_complete(body).value_or("");
     if (want.text == "COMMIT" && want.unit->failed && got == "ROLLBACK") got = "COMMIT";
@@ -316,22 +329,24 @@ void PooledClient::error(std::string_view body) {
     farewell_text_ = fields->message;
     return;  // the end of the connection follows
   }
-  if (wants_.empty() || wants_.front().type == 'Z') return bad(fmt::format("hears error {} {} and has asked for nothing", fields->sqlstate, fields->message));
+  const bool lost = fields->sqlstate == "40001" && world_.plan.recovery != pool::RecoveryMode::off;  // it can also fail a commit
+  if (wants_.empty() || (wants_.front().type == 'Z' && !lost)) return bad(fmt::format("hears error {} {} and has asked for nothing", fields->sqlstate, fields->message));
   Unit& unit = *wants_.front().unit;
   const bool due = unit.failed ? fields->sqlstate == "25P02" : unit.divides && fields->sqlstate == "22012";
-  if (!due) return bad(fmt::format("hears error {} {}", fields->sqlstate, fields->message));
+  if (!due && !lost && !(parse_skipped_ && fields->sqlstate == "26000")) return bad(fmt::format("hears error {} {}", fields->sqlstate, fields->message));
   unit.failed = true;
   unit.why = fmt::format("{} {}", fields->sqlstate, fields->message);
   // Up to the next ReadyForQuery nothing else is answered; what was to be prepared or closed there was not.
   while (wants_.front().type != 'Z') {
     const Want& skipped = wants_.front();
-    if (skipped.type == '1') prepared_.erase(skipped.text);
+    if (skipped.type == '1') prepared_.erase(skipped.text), parse_skipped_ = parse_skipped_ || lost;
     if (skipped.type == '3') prepared_[skipped.text] = "?";
     wants_.pop_front();
   }
 }
 
 void PooledClient::ready() {
+  parse_skipped_ = false;
   if (plan_.empty()) return think();
   // Within a block a client may think, too.
   if (world_.pooled_random.chance(0.2)) run(draw_skewed(world_.pooled_random, 1ms, 100ms), [this] { go_on(); });

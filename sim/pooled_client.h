@@ -13,6 +13,7 @@
 #include <string_view>
 #include <vector>
 
+#include "message_faults.h"
 #include "pooler_host.h"
 #include "stream.h"
 #include "wal.h"
@@ -25,6 +26,7 @@ class Pooled;
 struct PooledJournal {
   uint64_t ok = 0, failed = 0, unknown = 0;
   uint64_t reads = 0, logins = 0;
+  std::map<std::string, uint64_t> recoveries;  // by outcome
 };
 
 class PooledClient {
@@ -53,6 +55,7 @@ class PooledClient {
     std::string text;
     std::shared_ptr<Unit> unit;
     bool ends = false;  // the unit, with this ReadyForQuery
+    bool varies = false;  // a row with any value; `text` is its tag
   };
   void connect();
   void run(Duration delay, std::function<void()> fn);  // unless the connection ends meanwhile
@@ -69,6 +72,7 @@ class PooledClient {
   void ask(const std::string& sql, const std::shared_ptr<Unit>& unit, bool ends);
   void ask_extended(const std::string& tag, const std::shared_ptr<Unit>& unit, bool ends);
   void send();
+  bool with_recovery(double chance);
   void settle(Unit& unit, bool lost);
   std::string tag();
   void bad(std::string text);
@@ -82,6 +86,7 @@ class PooledClient {
   uint64_t session_ = 0;  // rises with each connection
   bool in_ = false;       // logged in
   bool several_ = false;  // transactions are being sent at once
+  bool parse_skipped_ = false;  // by a 40001, so that requests in the same pipeline can miss their statement
   std::string input_, out_;
   std::deque<Want> wants_;
   std::deque<std::shared_ptr<Unit>> units_;  // whose end is owed, in order
@@ -111,20 +116,34 @@ class Pooled {
   // A client was told so.
   void told_ok(const std::string& tag);
   void told_failed(const std::string& tag, const std::string& why);
+  // The value of a volatile read, as its client has received it or as a commit has used it.
+  void read_value(const std::string& tag, const std::string& value);
+  void count_recovery(std::string_view outcome) { ++journal_.recoveries[std::string(outcome)]; }
+
+  MessageFaults message_faults;
 
  private:
   friend class PooledClient;
-  struct Known {
+  struct Attempt {
     RecordId record = 0;
-    bool written = false;
-    bool late = false;    // by a server of an older term, when a newer one had a primary
-    bool denied = false;  // the client was told that it failed
     int member = 0;
+    uint64_t server_life = 0;
+    bool late = false;  // by a server of an older term, when a newer one had a primary
   };
+  struct Known {
+    std::vector<Attempt> attempts;  // with recovery, a commit that was lost with its server can be followed by another
+    bool denied = false;            // the client was told that it failed
+  };
+  [[nodiscard]] bool recovers() const;
+  [[nodiscard]] bool is_on_newest(const Attempt& attempt) const;
+  void check_failed_writes();
+
   World& world_;
   std::vector<std::unique_ptr<SimPooler>> poolers_;
   std::vector<std::unique_ptr<PooledClient>> clients_;
   std::map<std::string, Known> tags_;
+  std::vector<std::string> failed_writes_;  // denied tags that have a commit record somewhere
+  std::map<std::string, std::string> values_;
   PooledJournal journal_;
 };
 

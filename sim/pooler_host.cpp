@@ -270,6 +270,7 @@ void SimPooler::random(std::span<uint8_t> bytes) {
 }
 
 void SimPooler::log(pool::LogLevel, const pool::Conn* about, std::string_view text) {
+  if (constexpr std::string_view kOutcome = "transaction recovery: "; text.starts_with(kOutcome)) world_.pooled->count_recovery(text.substr(kOutcome.size()));
   if (!world_.tracing()) return;
   world_.note("{}: {}{} {}", name_, about == nullptr ? "-" : about->is_client ? "C" : "S", about == nullptr ? 0 : about->id, text);
 }

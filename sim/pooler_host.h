@@ -68,6 +68,7 @@ class SimPooler : public pool::Host, public pool::Directory, public pool::Ledger
   pool::Credentials credentials(const pool::Pool&) override { return {}; }
   std::string verify_query(const pool::Pool&) override;
   std::string judge(const pool::Server& server, const std::vector<std::optional<std::string>>& row) override;
+  pool::CrashReport crash_report(const std::string&, uint32_t) override { return pool::CrashReport::not_named; }  // no statement causes a crash
   std::string may_use_console(const pool::Client&, bool) override { return "not allowed"; }
   std::string admit_client(const pool::Client&, const pool::Database&) override { return {}; }
   void forget_client(const pool::Client&, const pool::Database&) override {}

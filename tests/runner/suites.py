@@ -65,11 +65,13 @@ def sim(session: Session) -> None:
     if build(session, "release"):
         simulate(session, "2,000 more simulator seeds", "release", "--first", "501", "--seeds", "2000")
         simulate(session, "500 simulator seeds through poolers", "release", "--poolers", "--seeds", "500")
+        simulate(session, "500 simulator seeds with transaction recovery", "release", "--focus", "recovery", "--seeds", "500")
 
 
 def long_sim(session: Session) -> None:
     if build(session, "release"):
         simulate(session, "12,500 more simulator seeds", "release", "--first", "2501", "--seeds", "12500")
+        simulate(session, "10,000 simulator seeds with transaction recovery", "release", "--focus", "recovery", "--seeds", "10000")
 
 
 def sanitize(session: Session) -> None:

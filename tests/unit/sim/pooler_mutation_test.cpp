@@ -45,10 +45,31 @@ INSTANTIATE_TEST_SUITE_P(Rules, PoolerMutation,
                                          Broken{"owes_nothing", 5, "bytes"}, Broken{"verify_first", 15, "bytes"}, Broken{"doubt_is_said", 10, "bytes"},
                                          Broken{"waits_for_gate", 15, "bytes"}, Broken{"verify_after_promotion", 15, "bytes"},
                                          Broken{"own_parameters", 5, "bytes"}, Broken{"whole_messages", 30, "bytes"},
-                                         Broken{"supported_leader_only", 20, "Q", "q4"}),
+                                         Broken{"supported_leader_only", 20, "Q", "q4"}, Broken{"id_before_commit", 30, "bytes", kRecoveryFocus},
+                                         Broken{"id_boundary", 30, "A", kRecoveryFocus}, Broken{"replicated_commit", 60, "A", kRecoveryFocus},
+                                         Broken{"identical_results", 60, "bytes", kRecoveryFocus}),
                          [](const auto& each) { return std::string(each.param.rule); });
 
-TEST(PoolerMutation, EveryRuleHasOne) { EXPECT_EQ(pool::rule_names().size(), 11u); }
+TEST(PoolerMutation, EveryRuleHasOne) { EXPECT_EQ(pool::rule_names().size(), 15u); }
+
+TEST(PoolerRecovery, CrashesHitEveryKindOfMessageAndProduceEveryOutcome) {
+  std::set<Boundary> boundaries;
+  std::map<std::string, uint64_t> outcomes;
+  for (uint64_t seed = 1; seed <= 150; ++seed) {
+    Options options;
+    options.make_core = real_core();
+    options.focus = kRecoveryFocus;
+    World world(seed, options);
+    Verdict verdict = world.run();
+    ASSERT_FALSE(verdict.violation) << seed << ": " << verdict.violation->text;
+    boundaries.insert(world.pooled->message_faults.crashed_at().begin(), world.pooled->message_faults.crashed_at().end());
+    outcomes.merge(verdict.pooled.recoveries);
+  }
+  for (const char type : std::string_view("QPBDECHS")) EXPECT_TRUE(boundaries.contains({Boundary::Before::request, type})) << type;
+  for (const char type : std::string_view("123TDCZ")) EXPECT_TRUE(boundaries.contains({Boundary::Before::response, type})) << type;
+  EXPECT_TRUE(boundaries.contains({Boundary::Before::replication, 'C'}));
+  for (const char* outcome : {"committed", "retried", "replayed", "rolled back", "disconnected"}) EXPECT_TRUE(outcomes.contains(outcome)) << outcome;
+}
 
 }  // namespace
 }  // namespace pgdba::sim
