@@ -40,7 +40,7 @@ std::vector<model::StartRecord> Postgres::find_starts(Lsn from, bool saw_promoti
     const bool promotion = record.kind == Record::Kind::end_of_recovery;
     if (!promotion && !record.ends_crash_recovery && record.kind != Record::Kind::shutdown) continue;
     found.push_back({record.timeline, record.end, record.next_xid});
-    if (promotion && !(saw_promotion && record.timeline == timeline())) found.back().next_xid.reset();
+    if (promotion && (!saw_promotion || record.timeline != timeline())) found.back().next_xid.reset();
   }
   if (!found.empty() && !world_.options.rules.t3_boundary_from_wal) found.back().next_xid = next_xid_;
   return found;
