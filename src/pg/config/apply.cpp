@@ -64,6 +64,7 @@ Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
   if (!postmaster || !file || file->status.empty() || file->status == "stopping") co_return out;
   if (::kill(*postmaster, SIGHUP) != 0) co_return out;
   if (file->status != "ready") co_return out;
+  if (written->auto_conf_changed) db_.reset();  // an existing backend can show this generation before the reload
   if (auto confirmed = co_await confirm_reload(written->generation, deadline); !confirmed) co_return tl::unexpected(confirmed.error());
   out.loaded = true;
   if (config.upstream == model::PgConfig::Upstream::frozen) {

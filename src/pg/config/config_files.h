@@ -54,6 +54,7 @@ RenderedFiles render(const Settings& settings, const FileInputs& inputs, const m
 struct Written {
   bool changed = false;         // a reload is needed
   bool access_changed = false;  // pg_hba.conf or pg_ident.conf is among what changed
+  bool auto_conf_changed = false;  // which `generation` does not show
   bool needs_agent_role = false;  // see hba.h
   std::string generation;
   std::vector<std::string> warnings;

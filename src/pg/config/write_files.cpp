@@ -114,7 +114,7 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   if (auto remembered = remember_waldir(layout); !remembered) return tl::unexpected(remembered.error());
   auto cleaned = clean_auto_conf(layout);
   if (!cleaned) return tl::unexpected(cleaned.error());
-  out.changed = *cleaned;
+  out.changed = out.auto_conf_changed = *cleaned;
   for (const auto& [path, text] : order) {
     if (auto done = write(path, *text); !done) return tl::unexpected(done.error());
   }
