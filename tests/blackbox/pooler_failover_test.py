@@ -404,9 +404,6 @@ def psycopg2_termination_message(cluster):
 def as_good_with_a_move(message, name, wanted, got):
     """What is tied to the old primary may end, in words that say so, and not before."""
     ended = next((number for number, line in enumerate(got) if re.search(message, line)), None)
-    if "advisory" in name and ended is not None:  # the lock ends with the old primary, before its holder's next statement fails
-        acquired = [line.replace("false", "true").replace("False", "True").replace('"f"', '"t"') for line in wanted]
-        return any(got[:ended] == wanted[:moved] + acquired[moved:ended] for moved in range(ended + 1))
     return drivers.as_good(name, wanted, got) or (TIED.search(name) is not None and ended is not None and got[:ended] == wanted[:ended])
 
 
