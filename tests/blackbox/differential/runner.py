@@ -14,7 +14,8 @@ from .session import TIMEOUT, Answer, Session
 
 
 class Run:
-    def __init__(self, administrator, port, seconds):
+    def __init__(self, administrator, port, seconds, held_query):
+        self.held_query = held_query
         self.administrator, self.port, self.seconds = administrator, port, seconds
         self.sessions = {}
 
@@ -71,7 +72,7 @@ class Run:
         """The pooler cleans up after the client has gone, so the second run waits for the expected state."""
         deadline = time.monotonic() + self.seconds
         while True:
-            found = [row[0] for row in self.administrator.sql(schema.HELD)]
+            found = [row[0] for row in self.administrator.sql(self.held_query)]
             if expected is None or found == expected.held or time.monotonic() > deadline:
                 return found
             time.sleep(0.005)

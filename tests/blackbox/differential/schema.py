@@ -79,3 +79,5 @@ select 'advisory lock ' || objid from pg_locks where locktype = 'advisory' union
 select 'open transaction' from pg_locks where locktype = 'virtualxid' and pid <> pg_backend_pid() union all
 select 'temporary table ' || relname from pg_class where relpersistence = 't' and relkind = 'r' order by 1
 """
+# Transaction recovery also assigns an ID to a write that changes no row, so IDs are compared only without it.
+HELD_WITH_IDS = "select 'transaction ID' from pg_locks where locktype = 'transactionid' union all" + HELD

@@ -47,9 +47,10 @@ class Failure:
 class Testbed:
     __test__ = False
 
-    def __init__(self, postgres, administrator, pooler, seconds):
+    def __init__(self, postgres, administrator, pooler, seconds, recovery):
         """Without a `pooler`, the second run is direct too."""
         self.postgres, self.administrator, self.pooler, self.seconds = postgres, administrator, pooler, seconds
+        self.held_query = schema.HELD_WITH_IDS if recovery == "off" else schema.HELD
         self.resets = self.compared_steps = 0
         administrator.sql(schema.SETUP)
         self.create_temporary_schemas()
@@ -98,10 +99,10 @@ class Testbed:
     def check(self, program, seconds=None):
         """Runs the program twice and returns a Failure or None. `seconds` overrides the time limit for each answer of the second run."""
         self.reset()
-        with Run(self.administrator, self.postgres.port, self.seconds) as run:
+        with Run(self.administrator, self.postgres.port, self.seconds, self.held_query) as run:
             transcript = run.record(program)
         self.reset()
-        with self.second_port(program.pool_size) as port, Run(self.administrator, port, seconds or self.seconds) as run:
+        with self.second_port(program.pool_size) as port, Run(self.administrator, port, seconds or self.seconds, self.held_query) as run:
             for count, (step, expected) in enumerate(transcript, 1):
                 try:
                     answer = run.execute(step, expected)
@@ -128,4 +129,4 @@ def running_testbed(binaries=CHOSEN_BIN, program=PROGRAM, pooled=True, seconds=2
                             transaction_recovery=recovery, server_login_retry=0)  # login-revoked
             pooler.arguments[0] = os.path.abspath(program)
         with Wire(postgres.port, database=schema.DATABASE, seconds=120) as administrator:
-            yield Testbed(postgres, administrator, pooler, seconds)
+            yield Testbed(postgres, administrator, pooler, seconds, recovery)
