@@ -230,6 +230,7 @@ struct PoolerRecord {
   int64_t waiting = 0;   // of these, in a queue for any server
   std::string blocked_by{};  // while holding: the clients whose transactions have not finished
   bool checks_lease = false;  // failure_timeout is set, and this pooler can ask the leader's agent for its support
+  bool supports_upgrade = false;  // it holds its clients during a major upgrade
   bool operator==(const PoolerRecord&) const = default;
 };
 
@@ -282,6 +283,14 @@ struct PrimaryStarts {
   bool operator==(const PrimaryStarts&) const = default;
 };
 
+// pgdba/upgrade: the part that concerns poolers, and the text of the whole record (upgrade.h).
+struct UpgradeKey {
+  int64_t hold_ms = 0;     // poolers hold all clients for this long after they see a new revision
+  bool announced = false;  // so far this applies only to poolers that poll the REST API
+  std::string json;
+  bool operator==(const UpgradeKey&) const = default;
+};
+
 struct ClusterView {
   Revision revision = 0;      // of the reading
   uint64_t cluster_id = 0;    // etcd's; another one means that etcd was wiped or restored
@@ -305,6 +314,7 @@ struct ClusterView {
   std::optional<Keyed<Released>> released;
   std::optional<Keyed<PrimaryStarts>> starts;
   std::optional<Keyed<Switchover>> switchover;
+  std::optional<Keyed<UpgradeKey>> upgrade;
   std::map<std::string, Keyed<Promise>> promises;
   std::map<uint32_t, Keyed<TimelineRecord>> timelines;
   std::map<std::string, Keyed<Suspicion>> suspects;

@@ -96,8 +96,10 @@ void Core::resume_sessions(Pool& pool) {
 
 Core::Load Core::load(Route which, std::vector<const Client*>* in_flight) const {
   Load load;
+  // An upgrade stops the replicas as well, so their transactions are drained with those of the primary.
+  const bool with_readers = which == Route::primary && route(which).upgrade_until != 0;
   for (const auto& pool : pools_) {
-    if (pool->database->route != which) continue;
+    if (pool->database->route != which && !(with_readers && is_for_readers(*pool))) continue;
     for (const Server& server : pool->lent) {
       // A replication connection is in flight for ever, and a session keeps its server while it does nothing: neither is waited for.
       const bool keeps = server.client != nullptr && (server.client->session_mode || server.client->session.pins != 0);
@@ -106,7 +108,7 @@ Core::Load Core::load(Route which, std::vector<const Client*>* in_flight) const 
       load.lent += server.replication || rests ? 0 : 1;
       if (in_flight != nullptr && !server.replication && !rests && server.client != nullptr) in_flight->push_back(server.client);
     }
-    load.waiting += static_cast<int>(pool->waiting.size() + pool->sessions.size());
+    if (pool->database->route == which) load.waiting += static_cast<int>(pool->waiting.size() + pool->sessions.size());
   }
   return load;
 }

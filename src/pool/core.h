@@ -90,6 +90,7 @@ struct RouteState {
   std::string why;          // closed: what it waits for
   std::string leader = {};     // the member of that leadership
   std::string candidate = {};  // the member that a switchover is to make the next one; empty: there is none
+  Moment upgrade_until = 0;    // closed for a major upgrade: until then, no timeout applies to a waiting client
 };
 
 class Core {
@@ -419,6 +420,7 @@ class Core {
   void tick_lent(Pool& pool);
   void tick_clients();
   void tick_queues(Pool& pool);
+  bool timed_out(const Pool* pool, Moment since, Micros limit) const;
   void tick_servers(Pool& pool);
 
   Host& host_;
@@ -452,6 +454,7 @@ class Core {
   std::function<void()> server_gone_;
   Moment now_ = 0;
   Moment swept_at_ = 0;
+  Moment timeouts_from_ = 0;  // the last tick during a major upgrade
   const size_t worker_;
   std::vector<Conn*> dead_;
 };

@@ -74,6 +74,14 @@ Micros LockTtl::follow(Micros configured, int64_t lock_mod) {
   return ttl_;
 }
 
+static RouteState closed_for_upgrade(RouteState route, const ClusterState& state) {
+  if (state.upgrade_until == 0) return route;
+  route.open = false;
+  route.why = "a major upgrade";
+  route.upgrade_until = state.upgrade_until;
+  return route;
+}
+
 RouteState primary_route(const ClusterState& state, const Rules& rules) {
   RouteState route;
   const bool switching = state.switching && rules.hold_in_switchover;
@@ -83,13 +91,13 @@ RouteState primary_route(const ClusterState& state, const Rules& rules) {
   route.candidate = state.candidate;
   route.open = state.known && state.leader_reachable && !switching;
   if (!route.open) route.why = !state.known ? "the cluster is not known yet" : switching ? kSwitchover : "no leader";
-  return route;
+  return closed_for_upgrade(std::move(route), state);
 }
 
 RouteState reader_route(const ClusterState& state) {
   RouteState route;
   route.open = state.known && state.any_member;
-  return route;
+  return closed_for_upgrade(std::move(route), state);
 }
 
 std::string_view verify_question() {
@@ -149,6 +157,14 @@ SwitchoverHold::Change SwitchoverHold::follow(const std::optional<SwitchoverKey>
     candidate_.clear();
   }
   return change;
+}
+
+Moment UpgradeHold::follow(int64_t revision, int64_t hold_ms, Moment now) {
+  constexpr int64_t kDayMs = 86'400'000;
+  if (revision != revision_) until_ = now + std::clamp<int64_t>(hold_ms, 0, kDayMs) * 1000;
+  revision_ = revision;
+  if (now >= until_) until_ = 0;
+  return until_;
 }
 
 Micros terminate_after(Micros drain) {

@@ -79,6 +79,7 @@ struct ClusterState {
   Moment fresh_until = 0;
   std::string leader = {};
   std::string candidate = {};     // of a switchover that is announced or under way
+  Moment upgrade_until = 0;       // see UpgradeHold
 };
 RouteState primary_route(const ClusterState& state, const Rules& rules);
 RouteState reader_route(const ClusterState& state);
@@ -131,6 +132,19 @@ class SwitchoverHold {
   Moment until_ = 0;
   std::optional<Moment> holds_from_;
   std::string candidate_;
+};
+
+// Invariant: all routes of a cluster are closed while the upgrade key asks for it. The agents rewrite the key as they work, so a
+// key that they have abandoned stops holding clients.
+class UpgradeHold {
+ public:
+  // Returns when the hold ends unless it is renewed; 0: there is none.
+  Moment follow(int64_t revision, int64_t hold_ms, Moment now);
+  [[nodiscard]] int64_t holding_for() const { return until_ != 0 ? revision_ : 0; }
+
+ private:
+  int64_t revision_ = 0;
+  Moment until_ = 0;
 };
 
 // How long transactions may go on before `switchover --terminate-clients` disconnects their clients: less than the leader

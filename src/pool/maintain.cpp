@@ -15,7 +15,14 @@ constexpr Micros kWaitAfterPasswordChange = 2s;
 
 }  // namespace
 
+// Time spent waiting for a major upgrade does not count. `pool` is null during a login.
+bool Core::timed_out(const Pool* pool, Moment since, Micros limit) const {
+  const bool follows_cluster = pool == nullptr || pool->database->route != Route::fixed;
+  return over(follows_cluster ? std::max(since, timeouts_from_) : since, now_, limit);
+}
+
 void Core::tick() {
+  if (now_ < route(Route::primary).upgrade_until) timeouts_from_ = now_;
   // An entry with a forced user and min_pool_size has servers before it has clients.
   for (Database* database : directory_.filled()) {
     if (database->forced_user) pool_for(*database, *database->forced_user, directory_.settings_of(*database->forced_user));
@@ -66,22 +73,22 @@ void Core::tick_queues(Pool& pool) {
   while (!pool.waiting.empty() && fails_fast(pool)) fail_fast(pool.waiting.front());
   for (ClientQueue* queue : {&pool.waiting, &pool.sessions, &pool.newcomers, &pool.replicas}) {
     const bool is_in = queue == &pool.waiting || queue == &pool.sessions;
-    while (hold_ends_first && !queue->empty() && over(queue->front().request_at, now_, hold)) {
+    while (hold_ends_first && !queue->empty() && timed_out(&pool, queue->front().request_at, hold)) {
       // Nothing of the statement has left, and its session ends here: a broken connection, which drivers open again. At login
       // 57P03 says more: libpq goes on to the next host of its list for nothing else.
       const std::string text = "no primary is available: " + why + " (failover_hold_timeout)";
       close_client(queue->front(), {.sqlstate = is_in ? "08006" : "57P03", .text = text});
     }
-    while (!queue->empty() && over(queue->front().request_at, now_, wait_limit)) {
+    while (!queue->empty() && timed_out(&pool, queue->front().request_at, wait_limit)) {
       close_client(queue->front(), {.text = "query_wait_timeout"});
     }
-    while (!is_in && !queue->empty() && over(queue->front().connected_at, now_, settings_.client_login_timeout)) {
+    while (!is_in && !queue->empty() && timed_out(&pool, queue->front().connected_at, settings_.client_login_timeout)) {
       close_client(queue->front(), {.text = "client_login_timeout (server down)"});
     }
   }
   // A user's own query_timeout counts for what runs, the general one for what waits, too; as in PgBouncer.
   for (ClientQueue* queue : {&pool.waiting, &pool.sessions, &pool.newcomers}) {
-    while (!queue->empty() && over(queue->front().request_at, now_, settings_.query_timeout)) {
+    while (!queue->empty() && timed_out(&pool, queue->front().request_at, settings_.query_timeout)) {
       close_client(queue->front(), {.text = "query_timeout"});
     }
   }
@@ -90,7 +97,9 @@ void Core::tick_queues(Pool& pool) {
       if (!over(client.request_at, now_, settings_.query_wait_notify)) break;
       if (client.notified || client.own) continue;
       client.notified = true;
-      if (moves) {
+      if (now_ < state.upgrade_until) {
+        send_error(client, "NOTICE", "00000", "PostgreSQL is being upgraded: the statement is queued");
+      } else if (moves) {
         const auto most = std::chrono::duration_cast<std::chrono::seconds>(hold_ends_first ? hold : wait_limit).count();
         const std::string what = why == kSwitchover ? "the primary is being moved (" : "no primary is available (";
         send_error(client, "NOTICE", "00000",
@@ -176,11 +185,11 @@ void Core::tick_lent(Pool& pool) {
     const Micros query = user != nullptr && user->query_timeout ? *user->query_timeout : settings_.query_timeout;
     const Micros idle = user != nullptr && user->idle_transaction_timeout ? *user->idle_transaction_timeout : settings_.idle_transaction_timeout;
     const Micros whole = user != nullptr && user->transaction_timeout ? *user->transaction_timeout : settings_.transaction_timeout;
-    if (!server.requests.empty() && over(client->request_at, now_, query)) {
+    if (!server.requests.empty() && timed_out(&pool, client->request_at, query)) {
       over_time.emplace_back(client, "query timeout");
     } else if (server.requests.empty() && server.transaction.status() != 'I' && over(std::max(client->input_at, server.since), now_, idle)) {
       over_time.emplace_back(client, "idle transaction timeout");
-    } else if ((server.transaction.status() != 'I' || !server.requests.empty()) && over(client->transaction_at, now_, whole)) {
+    } else if ((server.transaction.status() != 'I' || !server.requests.empty()) && timed_out(&pool, client->transaction_at, whole)) {
       over_time.emplace_back(client, "transaction timeout");
     }
   }
@@ -196,7 +205,7 @@ void Core::tick_clients() {
     Client& client = *at;
     ++at;  // closing takes it out of the list
     if (client.state == ClientState::login) {
-      if (over(client.connected_at, now_, settings_.client_login_timeout)) close_client(client, {.text = "client_login_timeout"});
+      if (timed_out(nullptr, client.connected_at, settings_.client_login_timeout)) close_client(client, {.text = "client_login_timeout"});
       continue;
     }
     const Micros idle = client.user != nullptr && client.user->client_idle_timeout ? *client.user->client_idle_timeout

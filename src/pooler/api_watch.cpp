@@ -24,13 +24,19 @@ constexpr Duration kSoonest = 50ms;   // between two looks
 
 }  // namespace
 
-ClusterNews ApiFollower::follow(const std::string& body) {
+ClusterNews ApiFollower::follow(const std::string& body, pool::Moment now) {
   ClusterNews news;
   auto report = wire::parse_cluster_answer(body);
   if (!report) {
     news.trouble = report.error().text;
     return news;
   }
+  if (report->upgrade && !follow_upgrade(*report->upgrade)) {
+    news.trouble = "the member reports the cluster as it was before a major upgrade";
+    return news;
+  }
+  news.system_identifier = std::strtoull(upgrade_.system_identifier.c_str(), nullptr, 10);
+  news.upgrade_until_us = hold_.follow(upgrade_.revision, upgrade_.hold_ms, now);
   news.known = true;
   for (const wire::MemberReport& member : report->members) {
     ClusterMember one;
@@ -60,6 +66,17 @@ ClusterNews ApiFollower::follow(const std::string& body) {
   }
   news.term = term_;
   return news;
+}
+
+// Timelines start again under a new system identifier, whereas terms continue.
+bool ApiFollower::follow_upgrade(const wire::UpgradeReport& report) {
+  if (report.system_identifier != upgrade_.system_identifier) {
+    if (report.term < upgrade_.term) return false;
+    timeline_ = 0;
+    moved_ = false;
+  }
+  if (std::pair(report.term, report.revision) >= std::pair(upgrade_.term, upgrade_.revision)) upgrade_ = report;
+  return true;
 }
 
 bool ApiFollower::believes(const ClusterMember& leader) {
@@ -102,11 +119,12 @@ struct ApiWatch::Impl {
       trouble = endpoint + ": " + (answer ? "status " + std::to_string(answer->status) : answer.error().text);
       co_return std::nullopt;
     }
-    ClusterNews found = follower.follow(answer->body);
+    ClusterNews found = follower.follow(answer->body, std::chrono::duration_cast<pool::Micros>(sent.time_since_epoch()).count());
     if (!found.known) {
       trouble = endpoint + ": " + found.trouble;
       co_return std::nullopt;
     }
+    if (found.system_identifier != 0) system_identifier = found.system_identifier;
     if (system_identifier == 0) co_await ask_identity(endpoint);
     found.system_identifier = system_identifier;
     found.as_of_us = std::chrono::duration_cast<std::chrono::microseconds>(sent.time_since_epoch()).count();
@@ -164,7 +182,7 @@ struct ApiWatch::Impl {
       if (trouble != said && !trouble.empty()) log::warning("pooler", "cluster_api is not responding: {}", trouble);
       said = trouble;
       // Without a leader there is no time to lose.
-      const bool calm = found && !found->leader.empty();
+      const bool calm = found && !found->leader.empty() && found->upgrade_until_us == 0;
       co_await loop.sleep_for(kSoonest);
       co_await wanted.wait_for(calm ? kEvery - kSoonest : kSoonest);
     }

@@ -12,7 +12,9 @@
 #include <vector>
 
 #include "base/error.h"
+#include "pool/follow.h"
 #include "pooler/leader_watch.h"
+#include "wire/rest_cluster.h"
 
 namespace pgdba::pooler {
 
@@ -43,11 +45,14 @@ class ApiWatch {
 // its timeline (it was restarted, and its old connections with it).
 class ApiFollower {
  public:
-  ClusterNews follow(const std::string& body);
+  ClusterNews follow(const std::string& body, pool::Moment now = 0);
 
  private:
   bool believes(const ClusterMember& leader);
+  bool follow_upgrade(const wire::UpgradeReport& report);  // false: the answer is outdated
 
+  wire::UpgradeReport upgrade_;
+  pool::UpgradeHold hold_;
   std::string leader_;
   uint32_t timeline_ = 0;     // the newest that a leader was reported with
   bool moved_ = false;        // the leader has changed within it

@@ -134,7 +134,7 @@ void ClientDirectory::apply(const ClusterNews& news) {
   for (const ClusterMember& member : news.members) leader_known = leader_known || (member.leader && !member.host.empty());
   const pool::ClusterState state{.known = news.known, .leader_reachable = leader_known, .any_member = !news.members.empty(),
                                  .switching = news.switching, .number = news.leadership(), .fresh_until = news.fresh_until_us,
-                                 .leader = news.leader, .candidate = news.candidate};
+                                 .leader = news.leader, .candidate = news.candidate, .upgrade_until = news.upgrade_until_us};
   const pool::RouteState readers = pool::reader_route(state);
   pool::Core& core = worker_->core();
   if (moved) log::info("pooler", "the primary is {} term={}", news.leader.empty() ? "not known" : news.leader, news.term);

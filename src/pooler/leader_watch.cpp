@@ -65,6 +65,7 @@ struct LeaderWatch::Impl {
     std::string names;
   } blockers;
   pool::SwitchoverHold hold;
+  pool::UpgradeHold upgrade;
   pool::Succession succession;
   pool::LockTtl lock_ttl;
   ClusterNews last;
@@ -213,6 +214,20 @@ struct LeaderWatch::Impl {
     drain_news.notify();
   }
 
+  pool::Moment follow_upgrade(const model::ClusterView& view) {
+    const bool asked = view.upgrade && !view.upgrade->value.announced;
+    const bool held = upgrade.holding_for() != 0;
+    const pool::Moment until = upgrade.follow(asked ? view.upgrade->mod : 0, asked ? view.upgrade->value.hold_ms : 0, moment());
+    if (held == (until != 0)) return until;
+    log::info("pooler", "{}", held ? "no longer holding clients for the major upgrade" : "holding all clients for a major upgrade");
+    blockers = {loop.now(), loop.after(kNameBlockersEvery), {}};
+    lively_until = loop.after(kLively);
+    drain_news.notify();
+    return until;
+  }
+
+  model::Revision drain_revision() const { return std::max(hold.holding_for(), upgrade.holding_for()); }
+
   void follow_config(const model::ClusterView& view) {
     if (!view.config || (view.config->mod == config_revision && view.config_json == config_json)) return;
     config_revision = view.config->mod;
@@ -228,6 +243,7 @@ struct LeaderWatch::Impl {
     follow_config(*view);
     const uint64_t before = last.number;
     last = look_at(*view);
+    last.upgrade_until_us = follow_upgrade(*view);
     if (last.number != before) lively_until = loop.after(kLively);
     news(last);
   }
@@ -336,7 +352,7 @@ struct LeaderWatch::Impl {
       }
       model::PoolerRecord wanted;
       wanted.term = static_cast<model::Term>(last.term);
-      const model::Revision holding_for = hold.holding_for();
+      const model::Revision holding_for = drain_revision();
       pool::Part part = pool::part_of(holding_for, 0);
       if (holding_for != 0) {
         // The workers have been told in tell(); what they say now is after that.
@@ -348,11 +364,12 @@ struct LeaderWatch::Impl {
         wanted.held = now.held;
         wanted.in_flight = now.in_flight;
         part = pool::part_of(holding_for, now.in_flight);
-        if (hold.holding_for() != holding_for) continue;
+        if (drain_revision() != holding_for) continue;
       }
       wanted.state = static_cast<model::PoolerRecord::State>(part);
       if (options.drain) wanted.drain_ms = std::max<int64_t>(1, std::chrono::duration_cast<std::chrono::milliseconds>(*options.drain).count());
       wanted.checks_lease = configured_failure_timeout() > Duration{} && query->reaches_leader();
+      wanted.supports_upgrade = true;
       wanted.clients = counted->clients;
       wanted.waiting = counted->waiting;
       const bool recounted = holding_for == 0 && (record.clients != wanted.clients || record.waiting != wanted.waiting);
@@ -366,7 +383,7 @@ struct LeaderWatch::Impl {
         if (!co_await write(wanted)) co_await loop.sleep_for(20ms);
         continue;
       }
-      co_await drain_news.wait_for(holding_for != 0 ? kDrainPoll : lease_ttl / 8);
+      co_await drain_news.wait_for(hold.holding_for() != 0 || part == pool::Part::holding ? kDrainPoll : lease_ttl / 8);
     }
   }
 

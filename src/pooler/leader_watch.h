@@ -57,6 +57,7 @@ struct ClusterNews {
   std::vector<ClusterMember> members;
   std::string trouble;       // why etcd is not heard
   std::shared_ptr<const AccessPolicy> access{};  // null until the dynamic configuration has been read
+  int64_t upgrade_until_us = 0;                  // see pool::UpgradeHold
 
   // What servers are lent under: whoever was lent under less belongs to the past.
   [[nodiscard]] uint64_t leadership() const { return number != 0 ? number : term; }

@@ -7,6 +7,7 @@
 #include "wire/cluster_json.h"
 #include "wire/config_json.h"
 #include "wire/keys.h"
+#include "wire/upgrade_json.h"
 
 namespace pgdba::wire {
 
@@ -68,6 +69,7 @@ bool put_value(ClusterView& view, const KeyName& key, const KeyValue& kv) {
     case KeyKind::released: return put(view.released, kv, parse_released(kv.value));
     case KeyKind::starts: return put(view.starts, kv, parse_starts(kv.value));
     case KeyKind::switchover: return put(view.switchover, kv, parse_switchover(kv.value));
+    case KeyKind::upgrade: return put(view.upgrade, kv, parse_upgrade_key(kv.value));
     case KeyKind::promise: return put(view.promises, name, kv, parse_promise(kv.value));
     case KeyKind::suspect: return put(view.suspects, name, kv, parse_suspicion(kv.value));
     case KeyKind::intent: return put(view.intents, name, kv, parse_intent(kv.value));
@@ -100,6 +102,7 @@ void remove_value(ClusterView& view, const KeyName& key) {
     case KeyKind::released: view.released.reset(); break;
     case KeyKind::starts: view.starts.reset(); break;
     case KeyKind::switchover: view.switchover.reset(); break;
+    case KeyKind::upgrade: view.upgrade.reset(); break;
     case KeyKind::promise: view.promises.erase(name); break;
     case KeyKind::suspect: view.suspects.erase(name); break;
     case KeyKind::intent: view.intents.erase(name); break;

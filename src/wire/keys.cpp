@@ -34,6 +34,7 @@ constexpr std::pair<std::string_view, KeyKind> kPlain[] = {{keys::initialize, Ke
                                                            {keys::beat, KeyKind::beat},
                                                            {keys::released, KeyKind::released},
                                                            {keys::starts, KeyKind::starts},
+                                                           {keys::upgrade, KeyKind::upgrade},
                                                            {keys::switchover, KeyKind::switchover}};
 
 constexpr std::pair<std::string_view, KeyKind> kNamed[] = {

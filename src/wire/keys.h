@@ -39,6 +39,7 @@ enum class KeyKind {
   switchover,
   pooler,
   data,
+  upgrade,
 };
 
 struct KeyName {
@@ -64,6 +65,7 @@ inline constexpr std::string_view beat = "pgdba/beat";
 inline constexpr std::string_view released = "pgdba/released";
 inline constexpr std::string_view starts = "pgdba/starts";
 inline constexpr std::string_view switchover = "pgdba/switchover";
+inline constexpr std::string_view upgrade = "pgdba/upgrade";
 
 std::string member(std::string_view name);   // members/<name>
 std::string promise(std::string_view name);  // pgdba/promise/<name>

@@ -220,6 +220,7 @@ Result<model::PoolerRecord> parse_pooler(std::string_view text) {
     r.in_flight = f.integer("in_flight");
     r.drain_ms = f.integer("drain_ms");
     r.checks_lease = f.boolean("checks_lease");
+    r.supports_upgrade = f.boolean("supports_upgrade");
     r.blocked_by = f.text("blocked_by");
     if (const auto* object = f.object("load")) {
       Fields load(*object);
@@ -236,6 +237,7 @@ std::string format_pooler(const model::PoolerRecord& r) {
   w.integer("held", r.held).integer("in_flight", r.in_flight);
   if (r.drain_ms != 0) w.integer("drain_ms", r.drain_ms);
   if (r.checks_lease) w.boolean("checks_lease", true);
+  if (r.supports_upgrade) w.boolean("supports_upgrade", true);
   if (!r.blocked_by.empty()) w.text("blocked_by", r.blocked_by);
   if (r.clients >= 0)
     w.key("load").begin_object().integer("clients", r.clients).integer("waiting", r.waiting).end_object();

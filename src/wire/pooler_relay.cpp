@@ -7,6 +7,7 @@
 #include "wire/cluster_json.h"
 #include "wire/cluster_view.h"
 #include "wire/keys.h"
+#include "wire/upgrade_json.h"
 
 namespace pgdba::wire {
 
@@ -48,6 +49,7 @@ JsonValue keys_for_poolers(const model::ClusterView& view) {
   if (view.status) add(keys::status, *view.status, format_status);
   if (view.failover) add(keys::failover, *view.failover, format_failover);
   if (view.switchover) add(keys::switchover, *view.switchover, format_switchover);
+  if (view.upgrade) add(keys::upgrade, *view.upgrade, format_upgrade_hold);
   if (view.config)
     add(keys::config, *view.config, [&](const auto& config) { return config_for_poolers(config, view.config_json); });
   for (const auto& [name, member] : view.members) add(keys::member(name), member, member_for_poolers);

@@ -146,6 +146,9 @@ ClusterReport make_cluster_report(const ClusterView& view, std::string_view scop
   report.pause = view.config && view.config->value.pause;
   if (view.failover && view.failover->value.scheduled_at) report.scheduled_switchover = view.failover->value;
   report.scope = scope;
+  if (view.upgrade && view.initialize && view.term) {
+    report.upgrade = {view.upgrade->mod, view.upgrade->value.hold_ms, view.initialize->value, view.term->value.term};
+  }
   return report;
 }
 
@@ -163,6 +166,10 @@ std::string format_cluster_answer(const ClusterReport& report) {
     w.end_object();
   }
   if (!report.scope.empty()) w.text("scope", report.scope);
+  if (const auto& upgrade = report.upgrade) {
+    w.key("pgdba_upgrade").begin_object().integer("revision", upgrade->revision).integer("hold_ms", upgrade->hold_ms);
+    w.text("system_identifier", upgrade->system_identifier).integer("term", upgrade->term).end_object();
+  }
   w.end_object();
   return w.take();
 }
@@ -187,6 +194,10 @@ Result<ClusterReport> parse_cluster_answer(std::string_view text) {
     if (request.scheduled_at) report.scheduled_switchover = request;
   }
   report.scope = text_of(*object, "scope").value_or("");
+  if (const js::object* upgrade = object_of(*object, "pgdba_upgrade")) {
+    report.upgrade = {integer_of(*upgrade, "revision").value_or(0), integer_of(*upgrade, "hold_ms").value_or(0),
+                      text_of(*upgrade, "system_identifier").value_or(""), integer_of(*upgrade, "term").value_or(0)};
+  }
   return report;
 }
 

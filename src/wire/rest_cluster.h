@@ -39,11 +39,21 @@ struct MemberReport {
   bool operator==(const MemberReport&) const = default;
 };
 
+// For poolers that poll this API. Present once a major upgrade has been requested.
+struct UpgradeReport {
+  model::Revision revision = 0;
+  int64_t hold_ms = 0;
+  std::string system_identifier;
+  model::Term term = 0;
+  bool operator==(const UpgradeReport&) const = default;
+};
+
 struct ClusterReport {
   std::vector<MemberReport> members;  // sorted by name
   bool pause = false;
   std::optional<model::FailoverRequest> scheduled_switchover;
   std::string scope;  // empty in answers of Patroni before 4.0
+  std::optional<UpgradeReport> upgrade{};
   [[nodiscard]] const MemberReport* leader() const;
   bool operator==(const ClusterReport&) const = default;
 };
