@@ -1,6 +1,6 @@
 set(PGDBA_PURE base model wire conf ha pool doctor)
 # These folders spend their time waiting for other programs. Without the full optimizer they compile in two thirds of the time.
-set(PGDBA_WAITING agent backup cli client conf dcs deploy doctor net ops os pg)
+set(PGDBA_WAITING agent backup cli client conf dcs deploy doctor net ops os pg upgrade)
 
 # pgdba_folder(NAME [MAY folder...] [USES library...]): src/NAME as the static library pgdba_NAME,
 # which links the folders it may include and the libraries it uses, and nothing else.

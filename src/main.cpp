@@ -13,6 +13,7 @@
 #include "deploy/supervisor/supervisor.h"
 #include "guardian/guardian.h"
 #include "pooler/main.h"
+#include "upgrade/main.h"
 
 namespace {
 
@@ -34,6 +35,7 @@ int main(int argc, char** argv) {
   if (command == "keeper" && argc == 3) return pgdba::node::keeper_main(argv[2]);
   if (command == "container-config" && argc == 3) return pgdba::deploy::container_config_main(argv[2]);
   if (command == "backup-job") return pgdba::backup::job_main();
+  if (command == "upgrade-job") return pgdba::upgrade::job_main();
   if (command == "agent") return pgdba::agent::agent_main(std::vector<std::string>(argv + 2, argv + argc));
   if (command == "pooler") return pgdba::pooler::pooler_main(std::vector<std::string>(argv + 2, argv + argc), "pgdba pooler");
   return pgdba::cli::main(argc, argv);

@@ -24,6 +24,7 @@ MAY = {
     "agent": "ha guardian dcs pg conf net os wire model base",
     "pooler": "pool dcs conf net os wire model base",
     "backup": "pg net os wire model base",
+    "upgrade": "backup pg net os wire model base",
     "client": "net os wire model base",
     "deploy": "client backup pg dcs conf net os wire model base",
     "ops": "deploy client backup doctor conf net os wire model base",

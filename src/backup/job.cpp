@@ -1,6 +1,8 @@
 #include "backup/job.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cstdio>
@@ -13,6 +15,7 @@
 #include "base/human.h"
 #include "base/text.h"
 #include "net/log.h"
+#include "os/durable.h"
 #include "pg/archive/archive_queue.h"
 
 namespace pgdba::backup {
@@ -48,20 +51,9 @@ void remove_orphans(const pg::Layout& layout) {
   }
 }
 
-Answer carry_out(const wire::JsonValue& given) {
-  static const std::map<std::string, Answer (*)(Job&)> kJobs = {
-      {"examine", examine_job},     {"mark", mark_job},
-      {"create", create_job},       {"settle", settle_job},
-      {"keys", keys_job},           {"catalog", catalog_job},
-      {"backup", backup_job},       {"serve", serve_job},
-      {"flush", flush_job},         {"survey", survey_job},
-      {"drill", drill_job},         {"drilled", drilled_job},
-      {"clone", clone_job},         {"movable", movable_job},
-      {"stage", stage_job},         {"discard", discard_job},
-      {"origin", origin_job},       {"clone_origin", clone_origin_job},
-      {"uri_style", uri_style_job}, {"undo_overrides", undo_overrides_job}};
-  const auto found = kJobs.find(given["order"].text("job"));
-  if (found == kJobs.end())
+Answer carry_out(const JobTable& jobs, const wire::JsonValue& given) {
+  const auto found = jobs.find(given["order"].text("job"));
+  if (found == jobs.end())
     return fail(Errc::denied,
                 fmt::format("this version of pgdba does not support job '{}'", given["order"].text("job")));
   net::Loop loop;
@@ -129,6 +121,18 @@ Result<void> Job::check_room(uint64_t bytes) const {
                                         human_bytes(needed), layout.state_dir, human_bytes(available)));
 }
 
+Result<void> Job::check_data_movable() const {
+  struct statx data {};
+  const bool known = ::statx(AT_FDCWD, layout.data_dir.c_str(), AT_SYMLINK_NOFOLLOW, STATX_TYPE, &data) == 0;
+  const bool fixed = known && (S_ISLNK(data.stx_mode) || (data.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0);
+  if (fixed || ::access(os::folder_of(layout.data_dir).c_str(), W_OK) != 0)
+    return fail(
+        Errc::denied,
+        layout.data_dir +
+            " cannot be moved aside: it is a symbolic link or a mount point, or its parent directory is not writable");
+  return {};
+}
+
 Result<void> Job::check_no_own_archive() const {
   if (member.boolean("own_archive"))
     return fail(
@@ -145,13 +149,27 @@ void say(const std::string& line) {
 }
 
 int job_main() {
+  static const JobTable kJobs = {{"examine", examine_job},     {"mark", mark_job},
+                                 {"create", create_job},       {"settle", settle_job},
+                                 {"keys", keys_job},           {"catalog", catalog_job},
+                                 {"backup", backup_job},       {"serve", serve_job},
+                                 {"flush", flush_job},         {"survey", survey_job},
+                                 {"drill", drill_job},         {"drilled", drilled_job},
+                                 {"clone", clone_job},         {"movable", movable_job},
+                                 {"stage", stage_job},         {"discard", discard_job},
+                                 {"origin", origin_job},       {"clone_origin", clone_origin_job},
+                                 {"uri_style", uri_style_job}, {"undo_overrides", undo_overrides_job}};
+  return run_job(kJobs);
+}
+
+int run_job(const JobTable& jobs) {
   log::set_level(log::Level::error);
   const char* text = std::getenv("PGDBA_BACKUP_JOB");
   const Answer given =
       text != nullptr ? wire::parse_json_value(text)
                       : fail(Errc::denied, "this command is for internal use by the agent; see pgdba backup --help");
   ::unsetenv("PGDBA_BACKUP_JOB");  // it holds passwords
-  const Answer answer = given.and_then(carry_out);
+  const Answer answer = given ? carry_out(jobs, *given) : given;
   wire::JsonValue last;
   print_line(answer ? last.set("result", *answer)
                     : last.set("error", answer.error().text).set("refused", answer.error().code == Errc::denied));

@@ -1,8 +1,5 @@
 // Jobs that bring a backup onto a member for good: as a new replica, or to take the place of the cluster's data.
-#include <fcntl.h>
 #include <fmt/format.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "backup/job.h"
 #include "backup/restore.h"
@@ -25,16 +22,6 @@ std::string keep_service_roles(Job& job) {
       R"(FROM pg_authid WHERE rolname IN ('pgdba_pooler', 'pgdba_monitor'))",
       5s);
   return rows ? std::string(rows->text(0, "statements").value_or("")) : std::string();
-}
-
-// The cluster's own repository gets a stanza for the restored data, so that this archives from its first moment.
-Result<void> make_new_stanza(Job& job, const std::string& data_dir) {
-  const std::string stanza = job.order.text("new_stanza");
-  if (stanza.empty()) return {};
-  auto own = read_repository(job.work());
-  if (!own) return tl::unexpected(own.error());
-  own->plan.stanza = stanza;
-  return create_stanza(job.runner, *own, data_dir);
 }
 
 }  // namespace
@@ -65,14 +52,7 @@ Answer movable_job(Job& job) {
                 fmt::format("a part of its data is stored in {}, where the restored data would overwrite it",
                             join(elsewhere, ", ")));
   if (auto good = job.check_no_own_archive(); !good) return answer_of(good);
-  struct statx data {};
-  const bool known = ::statx(AT_FDCWD, layout.data_dir.c_str(), AT_SYMLINK_NOFOLLOW, STATX_TYPE, &data) == 0;
-  const bool fixed = known && (S_ISLNK(data.stx_mode) || (data.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0);
-  if (fixed || ::access(os::folder_of(layout.data_dir).c_str(), W_OK) != 0)
-    return fail(
-        Errc::denied,
-        layout.data_dir +
-            " cannot be moved aside: it is a symbolic link or a mount point, or its parent directory is not writable");
+  if (auto good = job.check_data_movable(); !good) return answer_of(good);
   if (const std::string wanted = job.order.text("postgres"); wanted != std::to_string(job.member.integer("postgres")))
     return fail(Errc::denied, fmt::format("the backup is from PostgreSQL {}, and this member runs {}", wanted,
                                           job.member.integer("postgres")));

@@ -6,6 +6,7 @@
 #include "backup/job.h"
 #include "backup/restore.h"
 #include "base/text.h"
+#include "pg/server/install.h"
 
 namespace pgdba::backup {
 
@@ -15,20 +16,6 @@ constexpr std::string_view kMark = "pgdba-mark-";
 
 bool is_word(const std::string& text) {
   return !text.empty() && text.find_first_not_of("0123456789abcdef") == std::string::npos;
-}
-
-Result<void> check_version(Job& job) {
-  Repository trial;
-  trial.plan.repo = trial.work = job.scratch.path + "/trial";
-  trial.plan.stanza = "trial";
-  auto read = write_settings(trial);
-  if (read) read = create_stanza(job.runner, trial, job.layout.data_dir);
-  if (read || read.error().text.find("version") == std::string::npos) return read;
-  return fail(
-      Errc::denied,
-      fmt::format(
-          "the installed pgbackrest does not support PostgreSQL {}; install a newer one from apt.postgresql.org",
-          job.member.integer("postgres")));
 }
 
 // A folder that pgBackRest may have: empty, its own, or still to be made.
@@ -47,6 +34,29 @@ Result<void> check_folder(const Job& job, const std::string& folder) {
 }
 
 }  // namespace
+
+Result<void> check_pgbackrest_supports(Job& job, const std::string& data_dir) {
+  Repository trial;
+  trial.plan.repo = trial.work = job.scratch.path + "/trial";
+  trial.plan.stanza = "trial";
+  auto read = write_settings(trial);
+  if (read) read = create_stanza(job.runner, trial, data_dir);
+  if (read || read.error().text.find("version") == std::string::npos) return read;
+  return fail(
+      Errc::denied,
+      fmt::format(
+          "the installed pgbackrest does not support PostgreSQL {}; install a newer one from apt.postgresql.org",
+          pg::data_dir_major(data_dir)));
+}
+
+Result<void> make_new_stanza(Job& job, const std::string& data_dir) {
+  const std::string stanza = job.order.text("new_stanza");
+  if (stanza.empty()) return {};
+  auto own = read_repository(job.work());
+  if (!own) return tl::unexpected(own.error());
+  own->plan.stanza = stanza;
+  return create_stanza(job.runner, *own, data_dir);
+}
 
 // By SQL as the superuser: that way between members is authenticated, and encrypted where the cluster has TLS.
 Result<Keys> find_keys(Job& job, const std::string& name) {
@@ -98,7 +108,7 @@ Answer examine_job(Job& job) {
         Errc::denied,
         fmt::format("this cluster was restored from {}, so it must not archive there; omit --stanza", plan.stanza));
   auto good = job.check_no_own_archive();
-  if (good) good = check_version(job);
+  if (good) good = check_pgbackrest_supports(job, job.layout.data_dir);
   if (good && (plan.in_s3() || !os::list_folder(plan.repo).empty())) good = check_not_wal_g(job.runner, *repository);
   if (good && !plan.in_s3()) good = check_folder(job, plan.repo);
   return answer_of(good);

@@ -45,8 +45,8 @@ struct Upgrade {
   int64_t term = 0;  // in which the upgrade was requested
   Duration hold{};   // see UpgradeKey
   bool terminate_clients = false;
-  Lsn checkpoint;         // the old primary's shutdown checkpoint
-  WallTime stopped_at{};  // when it was written
+  Lsn checkpoint;                 // the old primary's shutdown checkpoint
+  WallTime stopped_at{};          // when it was written
   std::string source_url, token;  // for fetching the files that pg_upgrade has created
   std::string patch, undo_patch;  // of the dynamic configuration, as JSON
   std::string error;              // why it was aborted

@@ -17,6 +17,9 @@
 
 namespace pgdba::wire {
 
+// The situation_name of a member whose agent does not run PostgreSQL because of a major upgrade.
+inline constexpr std::string_view kUpgrading = "upgrading", kKeptBack = "kept_back";
+
 struct AskedMember {
   std::string name;
   std::string endpoint;  // REST origin; empty: it could not be asked
@@ -42,6 +45,7 @@ struct MemberSight {
   bool expected = true;
   // The leader counts on it: every acknowledged write is on enough such members.
   [[nodiscard]] bool in_sync() const { return role == "quorum_standby" || role == "sync_standby"; }
+  [[nodiscard]] bool kept_back() const { return status && status->pgdba && status->pgdba->situation_name == kKeptBack; }
 };
 
 struct Sight {

@@ -9,9 +9,11 @@ namespace {
 
 using model::Upgrade;
 
-constexpr std::array<std::string_view, 8> kUpgradePhases = {"announced", "draining", "converting", "aborted", "upgraded", "finished", "reverting", "reverted"};
+constexpr std::array<std::string_view, 8> kUpgradePhases = {"announced", "draining", "converting", "aborted",
+                                                            "upgraded",  "finished", "reverting",  "reverted"};
 constexpr std::array<std::string_view, 4> kUpgradeSteps = {"pending", "stopped", "ready", "diverged"};
-constexpr std::array<std::string_view, 6> kUpgradeStages = {"none", "joined", "installing", "installed", "outdated", "discarding"};
+constexpr std::array<std::string_view, 6> kUpgradeStages = {"none",      "joined",   "installing",
+                                                            "installed", "outdated", "discarding"};
 
 template <class Enum, size_t N>
 bool read_enum(const std::array<std::string_view, N>& names, const std::string& name, Enum& out) {
@@ -57,7 +59,8 @@ Result<Upgrade> upgrade_of(const JsonValue& json) {
     member.bin_dir = entry.text("bin_dir");
     member.can_sync = entry.boolean("can_sync");
     member.beats = entry.integer("beats");
-    if (!read_enum(kUpgradeSteps, entry.text("step"), member.step)) return fail(Errc::invalid, "unrecognized upgrade step");
+    if (!read_enum(kUpgradeSteps, entry.text("step"), member.step))
+      return fail(Errc::invalid, "unrecognized upgrade step");
   }
   out.id = json.text("id");
   out.from = static_cast<int>(json.integer("from"));
@@ -84,7 +87,8 @@ Result<Upgrade> upgrade_of(const JsonValue& json) {
 
 Result<model::UpgradeKey> parse_upgrade_key(std::string_view text) {
   return parse_json_value(text).map([&](const JsonValue& json) {
-    return model::UpgradeKey{hold_ms_of(json), json.text("phase") == name_of(Upgrade::Phase::announced), std::string(text)};
+    return model::UpgradeKey{hold_ms_of(json), json.text("phase") == name_of(Upgrade::Phase::announced),
+                             std::string(text)};
   });
 }
 

@@ -12,8 +12,7 @@ namespace pgdba::wire {
 
 inline constexpr std::string_view kUpgradePath = "/pgdba/upgrade";             // requests of the command line
 inline constexpr std::string_view kUpgradeFilesPath = "/pgdba/upgrade/files";  // requests of the replicas
-// The situation_name of a member whose agent does not run PostgreSQL because of an upgrade.
-inline constexpr std::string_view kUpgrading = "upgrading", kKeptBack = "kept_back";
+inline constexpr uint64_t kUpgradeFileBytes = 4 << 20;                         // at most, in one response
 
 JsonValue json_of(const model::Upgrade& record);
 Result<model::Upgrade> upgrade_of(const JsonValue& json);

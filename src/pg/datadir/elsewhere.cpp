@@ -289,6 +289,16 @@ Result<std::vector<std::string>> own_elsewhere(const Layout& layout) {
   return out;
 }
 
+Result<void> remove_wal_files(const std::string& directory) {
+  const auto names = names_in(directory);
+  if (!names) return tl::unexpected(names.error());
+  for (const std::string& name : *names) {
+    if (!is_of_wal(name) || name == kToken) continue;
+    if (auto removed = remove(fmt::format("{}/{}", directory, name)); !removed) return removed;
+  }
+  return {};
+}
+
 std::string remembered_waldir(const Layout& layout) {
   auto text = os::read_data_file(layout.in_state("waldir"), 4096);
   return text ? std::string(trim(*text)) : std::string();

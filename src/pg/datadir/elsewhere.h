@@ -45,6 +45,9 @@ Result<void> sign_elsewhere(const Layout& layout, const std::vector<std::string>
 // have to be put back, and with another member's folder in one of them it must not run: invalid.
 Result<std::vector<std::string>> own_elsewhere(const Layout& layout);
 
+// Removes what PostgreSQL has created in a WAL directory. The token and other files remain.
+Result<void> remove_wal_files(const std::string& directory);
+
 // Where the data directory has its WAL, as long as state_dir lives: somebody may empty the data directory, link and
 // all. Empty: in itself.
 std::string remembered_waldir(const Layout& layout);

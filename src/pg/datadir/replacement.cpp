@@ -13,7 +13,7 @@ namespace {
 
 bool outlives_data(const std::string& name) {
   return name.starts_with("backup") || name.starts_with("postgresql.log") || name == "agent.lock" || name == "run" ||
-         name == "format";
+         name == "format" || name == "programs";
 }
 
 Result<void> keep_aside(const Layout& layout, const std::string& kept) {

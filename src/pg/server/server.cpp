@@ -19,6 +19,7 @@
 #include "pg/datadir/newcomer.h"
 #include "pg/server/log_tail.h"
 #include "pg/server/processes.h"
+#include "pg/server/programs.h"
 #include "pg/wal/history.h"
 #include "pg/wal/probe_file.h"
 #include "pg/wal/wal_end.h"
@@ -69,7 +70,7 @@ Server::~Server() = default;
 
 Result<void> Server::prepare() {
   if (auto made = pg::prepare(settings_.layout); !made) return made;
-  auto found = find_install(settings_.bin_dir, data_dir_major(settings_.layout.data_dir));
+  auto found = find_member_install(settings_.layout, settings_.bin_dir);
   if (!found) return tl::unexpected(found.error());
   install_ = *found;
   return {};

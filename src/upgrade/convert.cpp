@@ -1,0 +1,73 @@
+// The primary's part: the new cluster is created while clients are served, and filled after the shutdown.
+#include <fmt/format.h>
+
+#include "os/durable.h"
+#include "pg/archive/archive.h"
+#include "pg/datadir/control.h"
+#include "upgrade/databases.h"
+#include "upgrade/manifest.h"
+#include "upgrade/pg_upgrade.h"
+
+namespace pgdba::upgrade {
+
+namespace {
+
+Result<std::string> new_system_identifier(Job& job) {
+  const auto control =
+      job.runner.run({job.order.text("bin_dir") + "/pg_controldata", Workspace(job.layout).new_data()}, 1min);
+  return control.and_then(pg::parse_controldata).map([](const pg::ControlData& data) {
+    return std::to_string(data.file.system_id);
+  });
+}
+
+// Older backups must be restorable up to the shutdown, and the old WAL is deleted after the upgrade.
+Result<void> archive_remaining_wal(Job& job) {
+  const std::string command = job.order["parameters"].text("archive_command"),
+                    status = job.layout.in_data("pg_wal/archive_status/");
+  if (command.empty()) return {};
+  for (const std::string& mark : os::list_folder(status)) {
+    if (!mark.ends_with(".ready")) continue;
+    const std::string name = mark.substr(0, mark.rfind('.'));
+    const std::string script = "cd \"$0\" || exit; " + pg::fill_command(command, "pg_wal/" + name, name);
+    if (auto ran = job.runner.run({"sh", "-c", script, job.layout.data_dir}, 30s); !ran)
+      return tl::unexpected(std::move(ran.error()).context("could not archive " + name));
+    if (auto marked = os::rename_durably(status + mark, status + name + ".done"); !marked) return marked;
+  }
+  return {};
+}
+
+}  // namespace
+
+Answer prepare_job(Job& job) {
+  const bool leads = job.member.boolean("leads");
+  Result<void> done;
+  if (leads) {
+    done = pg::find_install(job.order.text("bin_dir")).and_then([&](const pg::Install& install) {
+      return create_new_cluster(job, install);
+    });
+    if (done) done = backup::make_new_stanza(job, Workspace(job.layout).new_data());
+  }
+  // Whatever is written now need not be written while clients wait.
+  if (done)
+    done =
+        query(job, "CHECKPOINT").and_then([&](const Column&) { return os::FileSystem(job.layout.state_dir).sync(); });
+  if (!done || !leads) return backup::answer_of(done);
+  return new_system_identifier(job).map(
+      [](const std::string& id) { return wire::JsonValue(wire::JsonValue().set("new_system", id)); });
+}
+
+Answer convert_job(Job& job) {
+  const Workspace work(job.layout);
+  if (new_system_identifier(job).value_or("") != job.order.text("new_system"))
+    return fail(Errc::conflict, "another command has replaced the prepared cluster");
+  auto done = archive_remaining_wal(job);
+  if (done) done = work.begin(static_cast<int>(job.order.integer("to")));
+  if (done) done = os::remove_durably(job.layout.standby_signal());  // U2
+  if (done) done = run_pg_upgrade(job, job.order.text("bin_dir"), Mode::link);
+  if (done) done = os::write_durably(job.layout.standby_signal(), "");
+  if (done) done = work.seal(job.order.text("id"));
+  if (done) done = write_manifest(work);
+  return backup::answer_of(done);
+}
+
+}  // namespace pgdba::upgrade

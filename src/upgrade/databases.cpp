@@ -1,0 +1,29 @@
+#include "upgrade/databases.h"
+
+namespace pgdba::upgrade {
+
+Result<Column> query(Job& job, const std::string& sql, const std::string& database, const SessionSettings& settings) {
+  net::PgTarget target = pg::target_for(job.socket(), job.login("superuser"), database, "pgdba_upgrade");
+  target.sslmode = "disable";
+  target.settings = pg::own_session_settings(static_cast<int>(job.member.integer("postgres")));
+  target.settings.insert(target.settings.end(), settings.begin(), settings.end());
+  auto rows = job.runner.ask(std::move(target), sql, backup::kLongWork);
+  if (!rows) return tl::unexpected(std::move(rows.error()).context("database " + database));
+  Column out;
+  for (size_t row = 0; row < rows->size(); ++row) out.emplace_back(rows->text(row, size_t{0}).value_or(""));
+  return out;
+}
+
+Result<Column> query_all_databases(Job& job, const std::string& sql, const SessionSettings& settings) {
+  auto databases = query(job, "SELECT datname FROM pg_database WHERE datallowconn ORDER BY 1");
+  if (!databases) return databases;
+  Column out;
+  for (const std::string& database : *databases) {
+    auto values = query(job, sql, database, settings);
+    if (!values) return values;
+    out.insert(out.end(), values->begin(), values->end());
+  }
+  return out;
+}
+
+}  // namespace pgdba::upgrade

@@ -1,0 +1,166 @@
+#include "upgrade/pg_upgrade.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <set>
+#include <thread>
+
+#include "base/text.h"
+#include "upgrade/workspace.h"
+
+namespace pgdba::upgrade {
+
+namespace fs = std::filesystem;
+
+namespace {
+
+// The names of the locale columns vary by version.
+constexpr const char* kInitdbFacts = R"(SELECT (to_jsonb(d) || jsonb_build_object(
+  'encoding', pg_encoding_to_char(encoding), 'user', pg_get_userbyid(10), 'checksums', current_setting('data_checksums')::bool,
+  'segment_mb', pg_size_bytes(current_setting('wal_segment_size')) >> 20, 'mode', current_setting('data_directory_mode'),
+  'settings', (SELECT jsonb_object_agg(name, setting) FROM pg_settings WHERE name IN (
+    'max_connections', 'max_locks_per_transaction', 'max_prepared_transactions', 'max_wal_senders', 'max_worker_processes',
+    'max_replication_slots', 'wal_level', 'wal_log_hints', 'track_commit_timestamp', 'shared_preload_libraries', 'dynamic_library_path')
+    OR (name LIKE '%.%' AND name NOT LIKE 'pgdba.%' AND source = 'configuration file'))))::text AS facts
+  FROM pg_database d WHERE datname = 'template0')";
+
+// pg_upgrade starts each server several times. PostgreSQL 17.0 to 17.5 do not start with a limit on the WAL of slots.
+constexpr const char* kUpgradeSettings =
+    "shared_buffers = 128MB\nhuge_pages = off\nlogging_collector = off\nlog_destination = stderr\nssl = off\n"
+    "max_slot_wal_keep_size = -1\nmax_logical_replication_workers = 0\n";
+
+std::vector<std::string> initdb_options(const wire::JsonValue& facts, int major) {
+  std::vector<std::string> out = {"--no-sync",
+                                  "--auth=trust",
+                                  "--locale=C",
+                                  "--username=" + facts.text("user"),
+                                  "--encoding=" + facts.text("encoding"),
+                                  "--lc-collate=" + facts.text("datcollate"),
+                                  "--lc-ctype=" + facts.text("datctype"),
+                                  fmt::format("--wal-segsize={}", facts.integer("segment_mb"))};
+  if (facts.boolean("checksums")) out.emplace_back("--data-checksums");
+  if (!facts.boolean("checksums") && major >= 18) out.emplace_back("--no-data-checksums");
+  if (facts.text("mode") != "0700") out.emplace_back("--allow-group-access");
+  const std::string locale = facts.text("datlocale", facts.text("daticulocale"));
+  if (facts.text("datlocprovider") == "i") out.insert(out.end(), {"--locale-provider=icu", "--icu-locale=" + locale});
+  if (facts.text("datlocprovider") == "b")
+    out.insert(out.end(), {"--locale-provider=builtin", "--builtin-locale=" + locale});
+  if (!facts.text("daticurules").empty()) out.push_back("--icu-rules=" + facts.text("daticurules"));
+  return out;
+}
+
+// With an empty archive command, WAL stays marked for archiving in case the old version resumes.
+Result<void> write_old_server_settings(const Job& job, const Workspace& work) {
+  std::string text = setting_line("include", job.layout.postgresql_conf()) + kUpgradeSettings;
+  text += setting_line("hba_file", work.file("pg_hba.conf")) + setting_line("archive_command", "");
+  if (job.member.integer("postgres") >= 15) text += setting_line("archive_library", "");
+  return os::write_atomic(work.file("pg_hba.conf"), "local all all trust\n", 0600, false).and_then([&] {
+    return os::write_atomic(work.file("old.conf"), text, 0600, false);
+  });
+}
+
+// pg_upgrade refers to files for the details: lists of objects (.txt), and the output of other programs (.log).
+std::string collect_details(const Workspace& work, const std::string& kept_logs) {
+  std::vector<std::string> details;
+  std::error_code error;
+  fs::remove_all(kept_logs, error);
+  fs::create_directory(kept_logs, error);
+  for (fs::recursive_directory_iterator entry(work.root, error), end; !error && entry != end; entry.increment(error)) {
+    const fs::path& path = entry->path();
+    if (path.extension() != ".txt" && path.extension() != ".log") continue;
+    for (const std::string& line : split(os::read_file(path).value_or(""), '\n')) {
+      const bool is_error = line.find("error: ") != std::string::npos || line.find("FATAL: ") != std::string::npos;
+      const bool expected = line.find("lock file \"postmaster.pid\" already exists") != std::string::npos;
+      if ((path.extension() == ".txt" || is_error) && !expected && !trim(line).empty() && details.size() < 8)
+        details.emplace_back(trim(line).substr(0, 300));
+    }
+    std::error_code ignored;
+    fs::copy_file(path, kept_logs / path.filename(), ignored);
+  }
+  return join(details, "; ");
+}
+
+// The output after the last step that succeeded, without the paths of files that are about to be deleted.
+std::string failure_text(const std::string& output, const Workspace& work) {
+  std::vector<std::string> words;
+  for (const std::string& line : split(output, '\n')) {
+    const bool heading = line.ends_with(" ok") || line.starts_with("---");
+    if (heading) words.clear();
+    if (heading || line.find(work.root) != std::string::npos || line.starts_with("Failure, exiting") ||
+        line.starts_with("the probable cause"))
+      continue;
+    std::ranges::copy_if(split(line, ' '), std::back_inserter(words),
+                         [](const std::string& word) { return !word.empty(); });
+  }
+  return join(words, " ").substr(0, 1000);
+}
+
+}  // namespace
+
+std::string setting_line(std::string_view name, std::string_view value) {
+  std::string quoted;
+  for (const char c : value) {
+    if (c == '\'' || c == '\\') quoted += c;
+    quoted += c == '\n' ? ' ' : c;
+  }
+  return fmt::format("{} = '{}'\n", name, quoted);
+}
+
+Result<void> create_new_cluster(Job& job, const pg::Install& install) {
+  const Workspace work(job.layout);
+  const auto facts = job.ask(job.socket(), kInitdbFacts).and_then([](const net::Rows& rows) {
+    return wire::parse_json_value(rows.text(0, "facts").value_or(""));
+  });
+  if (!facts) return tl::unexpected(facts.error());
+  if (auto created = work.create(); !created) return created;
+  std::vector<std::string> argv = initdb_options(*facts, install.major());
+  argv.insert(argv.begin(), {install.program("initdb"), "--pgdata=" + work.new_data()});
+  if (auto ran = job.runner.run(std::move(argv), 10min, {{kProcessMarker, work.root}}); !ran)
+    return tl::unexpected(ran.error());
+  wire::JsonValue settings = (*facts)["settings"];
+  if (const auto* changes = job.order["set"].as_object()) {
+    for (const auto& [name, value] : *changes) settings.set(name, name.starts_with("archive_") ? nullptr : value);
+  }
+  std::string text;
+  for (const auto& [name, value] : *settings.as_object()) {
+    if (value.as_text() != nullptr) text += setting_line(name, *value.as_text());
+  }
+  return os::write_atomic(work.new_data() + "/postgresql.conf", text + kUpgradeSettings).and_then([&] {
+    return os::write_atomic(work.file("user"), facts->text("user"));
+  });
+}
+
+Result<void> run_pg_upgrade(Job& job, const std::string& bin_dir, Mode mode) {
+  const Workspace work(job.layout);
+  const int port = job.socket().port == 50432 ? 50433 : 50432;  // only names a socket in the private directory
+  std::vector<std::string> argv = {"sh", "-c", R"(cd "$0" && exec "$@")", work.root, bin_dir + "/pg_upgrade", "--link"};
+  argv.insert(
+      argv.end(),
+      {"--old-bindir=" + job.member.text("bin_dir"), "--new-bindir=" + bin_dir, "--old-datadir=" + job.layout.data_dir,
+       "--new-datadir=" + work.new_data(), "--socketdir=" + job.layout.run_dir,
+       "--username=" + os::read_file(work.file("user")).value_or(""), fmt::format("--new-port={}", port),
+       fmt::format("--old-port={}", mode == Mode::check ? job.socket().port : port),
+       fmt::format("--old-options=-c config_file='{}'", work.file("old.conf"))});
+  argv.push_back(mode == Mode::check
+                     ? "--check"
+                     : fmt::format("--jobs={}", std::clamp(std::thread::hardware_concurrency(), 1U, 8U)));
+  if (pg::data_dir_major(work.new_data()) >= 15) argv.emplace_back("--no-sync");  // Workspace::seal() is faster
+  auto written = write_old_server_settings(job, work);
+  if (written)
+    written = os::write_atomic(work.file("pgpass"), pg::passfile_line({"*", job.socket().port}, job.login("superuser")),
+                               0600, false);
+  if (!written) return written;
+  std::string output;
+  const auto ran = job.runner.run(std::move(argv), backup::kLongWork,
+                                  {{kProcessMarker, work.root}, {"PGPASSFILE", work.file("pgpass")}},
+                                  [&](const std::string& so_far) { output = so_far; });
+  if (ran) return {};
+  const std::string logs = job.layout.in_state("upgrade.log"), details = collect_details(work, logs);
+  const std::string text = failure_text(output, work) + " " + details;
+  return fail(Errc::denied,
+              fmt::format("pg_upgrade failed: {} (logs: {})", trim(text).empty() ? "it was killed" : trim(text), logs));
+}
+
+}  // namespace pgdba::upgrade

@@ -1,0 +1,103 @@
+#include "upgrade/transfer.h"
+
+#include <fmt/format.h>
+
+#include <fstream>
+
+#include "wire/upgrade_json.h"
+
+namespace pgdba::upgrade {
+
+namespace {
+
+constexpr size_t kRangesPerRequest = 2000;
+
+}  // namespace
+
+Result<void> check_source_reachable(Job& job) {
+  return Transfer::open(job).and_then(
+      [](Transfer transfer) { return transfer.send("/liveness", {}).map([](const net::Response&) {}); });
+}
+
+Transfer::Transfer(Job& job, net::Url url, std::shared_ptr<net::TlsContext> tls)
+    : job_(job), url_(std::move(url)), client_(std::make_unique<net::HttpClient>(job.runner.loop(), std::move(tls))) {}
+
+Result<Transfer> Transfer::open(Job& job) {
+  auto url = net::parse_url(job.order.text("source_url"));
+  if (!url) return tl::unexpected(url.error());
+  if (!url->tls) return Transfer(job, *url, nullptr);
+  const wire::JsonValue& given = job.order["tls"];
+  net::TlsClientOptions options;
+  options.ca_file = given.text("cacert");
+  options.cert_file = given.text("certfile");
+  options.key_file = given.text("keyfile");
+  options.key_password = Secret(given.text("keyfile_password"));
+  options.verify = !given.boolean("insecure");
+  return net::TlsContext::client(options).map([&](const auto& tls) { return Transfer(job, *url, tls); });
+}
+
+Result<net::Response> Transfer::send(std::string_view path, net::Request request) {
+  net::Loop& loop = job_.runner.loop();
+  url_.target = path;
+  auto response = net::run_blocking(loop, client_->request(url_, std::move(request), loop.after(30s)), loop.after(31s));
+  if (!response)
+    return tl::unexpected(
+        std::move(response.error()).context("could not reach the primary's agent at " + url_.origin()));
+  return response;
+}
+
+Result<std::string> Transfer::fetch(const std::vector<Range>& ranges) {
+  wire::JsonValue list = wire::JsonValue::list();
+  for (const Range& range : ranges)
+    list.add(wire::JsonValue().set("path", range.path).set("offset", range.offset).set("length", range.length));
+  net::Request request;
+  request.method = "POST";
+  request.headers.emplace_back("Authorization", net::basic_auth("upgrade", Secret(job_.order.text("token"))));
+  request.body = wire::format_json_value(list, JsonStyle::compact);
+  auto response = send(wire::kUpgradeFilesPath, std::move(request));
+  if (!response) return tl::unexpected(response.error());
+  if (response->status != 200)
+    return fail(Errc::unavailable, "could not fetch files from the primary: " + response->body);
+  return std::move(response->body);
+}
+
+Result<std::vector<ManifestEntry>> Transfer::fetch_manifest() {
+  for (std::string text;;) {
+    const auto part = fetch({{kManifest, text.size(), wire::kUpgradeFileBytes}});
+    if (!part) return tl::unexpected(part.error());
+    text += *part;
+    if (part->size() < wire::kUpgradeFileBytes) return parse_manifest(text);
+  }
+}
+
+Result<void> Transfer::copy(const ManifestEntry& file) {
+  for (uint64_t offset = 0;;) {
+    const uint64_t length = std::min(file.size - offset, wire::kUpgradeFileBytes - batch_bytes_);
+    batch_.push_back({"data/" + file.path, offset, length});
+    batch_bytes_ += length;
+    offset += length;
+    if (batch_bytes_ == wire::kUpgradeFileBytes || batch_.size() == kRangesPerRequest) {
+      if (auto flushed = flush(); !flushed) return flushed;
+    }
+    if (offset == file.size) return {};
+  }
+}
+
+Result<void> Transfer::flush() {
+  const auto bytes = fetch(batch_);
+  if (!bytes) return tl::unexpected(bytes.error());
+  if (bytes->size() != std::exchange(batch_bytes_, 0))
+    return fail(Errc::invalid, "a file changed on the primary during the transfer");
+  const Workspace work(job_.layout);
+  std::string_view rest = *bytes;
+  for (const Range& range : std::exchange(batch_, {})) {
+    std::ofstream file(work.file(range.path), std::ios::binary | std::ios::app);
+    file << rest.substr(0, range.length);
+    file.close();
+    if (!file) return os::fail_errno(Errc::unavailable, "could not write " + work.file(range.path));
+    rest.remove_prefix(range.length);
+  }
+  return {};
+}
+
+}  // namespace pgdba::upgrade
