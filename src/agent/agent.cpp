@@ -62,6 +62,8 @@ Agent::Agent(Parts parts)
       hands_({loop_, store_, watch_, local_, peers_, prefix_, dynamic_}),
       lanes_(hands_, [this] { wake_.notify(); }),
       run_id_(std::move(parts.run_id)),
+      upgrade_(loop_, *this, store_, local_),
+      upgrade_api_(loop_, *this, local_, upgrade_),
       backups_(loop_, *this, local_),
       access_(loop_, *this, local_, PasswordSource(parts.settings_file), [this] { render_files(); }),
       settings_check_(loop_, *this, local_, client_access_),
@@ -86,7 +88,7 @@ Result<void> Agent::prepare() {
   if (!record) log::error(kLog, "could not read the cluster record, so it will be rewritten: {}", record.error().text);
   ui::load_film(local_.settings().layout, film_);
   access_.load_passwords();
-  return local_.prepare();
+  return upgrade_.load().and_then([this] { return local_.prepare(); });
 }
 
 Task<int> Agent::run() {
@@ -107,12 +109,27 @@ Task<int> Agent::run() {
   ha::Self self = self_of(settings_, run_id_, dynamic_.wanted());
   if (auto record = read_cluster_record(local_.settings().layout)) self.record = std::move(*record);
   core_.emplace(std::move(self));
+  upgrade_.begin();
   if (auto serving = co_await serve(); !serving) {
     log::error(kLog, "{}", serving.error().text);
     co_await watching.stop();
     co_return 1;
   }
   net::Job fresh = loop_.start(watch_.stay_fresh(), "etcd freshness");
+  if (upgrade_.suspended()) {
+    co_await upgrade_.run();
+    server_->close();
+  } else {
+    co_await run_core();
+  }
+  co_await fresh.stop();
+  co_await watching.stop();
+  local_.leave_failed_bootstrap();
+  co_return exit_code_.value_or(kBeginAnew);
+}
+
+Task<void> Agent::run_core() {
+  net::Job upgrading = loop_.start(upgrade_.run(), "upgrade");
   net::Job readings = loop_.start(local_.watch(), "postgres readings");
   co_await await_first_reading();
   render_files();  // the settings may have changed while no agent ran
@@ -143,10 +160,7 @@ Task<int> Agent::run() {
   co_await diagnosing.stop();
   co_await configuring.stop();
   co_await readings.stop();
-  co_await fresh.stop();
-  co_await watching.stop();
-  local_.leave_failed_bootstrap();
-  co_return *exit_code_;
+  co_await upgrading.stop();
 }
 
 // The first reading runs pg_controldata and opens a connection, which on a busy host can take longer than the rest of
@@ -225,6 +239,7 @@ Task<Result<void>> Agent::serve() {
   net::HttpHandler handler = [this](const net::Request& request, const net::PeerAddress& peer) {
     if (request.method == "POST" && request.target == kHeartbeatPath) return answer_heartbeat(request, peer);
     if (PoolerRelay::takes(request)) return pooler_relay_.answer(request, peer);
+    if (UpgradeApi::takes(request)) return upgrade_api_.answer(request, peer);
     if (Backups::takes(request)) return backups_.answer(request, peer);
     if (ClientAccess::takes(request)) return client_access_.answer(request, peer);
     if (SettingsCheck::takes(request)) return settings_check_.answer(request, peer);
@@ -241,6 +256,7 @@ Task<Result<void>> Agent::serve() {
 }
 
 void Agent::stop_requested() {
+  upgrade_.stop_requested();
   if (watch_.view() == nullptr || local_.reading().measured_at == BootTime{}) {  // nothing has begun
     exit_code_ = 0;
     wake_.notify();
@@ -272,6 +288,9 @@ Task<void> Agent::stop_untended_server() {
 void Agent::note_cluster() {
   const model::ClusterView* view = watch_.view();
   if (view == nullptr) return;
+  upgrade_.cluster_changed();
+  if (upgrade_.suspended()) changed_.notify();
+  else if (core_ && !exit_code_ && upgrade_.needs_restart()) exit_code_ = kBeginAnew;  // before the next step (U1)
   const uint64_t film = film_.edition();
   film_.see(*view, loop_.wall_now());
   if (film_.edition() != film) {

@@ -32,6 +32,7 @@
 #include "agent/surroundings.h"
 #include "agent/ui/film.h"
 #include "agent/ui/site.h"
+#include "agent/upgrade/upgrade_api.h"
 #include "conf/agent_settings.h"
 #include "dcs/cluster_watch.h"
 #include "dcs/store.h"
@@ -40,6 +41,8 @@
 #include "net/loop.h"
 
 namespace pgdba::agent {
+
+inline constexpr int kBeginAnew = -1;  // in place of an exit code: the process creates a new Agent
 
 class Agent final : public rest::Node {
  public:
@@ -92,6 +95,7 @@ class Agent final : public rest::Node {
   Result<void> reload() override;
 
  private:
+  Task<void> run_core();
   void step();
   ha::View take_view();
   void follow_plan();
@@ -122,6 +126,8 @@ class Agent final : public rest::Node {
   Lanes lanes_;
   std::string run_id_;
   std::optional<ha::Core> core_;  // from the moment at which run() knows the configuration
+  UpgradeDriver upgrade_;
+  UpgradeApi upgrade_api_;
   Backups backups_;
   AccessMonitor access_;
   SettingsCheck settings_check_;

@@ -41,6 +41,7 @@ wire::NodeStatus Agent::status() const {
   settings_check_.describe(*out.pgdba);
   if (out.pgdba && !backups.is_null()) out.pgdba->backup = wire::format_json_value(backups, JsonStyle::compact);
   if (out.pgdba) access_.add_to(*out.pgdba);
+  upgrade_.describe(out);
   if (planned_) {
     out.scheduled_restart = record_of(*planned_);
     out.scheduled_restart->postmaster_start_time.clear();
@@ -94,6 +95,7 @@ Lsn Agent::leader_lsn() const {
 }
 
 Duration Agent::late() const {
+  if (upgrade_.suspended()) return {};
   return std::max<Duration>(Duration{0}, loop_.now() - steps_.next_at);
 }
 
@@ -130,7 +132,7 @@ Task<Result<dcs::TxnResult>> Agent::write(dcs::Txn txn, BootTime deadline) {
 
 Task<void> Agent::look_again(BootTime deadline) {
   const BootTime asked = loop_.now() - kNow;
-  if (local_.reading().measured_at >= asked) co_return;
+  if (local_.reading().measured_at >= asked || upgrade_.suspended()) co_return;
   local_.observe_now();
   while (local_.reading().measured_at < asked && loop_.now() < deadline) co_await changed_.wait_until(deadline);
 }
@@ -145,6 +147,8 @@ Task<Result<net::Response>> Agent::pass_on(std::string api_url, net::Request req
 
 Task<Result<ha::Answer>> Agent::operate(ha::Request::Kind kind, bool force, BootTime deadline) {
   const uint64_t id = orders_.next_id++;
+  if (upgrade_.suspended())
+    co_return ha::Answer{id, false, "a major upgrade is not finished: pgdba cluster upgrade --finish"};
   orders_.requests.push_back({id, kind, force});
   orders_.answers[id] = std::nullopt;
   wake_.notify();

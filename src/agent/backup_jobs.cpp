@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <random>
+
 #include "base/text.h"
 #include "os/durable.h"
 
@@ -16,6 +18,11 @@ wire::JsonValue login_json(const pg::Login& login) {
 }
 
 }  // namespace
+
+std::string unguessable_job_id() {
+  std::random_device random;
+  return fmt::format("{:08x}{:08x}{:08x}{:08x}", random(), random(), random(), random());
+}
 
 Task<wire::JsonValue> BackupJob::report(BootTime deadline) const {
   const auto ended = co_await process->wait(deadline);
@@ -56,7 +63,7 @@ net::ProcessSpec BackupJobs::command(const wire::JsonValue& order, const wire::J
   member.set("rewind", login_json(settings.rewind_login()))
       .set("own_archive", node_.settings().postgresql.parameters.contains("archive_command"));
   net::ProcessSpec spec;
-  spec.argv = {"/proc/self/exe", "backup-job"};
+  spec.argv = {"/proc/self/exe", subcommand_};
   spec.env = {{"PGDBA_BACKUP_JOB", wire::format_json_value(given.set("order", order).set("member", std::move(member)),
                                                            JsonStyle::compact)}};
   spec.cwd = "/";

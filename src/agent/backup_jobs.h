@@ -22,9 +22,12 @@ struct BackupJob {
   Task<wire::JsonValue> report(BootTime deadline) const;
 };
 
+std::string unguessable_job_id();
+
 class BackupJobs {
  public:
-  BackupJobs(net::Loop& loop, const rest::Node& node, LocalPg& local) : loop_(loop), node_(node), local_(local) {}
+  BackupJobs(net::Loop& loop, const rest::Node& node, LocalPg& local, const char* subcommand = "backup-job")
+      : loop_(loop), node_(node), local_(local), subcommand_(subcommand) {}
 
   [[nodiscard]] net::ProcessSpec command(const wire::JsonValue& order, const wire::JsonValue& plan) const;
   Result<std::shared_ptr<BackupJob>> start(const wire::JsonValue& order, const wire::JsonValue& plan);
@@ -33,6 +36,7 @@ class BackupJobs {
   net::Loop& loop_;
   const rest::Node& node_;
   LocalPg& local_;
+  const char* subcommand_;
 };
 
 }  // namespace pgdba::agent

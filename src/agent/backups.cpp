@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <random>
 
 #include "agent/replacement.h"
 #include "agent/rest/access.h"
@@ -33,11 +32,6 @@ constexpr Duration kStuck = 10s;        // for one WAL file
 constexpr Duration kListen = 400ms;
 constexpr long kMostJobs = 16;
 constexpr Duration kOverrideShown = 5min;
-
-std::string unguessable_job_id() {
-  std::random_device random;
-  return fmt::format("{:08x}{:08x}{:08x}{:08x}", random(), random(), random(), random());
-}
 
 // `damage` is a figure of the survey job.
 std::string damage_warning(const JsonValue& figures) {

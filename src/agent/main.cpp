@@ -42,8 +42,6 @@ constexpr const char* kUsage =
     "SIGUSR2 stops only the agent: PostgreSQL keeps running for the next agent (a primary until its lease expires).\n"
     "SIGHUP reloads FILE.\n";
 
-constexpr int kBeginAnew = -1;  // in place of an exit code
-
 int complain(int code, std::string_view text) {
   fmt::print(stderr, "pgdba agent: {}\n", text);
   return code;
@@ -133,7 +131,8 @@ Task<void> run_agent(net::Loop& loop, Agent& agent, dcs::Store& store, std::stri
                      int& code) {
   if (auto known = co_await settle_etcd_format(loop, store, prefix, stopping); known) {
     code = co_await agent.run();
-    if (stopping && agent.has_untended_server()) co_await agent.stop_untended_server();
+    if (stopping && (agent.has_untended_server() || code == kBeginAnew)) co_await agent.stop_untended_server();
+    if (stopping && code == kBeginAnew) code = 0;
   } else {
     log::error("agent", "{}", known.error().text);
   }

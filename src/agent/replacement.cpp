@@ -13,6 +13,7 @@
 #include "pg/server/processes.h"
 #include "wire/config_json.h"
 #include "wire/keys.h"
+#include "wire/upgrade_json.h"
 
 namespace pgdba::agent {
 
@@ -50,7 +51,8 @@ Task<Result<void>> delete_old_cluster(const Replacing& at, const KeysByName& key
   for (const auto& [name, key] : keys) {
     const KeyKind kind = wire::classify_key(name).kind;
     // Terms go on: to a pooler a lower one is news of the past.
-    if (kind == KeyKind::unknown || kind == KeyKind::pooler || kind == KeyKind::config || kind == KeyKind::term)
+    if (kind == KeyKind::unknown || kind == KeyKind::pooler || kind == KeyKind::config || kind == KeyKind::term ||
+        kind == KeyKind::upgrade)
       continue;
     std::vector<dcs::Op> removal = {dcs::Op::remove(key.key)};
     if (auto removed = co_await write_under(at, order, std::move(removal)); !removed) co_return removed;
@@ -109,6 +111,8 @@ Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout,
   if (id.find('/') != std::string::npos || !os::target_exists(pg::staged_data(layout, id)))
     co_return fail(Errc::denied, "the restored data no longer exists on this member");
   if (cluster == nullptr || !cluster->config) co_return fail(Errc::unavailable, "there is no configuration in etcd");
+  if (cluster->upgrade && wire::upgrade_of(order_in(cluster->upgrade->value.json)).value_or(model::Upgrade()).open())
+    co_return fail(Errc::denied, "a major upgrade is not finished: pgdba cluster upgrade --finish");
   if (!node.settings().tags.may_lead())
     co_return fail(Errc::denied, "this member cannot be promoted, so it cannot start the restored cluster");
   if (node.status().pause)

@@ -739,6 +739,23 @@ TEST_F(Features, HeldClientsAreTold) {
   EXPECT_EQ(last_error(take(client)).sqlstate, "08006");
 }
 
+TEST_F(Features, TimeoutsStartAfterAMajorUpgrade) {
+  settings.pool_mode = PoolMode::transaction;
+  settings.failover_hold_timeout = settings.query_wait_timeout = settings.query_timeout = 20s;
+  db().route = Route::primary;
+  Client& client = login();
+  answer();
+  core().set_route(Route::primary, {.open = false, .term = 1, .fresh_until = 0, .why = "a major upgrade", .upgrade_until = core().now() + 60'000'000});
+  core().client_input(client, query("select 1"));
+  take(client);
+  pass(59s);
+  EXPECT_EQ(last_error(take(client), 'N').text, "PostgreSQL is being upgraded: the statement is queued");
+  pass(19s);
+  EXPECT_FALSE(client.dead);
+  pass(3s);
+  EXPECT_EQ(last_error(take(client)).sqlstate, "08006");
+}
+
 // Whichever of the two limits ends first ends the wait, under its own name. The shorter query_wait_timeout went by the name
 // of failover_hold_timeout, and with none of them the notice said "at most 0 s".
 TEST_F(Features, TheShorterOfTheTwoLimitsEndsTheHold) {

@@ -71,6 +71,20 @@ TEST(ApiWatch, a_member_that_is_cut_off_brings_no_old_leader_back) {
           {"a", 1, "running", "", 2}, {"b", 2, "running", "b", 2}});
 }
 
+TEST(ApiWatch, timelines_start_again_after_a_major_upgrade) {
+  const auto upgraded = [](std::string body, int system, int term, int hold_ms) {
+    return body.insert(1, fmt::format(R"("pgdba_upgrade": {{"revision": {1}, "system_identifier": "{0}", "term": {1}, "hold_ms": {2}}},)", system, term, hold_ms));
+  };
+  ApiFollower follower;
+  const std::string before = upgraded(answer("a", 5), 11, 7, 1000);
+  EXPECT_EQ(follower.follow(before, 1).upgrade_until_us, 1'000'001);
+  EXPECT_EQ(follower.follow(before, 2'000'000).upgrade_until_us, 0) << "the hold was not renewed";
+  const ClusterNews after = follower.follow(upgraded(answer("a", 1), 22, 9, 0));
+  EXPECT_EQ(after.leader, "a");
+  EXPECT_EQ(after.system_identifier, 22U);
+  EXPECT_FALSE(follower.follow(before).known);
+}
+
 TEST(ApiWatch, a_leader_that_was_restarted_keeps_its_term) {
   follow({{"a", 1, "running", "a", 1}, {"a", 1, "starting", "", 1}, {"a", 1, "running", "a", 1}, {"a", 2, "running", "a", 1}});
 }

@@ -1,0 +1,114 @@
+#include "agent/upgrade/upgrade_jobs.h"
+
+#include <fmt/format.h>
+
+#include "net/log.h"
+#include "os/durable.h"
+#include "pg/datadir/control.h"
+#include "pg/server/programs.h"
+#include "wire/backup_plan.h"
+#include "wire/upgrade_json.h"
+
+namespace pgdba::agent {
+
+Task<ha::UpgradeJobResult> UpgradeJobs::run(ha::UpgradeJob job, model::Upgrade record) {
+  using ha::UpgradeJob;
+  Result<void> done;
+  switch (job) {
+    case UpgradeJob::stop: co_return co_await stop(model::ControlState::shut_down);
+    case UpgradeJob::stop_standby:
+      co_await await_replay(record.checkpoint);
+      co_return co_await stop(model::ControlState::shut_down_in_recovery);
+    case UpgradeJob::checkpoint: done = co_await local_.server().checkpoint(loop_.after(1min)); break;
+    case UpgradeJob::convert: done = co_await run_process("convert", record); break;
+    case UpgradeJob::link: done = co_await run_process("link", record); break;
+    case UpgradeJob::undo: done = co_await run_process("undo", record); break;
+    case UpgradeJob::install: done = co_await run_process("install", record); break;
+    case UpgradeJob::clean: done = co_await run_process("clean", record); break;
+    case UpgradeJob::discard: done = co_await discard(record); break;
+  }
+  ha::UpgradeJobResult result;
+  if (!done) result.error = done.error().text;
+  co_return result;
+}
+
+Result<std::shared_ptr<BackupJob>> UpgradeJobs::start_process(wire::JsonValue order) {
+  const conf::AgentSettings& settings = node_.settings();
+  wire::JsonValue parameters = wire::JsonValue::object(), tls;
+  for (const auto* group : {&local_.server().inputs().parameters, &local_.server().inputs().recovery}) {
+    for (const auto& [name, value] : *group) parameters.set(name, value);
+  }
+  order.set("parameters", parameters);
+  if (const auto* changes = order["set"].as_object()) {
+    for (const auto& [name, value] : *changes) {
+      if (!settings.postgresql.parameters.contains(name)) parameters.set(name, value);
+    }
+  }
+  const conf::CtlSettings& ctl = settings.ctl;
+  tls.set("cacert", ctl.cacert.empty() ? settings.restapi.cafile : ctl.cacert).set("insecure", ctl.insecure);
+  tls.set("certfile", ctl.certfile).set("keyfile", ctl.keyfile).set("keyfile_password", ctl.keyfile_password.reveal());
+  order.set("new_parameters", std::move(parameters)).set("tls", std::move(tls));
+  const wire::JsonValue config = wire::parse_json_value(node_.cluster()->config_json).value_or(nullptr);
+  return BackupJobs(loop_, node_, local_, "upgrade-job").start(order, config[wire::kBackupKey]);
+}
+
+Task<Result<void>> UpgradeJobs::run_process(const char* name, const model::Upgrade& record) {
+  wire::JsonValue order = wire::json_of(record);
+  const std::string bin_dir = order["members"][node_.settings().name].text("bin_dir");
+  const auto job = start_process(order.set("job", name).set("bin_dir", bin_dir));
+  if (!job) co_return tl::unexpected(job.error());
+  const wire::JsonValue report = co_await (*job)->report(loop_.after(24h));
+  for (const wire::JsonValue& line : *report["said"].as_list()) log::info("upgrade", "{}", *line.as_text());
+  if (report["result"].is_null()) co_return fail(Errc::unavailable, report.text("error", "timed out"));
+  co_return Result<void>();
+}
+
+Task<void> UpgradeJobs::await_replay(Lsn checkpoint) {
+  const std::string sql = fmt::format("SELECT pg_last_wal_replay_lsn() > '{}' AS replayed", format_lsn(checkpoint));
+  for (const BootTime deadline = loop_.after(10s); loop_.now() < deadline;) {
+    const auto rows = co_await local_.server().query(sql, {}, deadline);
+    if (!rows || rows->boolean(0, "replayed").value_or(true)) co_return;
+    co_await loop_.sleep_for(10ms);
+  }
+}
+
+Task<ha::UpgradeJobResult> UpgradeJobs::stop(model::ControlState clean_state) {
+  pg::Server& server = local_.server();
+  ha::UpgradeJobResult result;
+  if (auto stopped = co_await server.stop(pg::Server::StopMode::fast, 30s, loop_.after(2min), 30s); !stopped) {
+    result.error = stopped.error().text;
+    co_return result;
+  }
+  const auto control =
+      co_await pg::read_control(loop_, server.install(), server.settings().layout.data_dir, loop_.after(10s));
+  if (!control) co_return result;
+  result.clean = control->file.state == clean_state;
+  result.checkpoint = control->file.checkpoint;
+  if (!server.wal_end()) (void)co_await server.measure_wal(loop_.after(30s));
+  result.wal_end = server.wal_end().value_or(model::Position()).lsn;
+  co_return result;
+}
+
+Task<Result<void>> UpgradeJobs::discard(const model::Upgrade& record) {
+  const auto member = record.members.find(node_.settings().name);
+  pg::SelectedPrograms wanted{record.on_new_version() ? record.to : record.from, ""};
+  if (record.on_new_version() && member != record.members.end()) wanted.bin_dir = member->second.bin_dir;
+  const std::function<Result<void>()> select = [wanted, layout = local_.settings().layout]() -> Result<void> {
+    const std::string bin_dir =
+        wanted.bin_dir.empty() ? pg::selected_programs(layout, wanted.major).value_or(wanted).bin_dir : wanted.bin_dir;
+    const auto install = pg::find_install(bin_dir, wanted.major);
+    if (!install) return tl::unexpected(install.error());
+    auto done = pg::select_programs(layout, {wanted.major, install->bin_dir});
+    if (done) done = os::remove_durably(layout.ha_conf());
+    return done ? pg::clear_freeze_record(layout) : done;
+  };
+  if (auto selected = co_await loop_.offload(select); !selected) co_return selected;
+  if (auto wiped = co_await pg::wipe(local_.server(), loop_.after(24h)); !wiped) co_return wiped;
+  // This WAL must not reach the archive of the other version.
+  const std::function<Result<void>()> forget = [path = local_.settings().layout.in_state("unarchived")] {
+    return os::remove_tree(path);
+  };
+  co_return co_await loop_.offload(forget);
+}
+
+}  // namespace pgdba::agent
