@@ -24,15 +24,17 @@ FROM ${PGDBA_BINARY} AS binary
 
 FROM ${BASE_IMAGE}
 ARG PG_MAJOR=17
+# A second version, for `pgdba cluster upgrade`.
+ARG PG_NEXT=
 # What the program links; another BASE_IMAGE has other names.
 ARG LIBRARIES="libboost-json1.83.0 libfmt10 libspdlog1.15 libyaml-cpp0.8 libidn12 libpq5"
 # No cluster of Debian's; the compiler behind PostgreSQL's JIT would be half of the image, and JIT is off without it.
 RUN groupadd -r -g 999 postgres && useradd -r -u 999 -g postgres -d /var/lib/postgresql -s /bin/bash postgres \
  && mkdir -p /etc/postgresql-common && echo 'create_main_cluster = false' > /etc/postgresql-common/createcluster.conf \
  && apt-get update && apt-get install -y --no-install-recommends tini $LIBRARIES postgresql-common \
- && if [ "$(apt-cache policy postgresql-$PG_MAJOR | sed -n 's/.*Candidate: //p')" = "" ]; then \
+ && if [ "$(apt-cache policy postgresql-$PG_MAJOR | sed -n 's/.*Candidate: //p')" = "" ] || [ -n "$PG_NEXT" ]; then \
       apt-get install -y --no-install-recommends ca-certificates && /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y; fi \
- && apt-get install -y --no-install-recommends postgresql-$PG_MAJOR pgbackrest ca-certificates \
+ && apt-get install -y --no-install-recommends postgresql-$PG_MAJOR ${PG_NEXT:+postgresql-$PG_NEXT} pgbackrest ca-certificates \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /usr/share/doc /usr/share/man /usr/share/locale \
       /usr/lib/postgresql/*/lib/bitcode /usr/lib/postgresql/*/lib/llvmjit* /usr/lib/*/libLLVM* \
  && install -d -o postgres -g postgres -m 0700 /var/lib/postgresql /run/pgdba /backup && install -d -o postgres -g postgres /run/postgresql

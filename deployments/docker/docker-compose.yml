@@ -221,6 +221,7 @@ services:
       dockerfile: deployments/docker/Dockerfile
       args:
         PG_MAJOR: ${PG_MAJOR:-17}
+        PG_NEXT: ${PG_NEXT:-}
         PGDBA_BINARY: ${PGDBA_BINARY:-compiled}
     container_name: check-env
     command: [check-env]

@@ -36,6 +36,7 @@ std::string value_placeholder(const CLI::Option& option);
 
 void add_local_commands(CLI::App& app, Parsed& parsed);    // up down status doctor report env psql logs stop start kill freeze thaw
 void add_cluster_commands(CLI::App& app, Parsed& parsed);  // cluster …
+void add_upgrade_command(CLI::App& group, Parsed& parsed);
 
 void add_node_commands(CLI::App& app, Parsed& parsed);     // node …
 void add_backup_commands(CLI::App& app, Parsed& parsed);   // backup … and restore

@@ -209,6 +209,7 @@ void add_cluster_commands(CLI::App& app, Parsed& parsed) {
       {"reload", "Reload the configuration on members", ops::reload, "Example:\n  pgdba cluster reload"},
       {"reinit", "Delete a replica's data and clone it again", ops::reinit, "Example:\n  pgdba cluster reinit pg-replica-1"}};
   for (const MembersText& text : kMembers) add_members(*group, parsed, text);
+  add_upgrade_command(*group, parsed);
   add_recover(*group, parsed);
   add_pause(*group, parsed, true);
   add_pause(*group, parsed, false);

@@ -5,6 +5,7 @@
 #include "base/text.h"
 #include "wire/backup_plan.h"
 #include "wire/json_value.h"
+#include "wire/upgrade_json.h"
 
 namespace pgdba::client {
 
@@ -18,7 +19,8 @@ Task<Result<net::Response>> Rest::send(Call call, BootTime deadline) {
   request.method = call.method;
   request.body = std::move(call.body);
   // Reading needs no password, and addresses to read from are guessed or come from others.
-  if (!credentials_.user.empty() && (call.method != "GET" || call.url.find(wire::kBackupJobs) != std::string::npos))
+  const bool polls_job = call.url.find(wire::kBackupJobs) != std::string::npos || call.url.find(wire::kUpgradePath) != std::string::npos;
+  if (!credentials_.user.empty() && (call.method != "GET" || polls_job))
     request.headers.emplace_back("Authorization", net::basic_auth(credentials_.user, credentials_.password));
   if (!request.body.empty() || call.method != "GET") request.headers.emplace_back("Content-Type", "application/json");
   co_return co_await client_.request(std::move(*url), std::move(request), deadline);

@@ -40,6 +40,8 @@ ConfigVerdict check_config(ClusterAction& action, const std::vector<std::string>
     const MemberSight* member = action.before.find(name);
     if (member == nullptr || !member->status) {
       skipped(name, "the agent is not reachable");
+    } else if (member->kept_back()) {
+      skipped(name, "it is kept on the old major version");
     } else if (!member->status->pgdba) {
       skipped(name, "Patroni does not support this");
     } else {

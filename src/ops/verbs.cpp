@@ -141,7 +141,9 @@ Outcome<void> Action::watch_return(const std::vector<std::string>& names) {
       bool follows = member && full.sight.leader && member->state == "streaming" && !full.sight.soon_in_sync(*member);
       if (leads || follows)
         tell(fmt::format("{} has rejoined: {}", name, leads ? "it is the leader" : "it streams from " + *full.sight.leader));
-      return leads || follows;
+      const bool kept = member && member->kept_back();
+      if (kept) tell(name + " is " + member->status->pgdba->situation);
+      return leads || follows || kept;
     });
     if (!waiting.empty()) std::this_thread::sleep_for(25ms);
   }

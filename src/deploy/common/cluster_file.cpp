@@ -8,6 +8,7 @@
 
 #include "base/format.h"
 #include "os/files.h"
+#include "pg/server/programs.h"
 #include "os/identity.h"
 #include "pg/layout.h"
 #include "wire/json_value.h"
@@ -124,6 +125,13 @@ Result<ClusterFile> read_cluster_file(const std::string& root) {
                    compose.text("rest_user"), static_cast<int>(compose.integer("ttl_s", 10))};
   }
   out.monitoring = read_monitoring((*json)["monitoring"], out.nodes.size());
+  // After a major upgrade, the newest version counts: one member may be kept on the old one.
+  std::optional<pg::SelectedPrograms> newest;
+  for (const auto& node : out.nodes) {
+    const auto selected = pg::selected_programs(pg::Layout::beside(out.data_dir(node.name)));
+    if (selected && (!newest || selected->major > newest->major)) newest = selected;
+  }
+  if (newest && newest->major != out.pg_major) std::tie(out.pg_major, out.bin_dir) = std::pair(newest->major, newest->bin_dir);
   bool programs = !out.bin_dir.empty() && !out.socket_root.empty();
   bool project = out.compose && !out.compose->folder.empty() && !out.compose->project.empty();
   if (problem_with_name(out.name) || out.nodes.empty() || out.etcd.empty() || (!programs && !project)) {

@@ -59,7 +59,10 @@ Outcome<void> Waiting::first_node(const std::string& name) {
   return until(name + " to start", [&] {
     look_now();
     const MemberSight* member = full_.sight.find(name);
-    return member && member->status && member->status->state && *member->status->state != model::PgState::stopped;
+    if (member == nullptr || !member->status) return false;
+    // During a major upgrade, it may need the other members before it can start.
+    const bool upgrading = member->kept_back() || (member->status->pgdba && member->status->pgdba->situation_name == wire::kUpgrading);
+    return upgrading || (member->status->state && *member->status->state != model::PgState::stopped);
   });
 }
 
@@ -138,7 +141,7 @@ Outcome<void> Waiting::replicas() {
     const Sight& sight = full_.sight;
     return sight.leader_answers && sight.members.size() >= cluster().nodes.size() &&
            std::ranges::all_of(sight.members, [&](const MemberSight& member) {
-             return sight.leader == member.name || member.state == "streaming";
+             return sight.leader == member.name || member.state == "streaming" || member.kept_back();
            });
   });
 }
@@ -157,7 +160,7 @@ Outcome<void> Waiting::synchronous() {
     auto in_set = std::ranges::count_if(sight.members, [](const MemberSight& member) {
       return member.sync_state == "quorum" || member.sync_state == "sync";
     });
-    auto others = static_cast<std::ptrdiff_t>(sight.members.size()) - 1;
+    auto others = static_cast<std::ptrdiff_t>(sight.members.size()) - 1 - std::ranges::count_if(sight.members, &MemberSight::kept_back);
     return others <= 0 || *mode == model::SyncMode::off || (*mode == model::SyncMode::quorum ? in_set == others : in_set > 0);
   });
 }

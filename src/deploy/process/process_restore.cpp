@@ -6,9 +6,11 @@
 
 #include <ranges>
 
+#include "base/text.h"
 #include "deploy/common/programs.h"
 #include "deploy/process/process_deployment.h"
 #include "deploy/process/up_plan.h"
+#include "pg/server/programs.h"
 
 namespace pgdba::deploy {
 
@@ -30,6 +32,11 @@ Outcome<local::ClusterFile> plan_restore(Context& context, RestoreRequest& reque
   UpOptions& wanted = request.cluster;
   wanted.secure_etcd = true;
   if (auto placed = place_new_cluster(context, wanted); !placed) return tl::unexpected(placed.error());
+  for (const std::string& data_dir : request.neighbors) {
+    const int major = static_cast<int>(parse_int(request.postgres).value_or(-1));
+    const auto used = pg::selected_programs(pg::Layout::beside(data_dir), major);
+    if (wanted.pg_bin_dir.empty() && used && os::is_folder(used->bin_dir)) wanted.pg_bin_dir = used->bin_dir;
+  }
   const std::string packaged = local::packaged_bin_dir(request.postgres);
   if (wanted.pg_bin_dir.empty() && os::is_folder(packaged)) wanted.pg_bin_dir = packaged;
   auto root = find_root(context, wanted);

@@ -315,7 +315,7 @@ Task<void> Keeper::keep_list() {
     self->certificate_ends = format_utc(*ends);
     if (!co_await put_server(store_, node_.cluster, *self, loop_.after(5s))) co_return;
   }
-  if (*servers != node_.servers) note_servers(std::move(*servers), node_.poolers);
+  if (follow_upgrade(node_) || *servers != node_.servers) note_servers(std::move(*servers), node_.poolers);
   const auto poolers = co_await read_pooler_hosts(store_, node_, loop_.after(5s));
   if (poolers && poolers->hosts != node_.poolers) note_servers(node_.servers, poolers->hosts);
 }

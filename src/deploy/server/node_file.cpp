@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "os/files.h"
+#include "pg/server/programs.h"
 
 namespace pgdba::node {
 
@@ -108,6 +109,14 @@ Result<NodeFile> read_node_file(const std::string& cluster) {
   auto text = os::read_file(path);
   if (!text) return tl::unexpected(text.error());
   return parse_node_file(*text, path);
+}
+
+bool follow_upgrade(NodeFile& node) {
+  const auto selected = pg::selected_programs(pg::Layout::beside(node.data()));
+  if (!selected || selected->major == node.pg_major) return false;
+  node.pg_major = selected->major;
+  node.bin_dir = selected->bin_dir;
+  return true;
 }
 
 Result<void> write_node_file(const NodeFile& node) {

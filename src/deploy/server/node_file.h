@@ -81,6 +81,8 @@ std::string host_port(const std::string& address, uint16_t port);
 std::string format_node_file(const NodeFile& node);
 Result<NodeFile> parse_node_file(std::string_view text, const std::string& path);
 Result<NodeFile> read_node_file(const std::string& cluster);
+// Takes over the programs that a major upgrade has selected. Returns whether that changed anything.
+bool follow_upgrade(NodeFile& node);
 Result<void> write_node_file(const NodeFile& node);
 std::vector<std::string> clusters_here();  // names of those that this server belongs to
 

@@ -70,7 +70,7 @@ Outcome<void> wait_for_own_postgres(Context& context, const node::NodeFile& node
     const Sight sight = client::observe(rest, target, 1s);
     const MemberSight* self = sight.find(node.self.name);
     if (self == nullptr || !self->status) return fail(Errc::unavailable, "its agent is not responding");
-    if (sight.leader == self->name ? sight.leader_answers : self->state == "streaming") return {};
+    if (sight.leader == self->name ? sight.leader_answers : self->state == "streaming" || self->kept_back()) return {};
     if (!sight.leader) return fail(Errc::unavailable, "the cluster has no leader");
     return fail(Errc::unavailable, self->state == "running" ? "it is not streaming" : "its state is " + self->state);
   });

@@ -18,16 +18,19 @@ constexpr int kLeaders = 3;  // so many may fail while one job is done
 constexpr Duration kNextLeader = 30s;
 constexpr Duration kQuietTooLong = 10s;
 
-Outcome<wire::JsonValue> call_jobs(ClusterAction& action, const MemberSight& member, const std::string& id,
+Outcome<wire::JsonValue> call_jobs(const BackupSite& site, const MemberSight& member, const std::string& id,
                                    const wire::JsonValue& order) {
-  const std::string path(wire::kBackupJobs);
+  ClusterAction& action = *site.action;
+  const std::string path(site.service.path);
   auto answer =
       id.empty() ? action.send(member.endpoint, "POST", path, wire::format_json_value(order, JsonStyle::compact), 15s)
                  : action.send(member.endpoint, "GET", path + "/" + id, "", 15s);
   if (!answer && answer.error().exit == Exit::refused) return tl::unexpected(answer.error());
   if (answer && answer->status == 501)
-    return give_up(Exit::refused, member.name + " runs Patroni, or a version of pgdba without backup support",
-                   "restart its agent with this version of pgdba");
+    return give_up(
+        Exit::refused,
+        fmt::format("{} runs Patroni, or a version of pgdba without {} support", member.name, site.service.name),
+        "restart its agent with this version of pgdba");
   auto json = answer && answer->status == 200
                   ? wire::parse_json_value(answer->body)
                   : fail(Errc::unavailable, answer ? client::message_of(*answer) : answer.error().text);
@@ -93,13 +96,13 @@ Failure BackupSite::no_backups() const {
 
 Outcome<wire::JsonValue> BackupSite::run(const MemberSight& member, const wire::JsonValue& order) const {
   Context& context = action->context;
-  auto report = call_jobs(*action, member, "", order);
+  auto report = call_jobs(*this, member, "", order);
   const std::string id = report ? report->text("id") : "";
   size_t shown = 0;
   Duration patience = kQuietTooLong;
   for (BootTime spoke = context.loop.now();
        report && !id.empty() && (*report)["result"].is_null() && (*report)["error"].is_null();) {
-    report = call_jobs(*action, member, id, order);
+    report = call_jobs(*this, member, id, order);
     const auto* said = report ? (*report)["said"].as_list() : nullptr;
     for (; said != nullptr && shown < said->size(); ++shown, spoke = context.loop.now()) {
       if (const std::string* line = (*said)[shown].as_text()) context.progress.phase(*line);

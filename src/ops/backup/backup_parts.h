@@ -27,6 +27,10 @@ struct BackupSite {
   std::unique_ptr<ClusterAction> action;
   wire::JsonValue config;
   std::optional<wire::BackupPlan> plan;
+  // Where run() sends its jobs.
+  struct Service {
+    std::string_view path = wire::kBackupJobs, name = "backup";
+  } service{};
 
   [[nodiscard]] std::string name() const {
     return action->target.name.empty() ? action->before.scope : action->target.name;

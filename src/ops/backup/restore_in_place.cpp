@@ -5,12 +5,14 @@
 #include <algorithm>
 
 #include "ops/backup/restore_parts.h"
+#include "ops/upgrade/upgrade.h"
 
 namespace pgdba::ops {
 
 namespace {
 
 Outcome<void> check_movable(const BackupSite& site, const Origin& origin, const backup::RestoreOrder& order) {
+  if (auto allowed = refuse_during_upgrade(site.action->before); !allowed) return allowed;
   if (site.action->before.pause)
     return give_up(Exit::refused, site.name() + " is paused", "pgdba cluster resume" + site.flag());
   const auto chosen = std::ranges::find(origin.catalog.stanza.backups, order.label, &backup::Backup::label);

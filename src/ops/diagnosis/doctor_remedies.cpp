@@ -70,6 +70,8 @@ void add_remedy(const Sight& sight, const MemberSight& member, doctor::Fact& pro
   };
   if (own.bad_setting && (shows(own.bad_setting->text) || shows(own.failure))) {
     problem.set("remedy", setting_remedy(member, *own.bad_setting, problem));
+  } else if (member.kept_back()) {
+    problem.set("remedy", "pgdba cluster upgrade --finish" + problem.text("flag"));
   } else if (!own.job.empty() && own.failure.empty()) {
     problem.set("state", "creating replica");
   } else if (shows(own.failure)) {

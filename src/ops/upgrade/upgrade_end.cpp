@@ -1,0 +1,79 @@
+// The two ways to end an upgrade that has kept a member on the old version.
+#include <fmt/format.h>
+
+#include "base/human.h"
+#include "ops/upgrade/upgrade_session.h"
+
+namespace pgdba::ops {
+
+namespace {
+
+Outcome<void> request_rollback(UpgradeSession& session) {
+  const model::Upgrade& record = session.record;
+  Progress& progress = session.progress();
+  const MemberSight* kept = session.sight().find(record.kept);
+  if (kept == nullptr || !kept->status)
+    return give_up(Exit::refused, record.kept + " has the old data, but its agent is not running", "pgdba status");
+  if (!kept->status->tags.may_lead())
+    return give_up(Exit::refused,
+                   record.kept + " has the old data, but cannot be promoted; remove its nofailover tag first");
+  if (session.sight().pause) return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume");
+  const double age =
+      std::chrono::duration<double>(session.site.action->context.loop.wall_now() - record.stopped_at).count();
+  const std::string what = fmt::format(
+      "return to PostgreSQL {} with the data of {}, and lose all writes since {} ({} ago) and the contents of unlogged "
+      "tables",
+      record.from, record.kept, format_utc(record.stopped_at), human_seconds(age));
+  if (progress.dry_run()) {
+    session.plan(what);
+    return {};
+  }
+  const std::string name = session.site.name();
+  progress.warn("this will " + what);
+  if ((session.options.confirm.empty() ? progress.ask(fmt::format("Type {} to continue: ", name))
+                                       : session.options.confirm) != name)
+    return give_up(Exit::refused, "a rollback must be confirmed with the cluster name; nothing was changed",
+                   "the same command with --confirm " + name);
+  progress.restart_clock();
+  return session.request(record.kept, "rollback");
+}
+
+}  // namespace
+
+Outcome<void> finish_upgrade(UpgradeSession& session) {
+  const model::Upgrade& record = session.record;
+  if (!record.on_new_version()) return give_up(Exit::refused, "there is no upgrade to finish", "pgdba status");
+  if (record.phase == model::Upgrade::Phase::upgraded) {
+    if (!session.sight().leader_answers)
+      return give_up(Exit::refused, "the new version has no primary, so the old data may still be needed",
+                     "pgdba status");
+    const std::string what = fmt::format(
+        "the PostgreSQL {} data of {} and clone it, after which a rollback is impossible", record.from, record.kept);
+    if (session.progress().dry_run()) {
+      session.plan("delete " + what);
+      return {};
+    }
+    if (auto confirmed = session.progress().confirm("Delete " + what + "?"); !confirmed) return confirmed;
+    if (auto requested = session.request(session.site.any_member().name, "finish"); !requested) return requested;
+  }
+  return session.wait_for_members(record.to, "").map([&] {
+    session.progress().phase(fmt::format("all members run PostgreSQL {}", record.to));
+  });
+}
+
+Outcome<void> roll_back_upgrade(UpgradeSession& session) {
+  using Phase = model::Upgrade::Phase;
+  const model::Upgrade& record = session.record;
+  if (record.phase == Phase::finished)
+    return give_up(Exit::refused, "no member has the old data any more; restore a backup instead",
+                   "pgdba restore --help");
+  if (record.phase < Phase::upgraded) return give_up(Exit::refused, "there is no upgrade to roll back", "pgdba status");
+  if (record.phase == Phase::upgraded) {
+    if (auto requested = request_rollback(session); !requested || session.progress().dry_run()) return requested;
+  }
+  return session.wait_for_members(record.from, "").map([&] {
+    session.progress().phase(fmt::format("all members run PostgreSQL {} again", record.from));
+  });
+}
+
+}  // namespace pgdba::ops

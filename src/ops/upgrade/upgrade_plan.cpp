@@ -1,0 +1,133 @@
+// Everything that precedes the pause of the clients.
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/text.h"
+#include "ops/upgrade/upgrade_session.h"
+#include "os/files.h"
+
+namespace pgdba::ops {
+
+using wire::JsonValue;
+
+namespace {
+
+Outcome<JsonValue> upgrade_settings(const UpgradeSession& session) {
+  JsonValue out = JsonValue::object();
+  for (const std::string& setting : session.options.settings) {
+    const size_t equals = setting.find('=');
+    if (equals == 0 || equals == std::string::npos)
+      return give_up(Exit::usage, fmt::format("--set expects NAME=VALUE, not \"{}\"", setting));
+    std::string name = lower(setting.substr(0, equals));
+    if (name.starts_with("postgresql.parameters.")) name.erase(0, std::string_view("postgresql.parameters.").size());
+    const std::string value = setting.substr(equals + 1);
+    out.set(name, value == "null" ? JsonValue() : JsonValue(value));
+  }
+  return out;
+}
+
+// The replicas that can be synchronous and take over are needed on the new version.
+Outcome<std::string> choose_kept_member(const UpgradeSession& session) {
+  const Sight& sight = session.sight();
+  if (const std::string& wanted = session.options.keep; !wanted.empty()) {
+    if (const auto member = session.site.action->member(wanted); !member) return tl::unexpected(member.error());
+    if (sight.members.size() < 3 || wanted == sight.leader)
+      return give_up(Exit::refused, "--keep requires a replica of a cluster with at least three members");
+    return wanted;
+  }
+  if (sight.members.size() < 3) return std::string();
+  const auto importance = [&](const MemberSight& member) {
+    const model::Tags tags = member.status ? member.status->tags : model::Tags();
+    return std::tuple(member.name == sight.leader, !tags.nosync, tags.may_lead(), tags.failover_priority);
+  };
+  return std::ranges::min_element(sight.members.rbegin(), sight.members.rend(), {}, importance)->name;
+}
+
+// A rollback restores the whole backup plan, because only the old stanza accepts WAL of the old cluster.
+void set_upgrade_patches(UpgradeSession& session, const JsonValue& settings, const std::string& stanza) {
+  const JsonValue& config = session.site.config;
+  const JsonValue& current = config["postgresql"]["parameters"];
+  JsonValue previous, patch = parameters_patch(settings);
+  for (const auto& [name, value] : *settings.as_object()) previous.set(name, current[name]);
+  previous.set("archive_command", current.text("archive_command", "true"))
+      .set("restore_command", current["restore_command"]);
+  if (auto plan = session.site.plan) {
+    plan->stanza = stanza;
+    plan->since = session.site.action->context.loop.wall_now();
+    patch = plan->enabled ? archiving_patch(*plan, settings) : patch.set(wire::kBackupKey, json_of(*plan));
+  }
+  session.record.patch = wire::format_json_value(patch, JsonStyle::compact);
+  session.record.undo_patch = wire::format_json_value(
+      parameters_patch(previous).set(wire::kBackupKey, config[wire::kBackupKey]), JsonStyle::compact);
+}
+
+}  // namespace
+
+Outcome<void> plan_upgrade(UpgradeSession& session) {
+  const UpgradeOptions& options = session.options;
+  const Sight& sight = session.sight();
+  if (sight.pause) return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume");
+  if (!sight.healthy())
+    return give_up(Exit::refused, "the cluster must be healthy: " + join(sight.problems, "; "), "pgdba doctor");
+  const auto settings = upgrade_settings(session);
+  if (!settings) return tl::unexpected(settings.error());
+  const auto kept = choose_kept_member(session);
+  if (!kept) return tl::unexpected(kept.error());
+  if (kept->empty() && !options.without_backup && !(session.site.plan && session.site.plan->enabled))
+    return give_up(Exit::refused, "with fewer than three members, only a backup allows a return to the old version",
+                   "pgdba backup enable --repo DIR   or the same command with --without-backup");
+  model::Upgrade record;
+  record.id = backup::random_word() + backup::random_word();
+  record.from = session.summary.from;
+  record.to = options.to;
+  record.source = sight.leader.value_or("");
+  record.kept = *kept;
+  record.terminate_clients = options.terminate_clients;
+  std::map<std::string, std::vector<std::string>> failures;  // the members, by message
+  for (const MemberSight& member : sight.members) {
+    if (!member.status) return give_up(Exit::refused, member.name + " cannot be queried from this host");
+    const std::string bin_dir = options.bin_dir.empty() ? "" : os::absolute(options.bin_dir);
+    session.progress().phase("checking " + member.name);
+    const auto checked =
+        session.site.run(member, job("check").set("to", record.to).set("bin_dir", bin_dir).set("set", *settings));
+    if (!checked && !checked.error().text.starts_with(member.name + ": ")) return tl::unexpected(checked.error());
+    if (!checked) {
+      failures[checked.error().text.substr(member.name.size() + 2)].push_back(member.name);
+      continue;
+    }
+    session.add_warnings(*checked);
+    record.to = static_cast<int>(checked->integer("to"));
+    record.members[member.name] = {checked->text("bin_dir"), !member.status->tags.nosync};
+  }
+  std::string text;
+  for (const auto& [message, names] : failures) text += fmt::format("\n  {}: {}", join(names, ", "), message);
+  if (!text.empty()) return give_up(Exit::refused, "the cluster cannot be upgraded yet; nothing was changed" + text);
+  session.record = std::move(record);
+  return {};
+}
+
+Outcome<void> start_upgrade(UpgradeSession& session) {
+  model::Upgrade& record = session.record;
+  if (record.kept.empty() && !session.options.without_backup) {
+    if (auto taken = session.take_backup(false); !taken) return taken;
+  }
+  if (auto read = session.site.read_config(); !read) return read;
+  const JsonValue settings = upgrade_settings(session).value_or(JsonValue::object());
+  const std::string stanza = backup::new_stanza(session.site.name());
+  set_upgrade_patches(session, settings, stanza);
+  JsonValue order = job("prepare").set("bin_dir", record.members.at(record.source).bin_dir).set("set", settings);
+  if (session.site.plan && session.site.plan->enabled) order.set("new_stanza", stanza);
+  const MemberSight& leader = *session.sight().find(record.source);
+  session.progress().phase(fmt::format("preparing PostgreSQL {}", record.to));
+  const auto prepared = session.site.run(leader, order);
+  if (!prepared) return tl::unexpected(prepared.error());
+  record.new_system = prepared->text("new_system");
+  for (const MemberSight& member : session.sight().members) {
+    if (member.name == leader.name) continue;
+    if (const auto done = session.site.run(member, order); !done) return tl::unexpected(done.error());
+  }
+  return session.site.run(leader, job("start").set("record", wire::json_of(record))).map([](const JsonValue&) {});
+}
+
+}  // namespace pgdba::ops

@@ -1,0 +1,95 @@
+#include "ops/upgrade/upgrade_session.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+namespace pgdba::ops {
+
+namespace {
+
+// Empty: there is nothing to wait for.
+std::string awaited_member(const Sight& sight, int major, const std::vector<std::string>& names) {
+  if (!sight.leader_answers) return "waiting for a primary";
+  for (const MemberSight& member : sight.members) {
+    const bool leads = member.name == sight.leader;
+    if (!leads && std::ranges::count(names, member.name) == 0) continue;
+    const bool runs = member.status && member.status->server_version.value_or(0) / 10000 == major;
+    if (runs && (leads || (member.state == "streaming" && !sight.soon_in_sync(member)))) continue;
+    const std::string cause = member.status && member.status->pgdba ? member.status->pgdba->failure : "";
+    return fmt::format("waiting for {} ({})", member.name, cause.empty() ? member.state : cause);
+  }
+  return {};
+}
+
+}  // namespace
+
+Outcome<void> UpgradeSession::request(const std::string& member, const char* kind) {
+  const auto found = site.action->member(member);
+  if (!found) return tl::unexpected(found.error());
+  const auto state = site.run(**found, job(kind).set("id", record.id));
+  if (!state) return tl::unexpected(state.error());
+  if (auto current = wire::upgrade_of((*state)["record"])) record = std::move(*current);
+  return {};
+}
+
+void UpgradeSession::add_warnings(const wire::JsonValue& result) {
+  if (result["warnings"].as_list() == nullptr) return;
+  for (const wire::JsonValue& warning : *result["warnings"].as_list()) {
+    if (warning.as_text() == nullptr || std::ranges::count(summary.warnings, *warning.as_text()) > 0) continue;
+    progress().warn(summary.warnings.emplace_back(*warning.as_text()));
+  }
+}
+
+void UpgradeSession::plan(const std::string& text) {
+  summary.state = "planned";
+  summary.plan = "would " + text;
+}
+
+// A member that is down completes its part when it returns, so it is reported instead of awaited.
+Outcome<void> UpgradeSession::wait_for_members(int major, const std::string& except) {
+  ClusterAction& action = *site.action;
+  net::Loop& loop = action.context.loop;
+  const BootTime began = loop.now();
+  std::map<std::string, BootTime> answered_at;
+  std::vector<std::string> absent;
+  std::string awaited;
+  BootTime next_report = loop.after(3s);
+  const auto ready = [&](const Sight& now) {
+    action.before = now;
+    std::vector<std::string> present;
+    absent.clear();
+    for (const MemberSight& member : now.members) {
+      if (member.status) answered_at[member.name] = loop.now();
+      if (member.name != except)
+        (loop.now() < std::max(began, answered_at[member.name]) + 10s ? present : absent).push_back(member.name);
+    }
+    awaited = awaited_member(now, major, present);
+    if (awaited.empty() && (!request(now.leader.value_or(""), "state") || record.hold != Duration{}))
+      awaited = "waiting for the poolers";
+    if (!awaited.empty() && loop.now() > next_report) {
+      progress().phase(awaited);
+      next_report = loop.after(std::min<Duration>(loop.now() - began, 1min));
+    }
+    return awaited.empty();
+  };
+  if (!action.wait_until(ready, loop.after(from_seconds(options.timeout_s))))
+    return give_up(Exit::timed_out, "still " + awaited + "; the agents continue in the background",
+                   action.status_command());
+  if (absent.empty()) return {};
+  return give_up(Exit::partly,
+                 fmt::format("the cluster runs PostgreSQL {}, but {} is unreachable; it will follow when it returns",
+                             major, fmt::join(absent, ", ")),
+                 action.status_command());
+}
+
+Outcome<void> UpgradeSession::take_backup(bool full) {
+  progress().phase(full ? "taking a full backup" : "taking a backup");
+  BackupOptions backup;
+  backup.target = options.target;
+  backup.full = full;
+  backup.on_backup = [&](const auto&) { progress().phase("the backup is complete"); };
+  return backup_now(site.action->context, backup).map([](Exit) {});
+}
+
+}  // namespace pgdba::ops
