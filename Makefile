@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := build
-.PHONY: help build up package install uninstall test test-full test-sim test-faults test-pooler test-servers test-docker test-sanitize \
+.PHONY: help build up package install uninstall test test-full test-sim test-faults test-pooler test-servers test-upgrade test-docker test-sanitize \
   lint long check check-all peers compose-test compose-bench soak bench bench-limits format clean
 
 JOBS ?= $(shell nproc)
@@ -40,7 +40,7 @@ RUN_SUITES = tools/setup test && JOBS=$(JOBS) tools/test
 test: ## Unit tests, the simulator, and the main features on real PostgreSQL and etcd; needs no root, Docker or network
 	@$(RUN_SUITES) quick
 
-test-full: ## What CI runs: the target test, then the seven suites below
+test-full: ## What CI runs: the target test, then the suites below
 	@$(RUN_SUITES) full
 
 test-sim: ## More simulator seeds, also through poolers
@@ -54,6 +54,9 @@ test-pooler: ## The pooler: protocol, authentication, TLS, load and client drive
 
 test-servers: ## Clusters of several servers, the package, and the state of released versions (needs root)
 	@$(RUN_SUITES) servers
+
+test-upgrade: ## Major upgrades of PostgreSQL (needs micromamba)
+	@$(RUN_SUITES) upgrade
 
 test-docker: ## The Docker Compose deployment (needs a Docker engine, or root to start one)
 	@$(RUN_SUITES) docker

@@ -28,11 +28,11 @@ Figures = dict[str, list[float]]
 
 
 @contextlib.contextmanager
-def cluster_of(nodes: int) -> typing.Iterator[typing.Any]:
+def cluster_of(nodes: int, *options: str) -> typing.Iterator[typing.Any]:
     with ports.offset() as offset:
         cluster = clusters.Cluster(clusters.fresh_folder(), user=USER, nodes=nodes, offset=offset, profile="standard")
         try:
-            cluster.up()
+            cluster.up(*options)
             yield cluster
         finally:
             clusters.destroy(cluster)

@@ -27,6 +27,10 @@ def lacks_root() -> str | None:
     return None if is_root() else "needs root"
 
 
+def lacks_micromamba() -> str | None:
+    return None if shutil.which("micromamba") else "needs micromamba to install other PostgreSQL versions"
+
+
 def lacks_docker() -> str | None:
     if is_root() or (shutil.which("docker") and subprocess.run(["docker", "info"], capture_output=True).returncode == 0):
         return None

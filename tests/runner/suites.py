@@ -137,12 +137,14 @@ SUITES = {
     "faults": scheduled("faults", "faults"),
     "pooler": scheduled("pooler", "pooler"),
     "servers": scheduled("servers", "servers", machine.lacks_root),
+    "upgrade": scheduled("upgrade", "test", machine.lacks_micromamba),
     "docker": Suite(compose, "docker", machine.lacks_docker),
     "sanitize": Suite(sanitize, "test"),
     "lint": Suite(lambda session: session.command("lint and formatting", "tools/lint"), "lint"),
     # Every other tests/schedules/long-NAME.txt is a part of make long.
     **{name: scheduled(name, "all") for name in SCHEDULES.suites() if name.startswith("long-")},
     **{name: scheduled(name, "all", machine.lacks_root) for name in ("long-servers", "long-package", "long-released", "long-stress")},
+    "long-upgrade": scheduled("long-upgrade", "all", lambda: machine.lacks_root() or machine.lacks_micromamba()),
     "long-docker": Suite(long_compose, "all", machine.lacks_docker),
     "long-image": Suite(compiled_image, "all", machine.lacks_docker),
     "long-sim": Suite(long_sim, "test"),
@@ -155,7 +157,7 @@ SUITES = {
 
 LONG = [name for name in SUITES if name.startswith("long-")]
 GROUPS = {
-    "full": ["quick", "sim", "faults", "pooler", "servers", "docker", "sanitize", "lint"],
+    "full": ["quick", "sim", "faults", "pooler", "servers", "upgrade", "docker", "sanitize", "lint"],
     "long": LONG,
     "check-all": ["toolchains", "distributions", "peers", *LONG],
 }

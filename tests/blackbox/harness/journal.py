@@ -90,6 +90,8 @@ class Write:
 
 
 class Journal:
+    insert = INSERT
+
     def __init__(self, endpoints, writers=3, pause=0.004, patience=0.5, write_patience=None, most_slack=10.0, read_write=True):
         """`pause` between two writes of a thread; `patience` for connecting; `write_patience` for one write (default: the same);
         `read_write`: libpq looks for a primary (behind a pooler there is nothing to choose from).
@@ -159,7 +161,7 @@ class Journal:
             with self._lock:
                 value = next(self._ids)
             sent = time.monotonic()
-            answer = session.query(INSERT, self.write_patience * slack.factor, (value, number))
+            answer = session.query(self.insert, self.write_patience * slack.factor, (value, number))
             write = Write(value, answer.outcome, sent, time.monotonic(), session.port,
                           int(answer.value) if answer.value else 0, answer.text)
             with self._lock:
