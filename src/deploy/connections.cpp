@@ -33,16 +33,16 @@ std::string application_url(const std::vector<net::PgTarget>& poolers) {
   return fmt::format("postgresql://USER@{}/DATABASE?{}", address_list(poolers), parameters.substr(1));
 }
 
-Urls Connections::urls() const {
+Urls Connections::urls(const std::string& user, const std::string& database) const {
   Urls out;
   if (members.empty()) return out;
   std::string libpq = tls_parameters(members.front());
   std::string jdbc = libpq;
   out.passfile = members.front().passfile;
-  out.libpq = fmt::format("postgresql://postgres@{}/postgres?target_session_attrs=read-write{}{}",
-                          address_list(members), libpq, kLibpqConnectTimeout);
-  out.jdbc = fmt::format("jdbc:postgresql://{}/postgres?user=postgres&targetServerType=primary{}{}",
-                         address_list(members), jdbc, kJdbcConnectTimeout);
+  out.libpq = fmt::format("postgresql://{}@{}/{}?target_session_attrs=read-write{}{}", user, address_list(members),
+                          database, libpq, kLibpqConnectTimeout);
+  out.jdbc = fmt::format("jdbc:postgresql://{}/{}?user={}&targetServerType=primary{}{}", address_list(members),
+                         database, user, jdbc, kJdbcConnectTimeout);
   // A pooler on the loopback address cannot become unreachable, and its plain URL also suits drivers that reject
   // libpq's parameters.
   if (!poolers.empty() && poolers.front().host != "127.0.0.1") {
@@ -53,9 +53,9 @@ Urls Connections::urls() const {
   }
   out.psql = fmt::format("psql '{}'", out.libpq);
   if (poolers.empty()) return out;
-  const std::string base = fmt::format("postgresql://postgres@{}/postgres", address_list(poolers));
+  const std::string base = fmt::format("postgresql://{}@{}/{}", user, address_list(poolers), database);
   out.pooler.libpq = libpq.empty() ? base : base + "?" + libpq.substr(1);
-  out.pooler.jdbc = fmt::format("jdbc:postgresql://{}/postgres?user=postgres{}", address_list(poolers), jdbc);
+  out.pooler.jdbc = fmt::format("jdbc:postgresql://{}/{}?user={}{}", address_list(poolers), database, user, jdbc);
   out.pooler.psql =
       fmt::format("PGPASSFILE={} psql {}", out.passfile, libpq.empty() ? base : "'" + out.pooler.libpq + "'");
   out.pooler_ro = base + "_ro?target_session_attrs=any" + libpq;

@@ -36,7 +36,7 @@ struct Connections {
   std::vector<net::PgTarget> members, poolers;  // as the superuser; all have the same passfile and TLS settings
   Variables extra_variables{};
 
-  [[nodiscard]] Urls urls() const;
+  [[nodiscard]] Urls urls(const std::string& user = "postgres", const std::string& database = "postgres") const;
   [[nodiscard]] Variables libpq_variables() const;  // addresses, passfile and TLS; requires a member
 };
 

@@ -1,0 +1,255 @@
+#include "ops/app/app.h"
+
+#include <fmt/format.h>
+
+#include <thread>
+
+#include "net/password.h"
+#include "ops/action.h"
+#include "ops/app/app_login.h"
+
+namespace pgdba::ops {
+
+namespace {
+
+// One command's connection to the primary, and the state of its application.
+class AppCommand {
+ public:
+  AppCommand(Context& context, const AppOptions& options)
+      : context_(context), options_(options), session_(context.loop, from_seconds(options.timeout_s)) {}
+
+  Outcome<AppAccess> create();
+  Outcome<AppAccess> rotate();
+  Outcome<AppAccess> url(bool lock);
+  Outcome<std::vector<AppState>> list();
+
+ private:
+  Outcome<void> connect();
+  Outcome<void> load(bool lock);
+  [[nodiscard]] Outcome<void> check_conflicts() const;
+  [[nodiscard]] AppRoleState state_of(bool read_only) const { return read_only ? app_.reader : app_.owner; }
+  [[nodiscard]] AppLogin login_of(bool read_only) const;
+  [[nodiscard]] std::string command(const char* verb, bool read_only) const;
+  Result<void> create_objects(const AppLogin& login);
+  Result<void> set_password(AppLogin& login);
+  void verify(AppAccess& access);
+
+  Context& context_;
+  const AppOptions& options_;
+  std::unique_ptr<ClusterAction> action_;
+  deploy::AdminSession session_;
+  deploy::Connections connections_;
+  net::PgTarget primary_;
+  AppState app_;
+};
+
+std::string AppCommand::command(const char* verb, bool read_only) const {
+  return fmt::format("pgdba app {} {}{}", verb, options_.name, read_only ? " --read-only" : "");
+}
+
+Outcome<void> AppCommand::connect() {
+  auto begun = ClusterAction::begin(context_, options_.target);
+  if (!begun) return tl::unexpected(begun.error());
+  action_ = std::move(*begun);
+  const Deployment& deployment = *action_->deployment;
+  const Sight& sight = action_->before;
+  const auto known = deployment.connections();
+  for (size_t i = 0; i < sight.members.size(); ++i) {
+    const deploy::Door member = deployment.member_connection(sight, i);
+    if (member.closed.empty()) connections_.members.push_back(member.target);
+    if (sight.leader != member.member) continue;
+    if (!member.closed.empty() && !known) return tl::unexpected(known.error());
+    primary_ = member.target;
+  }
+  if (primary_.host.empty())
+    return give_up(Exit::unreachable, "the cluster has no reachable leader", action_->status_command());
+  if (known) connections_ = *known;
+  net::forget_libpq_environment();
+  return session_.connect(primary_).map_error([&](Error error) {
+    return as_failure(std::move(error).context("could not connect to the primary as a superuser"),
+                      deployment.files().passfile.empty()
+                          ? "the same command with a superuser in PGUSER, and PGPASSWORD or PGPASSFILE"
+                          : action_->status_command());
+  });
+}
+
+// The lock also waits for a statement that a killed command left running.
+Outcome<void> AppCommand::load(bool lock) {
+  if (auto ready = check_app_name(options_.name).and_then([&] { return connect(); }); !ready) return ready;
+  if (lock && !context_.progress.dry_run()) {
+    auto locked = session_.execute(
+        fmt::format("SELECT pg_advisory_lock(hashtext('pgdba app'), hashtext({}))", net::quote_literal(options_.name)));
+    if (!locked)
+      return tl::unexpected(as_failure(std::move(locked.error()).context("could not lock the application"),
+                                       "the same command, after other commands for it have finished"));
+  }
+  auto app = read_app(session_, options_.name);
+  if (!app) return tl::unexpected(as_failure(app.error(), action_->status_command()));
+  app_ = std::move(*app);
+  return {};
+}
+
+Outcome<void> AppCommand::check_conflicts() const {
+  const auto taken = [](const std::string& text) {
+    return give_up(Exit::refused, text, "the same command with another name");
+  };
+  if (app_.owner == AppRoleState::unrelated)
+    return taken(fmt::format("role {} already exists and does not belong to an application", app_.name));
+  if (options_.read_only && app_.reader == AppRoleState::unrelated)
+    return taken(fmt::format("role {} already exists and does not belong to this application", app_.reader_name()));
+  if (!app_.database_owner.empty() && app_.database_owner != app_.name)
+    return taken(fmt::format("database {} already exists and is owned by {}", app_.name, app_.database_owner));
+  if (app_.alias_is_taken && app_.owner != AppRoleState::complete)
+    return taken(fmt::format("database {} already exists, so that name cannot connect to a replica of {}",
+                             app_.reader_name(), app_.name));
+  // Their old passwords must not give access to a new database.
+  for (const bool read_only : {false, true}) {
+    if (!app_.database_owner.empty() || state_of(read_only) != AppRoleState::complete) continue;
+    const std::string role = login_of(read_only).role;
+    return give_up(Exit::refused,
+                   fmt::format("database {} was dropped or renamed, but role {} still exists", app_.name, role),
+                   fmt::format("pgdba psql -- -c 'DROP ROLE {}'", net::quote_identifier(role)));
+  }
+  return {};
+}
+
+AppLogin AppCommand::login_of(bool read_only) const {
+  const std::string role = read_only ? app_.reader_name() : app_.name;
+  const deploy::Urls urls = connections_.urls(role, app_.name);
+  const deploy::Url& url = connections_.poolers.empty() ? urls : urls.pooler;
+  return {role, read_only, url.libpq, url.jdbc, app_.alias_is_taken ? "" : urls.pooler_ro, {}};
+}
+
+Result<void> AppCommand::create_objects(const AppLogin& login) {
+  if (state_of(login.read_only) == AppRoleState::absent) {
+    if (auto done = session_.execute(create_app_role_sql(login.role, login.read_only)); !done) return done;
+    context_.progress.phase("created role " + login.role);
+  }
+  if (!login.read_only && app_.database_owner.empty()) {
+    if (auto done = session_.execute(create_app_database_sql(app_)); !done) return done;
+    context_.progress.phase("created database " + app_.name);
+  }
+  net::PgTarget target = primary_;
+  target.dbname = app_.name;
+  deploy::AdminSession database(context_.loop, from_seconds(options_.timeout_s));
+  return database.connect(target).and_then([&] { return database.execute(app_privileges_sql(app_, login.read_only)); });
+}
+
+Result<void> AppCommand::set_password(AppLogin& login) {
+  auto password = local::generate_secret();
+  if (!password) return tl::unexpected(password.error());
+  login.password = std::move(*password);
+  const auto verifier = net::scram_verifier(login.password, login.role);
+  if (!verifier) return tl::unexpected(verifier.error());
+  auto done = session_.execute(
+      fmt::format("ALTER ROLE {} PASSWORD {}", net::quote_identifier(login.role), net::quote_literal(*verifier)));
+  if (done) context_.progress.phase("set the password of " + login.role);
+  return done;
+}
+
+void AppCommand::verify(AppAccess& access) {
+  // A pooler delays further attempts after a replica has rejected a login, so the replicas get time to catch up.
+  const auto position = session_.query("SELECT pg_current_wal_flush_lsn() AS lsn");
+  for (const BootTime deadline = context_.loop.after(3s); position && context_.loop.now() < deadline;
+       std::this_thread::sleep_for(25ms)) {
+    const auto behind = session_.query("SELECT 1 FROM pg_stat_replication WHERE replay_lsn < " +
+                                       net::quote_literal(position->text(0, "lsn").value_or("0/0")));
+    if (!behind || behind->empty()) break;
+  }
+  for (const AppLogin& login : access.logins) {
+    if (login.password.empty()) continue;
+    const auto verified = verify_app_login(context_, connections_.poolers, primary_, options_, login);
+    if (verified) continue;
+    if (access.unverified) context_.progress.failure(*access.unverified);
+    access.unverified = verified.error();
+  }
+}
+
+Outcome<AppAccess> AppCommand::create() {
+  if (auto ready = load(true).and_then([&] { return check_conflicts(); }); !ready) return tl::unexpected(ready.error());
+  const auto failure = [&](const Error& error) {
+    return tl::unexpected(as_failure(error, command("create", options_.read_only)));
+  };
+  AppAccess access{{login_of(false)}, primary_.sslrootcert, {}};
+  if (options_.read_only || app_.reader == AppRoleState::complete) access.logins.push_back(login_of(true));
+  std::string plan = app_.database_owner.empty() ? fmt::format("would create database {}\n", app_.name) : "";
+  std::string completion;
+  for (AppLogin& login : access.logins) {
+    if (state_of(login.read_only) == AppRoleState::complete) {
+      context_.progress.say(fmt::format("role {} already exists; for a new password, run: {}", login.role,
+                                        command("rotate", login.read_only)));
+    } else if (context_.progress.dry_run()) {
+      plan += fmt::format("would set up the {} role {} with a new password\n", login.read_only ? "read-only" : "owner",
+                          login.role);
+    } else {
+      if (auto done = create_objects(login).and_then([&] { return set_password(login); }); !done)
+        return failure(done.error());
+      completion += complete_app_role_sql(login.role, login.read_only);
+    }
+  }
+  if (context_.progress.dry_run()) {
+    context_.progress.plan(plan.empty() ? "would change nothing\n" : plan);
+    return AppAccess();
+  }
+  if (completion.empty()) return access;
+  verify(access);
+  if (auto done = session_.execute(completion); !done) return failure(done.error());
+  return access;
+}
+
+Outcome<AppAccess> AppCommand::url(bool lock) {
+  if (auto ready = load(lock); !ready) return tl::unexpected(ready.error());
+  if (app_.owner == AppRoleState::absent || app_.owner == AppRoleState::unrelated)
+    return give_up(Exit::usage, fmt::format("application {} does not exist", app_.name), "pgdba app list");
+  const AppLogin login = login_of(options_.read_only);
+  if (app_.database_owner.empty() || state_of(options_.read_only) != AppRoleState::complete)
+    return give_up(Exit::refused,
+                   (app_.database_owner.empty() ? "database " + app_.name : "role " + login.role) + " is not set up",
+                   command("create", options_.read_only));
+  return AppAccess{{login}, primary_.sslrootcert, {}};
+}
+
+Outcome<AppAccess> AppCommand::rotate() {
+  auto access = url(true);
+  if (!access) return access;
+  AppLogin& login = access->logins.front();
+  if (context_.progress.dry_run()) {
+    context_.progress.plan(fmt::format("would replace the password of {}\n", login.role));
+    return AppAccess();
+  }
+  const auto confirmed = context_.progress.confirm(
+      fmt::format("The current password of {} will stop working immediately. Continue?", login.role));
+  if (!confirmed) return tl::unexpected(confirmed.error());
+  if (auto done = set_password(login); !done)
+    return tl::unexpected(as_failure(
+        std::move(done.error()).context("could not confirm the change, so the old password may no longer work"),
+        command("rotate", options_.read_only)));
+  verify(*access);
+  return access;
+}
+
+Outcome<std::vector<AppState>> AppCommand::list() {
+  if (auto ready = connect(); !ready) return tl::unexpected(ready.error());
+  return read_apps(session_).map_error(
+      [&](const Error& error) { return as_failure(error, action_->status_command()); });
+}
+
+}  // namespace
+
+Outcome<AppAccess> app_create(Context& context, const AppOptions& options) {
+  return AppCommand(context, options).create();
+}
+
+Outcome<AppAccess> app_rotate(Context& context, const AppOptions& options) {
+  return AppCommand(context, options).rotate();
+}
+
+Outcome<AppAccess> app_url(Context& context, const AppOptions& options) {
+  return AppCommand(context, options).url(false);
+}
+
+Outcome<std::vector<AppState>> app_list(Context& context, const AppOptions& options) {
+  return AppCommand(context, options).list();
+}
+
+}  // namespace pgdba::ops

@@ -1,0 +1,35 @@
+// The database and roles of an application in PostgreSQL's catalogs.
+//
+// A comment on each role identifies it, so the state is replicated and restored with the data. The roles cannot change
+// that comment. Invariant: a role without it, and a database of another owner, are never modified.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "base/outcome.h"
+#include "deploy/admin_session.h"
+
+namespace pgdba::ops {
+
+enum class AppRoleState { absent, unrelated, incomplete, complete };
+
+struct AppState {
+  std::string name;  // of the database and its owner
+  AppRoleState owner = AppRoleState::absent, reader = AppRoleState::absent;
+  std::string database_owner;   // empty: the database does not exist
+  bool alias_is_taken = false;  // a database is named NAME_ro
+
+  [[nodiscard]] std::string reader_name() const { return name + "_ro"; }
+};
+
+Outcome<void> check_app_name(const std::string& name);
+Result<AppState> read_app(deploy::AdminSession& session, const std::string& name);
+Result<std::vector<AppState>> read_apps(deploy::AdminSession& session);
+
+std::string create_app_role_sql(const std::string& role, bool read_only);
+std::string complete_app_role_sql(const std::string& role, bool read_only);
+std::string create_app_database_sql(const AppState& app);
+std::string app_privileges_sql(const AppState& app, bool read_only);  // runs in the application's database
+
+}  // namespace pgdba::ops
