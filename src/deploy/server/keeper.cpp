@@ -13,6 +13,7 @@
 #include "deploy/server/join.h"
 #include "deploy/server/join_requirements.h"
 #include "deploy/server/locales.h"
+#include "deploy/server/monitoring/service.h"
 #include "deploy/server/node_common.h"
 #include "deploy/server/pooler_hosts.h"
 #include "deploy/server/pooler_keeper.h"
@@ -45,6 +46,7 @@ class Keeper {
       : loop_(loop), node_(std::move(node)), store_(store), renewal_(loop, store) {}
 
   Task<net::Response> answer(const net::Request& request, const net::PeerAddress& peer);
+  Task<void> monitor() { return run_monitoring(loop_, store_, node_); }
   Task<void> keep_files();
   Task<void> repair_etcd();
 
@@ -329,12 +331,14 @@ Task<void> serve(net::Loop& loop, Keeper& keeper, net::HttpServer& server, int& 
     co_return;
   }
   net::notify_systemd("READY=1");
+  net::Job monitoring = loop.start(keeper.monitor(), "monitoring");
   net::Job repair = loop.start(keeper.repair_etcd(), "etcd");
   net::Job files = loop.start(keeper.keep_files(), "files");
   while (!co_await signals.next(loop.after(24h))) {
   }
   co_await files.stop();
   co_await repair.stop();
+  co_await monitoring.stop();
   loop.stop();
 }
 

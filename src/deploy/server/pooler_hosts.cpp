@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "deploy/server/monitoring/state.h"
 #include "deploy/server/setup.h"
 #include "os/files.h"
 
@@ -72,6 +73,7 @@ Task<Result<wire::JsonValue>> answer_pooler_host(net::Loop& loop, dcs::Store& st
   auto list = co_await read_pooler_hosts(store, node, deadline);
   if (!list) co_return tl::unexpected(std::move(list.error()).context("etcd"));
   wire::JsonValue out;
+  out.set("monitoring", monitoring_enabled(node));
   if (path != "/pooler/state") {
     const auto host = std::ranges::find(list->hosts, request->name, &Server::name);
     if (host == list->hosts.end() || host->address != request->address || host->address != peer_address)

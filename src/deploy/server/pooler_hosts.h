@@ -3,7 +3,7 @@
 // The list is the etcd key /pgdba/CLUSTER/poolers. It is separate from the servers, because a pooler host takes no
 // part in etcd membership or recovery. Requests are JoinRequests whose secret is the pooler role's password:
 //
-//   POST /pooler/state   returns `servers`, `poolers` and `authority`, the CA certificate
+//   POST /pooler/state   returns `servers`, `poolers`, `monitoring` and `authority`, the CA certificate
 //   POST /pooler/renew   also returns a new `certificate`
 //   POST /pooler/leave   removes the host from the list
 //

@@ -4,6 +4,7 @@
 #include <thread>
 
 #include "deploy/server/join.h"
+#include "deploy/server/monitoring/state.h"
 #include "deploy/server/setup.h"
 #include "net/log.h"
 #include "net/notify.h"
@@ -39,6 +40,8 @@ Result<void> refresh_pooler_host(net::Loop& loop, NodeFile& node) {
     if (auto written = os::write_atomic(node.authority_certificate(), authority, 0644); !written) return written;
     log::info("keeper", "renewed CA certificate installed");
   }
+  if (auto stored = store_monitoring(node, state->boolean("monitoring", monitoring_enabled(node))); !stored)
+    return stored;
   if (!net::is_due(os::read_file(node.certificate()).value_or(""), loop.wall_now())) return {};
   auto renewed = call_keepers(loop, node, "/pooler/renew");
   if (!renewed) return tl::unexpected(std::move(renewed.error()).context("could not renew the server certificate"));
@@ -80,7 +83,8 @@ void run_pooler_keeper(NodeFile node) {
   std::optional<net::TlsFiles> loaded;
   std::string problem;
   for (;;) {
-    const auto refreshed = refresh_pooler_host(loop, node);
+    const auto refreshed = refresh_pooler_host(loop, node).and_then([&] { return configure_pooler_metrics(node); });
+    if (refreshed.value_or(false)) loaded.reset();
     const std::string text = refreshed ? "" : refreshed.error().text;
     if (std::exchange(problem, text) != text && !refreshed) log::warning("keeper", "{}", text);
     // A pooler that has just started does not handle SIGHUP yet, so the signal follows the pause.

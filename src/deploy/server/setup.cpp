@@ -13,6 +13,7 @@
 #include "deploy/common/cluster_file.h"
 #include "deploy/common/programs.h"
 #include "deploy/config/pooler_files.h"
+#include "deploy/server/monitoring/state.h"
 #include "deploy/supervisor/supervised.h"
 #include "deploy/supervisor/supervisor.h"
 #include "os/files.h"
@@ -156,6 +157,7 @@ Result<void> write_certificates(const NodeFile& node, const std::string& authori
 
 Result<void> write_settings(const NodeFile& node, const local::Secrets& secrets, bool first) {
   if (node.self.role == Role::witness) return write_node_file(node);
+  const std::string pooler_ini = keep_pooler_metrics(node, pooler_text(node));
   const std::string own = node.in_folder("pooler.local.ini");
   if (!os::exists(own)) {
     const std::string text = "; Your settings. They override pooler.ini, and pgdba never overwrites this file.\n";
@@ -165,11 +167,11 @@ Result<void> write_settings(const NodeFile& node, const local::Secrets& secrets,
     const std::string user =
         fmt::format("\"{}\" \"{}\"\n", local::kPoolerUser, join(split(secrets.pooler.reveal(), '"'), "\"\""));
     if (auto done = os::write_atomic(node.in_folder("userlist.txt"), user); !done) return done;
-    if (auto done = os::write_atomic(node.pooler_ini(), pooler_text(node)); !done) return done;
+    if (auto done = os::write_atomic(node.pooler_ini(), pooler_ini); !done) return done;
     return write_node_file(node);
   }
   for (const auto& [path, text] : {std::pair{node.yaml(), agent_text(node, secrets, first)},
-                                   {node.pooler_ini(), pooler_text(node)},
+                                   {node.pooler_ini(), pooler_ini},
                                    {node.in_folder("userlist.txt"), local::userlist_text(secrets)},
                                    {node.passfile(), passfile_text(secrets)}}) {
     if (auto done = os::write_atomic(path, text); !done) return done;
