@@ -155,6 +155,8 @@ std::vector<std::pair<std::string, std::string>> own_session_settings(int major)
   out.insert(out.end(), {{"synchronous_commit", "local"}, {"search_path", "pg_catalog"}, {"client_min_messages", "warning"}});
   // ALTER ROLE and ALTER DATABASE can set these to values that break a session.
   out.insert(out.end(), {{"exit_on_error", "off"}, {"session_preload_libraries", ""}, {"local_preload_libraries", ""}, {"bytea_output", "hex"}});
+  // The slow-statement log and the statement statistics are for applications.
+  out.insert(out.end(), {{"log_min_duration_statement", "-1"}, {"pg_stat_statements.track", "none"}});
   // Event triggers can reject pgdba's DDL and, from version 17 on, its login.
   out.emplace_back("session_replication_role", "replica");
   if (major >= 17) out.emplace_back("event_triggers", "off");

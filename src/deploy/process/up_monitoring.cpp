@@ -26,6 +26,7 @@ Result<std::string> role_sql(const local::ClusterFile& cluster) {
   auto verifier = net::scram_verifier(*secret, local::kMonitorUser);
   if (!verifier) return verifier;
   return fmt::format(
+      "SET log_min_duration_statement = -1; SET log_min_error_statement = panic;"
       "DO $$BEGIN IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = '{0}') THEN CREATE ROLE {0} LOGIN IN "
       "ROLE pg_monitor; END IF; END$$;"
       "ALTER ROLE {0} PASSWORD '{1}'",
