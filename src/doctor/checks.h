@@ -50,6 +50,7 @@ std::span<const Check> cluster_checks();
 std::span<const Check> settings_checks();
 std::span<const Check> storage_checks();
 std::span<const Check> database_checks();
+std::span<const Check> workload_checks();
 std::span<const Check> machine_checks();
 std::vector<Check> all_checks();  // in the order in which findings of one urgency are told
 

@@ -14,6 +14,8 @@ constexpr double kPerConnection = 5.0 * 1024 * 1024;  // of a backend that has r
 constexpr std::string_view kMachine =
     "SELECT current_setting('shared_buffers') AS shared_buffers, current_setting('work_mem') AS work_mem, "
     "current_setting('max_connections') AS max_connections, "
+    "(SELECT sourcefile LIKE '%.base.conf' AND NOT pending_restart FROM pg_settings WHERE name = 'shared_buffers') "
+    "AS from_initdb, "
     "pg_size_bytes(current_setting('shared_buffers')) AS buffers, pg_size_bytes(current_setting('work_mem')) AS work, "
     "least((regexp_match(pg_read_file('/proc/meminfo', 0, 4096), 'MemTotal: *([0-9]+)'))[1]::bigint * 1024, "
     "(regexp_match(pg_read_file('/sys/fs/cgroup/memory.max', 0, 64, true), '^([0-9]+)'))[1]::bigint) AS memory, "
@@ -87,6 +89,17 @@ constexpr std::array kMachineChecks = {
           .says = "{max_connections} connections with work_mem = {work_mem} may need more than the {memory:bytes} of "
                   "memory on {member}'s host; the pooler serves the same clients with fewer connections",
           .mend = "pgdba cluster config set postgresql.parameters.max_connections=100{flag}"},
+    Check{.name = "memory",
+          .from = From::members,
+          .asks = kMachine,
+          .urgent =
+              [](const Fact& fact) {
+                const bool untuned = fact.is("from_initdb", "t") && fact.is("shared_buffers", "128MB");
+                return untuned && fact.find("memory") && share(fact) > 3e9 ? std::optional(Urgency::advice)
+                                                                           : std::nullopt;
+              },
+          .says = "shared_buffers on {member} has the default of 128MB, although its host has {memory:bytes} of memory",
+          .mend = "pgdba cluster config tune{flag}"},
     Check{.name = "processors",
           .from = From::members,
           .asks = kMachine,

@@ -73,7 +73,8 @@ std::string fill(std::string_view sentence, const Fact& fact) {
 
 std::vector<Check> all_checks() {
   std::vector<Check> out;
-  for (auto group : {cluster_checks(), settings_checks(), storage_checks(), database_checks(), machine_checks()})
+  for (auto group :
+       {cluster_checks(), settings_checks(), storage_checks(), database_checks(), workload_checks(), machine_checks()})
     out.insert(out.end(), group.begin(), group.end());
   return out;
 }

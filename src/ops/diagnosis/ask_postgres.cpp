@@ -31,15 +31,6 @@ Task<Told> ask(net::Loop& loop, net::PgTarget target, std::vector<std::string> q
     co_return out;
   }
   out.connected = true;
-  const WallTime before = loop.wall_now();
-  const std::string clock = "SELECT extract(epoch FROM clock_timestamp()) AS now";
-  auto time = co_await db.query(clock, {}, deadline);
-  const WallTime after = loop.wall_now();
-  if (!time) {
-    out.problem = time.error().text;
-    co_return out;
-  }
-  if (time->number(0, "now")) out.ahead = *time->number(0, "now") - (seconds_of(before) + seconds_of(after)) / 2;
   for (size_t i = 0; i < questions.size(); ++i) {
     auto rows = co_await db.query(questions[i], {}, deadline);
     if (rows) {
@@ -47,8 +38,18 @@ Task<Told> ask(net::Loop& loop, net::PgTarget target, std::vector<std::string> q
       continue;
     }
     if (out.problem.empty()) out.problem = rows.error().text;
-    if (!db.is_open()) break;
+    if (!db.is_open()) co_return out;
   }
+  // Last, so that kUntrackedSession covers it.
+  const WallTime before = loop.wall_now();
+  const std::string clock = "SELECT extract(epoch FROM pg_catalog.clock_timestamp()) AS now";
+  auto time = co_await db.query(clock, {}, deadline);
+  const WallTime after = loop.wall_now();
+  if (!time) {
+    if (out.problem.empty()) out.problem = time.error().text;
+    co_return out;
+  }
+  if (time->number(0, "now")) out.ahead = *time->number(0, "now") - (seconds_of(before) + seconds_of(after)) / 2;
   co_return out;
 }
 
@@ -82,6 +83,22 @@ std::vector<Told> ask_postgres(net::Loop& loop, const std::vector<deploy::Door>&
       out[asked[i]].problem = told.error().text;
   }
   return out;
+}
+
+std::vector<Told> query_each(net::Loop& loop, const std::vector<deploy::Door>& connections,
+                             const std::vector<std::string>& queries, Duration timeout) {
+  return ask_postgres(loop, connections, std::vector(connections.size(), queries), timeout);
+}
+
+Outcome<void> check_superuser_access(const deploy::Deployment& deployment) {
+  const auto connections = deployment.connections();
+  if (connections || deployment.files().configs.empty()) return {};
+  return tl::unexpected(connections.error());
+}
+
+std::string query_failure_hint(const deploy::Deployment& deployment) {
+  return deployment.files().passfile.empty() ? "the same command with PGUSER and PGPASSWORD of a superuser"
+                                             : "pgdba doctor" + deployment.target().flag();
 }
 
 }  // namespace pgdba::ops

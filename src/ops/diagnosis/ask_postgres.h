@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "client/observe.h"
-#include "deploy/connections.h"
+#include "deploy/deployment.h"
 #include "net/pq.h"
 
 namespace pgdba::ops {
@@ -20,5 +20,22 @@ struct Told {
 // `questions` has one list for each door. The results are in the order of the doors, at the latest after `patience`.
 std::vector<Told> ask_postgres(net::Loop& loop, const std::vector<deploy::Door>& doors,
                                const std::vector<std::vector<std::string>>& questions, Duration patience);
+
+// Runs the same queries on each connection.
+std::vector<Told> query_each(net::Loop& loop, const std::vector<deploy::Door>& connections,
+                             const std::vector<std::string>& queries, Duration timeout);
+
+inline std::string text_at(const net::Rows& rows, size_t row, std::string_view column) {
+  return std::string(rows.text(row, column).value_or(""));
+}
+
+// Keeps the following queries out of the slow-statement log and pg_stat_statements, if the role is allowed to.
+inline constexpr const char* kUntrackedSession =
+    "SET search_path = pg_catalog; SELECT set_config('log_min_duration_statement', '-1', false), "
+    "set_config('pg_stat_statements.track', 'none', false) WHERE current_setting('is_superuser')::bool";
+
+// Fails if pgdba manages the superuser's password, but the caller cannot read it on this host.
+Outcome<void> check_superuser_access(const deploy::Deployment& deployment);
+std::string query_failure_hint(const deploy::Deployment& deployment);
 
 }  // namespace pgdba::ops

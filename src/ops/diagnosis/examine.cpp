@@ -12,6 +12,7 @@
 #include "ops/diagnosis/doctor_facts.h"
 #include "ops/diagnosis/doctor_remedies.h"
 #include "ops/diagnosis/external_writes.h"
+#include "ops/diagnosis/vacuum_scan.h"
 #include "ops/recover.h"
 #include "wire/backup_plan.h"
 
@@ -27,7 +28,7 @@ using doctor::From;
 
 // Each query once, whatever the number of checks that read its rows.
 std::vector<std::string> questions_for(bool primary) {
-  std::vector<std::string> out;
+  std::vector<std::string> out = {kUntrackedSession};
   for (const Check& check : doctor::all_checks()) {
     const bool asked = check.from == From::members || (primary && check.from == From::primary);
     if (asked && std::ranges::find(out, check.asks) == out.end()) out.emplace_back(check.asks);
@@ -69,6 +70,21 @@ void ask_members(Context& context, Examination& seen, const Commands& commands, 
       seen.facts[doctor::kUnchecked].push_back(unchecked_fact(seen.doors[i], told[i], has_password, commands));
   }
   clock_facts(seen.doors, told, commands, seen.facts);
+}
+
+void dead_row_facts(net::Loop& loop, Examination& seen, const Commands& commands, Duration timeout) {
+  const auto primary = std::ranges::find(seen.doors, seen.full.sight.leader.value_or(""), &deploy::Door::member);
+  // A primary that could not be queried has been reported already.
+  if (primary == seen.doors.end() || std::ranges::count(seen.unknown, primary->member, &Unknown::member) > 0) return;
+  const VacuumScan scan = scan_for_vacuum(loop, *primary, timeout);
+  if (!scan.problem.empty()) seen.unknown.push_back({"", "dead rows: " + scan.problem});
+  for (const VacuumCandidate& table : scan.tables) {
+    if (table.vacuum_running) continue;
+    doctor::Fact fact = commands.row(primary->member);
+    fact.set("database", table.database).set("table", table.table).set("statement", "vacuum (analyze) " + table.table);
+    fact.set("dead", static_cast<double>(table.dead_rows)).set("percent", fmt::format("{:.1f}", table.dead_percent));
+    seen.facts[doctor::kDeadRows].push_back(fact.set("autovacuum", table.autovacuum ? "on" : "off"));
+  }
 }
 
 // Disks that this machine does not see.
@@ -159,6 +175,7 @@ Examination examine(Context& context, Rest& rest, const Deployment& deployment, 
   ask_for_disks(rest, deployment, seen, commands, patience);
   ask_members(context, seen, commands, !seen.files.passfile.empty(), std::max<Duration>(patience, kLeastForPostgres));
   external_write_facts(context.loop, deployment, commands, std::max<Duration>(patience, kLeastForPostgres), seen);
+  dead_row_facts(context.loop, seen, commands, std::max<Duration>(patience, kLeastForPostgres));
   setting_facts(sight, seen.config, commands, seen.facts);
   access_facts(rest, sight, seen.config, commands.row(""), seen.facts);
   return seen;
