@@ -14,6 +14,7 @@
 #include "pg/config/own_files.h"
 #include "pg/config/trial_start.h"
 #include "pg/datadir/replacement.h"
+#include "wire/tuning_record.h"
 
 namespace pgdba::backup {
 
@@ -62,6 +63,7 @@ wire::JsonValue settings_in(const std::string& data_dir) {
   const auto* parameters = json ? (*json)["postgresql"]["parameters"].as_object() : nullptr;
   if (parameters == nullptr) return out;
   for (const auto& [name, value] : *parameters) {
+    if (wire::has_computed_value(*json, name)) continue;  // sized for other hardware
     if (!name.starts_with("archive_") && name != "restore_command") out.set(name, value);
   }
   return out;

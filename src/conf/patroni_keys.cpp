@@ -52,6 +52,7 @@ constexpr auto kKeys = std::to_array<PatroniKey>({
     {"postgresql.use_slots", Cluster, Works, ""},
     {"postgresql.clone_on_missing_wal", Cluster, Works,
      "pgdba extension: a member may clone itself again when no other member has the WAL that it needs"},
+    {"pgdba_tuning", Cluster, Works, "pgdba extension: the values that [automatic sizing](tuning.md) computed"},
     {"pgdba_access", Cluster, Works, "pgdba extension: [access rules](security.md#access-rules) and TLS for clients"},
     {"pgdba_backup", Cluster, Works, "pgdba extension: `pgdba backup enable` writes it"},
     {"scope", File, Works, ""},

@@ -6,6 +6,7 @@
 
 #include "base/text.h"
 #include "wire/access_settings.h"
+#include "wire/tuning_record.h"
 
 namespace pgdba::deploy {
 namespace {
@@ -34,6 +35,9 @@ JsonValue bootstrap_section(const BootstrapConfig& config) {
   parameters.set("password_encryption", "scram-sha-256");
   parameters.set("log_timezone", "UTC").set("log_line_prefix", "%m [%p] %q%u@%d ").set("log_checkpoints", "on");
   for (const auto& [name, value] : config.parameters) parameters.set(name, value);
+  if (const auto* tuned = config.tuning["postgresql"]["parameters"].as_object()) {
+    for (const auto& [name, value] : *tuned) parameters.set(name, value);
+  }
   const int64_t interval = std::max<int64_t>(config.ttl / 3, 1);
   dcs.set("ttl", config.ttl).set("loop_wait", interval).set("retry_timeout", interval);
   if (config.replica_lease) dcs.set("failure_timeout", 1.5);
@@ -41,6 +45,8 @@ JsonValue bootstrap_section(const BootstrapConfig& config) {
   dcs.set("synchronous_mode", config.synchronous_mode).set("synchronous_node_count", 1);
   dcs.set(wire::kAccessKey, yaml_map({{"pg_hba", true}}));
   dcs.set("postgresql", yaml_map({{"use_pg_rewind", true}, {"use_slots", true}, {"parameters", parameters}}));
+  if (const JsonValue& computed = config.tuning[wire::kTuningKey]; !computed.is_null())
+    dcs.set(wire::kTuningKey, computed);
   initdb.add(yaml_map({{"encoding", "UTF8"}})).add(yaml_map({{"locale", kInitdbLocale}}));
   initdb.add(yaml_map({{"auth-host", "scram-sha-256"}})).add(yaml_map({{"auth-local", "scram-sha-256"}}));
   initdb.add("data-checksums");

@@ -34,6 +34,7 @@ struct BootstrapConfig {
   bool replica_lease = false;  // with the default failure_timeout
   wire::JsonValue synchronous_mode = "quorum";
   wire::JsonValue::Object parameters;  // stored in etcd; they override the common ones
+  wire::JsonValue tuning;              // a tuning_patch(), or null
   std::optional<int64_t> delay;
   std::string post_bootstrap;
 };

@@ -57,6 +57,8 @@ Result<Requirements> parse_requirements(std::string_view text) {
   const auto value = wire::parse_json_value(text);
   if (!value) return tl::unexpected(value.error());
   Requirements out{split(value->text("addresses"), ' '), value->text("etcd_version"), {}, {}};
+  out.settings = (*value)["settings"];
+  out.computed = (*value)["computed"];
   if (const auto* list = (*value)["collations"].as_list()) {
     for (const JsonValue& one : *list)
       out.collations.push_back({one.boolean("icu"), one.text("locale"), one.text("version")});
@@ -101,6 +103,7 @@ std::string format_requirements(const Requirements& requirements) {
     collations.add(JsonValue().set("icu", one.icu).set("locale", one.locale).set("version", one.version));
   for (const std::string& text : requirements.unchecked) unchecked.add(text);
   out.set("addresses", join(requirements.addresses, " ")).set("etcd_version", requirements.etcd_version);
+  out.set("settings", requirements.settings).set("computed", requirements.computed);
   out.set("collations", std::move(collations)).set("unchecked", std::move(unchecked));
   return wire::format_json_value(out, JsonStyle::compact);
 }

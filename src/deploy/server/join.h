@@ -38,6 +38,8 @@ struct Requirements {
   std::string etcd_version;            // major.minor; empty: unknown, or the server will not run etcd
   std::vector<Collation> collations;
   std::vector<std::string> unchecked;  // "subject: reason"
+  wire::JsonValue settings = {};       // those that decide whether PostgreSQL can start; null: unknown
+  wire::JsonValue computed = {};       // the parameters that pgdba sized and may lower
 };
 
 struct Admission {

@@ -6,9 +6,11 @@
 
 #include "deploy/server/join.h"
 #include "deploy/server/locales.h"
+#include "deploy/server/node_common.h"
 #include "net/http_client.h"
 #include "net/log.h"
 #include "os/files.h"
+#include "wire/tuning_record.h"
 
 namespace pgdba::node {
 
@@ -54,6 +56,37 @@ Task<Result<void>> add_collations(net::Loop& loop, const NodeFile& node, const J
   co_return check_locales(locales, request.locales);
 }
 
+// A new server starts with the values in the files, including those that await a restart here.
+constexpr const char* kStartupSettings = R"(
+SELECT json_object_agg(s.name, coalesce((SELECT f.setting FROM pg_file_settings f WHERE lower(f.name) = s.name
+  ORDER BY seqno DESC LIMIT 1), s.boot_val)) AS settings
+FROM pg_settings s WHERE name IN ('shared_buffers', 'max_connections', 'shared_preload_libraries', 'dynamic_library_path'))";
+
+Task<Result<void>> add_settings(net::Loop& loop, const NodeFile& node, Requirements& out) {
+  const BootTime deadline = loop.after(5s);
+  const client::Target cluster = deploy::node_target(node);
+  client::Rest rest(loop, cluster.credentials, cluster.tls);
+  const client::Call call{https(node.self.address, kRestPort) + "/config"};
+  const auto response = co_await rest.send(call, deadline);
+  if (!response) co_return tl::unexpected(response.error());
+  if (response->status != 200) co_return fail(Errc::unavailable, client::message_of(*response));
+  const wire::JsonValue config = wire::parse_json_value(response->body).value_or(wire::JsonValue());
+  if (const auto* recorded = config[wire::kTuningKey].as_object()) {
+    for (const auto& [name, value] : *recorded) {
+      if (wire::has_computed_value(config, name)) out.computed.set(name, value);
+    }
+  }
+  out.settings = wire::JsonValue::object();
+  net::PgConnection db(loop);
+  net::PgTarget target = superuser_at(node, "127.0.0.1", kPostgresPort);
+  target.settings.emplace_back("search_path", "pg_catalog");
+  if (auto open = co_await db.connect(std::move(target), deadline); !open) co_return open;
+  const auto rows = co_await db.query(kStartupSettings, {}, deadline);
+  if (!rows) co_return tl::unexpected(rows.error());
+  out.settings = wire::parse_json_value(rows->text(0, "settings").value_or("")).value_or(out.settings);
+  co_return Result<void>();
+}
+
 // An older server would take a witness for a data server, and would not serve a pooler host.
 Task<Result<void>> check_servers_support_roles(net::Loop& loop, const NodeFile& node, const std::string& joining) {
   for (const Server& server : node.servers) {
@@ -77,6 +110,8 @@ Task<Result<Requirements>> collect_requirements(net::Loop& loop, const NodeFile&
   Result<void> compatible;
   if (request.role == Role::data) {
     compatible = co_await add_collations(loop, node, request, out);
+    const auto added = co_await add_settings(loop, node, out);
+    if (!added) out.unchecked.push_back("memory settings and preloaded libraries: " + added.error().text);
   } else {
     compatible = co_await check_servers_support_roles(loop, node, request.name);
   }

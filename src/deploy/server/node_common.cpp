@@ -213,6 +213,19 @@ Outcome<void> wait_until(Context& context, const node::NodeFile& node, BootTime 
   }
 }
 
+Outcome<void> patch_dynamic_config(Context& context, const node::NodeFile& node, const std::string& address,
+                                   const wire::JsonValue& patch, BootTime deadline, const std::string& what) {
+  const Target target = node_target(node);
+  Rest rest(context.loop, target.credentials, target.tls);
+  const client::Call call{node::https(address, node::kRestPort) + "/config", "PATCH", wire::format_json_value(patch)};
+  return wait_until(context, node, deadline, what, [&]() -> Result<void> {
+    const auto response = rest.call(call, 5s);
+    if (!response) return tl::unexpected(response.error());
+    if (response->status != 200) return fail(Errc::unavailable, client::message_of(*response));
+    return {};
+  });
+}
+
 Outcome<void> enlist_self(Context& context, const node::NodeFile& node, BootTime deadline) {
   auto store = node::open_store(context.loop, node);
   if (!store) return tl::unexpected(as_failure(store.error()));

@@ -57,6 +57,9 @@ void warn_about_server(const Context& context, const node::NodeFile& node);
 // Asks again until it holds. A failure has the last reason, and where the logs are.
 Outcome<void> wait_until(Context& context, const node::NodeFile& node, BootTime deadline, const std::string& what,
                          const std::function<Result<void>()>& holds);
+// Retries until the agent at `address` has stored the patch; as the cluster's user.
+Outcome<void> patch_dynamic_config(Context& context, const node::NodeFile& node, const std::string& address,
+                                   const wire::JsonValue& patch, BootTime deadline, const std::string& what);
 // Puts this server on the list in a new etcd, as soon as that answers.
 Outcome<void> enlist_self(Context& context, const node::NodeFile& node, BootTime deadline);
 // A write through this server's pooler, acknowledged; as the cluster's user.

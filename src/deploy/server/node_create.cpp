@@ -5,6 +5,7 @@
 #include "base/text.h"
 #include "deploy/server/adopt.h"
 #include "deploy/server/node_common.h"
+#include "deploy/server/sizing.h"
 #include "os/files.h"
 #include "wire/access_settings.h"
 
@@ -94,18 +95,9 @@ Outcome<void> adopt(Context& context, const NodeFile& node, const os::Identity& 
 
 // Not in bootstrap.dcs, which is ignored by a resumed create and for data that brings its own configuration.
 Outcome<void> store_tls_requirement(Context& context, const NodeFile& node, bool all_roles, BootTime deadline) {
-  const Target target = node_target(node);
-  Rest rest(context.loop, target.credentials, target.tls);
   wire::JsonValue patch;
   patch.set(wire::kAccessKey, wire::JsonValue().set("require_tls", all_roles ? "all" : "superuser"));
-  const client::Call call{node::https(node.self.address, node::kRestPort) + "/config", "PATCH",
-                          wire::format_json_value(patch)};
-  return wait_until(context, node, deadline, "the TLS requirement", [&]() -> Result<void> {
-    const auto response = rest.call(call, 5s);
-    if (!response) return tl::unexpected(response.error());
-    if (response->status != 200) return fail(Errc::unavailable, client::message_of(*response));
-    return {};
-  });
+  return patch_dynamic_config(context, node, node.self.address, patch, deadline, "the TLS requirement");
 }
 
 Outcome<void> finish(Context& context, NodeFile& node, bool require_tls, BootTime deadline) {
@@ -119,6 +111,9 @@ Outcome<void> finish(Context& context, NodeFile& node, bool require_tls, BootTim
   if (auto wrote = wait_write(context, node, deadline); !wrote) return wrote;
   if (auto stored = store_tls_requirement(context, node, require_tls, deadline); !stored) return stored;
   context.progress.phase("a write through the pooler was acknowledged");
+  create_statements_extension(context, node);
+  if (!node.data_dir.empty())
+    context.progress.say("The adopted server keeps its settings. To review them: sudo pgdba cluster config tune");
   auto secrets = node::ensure_secrets(node);
   // From now on no server makes a database anew.
   auto done = secrets ? node::write_settings(node, *secrets, false) : Result<void>(tl::unexpected(secrets.error()));
@@ -150,6 +145,8 @@ Outcome<std::string> node_create(Context& context, const NodeOptions& options) {
     auto settings = node::settings_of_data(*node);
     if (!settings) return tl::unexpected(as_failure(settings.error()));
     node->adopted = std::move(*settings);
+  } else {
+    node->tuning = initial_tuning(context.progress, *node);
   }
   if (context.progress.dry_run()) {
     print_plan(context, *node, *identity);

@@ -27,6 +27,8 @@ inline constexpr uint16_t kJoinPort = 7432;
 inline constexpr size_t kMostEtcd = 5;
 inline constexpr size_t kMostAuthorities = 3;
 
+inline constexpr int64_t kMaxConnections = 200;  // of a new cluster
+
 struct Server {
   std::string name;
   std::string address;           // IPv4 or IPv6, that the others reach
@@ -47,6 +49,7 @@ struct NodeFile {
   std::string etcd_program;                    // empty where there is none
   std::string data_dir;                        // of a PostgreSQL that was here before; empty: in state()
   std::map<std::string, std::string> adopted;  // the settings that one ran with; known only while the cluster is made
+  wire::JsonValue tuning = {};                 // the initial settings; known only while the cluster is created
   std::vector<Server> poolers = {};            // pooler hosts, which are not in `servers`
   bool retry_transactions = false;             // the default of transaction_recovery, fixed when the cluster is created
   bool operator==(const NodeFile&) const = default;

@@ -16,6 +16,7 @@
 #include "deploy/server/join_checks.h"
 #include "deploy/server/locales.h"
 #include "deploy/server/node_common.h"
+#include "deploy/server/sizing.h"
 #include "os/files.h"
 
 namespace pgdba::deploy {
@@ -87,11 +88,17 @@ Result<node::Requirements> query_requirements(net::Loop& loop, const node::Token
   return net::run_blocking(loop, node::fetch_requirements(loop, token, file.path(), request, deadline), deadline);
 }
 
-Outcome<void> compare_with_cluster(Context& context, const NodeOptions& options, const node::Token& token,
-                                   const NodeFile& node, const os::Identity& user) {
-  if (auto good = check_source_address(context, node, token.address); !good) return good;
+// Returns the settings that must be lowered for this server.
+Outcome<std::vector<ProposedSetting>> compare_with_cluster(Context& context, const NodeOptions& options,
+                                                           const node::Token& token, const NodeFile& node,
+                                                           const os::Identity& user) {
+  if (auto good = check_source_address(context, node, token.address); !good) return tl::unexpected(good.error());
   const auto required = query_requirements(context.loop, token, node);
-  if (required) return check_requirements(context, node, user, *required, options.allow_collation_mismatch);
+  if (required) {
+    return check_requirements(context, node, user, *required, options.allow_collation_mismatch).and_then([&] {
+      return plan_downsizing(context.progress, node, *required);
+    });
+  }
   if (!context.progress.dry_run() || required.error().code == Errc::denied)
     return join_failure(token, node, required.error());
   context.progress.warn("could not check versions, locales and routes: " + required.error().text);
@@ -220,8 +227,8 @@ Done node_join(Context& context, const NodeOptions& options) {
   const bool needs_user = !node->self.has_data() && ::getpwnam("postgres") == nullptr;
   auto identity = needs_user ? Result<os::Identity>(os::current_identity()) : os::choose_identity(node->state());
   if (!identity) return tl::unexpected(as_failure(identity.error()));
-  if (auto good = compare_with_cluster(context, options, *token, *node, *identity); !good)
-    return tl::unexpected(good.error());
+  const auto lowered = compare_with_cluster(context, options, *token, *node, *identity);
+  if (!lowered) return tl::unexpected(lowered.error());
   if (context.progress.dry_run()) {
     context.progress.plan(fmt::format("would join cluster {} at {} as {} with the address {}\n", token->cluster,
                                       token->address, node->self.name, node->self.address));
@@ -246,6 +253,8 @@ Done node_join(Context& context, const NodeOptions& options) {
   {
     const os::ActAs act(*identity);
     if (auto done = write_files(*node, *admitted); !done) return tl::unexpected(as_failure(done.error()));
+    if (auto done = apply_downsizing(context, *node, token->address, *lowered, deadline); !done)
+      return tl::unexpected(done.error());
   }
   if (auto done = node::start_services(*node, {"agent", "pooler", "keeper"}, *identity); !done)
     return tl::unexpected(as_failure(done.error()));

@@ -29,7 +29,8 @@ deploy::BootstrapConfig bootstrap_config(const NodeFile& node) {
   deploy::BootstrapConfig out;
   out.delay = 0;
   out.replica_lease = true;
-  out.parameters = {{"max_connections", limit("max_connections", 200)},
+  out.tuning = node.tuning;
+  out.parameters = {{"max_connections", limit("max_connections", kMaxConnections)},
                     {"max_wal_senders", limit("max_wal_senders", 16)},
                     {"max_replication_slots", 16},
                     {"max_slot_wal_keep_size", "10GB"}};

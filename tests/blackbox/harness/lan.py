@@ -1,6 +1,8 @@
 """Several servers on this machine: each with its own network, processes, host name, /etc, /var/lib and /run, on one bridge. The bridge has a
 namespace, too, so nothing of it is seen on the machine's own network, and everything ends with these processes. Root."""
 import os
+import pathlib
+import re
 import subprocess
 
 from .apart import Apart
@@ -20,6 +22,8 @@ class Switch(Apart):
 
 
 class Server(Apart):
+    memory_mb = 3072  # pgdba sizes PostgreSQL by this, and many servers share the real memory
+
     def __init__(self, switch, number, subnet="10.77.0"):
         self.switch = switch
         self.name = f"db{number}"
@@ -34,7 +38,15 @@ class Server(Apart):
         os.chmod(os.path.join(self.base, "etc"), 0o755)
         self.command("mount", "-t", "overlay", "overlay", "-o", f"lowerdir=/etc,upperdir={self.base}/etc,workdir={self.base}/work", "/etc")
         self.command("hostname", self.name)
+        self.report_memory(self.memory_mb)
+        self.command("mount", "--bind", f"{self.base}/meminfo", "/proc/meminfo")
         self.connect()
+
+    def report_memory(self, megabytes):
+        self.memory_mb = megabytes
+        file = pathlib.Path(self.base, "meminfo")
+        file.write_text(re.sub(r"MemTotal:.*", f"MemTotal: {megabytes * 1024} kB", pathlib.Path("/proc/meminfo").read_text()))
+        file.chmod(0o644)
 
     def connect(self):
         # The network of the boot before lives on, with its cable, while a closed socket waits for an answer.
