@@ -87,7 +87,7 @@ void group_by_task(CLI::App& app) {
     for (const char* name : names) app.get_subcommand(std::string(name))->group(" " + task);
   };
   group("Create and manage clusters", {"up", "down", "cluster", "node"});
-  group("Monitor and diagnose", {"status", "doctor", "report", "ui", "logs"});
+  group("Monitor and diagnose", {"status", "top", "doctor", "report", "ui", "logs"});
   group("Connect", {"env", "psql"});
   group("Stop and start services, and test failures", {"stop", "start", "kill", "freeze", "thaw"});
   group("Back up and restore", {"backup", "restore"});

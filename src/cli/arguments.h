@@ -34,6 +34,8 @@ inline constexpr ServiceCommand kServiceCommands[] = {
 // The placeholder for an option's value in help and man pages; empty for a flag.
 std::string value_placeholder(const CLI::Option& option);
 
+void add_top(CLI::App& app, Parsed& parsed);
+void add_config_tune(CLI::App& config, Parsed& parsed);
 void add_local_commands(CLI::App& app, Parsed& parsed);    // up down status doctor report env psql logs stop start kill freeze thaw
 void add_cluster_commands(CLI::App& app, Parsed& parsed);  // cluster …
 void add_upgrade_command(CLI::App& group, Parsed& parsed);

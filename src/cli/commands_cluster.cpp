@@ -188,6 +188,7 @@ void add_config(CLI::App& group, Parsed& parsed) {
       "  pgdba cluster config set postgresql.parameters.work_mem=8MB\n"
       "  pgdba cluster config set postgresql.parameters.work_mem=null\n"
       "  pgdba cluster config set --file changes.yml --dry-run");
+  add_config_tune(*config, parsed);
   config->allow_extras();
   set->callback(
       [options, &parsed] { parsed.run = [options](CommandContext& context) { return ops::config_set(context, *options); }; });

@@ -235,6 +235,7 @@ void add_local_commands(CLI::App& app, Parsed& parsed) {
   add_up(app, parsed);
   add_down(app, parsed);
   add_status(app, parsed);
+  add_top(app, parsed);
   add_doctor(app, parsed);
   add_report(app, parsed);
   add_ui(app, parsed);

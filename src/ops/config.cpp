@@ -17,6 +17,7 @@
 #include "os/files.h"
 #include "wire/archive_settings.h"
 #include "wire/config_json.h"
+#include "wire/tuning_record.h"
 
 namespace pgdba::ops {
 
@@ -121,6 +122,7 @@ Outcome<void> validate_on_members(ClusterAction& action, const std::string& conf
 std::string describe_changes(const std::vector<wire::ConfigChange>& changes) {
   std::string out;
   for (const auto& change : changes) {
+    if (change.path.starts_with(wire::kTuningKey) && changes_parameters(changes)) continue;  // repeats the parameters
     out += fmt::format("  {}: {} -> {}\n", change.path, change.before.empty() ? "(not set)" : change.before,
                        change.after.empty() ? "(not set)" : change.after);
   }
