@@ -41,6 +41,8 @@ void add_cluster_commands(CLI::App& app, Parsed& parsed);  // cluster …
 void add_upgrade_command(CLI::App& group, Parsed& parsed);
 
 void add_node_commands(CLI::App& app, Parsed& parsed);     // node …
+void add_monitoring_commands(CLI::App& node, Parsed& parsed);
+void add_app_commands(CLI::App& app, Parsed& parsed);
 void add_backup_commands(CLI::App& app, Parsed& parsed);   // backup … and restore
 
 // Options that many commands share.

@@ -147,6 +147,7 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
   add_timeout(*command, *stop);
   add_consent(*command, parsed);
   add_repair_commands(*group, parsed);
+  add_monitoring_commands(*group, parsed);
 }
 
 }  // namespace pgdba::cli
