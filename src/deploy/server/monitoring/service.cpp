@@ -161,12 +161,13 @@ class MonitoringService {
     if (exporter_ && exporter_->status()) {
       log::warning("keeper", "the exporter {}", exporter_->status()->describe());
     } else if (exporter_) {
-      if (!password_file_.changed()) co_return Result<void>();
-      log::info("keeper", "restarting the exporter because its password has changed");
+      if (!password_file_.changed() && exporter_major_ == node.pg_major) co_return Result<void>();
+      log::info("keeper", "restarting the exporter because its password or the PostgreSQL version has changed");
       (void)exporter_->signal(SIGKILL);
       (void)co_await exporter_->wait(loop_.after(5s));
     }
     exporter_.reset();
+    exporter_major_ = node.pg_major;
     password_file_.read();
     next_lookup_ = loop_.after(15s);
     auto process =
@@ -190,6 +191,7 @@ class MonitoringService {
   MetricsRelay etcd_, postgres_;
   net::TlsFiles password_file_;
   std::unique_ptr<net::Process> exporter_;
+  int exporter_major_ = 0;
   BootTime next_lookup_{};
 };
 
