@@ -29,6 +29,7 @@ AccessMonitor::AccessMonitor(net::Loop& loop, rest::Node& node, LocalPg& local, 
       source_(std::move(source)),
       render_(std::move(render)),
       logins_(loop, node, local, source_),
+      rotation_(loop, node, local, source_),
       db_(loop),
       wake_(loop),
       checked_(loop) {
@@ -37,7 +38,8 @@ AccessMonitor::AccessMonitor(net::Loop& loop, rest::Node& node, LocalPg& local, 
 
 bool AccessMonitor::load_passwords() {
   pg::Settings fresh = pg_settings(node_.settings());
-  fresh.pooler.password = source_.pooler_password();
+  fresh.pooler.password = source_.password("pooler");
+  rotation_.select_passwords(fresh);
   logins_due_ = true;
   wake_.notify();
   return local_.server().set_passwords(fresh);
@@ -100,6 +102,10 @@ Task<bool> AccessMonitor::inspect_catalogs() {
   }
   server.set_known_databases(facts->databases);
   co_await repair(*facts);
+  if (node_.believes_leader() && !facts->in_recovery && !node_.dynamic().pause) {
+    const auto updated = co_await rotation_.update_roles(db_);
+    if (!updated) catalog_problems_.push_back("could not set the rotated passwords: " + updated.error().text);
+  }
   if (facts->slots_exhausted) {
     catalog_problems_.emplace_back(
         "PostgreSQL refuses new connections because max_connections is reached: close idle sessions, or raise "
@@ -112,6 +118,10 @@ Task<bool> AccessMonitor::inspect_catalogs() {
                     server.settings().database, net::quote_identifier(server.settings().database)));
   }
   if (!facts->in_configured_database) db_.close();
+  if (rotation_.state().in_progress()) {  // either password may be the stored one
+    logins_.forget_passwords();
+    co_return false;
+  }
   co_return co_await logins_.check_passwords(*facts);
 }
 
@@ -209,6 +219,10 @@ void AccessMonitor::add_to(wire::PgdbaStatus& status) const {
   }
   if (node_.believes_leader()) {
     for (std::string& warning : logins_.warnings()) status.warnings.push_back(std::move(warning));
+    if (rotation_.state().in_progress())
+      status.warnings.push_back(
+          "a password rotation is unfinished; if it was interrupted: pgdba cluster rotate-passwords --name " +
+          local_.settings().cluster_name);
   }
   for (const auto& [text, at] : repaired_at_) status.warnings.push_back(text);
   // The core only knows that the leader has not answered yet.

@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "agent/login_checks.h"
+#include "agent/rotation_follower.h"
 #include "wire/rest_status.h"
 
 namespace pgdba::agent {
@@ -29,6 +30,7 @@ class AccessMonitor {
   Task<void> run(std::function<Task<void>()> before_check);  // until cancelled
 
   void add_to(wire::PgdbaStatus& status) const;
+  RotationFollower& rotation() { return rotation_; }
   [[nodiscard]] const std::map<std::string, std::string>& switchover_obstacles() const { return obstacles_; }
 
  private:
@@ -46,6 +48,7 @@ class AccessMonitor {
   PasswordSource source_;
   std::function<void()> render_;
   LoginChecks logins_;
+  RotationFollower rotation_;
   // Kept open, because it is the only way to undo a change that blocks the agent's next login.
   net::PgConnection db_;
   net::Event wake_;

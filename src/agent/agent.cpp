@@ -87,7 +87,7 @@ Result<void> Agent::prepare() {
   if (!record && record.error().code == Errc::conflict) return tl::unexpected(std::move(record.error()));
   if (!record) log::error(kLog, "could not read the cluster record, so it will be rewritten: {}", record.error().text);
   ui::load_film(local_.settings().layout, film_);
-  access_.load_passwords();
+  load_passwords();
   return upgrade_.load().and_then([this] { return local_.prepare(); });
 }
 
@@ -138,6 +138,7 @@ Task<void> Agent::run_core() {
   net::Job looking = loop_.start(watch_surroundings(), "disks");
   net::Job backing_up = loop_.start(backups_.run(), "backups");
   net::Job checking_access = loop_.start(access_.run([this] { return await_overdue_renewal(); }), "access checks");
+  net::Job rotating = loop_.start(access_.rotation().run(), "password rotation");
 
   while (!exit_code_) {
     step();
@@ -155,6 +156,7 @@ Task<void> Agent::run_core() {
   }
   server_->close();
   co_await checking_access.stop();
+  co_await rotating.stop();
   co_await backing_up.stop();
   co_await looking.stop();
   co_await diagnosing.stop();
@@ -242,6 +244,7 @@ Task<Result<void>> Agent::serve() {
     if (UpgradeApi::takes(request)) return upgrade_api_.answer(request, peer);
     if (Backups::takes(request)) return backups_.answer(request, peer);
     if (ClientAccess::takes(request)) return client_access_.answer(request, peer);
+    if (RotationFollower::takes(request)) return access_.rotation().answer(request, peer);
     if (SettingsCheck::takes(request)) return settings_check_.answer(request, peer);
     return ui::Site::takes(request) ? site_.answer(request, peer) : api_.answer(request, peer);
   };
@@ -429,6 +432,14 @@ Task<void> Agent::watch_surroundings() {
   }
 }
 
+bool Agent::load_passwords() {
+  const wire::PasswordRotation& rotation = access_.rotation().state();
+  settings_.restapi.rotating_passwords = rotation.both_passwords("rest");
+  pooler_relay_.set_rotating_passwords(rotation.both_passwords("pooler"));
+  peers_.set_credentials(settings_);
+  return access_.load_passwords();
+}
+
 Result<void> Agent::reload() {
   if (!read_settings_) return {};
   auto settings = read_settings_();
@@ -457,7 +468,7 @@ Result<void> Agent::reload() {
   }
   settings_ = std::move(*settings);
   dynamic_.reload(settings_);
-  if (access_.load_passwords()) render_files();
+  if (load_passwords()) render_files();
   if (core_) core_->set_self(self_of(settings_, run_id_, dynamic_.wanted()));
   if (server_ && !settings_.restapi.certfile.empty()) {
     if (auto loaded = server_->reload_tls(*server_options().tls); !loaded) log::error(kLog, "the REST certificate was not reloaded: {}", loaded.error().text);

@@ -102,6 +102,7 @@ class Agent final : public rest::Node {
   void note_cluster();
   [[nodiscard]] std::vector<std::string> warnings() const;
   void render_files();
+  bool load_passwords();  // true: the password of a role has changed
   Task<void> watch_surroundings();
   Task<void> await_first_reading();
   Task<void> await_overdue_renewal();

@@ -16,11 +16,16 @@ PasswordSource::PasswordSource(const std::string& settings_file) {
   const std::string text = os::read_data_file(settings_file).value_or("");
   const char* deployment = std::getenv("PGDBA_DEPLOYMENT");
   profile_ = conf::file_profile(text, deployment != nullptr ? deployment : "");
-  if (profile_.generated) pooler_file_ = (directory / profile_.secrets_dir / "pooler").lexically_normal();
+  if (profile_.generated) secrets_dir_ = (directory / profile_.secrets_dir).lexically_normal();
 }
 
-Secret PasswordSource::pooler_password() const {
-  std::string text = pooler_file_.empty() ? "" : os::read_data_file(pooler_file_).value_or("");
+Result<wire::PasswordRotation> PasswordSource::rotation() const {
+  if (!generated()) return wire::PasswordRotation();
+  return os::read_data_file(secrets_dir_ + wire::kRotationFile).and_then(wire::parse_rotation);
+}
+
+Secret PasswordSource::password(const std::string& name) const {
+  std::string text = generated() ? os::read_data_file(secrets_dir_ + "/" + name).value_or("") : "";
   if (text.ends_with('\n')) text.pop_back();
   return Secret(std::move(text));
 }

@@ -9,6 +9,7 @@
 
 #include "base/secret.h"
 #include "conf/file_profile.h"
+#include "wire/password_rotation.h"
 
 namespace pgdba::agent {
 
@@ -18,13 +19,15 @@ class PasswordSource {
  public:
   explicit PasswordSource(const std::string& settings_file);
 
-  [[nodiscard]] Secret pooler_password() const;  // blocking; empty: not known
+  [[nodiscard]] bool generated() const { return profile_.generated; }
+  [[nodiscard]] Secret password(const std::string& name) const;   // blocking; empty: not known
+  [[nodiscard]] Result<wire::PasswordRotation> rotation() const;  // blocking
   // What the operator does to give pgdba the new password of a role.
   [[nodiscard]] std::string advice(RolePurpose purpose, std::string_view role, std::string_view cluster) const;
 
  private:
   conf::FileProfile profile_;
-  std::string pooler_file_;
+  std::string secrets_dir_;
 };
 
 }  // namespace pgdba::agent

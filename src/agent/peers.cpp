@@ -40,6 +40,10 @@ void note_status(const wire::NodeStatus& status, ha::Peer& peer) {
 }
 
 Peers::Peers(net::Loop& loop, const conf::AgentSettings& settings, std::shared_ptr<net::TlsContext> tls) : loop_(loop), client_(loop, tls), heartbeats_(loop, tls) {
+  set_credentials(settings);
+}
+
+void Peers::set_credentials(const conf::AgentSettings& settings) {
   const bool own = !settings.ctl.username.empty();
   const std::string& user = own ? settings.ctl.username : settings.restapi.username;
   if (!user.empty()) authorization_ = net::basic_auth(user, own ? settings.ctl.password : settings.restapi.password);

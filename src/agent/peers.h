@@ -20,6 +20,7 @@ inline constexpr std::string_view kHeartbeatPath = "/heartbeat";
 class Peers {
  public:
   Peers(net::Loop& loop, const conf::AgentSettings& settings, std::shared_ptr<net::TlsContext> tls);
+  void set_credentials(const conf::AgentSettings& settings);
 
   // Never fails: what could not be learnt stays at its default.
   Task<ha::Peer> probe(std::string conn_url, std::string api_url, BootTime deadline);

@@ -27,7 +27,8 @@ std::optional<net::Response> PoolerRelay::refuse(const net::Request& request) co
   const auto& role = settings_.pooler;
   if (role.password.empty())
     return relay_error(403, "this agent does not know the pooler role's password: use cluster_dcs or cluster_api");
-  if (net::basic_auth_matches(request, role.user, role.password)) return std::nullopt;
+  const auto matches = [&](const Secret& password) { return net::basic_auth_matches(request, role.user, password); };
+  if (matches(role.password) || std::ranges::any_of(rotating_passwords_, matches)) return std::nullopt;
   return relay_error(401, "password authentication failed for role " + role.user);
 }
 

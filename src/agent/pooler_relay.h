@@ -26,6 +26,7 @@ class PoolerRelay {
   [[nodiscard]] std::optional<net::Response> refuse(const net::Request& request) const;
   Task<net::Response> answer(const net::Request& request, const net::PeerAddress& peer);  // once etcd has been read
   void cluster_changed();
+  void set_rotating_passwords(std::vector<Secret> passwords) { rotating_passwords_ = std::move(passwords); }
 
  private:
   Task<std::string> state(const wire::JsonValue& request);
@@ -40,6 +41,7 @@ class PoolerRelay {
   net::Event changed_;
   wire::JsonValue keys_;  // null: not computed since the last change
   std::string tag_;
+  std::vector<Secret> rotating_passwords_;  // also accepted
 };
 
 }  // namespace pgdba::agent

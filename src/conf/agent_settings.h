@@ -35,6 +35,7 @@ struct RestapiSettings {
   Address connect_address;  // published as api_url; the listen address if not given
   std::string username;     // empty: no basic authentication
   Secret password;
+  std::vector<Secret> rotating_passwords;  // also accepted; set by the agent during a password rotation
   std::string certfile;  // filled: TLS
   std::string keyfile;
   Secret keyfile_password;

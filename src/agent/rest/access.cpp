@@ -96,7 +96,8 @@ std::optional<net::Response> refuse(const net::Request& request, const net::Peer
   }
   if (!settings.username.empty()) {
     if (!net::find_header(request.headers, "Authorization")) return text_response(401, "no auth header received", true);
-    if (!net::basic_auth_matches(request, settings.username, settings.password)) return text_response(401, "not authenticated", true);
+    const auto matches = [&](const Secret& password) { return net::basic_auth_matches(request, settings.username, password); };
+    if (!matches(settings.password) && std::ranges::none_of(settings.rotating_passwords, matches)) return text_response(401, "not authenticated", true);
   }
   return std::nullopt;
 }
