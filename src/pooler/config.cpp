@@ -98,6 +98,7 @@ FileMark mark_of(const std::string& path) {
 std::vector<std::string> load_userlist(Loaded& loaded) {
   const std::string& path = loaded.config.settings.auth_file;
   loaded.auth_mark = mark_of(path);
+  loaded.rotating.load(path, loaded.profile);
   loaded.userlist = {};
   if (path.empty()) return {};
   auto users = read_file(path);

@@ -18,6 +18,7 @@
 #include "conf/pooler_ini.h"
 #include "conf/userlist.h"
 #include "pool/settings.h"
+#include "pooler/rotating_logins.h"
 #include "pooler/tls.h"
 
 namespace pgdba::pooler {
@@ -35,6 +36,7 @@ struct Loaded {
   conf::PoolerConfig config;
   conf::Userlist userlist;
   FileMark auth_mark;  // of auth_file, taken before it was read
+  RotatingLogins rotating;
   conf::Hba hba;
   conf::Ident ident;
   conf::FileProfile profile;

@@ -428,6 +428,7 @@ bool ClientDirectory::was_answered_before(const Question& question) {
 }
 
 void ClientDirectory::tick(pool::Moment now) {
+  for (const uint64_t client : std::exchange(deferred_logins_, {})) repeat_lookup(nullptr, client);
   std::vector<pool::Client*> late;
   for (const auto& [own, question] : questions_) {
     const pool::Moment longest = follows_server(question.user) ? kListedSecretAfter : kKnownSecretAfter;
@@ -441,6 +442,8 @@ pool::Credentials ClientDirectory::credentials(const pool::Pool& pool) {
   const pool::Database& database = *pool.database;
   if (database.forced_user && *database.forced_user == pool.user && !database.forced_password.empty()) {
     shown.secret = database.forced_password;
+  } else if (const pool::Credentials* both = loaded_->rotating.find(pool.user)) {
+    return *both;
   } else if (const Secret* known = loaded_->userlist.find(pool.user)) {
     shown.secret = *known;
   } else if (auto queried = secrets_.secret(pool.user)) {

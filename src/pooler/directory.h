@@ -147,6 +147,7 @@ class ClientDirectory : public pool::Directory {
   [[nodiscard]] bool uses_any_member(const pool::Database& database) const;
   void query_all_members(pool::Client& client, const pool::Database& database, const std::string& user, std::string_view sql, const Question& question);
   void repeat_lookup(pool::Client* own, uint64_t client_id);
+  bool awaits_rotated_password(const pool::Pool& pool);
   void redirect_lookups();
   bool decides_login(pool::Client& own, bool closed, const Question& question, bool failed);
   // real_names.cpp
@@ -190,6 +191,11 @@ class ClientDirectory : public pool::Directory {
   std::map<std::string, std::unique_ptr<Entry>, std::less<>> databases_;
   std::map<std::string, std::unique_ptr<pool::User>, std::less<>> users_;
   std::map<std::string, MemberDatabase, std::less<>> member_databases_;
+  std::vector<uint64_t> deferred_logins_;  // clients whose lookup is repeated at the next tick
+  struct {
+    size_t credentials = 0;
+    pool::Moment since = 0;
+  } rejected_;  // the password of auth_user that PostgreSQL rejected last
   std::set<std::string, std::less<>> real_names_;
   std::unordered_map<pool::Client*, Question> questions_;     // by our own client
   std::unordered_map<pool::Pool*, pool::Moment> empty_since_;

@@ -59,12 +59,25 @@ void ClientDirectory::redirect_lookups() {
   });
 }
 
+// A host that missed a password rotation receives the new password within seconds of its return.
+bool ClientDirectory::awaits_rotated_password(const pool::Pool& pool) {
+  if (!loaded_->profile.server_list || !pool.failure || pool.failure->sqlstate != "28P01") return false;
+  const pool::Moment now = worker_->core().now();
+  if (rejected_.credentials != pool.failure->credentials) rejected_ = {pool.failure->credentials, now};
+  return !pool::over(rejected_.since, now, std::chrono::seconds(10));
+}
+
 // Whether the outcome of `question` decides its login. If not, this function disposes of `own`.
 bool ClientDirectory::decides_login(pool::Client& own, bool closed, const Question& question, bool failed) {
   const pool::Database& database = *own.pool->database;
   if (closed && database.route == pool::Route::primary && question.leadership != news_.leadership() &&
       !was_answered_before(question)) {
     repeat_lookup(nullptr, question.waiting);
+    return false;
+  }
+  if (closed && database.route == pool::Route::primary && !was_answered_before(question) &&
+      awaits_rotated_password(*own.pool)) {
+    deferred_logins_.push_back(question.waiting);
     return false;
   }
   if (!member_databases_.contains(database.name)) return true;

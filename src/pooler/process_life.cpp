@@ -206,7 +206,8 @@ void Process::check_auth_file() {
   if (!reloading) return;
   const std::shared_ptr<const Loaded> running = loaded();
   const FileMark mark = mark_of(running->config.settings.auth_file);
-  if (mark == FileMark{} || mark == running->auth_mark || mark == auth_failed_) return;
+  running->rotating.acknowledge();
+  if (mark == FileMark{} || (mark == running->auth_mark && !running->rotating.outdated()) || mark == auth_failed_) return;
   Loaded fresh = *running;
   if (std::vector<std::string> errors = load_userlist(fresh); !errors.empty()) {
     for (const std::string& error : errors) log::error("pooler", "{}; keeping the old user list", error);
