@@ -54,6 +54,8 @@ struct Recommendation {
   bool urgent = false;
 };
 
+class PasswordHosts;
+
 struct PasswordStore {
   os::Identity owner;
   std::string member;  // the only member that reads this store; empty: all do
@@ -91,6 +93,7 @@ class Deployment {
   virtual Outcome<PsqlLaunch> psql(Context& context) const = 0;
   virtual Door member_connection(const Sight& sight, size_t index) const = 0;
   virtual Outcome<PasswordStore> password_store() const = 0;
+  virtual Outcome<std::shared_ptr<PasswordHosts>> password_hosts() const = 0;
   // Returns null if the caller cannot read the superuser's password.
   std::unique_ptr<client::WriteProbe> start_write_probe() const;
 

@@ -71,6 +71,12 @@ Outcome<PsqlLaunch> ComposeDeployment::psql(Context&) const {
   return PsqlLaunch{*connections()};
 }
 
+Outcome<std::shared_ptr<PasswordHosts>> ComposeDeployment::password_hosts() const {
+  return give_up(Exit::refused, "the containers read their passwords from .env, and must be recreated to change them",
+                 fmt::format("\\password ROLE in psql, set the same passwords in {}/.env, then: pgdba up{}",
+                             cluster().compose->folder, target().flag()));
+}
+
 Outcome<PasswordStore> ComposeDeployment::password_store() const {
   return give_up(
       Exit::refused, "the containers read their passwords from .env",

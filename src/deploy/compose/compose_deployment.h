@@ -15,6 +15,7 @@ class ComposeDeployment final : public LocalDeployment {
   Hints hints(const std::string& service) const override;
   Outcome<PsqlLaunch> psql(Context& context) const override;
   Outcome<PasswordStore> password_store() const override;
+  Outcome<std::shared_ptr<PasswordHosts>> password_hosts() const override;
   Outcome<std::vector<std::string>> log_sources(const std::vector<std::string>& wanted) const override;
   Outcome<void> read_logs(const LogsOptions& options, const local::LogSink& sink) const override;
   std::optional<CapturedLog> capture_log() const override;

@@ -15,6 +15,7 @@ class ProcessDeployment final : public LocalDeployment {
   std::optional<Recommendation> check_etcd_access() const override;
   Outcome<PsqlLaunch> psql(Context& context) const override;
   Outcome<PasswordStore> password_store() const override;
+  Outcome<std::shared_ptr<PasswordHosts>> password_hosts() const override;
   Outcome<std::vector<std::string>> log_sources(const std::vector<std::string>& wanted) const override;
   Outcome<void> read_logs(const LogsOptions& options, const local::LogSink& sink) const override;
   Outcome<std::unique_ptr<ServiceControl>> control(Context& context, Verb verb, double timeout_s) const override;

@@ -15,6 +15,7 @@
 #include "deploy/server/locales.h"
 #include "deploy/server/monitoring/service.h"
 #include "deploy/server/node_common.h"
+#include "deploy/server/password_sync.h"
 #include "deploy/server/pooler_hosts.h"
 #include "deploy/server/pooler_keeper.h"
 #include "deploy/server/renewal.h"
@@ -49,6 +50,7 @@ class Keeper {
   Task<void> monitor() { return run_monitoring(loop_, store_, node_); }
   Task<void> keep_files();
   Task<void> repair_etcd();
+  Task<void> sync_passwords() { return passwords_.run(); }
 
  private:
   Task<Result<Admission>> admit(JoinRequest request);
@@ -65,6 +67,7 @@ class Keeper {
   NodeFile node_;
   dcs::Store& store_;
   Renewal renewal_;
+  PasswordSync passwords_{loop_, node_};
   bool busy_ = false;  // one joins at a time, so that each gets its own place
 };
 
@@ -192,6 +195,11 @@ Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerA
   }
   if (request.method == "GET" && request.path() == "/roles") co_return answer_json(200, "{}");
   wire::JsonValue error;
+  if (request.method == "POST" && request.path() == wire::kRotationPath) {
+    const auto result = passwords_.answer(request.body, peer.ip);
+    if (result) co_return answer_json(200, wire::format_json_value(*result));
+    co_return answer_json(403, wire::format_json_value(error.set("error", result.error().text)));
+  }
   if (request.method == "POST" && request.path().starts_with("/pooler/")) {
     const auto result = co_await answer_pooler_host(loop_, store_, node_, request.target, request.body, peer.ip);
     if (result) co_return answer_json(200, wire::format_json_value(*result));
@@ -334,9 +342,11 @@ Task<void> serve(net::Loop& loop, Keeper& keeper, net::HttpServer& server, int& 
   net::Job monitoring = loop.start(keeper.monitor(), "monitoring");
   net::Job repair = loop.start(keeper.repair_etcd(), "etcd");
   net::Job files = loop.start(keeper.keep_files(), "files");
+  net::Job passwords = loop.start(keeper.sync_passwords(), "passwords");
   while (!co_await signals.next(loop.after(24h))) {
   }
   co_await files.stop();
+  co_await passwords.stop();
   co_await repair.stop();
   co_await monitoring.stop();
   loop.stop();

@@ -239,8 +239,6 @@ Outcome<void> wait_write(Context& context, const node::NodeFile& as_known, BootT
   node::NodeFile node = as_known;
   Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
-  auto secrets = node::ensure_secrets(node);
-  if (!secrets) return tl::unexpected(as_failure(secrets.error()));
   bool may_ask = false;
   return wait_until(context, node, deadline, "a write through the pooler", [&]() -> Result<void> {
     if (!may_ask) {
@@ -254,6 +252,8 @@ Outcome<void> wait_write(Context& context, const node::NodeFile& as_known, BootT
         target.members = node_target(node).members;
         return fail(Errc::unavailable, sight.problems.empty() ? "no primary yet" : join(sight.problems, "; "));
       }
+      const auto secrets = node::ensure_secrets(node);  // the keeper may have fetched rotated passwords
+      if (!secrets) return tl::unexpected(secrets.error());
       if (auto set = ensure_pooler_login(context.loop, node::superuser_at(node, leader->address, node::kPostgresPort),
                                          secrets->pooler, 3s);
           !set)

@@ -44,8 +44,8 @@ Done verify_pooler_host(Context& context, const node::NodeFile& node, BootTime d
   if (!secrets) return tl::unexpected(as_failure(secrets.error()));
   net::PgTarget target = node::superuser_at(node, "127.0.0.1", node::kPoolerPort);
   target.user = local::kPoolerUser;
-  target.password = secrets->pooler;
   const auto served = wait_until(context, node, deadline, "a query through the pooler", [&] {
+    target.password = node::ensure_secrets(node).value_or(*secrets).pooler;  // the keeper may fetch a rotated one
     const BootTime soon = context.loop.after(5s);
     return net::run_blocking(context.loop, query_through_pooler(context.loop, target, soon), soon + 100ms);
   });

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "deploy/server/monitoring/state.h"
+#include "deploy/common/rotation_files.h"
 #include "deploy/server/setup.h"
 #include "os/files.h"
 
@@ -19,7 +20,13 @@ Result<JoinRequest> authenticate_pooler_host(const NodeFile& node, const std::st
   if (!request) return request;
   const auto secrets = ensure_secrets(node);
   if (!secrets) return tl::unexpected(secrets.error());
-  if (secrets->pooler.empty() || net::sha256_hex(secrets->pooler.reveal()) != net::sha256_hex(request->secret.reveal()))
+  auto accepted =
+      local::read_rotation(node.in_folder("secrets")).value_or(wire::PasswordRotation()).both_passwords("pooler");
+  accepted.push_back(secrets->pooler);
+  const auto matches = [&](const Secret& password) {
+    return !password.empty() && net::sha256_hex(password.reveal()) == net::sha256_hex(request->secret.reveal());
+  };
+  if (std::ranges::none_of(accepted, matches))
     return fail(Errc::denied, fmt::format("wrong password: sudo pgdba cluster set-password {} --name {}",
                                           local::kPoolerUser, node.cluster));
   request->role = Role::pooler;

@@ -1,10 +1,10 @@
 #include "deploy/server/pooler_keeper.h"
 
 #include <csignal>
-#include <thread>
 
 #include "deploy/server/join.h"
 #include "deploy/server/monitoring/state.h"
+#include "deploy/server/password_sync.h"
 #include "deploy/server/setup.h"
 #include "net/log.h"
 #include "net/notify.h"
@@ -82,6 +82,8 @@ void run_pooler_keeper(NodeFile node) {
   net::notify_systemd("READY=1");
   std::optional<net::TlsFiles> loaded;
   std::string problem;
+  PasswordSync passwords(loop, node);
+  loop.run_blocking(passwords.poll(), loop.after(5s));
   for (;;) {
     const auto refreshed = refresh_pooler_host(loop, node).and_then([&] { return configure_pooler_metrics(node); });
     if (refreshed.value_or(false)) loaded.reset();
@@ -89,7 +91,7 @@ void run_pooler_keeper(NodeFile node) {
     if (std::exchange(problem, text) != text && !refreshed) log::warning("keeper", "{}", text);
     // A pooler that has just started does not handle SIGHUP yet, so the signal follows the pause.
     const auto pooler = !loaded || loaded->changed() ? find_service_process(node, "pooler") : std::nullopt;
-    std::this_thread::sleep_for(5s);
+    loop.run_blocking(passwords.run(), loop.after(5s));
     if (!pooler) continue;
     loaded = net::TlsFiles({node.certificate(), node.authority_certificate()});
     os::send_signal(*pooler, SIGHUP);

@@ -20,6 +20,7 @@ class ServerDeployment final : public ExternalDeployment {
   Outcome<PsqlLaunch> psql(Context& context) const override;
   Door member_connection(const Sight& sight, size_t index) const override;
   Outcome<PasswordStore> password_store() const override;
+  Outcome<std::shared_ptr<PasswordHosts>> password_hosts() const override;
   Outcome<std::vector<std::string>> log_sources(const std::vector<std::string>& wanted) const override;
   Outcome<void> read_logs(const LogsOptions& options, const local::LogSink& sink) const override;
   std::optional<CapturedLog> capture_log() const override;
