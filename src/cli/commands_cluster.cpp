@@ -216,6 +216,7 @@ void add_cluster_commands(CLI::App& app, Parsed& parsed) {
   add_pause(*group, parsed, false);
   add_config(*group, parsed);
   add_set_password(*group, parsed);
+  add_rotate_passwords(*group, parsed);
   group->allow_extras();
   group->footer(
       "Examples:\n  pgdba cluster connect --name prod --patroni-url http://db1:8008\n  pgdba cluster status --name "
