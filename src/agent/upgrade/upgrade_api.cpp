@@ -61,6 +61,8 @@ Result<void> UpgradeApi::check_cluster() const {
     return fail(Errc::denied, "etcd does not confirm a leader");
   if (local_.reading().newcomer.started_elsewhere)
     return fail(Errc::denied, "its server was started outside pgdba: pgdba cluster restart --pending");
+  if (!node_.settings().restapi.rotating_passwords.empty())
+    return fail(Errc::denied, "a password rotation is unfinished: pgdba cluster rotate-passwords");
   if (cluster.failover && cluster.failover->value.present())
     return fail(Errc::denied, "a switchover is scheduled or in progress");
   for (const auto& [name, pooler] : cluster.poolers) {

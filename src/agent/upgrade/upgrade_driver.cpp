@@ -102,6 +102,7 @@ Task<void> UpgradeDriver::run() {
       if (record_ && record_->undecided()) upgrader_.job_ended(interrupted, loop_.now());
     }
     co_await step();
+    co_await remove_unused_workspace();
     const bool clients_wait = record_ && record_->hold != Duration{};
     const Duration idle = view_.mark.stage != UpgradeStage::none || suspended_ ? Duration(500ms) : Duration(1h);
     if (!needs_restart()) co_await wake_.wait_for(clients_wait ? Duration(10ms) : idle);
@@ -135,6 +136,16 @@ Task<void> UpgradeDriver::step() {
     log::warning("upgrade", "could not update etcd: {}", written.error().text);
     co_await loop_.sleep_for(500ms);
   }
+}
+
+// An upgrade that ends before the conversion leaves an empty cluster of the new version behind.
+Task<void> UpgradeDriver::remove_unused_workspace() {
+  const bool in_use = view_.mark.stage != UpgradeStage::none || (record_ && record_->undecided());
+  if (!std::exchange(workspace_was_in_use_, in_use) || in_use) co_return;
+  const std::string workspace = local_.settings().layout.in_state("upgrade");
+  if (!os::exists(workspace) || os::exists(workspace + "/began")) co_return;
+  const ha::UpgradeJobResult result = co_await jobs_.run(ha::UpgradeJob::undo, model::Upgrade());
+  if (!result.error.empty()) log::warning("upgrade", "could not remove {}: {}", workspace, result.error);
 }
 
 Task<void> UpgradeDriver::run_job(ha::UpgradeJob job, model::Upgrade record) {

@@ -34,6 +34,7 @@ class UpgradeDriver {
  private:
   Task<void> step();
   Task<void> store_mark(model::UpgradeMark mark);
+  Task<void> remove_unused_workspace();
   Task<void> run_job(ha::UpgradeJob job, model::Upgrade record);
 
   net::Loop& loop_;
@@ -47,7 +48,7 @@ class UpgradeDriver {
   std::string record_json_, state_;
   std::optional<model::Upgrade> record_;
   net::Job job_;
-  bool suspended_ = false, data_replaced_ = false;
+  bool suspended_ = false, data_replaced_ = false, workspace_was_in_use_ = true;
   std::optional<BootTime> stop_deadline_;
 };
 

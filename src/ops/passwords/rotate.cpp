@@ -7,6 +7,7 @@
 #include "net/certificates.h"
 #include "net/password.h"
 #include "ops/passwords/rotation_checks.h"
+#include "ops/upgrade/upgrade.h"
 #include "wire/stored_password.h"
 
 namespace pgdba::ops {
@@ -168,6 +169,7 @@ Outcome<RotatedPasswords> PasswordRotator::run() {
   const Progress& progress = action_.progress();
   if (action_.before.pause)
     return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume" + action_.target.flag());
+  if (auto allowed = refuse_during_upgrade(action_.before); !allowed) return tl::unexpected(allowed.error());
   const auto stored = local::read_rotation(directory_);
   if (!stored) return tl::unexpected(as_failure(stored.error(), "repair or remove that file, then: " + command_));
   rotation_ = *stored;
