@@ -1,5 +1,6 @@
 // One program, several processes: the guardian and the supervisor start small, before anything else is built; the agent
 // has the rest; everything that a person types is the command line.
+#include <cstdio>
 #include <string>
 #include <string_view>
 #include <sys/prctl.h>
@@ -12,6 +13,7 @@
 #include "deploy/keeper.h"
 #include "deploy/supervisor/supervisor.h"
 #include "guardian/guardian.h"
+#include "os/executable.h"
 #include "pooler/main.h"
 #include "upgrade/main.h"
 
@@ -34,6 +36,7 @@ int main(int argc, char** argv) {
   if (command == "supervisor" && argc == 4) return pgdba::local::supervisor_main(argv[2], argv[3]);
   if (command == "keeper" && argc == 3) return pgdba::node::keeper_main(argv[2]);
   if (command == "container-config" && argc == 3) return pgdba::deploy::container_config_main(argv[2]);
+  if (command == pgdba::os::kCheckCommand) return std::fputs(pgdba::os::kCheckOutput, stdout) < 0;
   if (command == "backup-job") return pgdba::backup::job_main();
   if (command == "upgrade-job") return pgdba::upgrade::job_main();
   if (command == "agent") return pgdba::agent::agent_main(std::vector<std::string>(argv + 2, argv + argc));
