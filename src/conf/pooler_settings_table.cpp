@@ -201,7 +201,7 @@ constexpr SettingRow kRows[] = {
     row<&S::stats_period, 1>("stats_period", "60", Y, U, "Interval for computing and logging average statistics."),
     row<&S::stats_users>("stats_users", "", Y, E, "Users allowed to run read-only admin console commands."),
     row<&S::suspend_timeout>("suspend_timeout", "10", Y, R, "How long SUSPEND waits for buffers to be flushed.",
-                             "there is no online restart (-R); use so_reuseport and peers"),
+                             "there is no SUSPEND or -R; use --replace, or so_reuseport and peers"),
     row<&S::switchover_drain_timeout>("switchover_drain_timeout", "2", Y, U, "How long a switchover waits for open transactions to finish."),
     row<&S::syslog>("syslog", "0", Y, U, "Logs to syslog."),
     row<&S::syslog_facility>("syslog_facility", "daemon", Y, U, "Syslog facility, such as daemon or local0."),

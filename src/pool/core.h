@@ -200,6 +200,7 @@ class Core {
   void close_clients(const Database& of, const Farewell& farewell);
   void set_disabled(std::string_view database, bool disabled);  // refuses new clients
   [[nodiscard]] bool paused(std::string_view database) const;   // itself, not because everything is
+  [[nodiscard]] bool any_paused_or_disabled() const { return paused_ || !paused_databases_.empty() || !disabled_.empty(); }
   [[nodiscard]] bool disabled(std::string_view database) const { return disabled_.contains(database); }
   struct Remaining {
     int servers = 0;  // all that are there

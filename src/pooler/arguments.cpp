@@ -46,7 +46,7 @@ Result<Arguments> parse_arguments(const std::vector<std::string>& words) {
         return true;
       case 'R':
         return fail(Errc::invalid,
-                    "-R (online restart) is not supported. Start the new process alongside the old one with so_reuseport = 1 in both files"
+                    "-R (online restart) is not supported. Use --replace PID, or start the new process alongside the old one with so_reuseport = 1 in both files"
                     " (each with its own unix_socket_dir and pidfile), then send the old one SIGTERM: it exits when its last client disconnects");
       default: return false;
     }
@@ -109,7 +109,8 @@ Options
   -u, --user=USER     as root: switch to USER once the sockets are bound (overrides `user` in FILE)
   -V, --version       print the version and exit
   -h, --help          print this help and exit
-  -R, --reboot        not supported: run two processes with so_reuseport = 1 instead
+  --replace PID       without FILE: restart that pooler without refusing or disconnecting a client
+  -R, --reboot        not supported: use --replace, or run two processes with so_reuseport = 1
 
 Signals
   HUP                 reload FILE and the files it references; on error, log it and keep the old configuration

@@ -58,6 +58,11 @@ Result<void> PidFile::claim(const std::string& path) {
   return {};
 }
 
+Result<void> PidFile::take_over(const std::string& path) {
+  path_ = path;
+  return path.empty() ? Result<void>() : os::write_atomic(path, fmt::format("{}\n", ::getpid()), 0644, false);
+}
+
 PidFile::~PidFile() {
   if (path_.empty()) return;
   auto pid = read_pid(path_);

@@ -20,6 +20,7 @@ class PidFile {
 
   static Result<void> check(const std::string& path);  // could it be claimed?
   Result<void> claim(const std::string& path);
+  Result<void> take_over(const std::string& path);  // from a running process; does nothing for an empty path
 
  private:
   std::string path_;

@@ -15,6 +15,7 @@
 #include "pooler/cluster_source.h"
 #include "pooler/leader_query.h"
 #include "wire/cluster_json.h"
+#include "wire/drain_tag.h"
 #include "wire/json_value.h"
 #include "wire/rest_cluster.h"
 
@@ -162,6 +163,7 @@ struct LeaderWatch::Impl {
       // The key of a replaced primary remains until its lease expires.
       const bool replaced = member.role == model::Role::primary && !out.leader.empty() && !one.leader;
       one.running = member.state == model::PgState::running && !replaced;
+      if (member.role == model::Role::replica && member.tags.other.contains(wire::kDrainTag)) one.running = false;
       one.role = std::string(model::to_string(member.role));
       one.state = std::string(model::to_string(member.state));
       one.timeline = member.timeline;
@@ -322,6 +324,7 @@ struct LeaderWatch::Impl {
     if (!result->written) co_return false;
     record = wanted;
     reported_revision = revision;
+    options.registered();
     co_return true;
   }
 

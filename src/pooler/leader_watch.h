@@ -82,6 +82,7 @@ class LeaderWatch {
     // Instead of etcd's `endpoints`. The password is that of `user`, and can change with a reload.
     std::vector<std::string> agents = {};
     std::function<Secret()> agent_password = {};
+    std::function<void()> registered = [] {};  // called on the watch's thread after each write of this pooler's key
   };
   struct Load {
     int in_flight = 0;

@@ -92,6 +92,16 @@ Result<void> Listeners::open(const conf::PoolerSettings& settings, std::vector<s
   return {};
 }
 
+void Listeners::adopt(std::vector<Socket> sockets, size_t workers) {
+  sockets_ = std::move(sockets);
+  size_t previous_workers = 1;
+  for (const Socket& socket : sockets_) previous_workers = std::max(previous_workers, socket.worker + 1);
+  for (Socket& socket : sockets_) {
+    socket.worker %= workers;
+    socket.shared = socket.shared || previous_workers != workers;
+  }
+}
+
 void Listeners::set_defer_accept(bool on) {
   for (const Socket& socket : sockets_) {
     if (socket.tcp) set(socket.fd, IPPROTO_TCP, TCP_DEFER_ACCEPT, on ? kDeferSeconds : 0);

@@ -32,6 +32,9 @@ class Listeners {
 
   // All that the settings ask for, or what a service manager has opened for us (LISTEN_FDS), which then is all.
   Result<void> open(const conf::PoolerSettings& settings, std::vector<std::string>& warnings);
+  // Instead of open(): the sockets of the previous process, which may have had another number of workers.
+  void adopt(std::vector<Socket> sockets, size_t workers);
+  void own_unix_path(std::string path) { unix_path_ = std::move(path); }
   void set_defer_accept(bool on);  // while they are open
   // The file of the unix socket, so that it can be given to another user; empty: none.
   [[nodiscard]] const std::string& unix_path() const { return unix_path_; }

@@ -15,6 +15,7 @@
 #include <unistd.h>
 #include <utility>
 
+#include "base/base64.h"
 #include "base/version.h"
 #include "conf/pooler_rules.h"
 #include "net/log.h"
@@ -41,13 +42,15 @@ std::vector<std::string> urls_of(const conf::Endpoints& endpoints) {
 
 }  // namespace
 
-Process::Process(Arguments arguments, Loaded loaded)
+Process::Process(Arguments arguments, Loaded loaded, Inheritance inherited)
     : arguments_(std::move(arguments)),
+      inherited_(std::move(inherited)),
       loaded_(std::make_shared<const Loaded>(std::move(loaded))),
       seed_(32, '\0'),
       resolver_(net::Resolver::system_lookup, os::boot_now_us) {}
 
 Process::~Process() {
+  predecessors_.release();
   end_watch();
   http_.reset();
   for (std::thread& thread : threads_) {
@@ -65,6 +68,7 @@ std::shared_ptr<const Loaded> Process::loaded() const {
 }
 
 int Process::die(const std::string& why) {
+  if (inherited_.channel) (void)os::send_message(inherited_.channel, {"error", why});
   if (logging_) log::fatal("pooler", why);
   if (!logging_ || arguments_.quiet || arguments_.daemon) fmt::print(stderr, "pgdba pooler: {}\n", why);
   return 1;
@@ -98,8 +102,10 @@ int Process::run() {
       ending_.next_drain = now + kDrain;
       check_shutdown();
     }
-    std::array<pollfd, 2> ready = {pollfd{signals_, POLLIN, 0}, pollfd{wakeup_, POLLIN, 0}};
-    const auto until = shutting_down_ ? ending_.next_drain : next_look;
+    std::vector<pollfd> ready;
+    for (const int fd : {signals_, wakeup_, control_.get(), successor_.get()}) ready.push_back({fd, POLLIN, 0});
+    for (const int fd : predecessors_.descriptors()) ready.push_back({fd, POLLIN, 0});
+    const auto until = shutting_down_ ? ending_.next_drain : awaited_.empty() ? next_look : now + kDrain;
     const auto wait = std::chrono::duration_cast<std::chrono::milliseconds>(until - now).count() + 1;
     if (::poll(ready.data(), ready.size(), static_cast<int>(std::max<int64_t>(0, wait))) < 0 && errno != EINTR) break;
     uint64_t count = 0;
@@ -114,6 +120,7 @@ int Process::run() {
     for (const auto& each : work) {
       if (!ending_.done) each();
     }
+    if (!ending_.done) serve_other_processes();
   }
   return ending_.code;
 }
@@ -130,10 +137,11 @@ Result<void> Process::start() {
     if (settings.pidfile.empty()) return fail(Errc::invalid, "daemon needs pidfile configured");
     if (settings.logfile.empty() && !settings.syslog) return fail(Errc::invalid, "daemon needs logfile configured");
   }
-  if (!settings.pidfile.empty()) {
+  const bool replaces = static_cast<bool>(inherited_.channel);
+  if (!settings.pidfile.empty() && !replaces) {
     if (auto free = PidFile::check(settings.pidfile); !free) return free;
   }
-  if (arguments_.daemon) {
+  if (arguments_.daemon && !replaces) {
     if (auto entered = background_.enter(); !entered) return entered;
   }
   // Before the first thread, which would get them else.
@@ -147,7 +155,7 @@ Result<void> Process::start() {
   file_limit_ = raise_file_limit();
 
   std::vector<std::string> warnings = loaded->warnings;
-  if (auto opened = listeners_.open(settings, warnings); !opened) {
+  if (auto opened = replaces ? inherit_listeners(settings) : listeners_.open(settings, warnings); !opened) {
     for (const std::string& warning : warnings) fmt::print(stderr, "pgdba pooler: {}\n", warning);
     return opened;
   }
@@ -157,7 +165,7 @@ Result<void> Process::start() {
   if (::getuid() == 0 || ::geteuid() == 0) return fail(Errc::invalid, "PgBouncer should not run as root: user \"" + user + "\" is root, too");
   if (auto opened = open_log(); !opened) return opened;
   logging_ = true;
-  if (!settings.pidfile.empty()) {
+  if (!settings.pidfile.empty() && !replaces) {
     if (auto claimed = pid_file_.claim(settings.pidfile); !claimed) return claimed;
   }
   for (const std::string& warning : warnings) log::warning("pooler", "{}", warning);
@@ -165,13 +173,14 @@ Result<void> Process::start() {
 
   if (settings.auth_seed_file.empty()) {
     RAND_bytes(reinterpret_cast<unsigned char*>(seed_.data()), static_cast<int>(seed_.size()));
+    if (replaces) seed_ = base64_decode(inherited_.seed).value_or(seed_);
   } else {
     auto seed = load_seed(settings.auth_seed_file);
     if (!seed) return fail(seed.error().code, "auth_seed_file: " + seed.error().text);
     seed_ = std::move(*seed);
   }
   make_workers(loaded);
-  if (auto serving = serve_http(settings.http_listen); !serving) return serving;
+  if (auto serving = serve_http(replaces ? std::nullopt : settings.http_listen); !serving) return serving;
   if (auto watched = watch_cluster(); !watched) return watched;
   running_ = workers_.size();
   for (auto& worker : workers_) {
@@ -181,6 +190,8 @@ Result<void> Process::start() {
       wake();
     });
   }
+  open_control_socket();
+  if (auto taken = replaces ? take_over_from_predecessor() : Result<void>(); !taken) return taken;
   say_up();
   return {};
 }
@@ -204,7 +215,7 @@ void Process::make_workers(const std::shared_ptr<const Loaded>& loaded) {
     directories_.back()->attach(*workers_.back());
   }
   for (const Listeners::Socket& socket : listeners_.sockets()) {
-    workers_[socket.worker]->listen(socket.fd, socket.tcp, socket.shared);
+    if (!inherited_.channel) workers_[socket.worker]->listen(socket.fd, socket.tcp, socket.shared);
     if (socket.worker == 0) log::info("pooler", "listening on {}", socket.text);
   }
   console_ = std::make_unique<Console>(workers_, limits_);
@@ -288,8 +299,9 @@ void Process::say_up() {
 
 Result<void> Process::watch_cluster() {
   const conf::PoolerSettings settings = loaded()->config.settings;
-  const auto news = [this](const ClusterNews& now) {
+  const auto news = [this, registers = settings.reads_cluster_keys()](const ClusterNews& now) {
     on_every_worker([now](Worker&, ClientDirectory& directory) { directory.apply(now); });
+    if (now.known && !registers) follows_cluster_ = true;
   };
   if (!settings.reads_cluster_keys()) {
     if (settings.cluster_api.addresses.empty()) return {};
@@ -320,7 +332,8 @@ Result<void> Process::watch_cluster() {
     options.key_file = settings.cluster_dcs_key_file;
     options.scope = settings.cluster_scope;
     options.name_space = settings.cluster_namespace;
-    options.port = settings.so_reuseport || settings.listen_addr.names.empty() ? 0 : settings.listen_port;
+    options.registered = [this] { follows_cluster_ = true; };
+    options.port = inherited_.channel || settings.so_reuseport || settings.listen_addr.names.empty() ? 0 : settings.listen_port;
     options.drain = drain_timeout(loaded()->config);
     options.refuse = [this](const std::string& why) {
       post([this, why] {

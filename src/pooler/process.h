@@ -23,6 +23,7 @@
 #include "pooler/console/http.h"
 #include "pooler/daemon.h"
 #include "pooler/directory.h"
+#include "pooler/handover.h"
 #include "pooler/leader_watch.h"
 #include "pooler/limits.h"
 #include "pooler/listeners.h"
@@ -36,7 +37,7 @@ inline constexpr std::string_view kShutdown = "server shutting down";  // what c
 
 class Process : public ProcessControl {
  public:
-  Process(Arguments arguments, Loaded loaded);
+  Process(Arguments arguments, Loaded loaded, Inheritance inherited = {});
   ~Process() override;
 
   int run();  // the exit code
@@ -46,6 +47,8 @@ class Process : public ProcessControl {
   void shutdown(ShutdownMode mode) override;
   Result<std::string> set(std::string_view key, std::string_view value) override;
   [[nodiscard]] bool shutting_down() const override { return shutting_down_; }
+  void forward(std::vector<std::string> words, std::function<void(bool)> done) override;
+  [[nodiscard]] bool has_predecessors() const override { return has_predecessors_; }
 
   // For the console: what is in force now.
   [[nodiscard]] std::shared_ptr<const Loaded> loaded() const;
@@ -103,7 +106,23 @@ class Process : public ProcessControl {
   void wake();
   int die(const std::string& why);
 
+  // process_handover.cpp
+  bool holds_on_all_workers(const std::function<bool(Worker&)>& condition);  // blocks
+  void open_control_socket();
+  void serve_restart_request();
+  Result<void> start_successor(const os::Fd& executable);
+  Result<void> send_inheritance(const os::Fd& channel);
+  Result<void> switch_to_successor(const os::Fd& channel, const os::ProcessId& successor);
+  Result<void> inherit_listeners(const conf::PoolerSettings& settings);
+  Result<void> take_over_from_predecessor();
+  // process_drain.cpp
+  static void adjust_for_drain(conf::PoolerConfig& config);
+  void begin_drain();
+  void serve_other_processes();
+  bool run_forwarded(const os::ControlMessage& message);  // false: not complete yet
+
   const Arguments arguments_;
+  Inheritance inherited_;
   mutable std::mutex mutex_;  // of loaded_ and posted_
   std::mutex reloading_;      // one change of the configuration at a time
   std::shared_ptr<const Loaded> loaded_;
@@ -131,6 +150,10 @@ class Process : public ProcessControl {
   std::vector<std::thread> threads_;
   std::atomic<size_t> running_ = 0;
   StatsPeriod period_;
+  os::Fd control_, successor_;
+  std::atomic<bool> follows_cluster_ = false, draining_ = false, has_predecessors_ = false;
+  std::vector<os::ControlMessage> awaited_;
+  Predecessors predecessors_;
 };
 
 }  // namespace pgdba::pooler

@@ -5,8 +5,10 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "base/error.h"
 
@@ -30,6 +32,13 @@ class ProcessControl {
   // as it is.
   virtual Result<std::string> set(std::string_view key, std::string_view value) = 0;
   [[nodiscard]] virtual bool shutting_down() const = 0;
+
+  // Sends a request to the processes that drain after an online restart (handover.h). `done` may be empty. It is called
+  // on any thread, and immediately if there is no such process.
+  virtual void forward(std::vector<std::string> /*words*/, std::function<void(bool)> done) {
+    if (done) done(false);
+  }
+  [[nodiscard]] virtual bool has_predecessors() const { return false; }
 };
 
 }  // namespace pgdba::pooler

@@ -32,6 +32,8 @@ void Process::on_signal(int number) {
     }
     case SIGINT:
     case SIGTERM:
+      // systemd signals every process of the unit, and the current process forwards its shutdown as well.
+      if (shutting_down_ && draining_) return;
       if (shutting_down_) {
         log::info("pooler", "got {} while shutting down, fast exit", name);
         return end("");
@@ -49,6 +51,7 @@ void Process::on_signal(int number) {
       } else {
         log::info("pooler", "got SIGUSR1, pausing all activity");
         pause(true);
+        forward({"PAUSE"}, {});
       }
       return;
     case SIGUSR2:
@@ -59,6 +62,7 @@ void Process::on_signal(int number) {
       } else {
         log::info("pooler", "got SIGUSR2, continuing from PAUSE");
         pause(false);
+        forward({"RESUME"}, {});
       }
       return;
     default: return;
@@ -78,25 +82,28 @@ void Process::shutdown(ShutdownMode mode) {
 }
 
 void Process::begin_shutdown(ShutdownMode mode) {
-  notify_systemd("STOPPING=1");
+  if (!draining_) notify_systemd("STOPPING=1");
   ending_.mode = mode;
   shutting_down_ = true;
   limits_.close(std::string(kShutdown));
   on_every_worker([](Worker& worker, ClientDirectory&) { worker.stop_listening_tcp(); });
-  if (mode == ShutdownMode::wait_for_servers) pause(true);
+  if (mode == ShutdownMode::wait_for_servers) {
+    pause(true);
+    forward({"SHUTDOWN"}, {});
+  }
   ending_.next_drain = Clock::now() + kDrain;  // who gave the order has its answer before others hear of it
 }
 
 void Process::check_shutdown() {
   if (ending_.done) return;
   if (ending_.mode == ShutdownMode::wait_for_clients) {
-    if (limits_.nobody_is_in()) end("client connections dropped, exiting");
+    if (limits_.nobody_is_in() && predecessors_.empty()) end("client connections dropped, exiting");
     return;
   }
   // Who waits for a server would wait for ever.
   on_every_worker([](Worker& worker, ClientDirectory&) { worker.core().close_waiting({.text = kShutdown}); });
   ask_totals([this](const Totals& totals) {
-    if (totals.lent == 0) end("server connections dropped, exiting");
+    if (totals.lent == 0 && predecessors_.empty()) end("server connections dropped, exiting");
   });
 }
 
@@ -113,11 +120,12 @@ void Process::end(const std::string& why) {
   log::error("pooler", "a worker did not exit");
   log::flush();
   if (!listeners_.unix_path().empty()) ::unlink(listeners_.unix_path().c_str());
-  if (const std::string& path = loaded()->config.settings.pidfile; !path.empty()) ::unlink(path.c_str());
+  if (const std::string& path = loaded()->config.settings.pidfile; !path.empty() && !draining_) ::unlink(path.c_str());
   ::_exit(0);
 }
 
 Result<void> Process::reload() {
+  forward({"RELOAD"}, {});
   std::lock_guard reloading(reloading_);
   const std::shared_ptr<const Loaded> running = loaded();
   // Whoever rotates the log wants a new file even when there is a mistake in ours.
@@ -161,12 +169,14 @@ Result<std::string> Process::set(std::string_view key, std::string_view value) {
     else notice = "TLS settings could not be applied, still using old configuration: " + tls.error().text;
   }
   apply(std::move(fresh));
+  forward({"SET", std::string(key), std::string(value)}, {});
   return notice;
 }
 
 // The new configuration is in force. Called with reloading_ held.
 void Process::apply(Loaded fresh) {
   const std::shared_ptr<const Loaded> running = loaded();
+  if (draining_) adjust_for_drain(fresh.config);
   fresh.number = running->number + 1;
   auto shared = std::make_shared<const Loaded>(std::move(fresh));
   {
@@ -179,7 +189,7 @@ void Process::apply(Loaded fresh) {
       settings.syslog_facility != running->config.settings.syslog_facility) {
     if (auto opened = open_log(); !opened) log::error("pooler", "{}; keeping the current log destination", opened.error().text);
   }
-  if (!shutting_down_) listeners_.set_defer_accept(settings.tcp_defer_accept);
+  if (!shutting_down_ && !draining_) listeners_.set_defer_accept(settings.tcp_defer_accept);
   if (settings.http_listen != running->config.settings.http_listen) {
     if (auto serving = serve_http(settings.http_listen); !serving) log::error("pooler", "{}", serving.error().text);
   }
@@ -257,7 +267,7 @@ void Process::say_stats(const Totals& now, double seconds) {
       rate(&pool::Stats::binds), rate(&pool::Stats::received), rate(&pool::Stats::sent),
       mean(&pool::Stats::transaction_us, &pool::Stats::transactions), mean(&pool::Stats::query_us, &pool::Stats::queries), rate(&pool::Stats::wait_us));
   if (loaded()->config.settings.log_stats) log::info("pooler", "{}", line);
-  notify_systemd("STATUS=" + line);
+  if (!draining_) notify_systemd("STATUS=" + line);
 }
 
 }  // namespace pgdba::pooler

@@ -88,6 +88,10 @@ void Worker::stop_listening_tcp() {
   std::erase_if(accepting_.listeners, [](const Socket* socket) { return socket->dead; });
 }
 
+void Worker::stop_listening() {
+  for (Socket* socket : std::exchange(accepting_.listeners, {})) bury(*socket);
+}
+
 // By a posted call, so that what was posted before is done.
 void Worker::stop(std::string farewell) {
   post([this, farewell = std::move(farewell)] {

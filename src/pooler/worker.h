@@ -56,6 +56,11 @@ class Worker : public pool::Host {
   // A listening socket, non-blocking; owned from now on. `shared`: its clients are given to all workers in turn.
   void listen(int fd, bool tcp, bool shared);
   void stop_listening_tcp();  // the console stays within reach, by the unix socket
+  void stop_listening();
+  // epoll keeps a closed socket while a child process has a copy, so from now on sockets are removed explicitly.
+  void prepare_fork() { forks_ = true; }
+  // From any thread: passes a cancel request to all workers except `skipped`. `done` is called on any thread.
+  void cancel_in_process(const wire::CancelKey& key, const Worker* skipped, std::function<void(bool delivered)> done);
   void run();    // until stop()
   void stop(std::string farewell);  // from any thread; clients read it
   void post(std::function<void()> work);  // from any thread: runs on this one
@@ -169,6 +174,7 @@ class Worker : public pool::Host {
   const size_t number_;
   Console* console_ = nullptr;
   ProcessControl* process_ = nullptr;
+  bool forks_ = false;
   Crew crew_;                             // only the first worker's is used
   std::vector<Worker*> on_thread_{this};  // whose rounds its own thread does
   const int own_epoll_;

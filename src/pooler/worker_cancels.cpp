@@ -4,11 +4,13 @@
 #include <sys/epoll.h>
 #include <sys/socket.h>
 
+#include "base/base64.h"
 #include "net/log.h"
 #include "net/resolver.h"
 #include "pooler/address.h"
 #include "pooler/directory.h"
 #include "pooler/limits.h"
+#include "pooler/process_control.h"
 #include "pooler/worker.h"
 #include "wire/pg_startup.h"
 
@@ -77,15 +79,25 @@ bool Worker::begin_cancel(const sockaddr_storage& address, unsigned size, const 
 }
 
 bool Worker::cancel_for(pool::Client& requester, const wire::CancelKey& key) {
-  if (colleagues_.size() <= 1) return false;
-  auto missing = std::make_shared<std::atomic<size_t>>(colleagues_.size() - 1);
+  if (colleagues_.size() <= 1 && (process_ == nullptr || !process_->has_predecessors())) return false;
+  const auto done = [this, id = requester.id](bool delivered) { post([this, id, delivered] { core_.peer_cancelled(id, delivered); }); };
+  cancel_in_process(key, this, [this, key, done](bool delivered) {
+    if (delivered || process_ == nullptr) return done(delivered);
+    process_->forward({"cancel", std::to_string(key.pid), base64_encode(key.secret)}, done);
+  });
+  return true;
+}
+
+void Worker::cancel_in_process(const wire::CancelKey& key, const Worker* skipped, std::function<void(bool delivered)> done) {
+  auto missing = std::make_shared<std::atomic<size_t>>(colleagues_.size());
   auto any = std::make_shared<std::atomic<bool>>(false);
-  const std::function<void(bool)> ended = [this, id = requester.id, missing, any](bool delivered) {
+  const std::function<void(bool)> ended = [done = std::move(done), missing, any](bool delivered) {
     if (delivered) *any = true;
-    if (missing->fetch_sub(1) == 1) post([this, id, any] { core_.peer_cancelled(id, *any); });
+    if (missing->fetch_sub(1) == 1) done(*any);
   };
+  if (skipped != nullptr) ended(false);
   for (const auto& colleague : colleagues_) {
-    if (colleague.get() == this) continue;
+    if (colleague.get() == skipped) continue;
     colleague->post([other = colleague.get(), key, ended] {
       pool::Client& proxy = other->core_.accept(nullptr);
       proxy.own = true;
@@ -93,7 +105,6 @@ bool Worker::cancel_for(pool::Client& requester, const wire::CancelKey& key) {
       other->core_.cancel(key, false, &proxy);
     });
   }
-  return true;
 }
 
 void Worker::cancel_at_peer(pool::Client& requester, int peer, const wire::CancelKey& key) {

@@ -89,7 +89,10 @@ void Worker::end_round(bool ticks) {
   if (!held_.empty()) let_held_go(false);
   core_.tidy();
   if (!departures_.empty()) depart();
-  for (Socket* socket : graves_) delete socket;
+  for (Socket* socket : graves_) {
+    if (forks_ || socket->kind == Kind::listener) ::epoll_ctl(socket->epoll, EPOLL_CTL_DEL, socket->fd, nullptr);
+    delete socket;
+  }
   graves_.clear();
 }
 

@@ -6,6 +6,7 @@
 #include "wire/access_settings.h"
 #include "wire/cluster_json.h"
 #include "wire/cluster_view.h"
+#include "wire/drain_tag.h"
 #include "wire/keys.h"
 #include "wire/upgrade_json.h"
 
@@ -32,7 +33,9 @@ std::string config_for_poolers(const model::DynamicConfig& config, std::string_v
 
 std::string member_for_poolers(model::Member member) {
   member.pending_restart_reason = {};  // contains parameter values
+  const bool draining = member.tags.other.contains(kDrainTag);
   member.tags = {};
+  if (draining) member.tags.other[kDrainTag] = "true";
   return format_member(member);
 }
 

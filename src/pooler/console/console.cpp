@@ -44,6 +44,12 @@ std::string_view doing(Verb verb) {
   }
 }
 
+// Runs the command in the processes that drain after an online restart, then `next` on the thread of `home`.
+void forward_command(Worker& home, std::vector<std::string> words, std::function<void()> next) {
+  if (home.process() == nullptr || words.empty()) return home.post(std::move(next));
+  home.process()->forward(std::move(words), [&home, next = std::move(next)](bool) { home.post(next); });
+}
+
 bool names_database(Verb verb) {
   return verb >= Verb::pause && verb <= Verb::kill;
 }
@@ -310,7 +316,9 @@ void Console::order(Worker& home, uint64_t client, const Command& command) {
           default: core.kill(name); break;
         }
       },
-      [this, &home, client] { answer(home, client); });
+      [this, &home, client, command] {
+        forward_command(home, {tag_of(command), command.argument}, [this, &home, client] { finish(home, client, {}); });
+      });
 }
 
 // PAUSE and WAIT_CLOSE: answered when the servers that they wait for have gone, on every worker.
@@ -325,6 +333,7 @@ void Console::wait(Worker& home, uint64_t client, const Command& command) {
   ++waiting_;
   const auto go_on = [this, &home, id = wait.id] { home.post([this, &home, id] { check(home, id); }); };
   if (command.verb == Verb::wait_close) return go_on();
+  forward_command(home, {"PAUSE", command.argument}, [] {});
   on_all([name = command.argument](Worker& worker) { worker.core().pause(name); }, go_on);
 }
 
@@ -346,8 +355,10 @@ void Console::check(Worker& home, uint64_t id) {
         const pool::Core::Remaining remaining = worker.core().remaining(name);
         *left += verb == Verb::pause ? remaining.servers : remaining.marked;
       },
-      [this, &home, id, left] {
-        home.post([this, &home, id, left] {
+      [this, &home, id, left, verb = wait->verb, name = wait->database] {
+        std::vector<std::string> words;
+        if (*left == 0) words = {verb == Verb::pause ? "await PAUSE" : "await WAIT_CLOSE", name};
+        forward_command(home, std::move(words), [this, &home, id, left] {
           Part& mine = *parts_[home.number()];
           auto found =
               std::find_if(mine.waits.begin(), mine.waits.end(), [id](const Wait& each) { return each.id == id; });
