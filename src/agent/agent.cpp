@@ -11,6 +11,7 @@
 #include "base/version.h"
 #include "net/log.h"
 #include "pg/server/processes.h"
+#include "wire/drain_tag.h"
 
 namespace pgdba::agent {
 
@@ -242,6 +243,7 @@ Task<Result<void>> Agent::serve() {
     if (request.method == "POST" && request.target == kHeartbeatPath) return answer_heartbeat(request, peer);
     if (PoolerRelay::takes(request)) return pooler_relay_.answer(request, peer);
     if (UpgradeApi::takes(request)) return upgrade_api_.answer(request, peer);
+    if (ProgramUpdates::takes(request)) return updates_.answer(request, peer);
     if (Backups::takes(request)) return backups_.answer(request, peer);
     if (ClientAccess::takes(request)) return client_access_.answer(request, peer);
     if (RotationFollower::takes(request)) return access_.rotation().answer(request, peer);
@@ -376,6 +378,13 @@ ha::View Agent::take_view() {
 void Agent::plan_restart(std::optional<PlannedRestart> plan) {
   planned_ = std::move(plan);
   log::info(kLog, "{}", planned_ ? fmt::format("a restart is scheduled at {}", record_of(*planned_).schedule) : "the scheduled restart is deleted");
+  wake_.notify();
+}
+
+void Agent::publish_drain_tag(bool draining) {
+  ha::Self self = self_of(settings_, run_id_, dynamic_.wanted());
+  if (draining) self.tags.other[wire::kDrainTag] = "true";
+  core_->set_self(std::move(self));
   wake_.notify();
 }
 

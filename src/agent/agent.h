@@ -25,6 +25,7 @@
 #include "agent/peers.h"
 #include "agent/planned_restart.h"
 #include "agent/pooler_relay.h"
+#include "agent/program_updates.h"
 #include "agent/rendering.h"
 #include "agent/rest/api.h"
 #include "agent/rest/node.h"
@@ -99,6 +100,7 @@ class Agent final : public rest::Node {
   void step();
   ha::View take_view();
   void follow_plan();
+  void publish_drain_tag(bool draining);
   void note_cluster();
   [[nodiscard]] std::vector<std::string> warnings() const;
   void render_files();
@@ -133,6 +135,7 @@ class Agent final : public rest::Node {
   AccessMonitor access_;
   SettingsCheck settings_check_;
   OutageCause outage_;
+  ProgramUpdates updates_{loop_, *this, local_};
   rest::Api api_;
   ui::Film film_;
   ui::Site site_;

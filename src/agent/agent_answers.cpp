@@ -5,6 +5,7 @@
 
 #include "agent/agent.h"
 #include "agent/own_metrics.h"
+#include "agent/reader_drain.h"
 #include "agent/rest/access.h"
 #include "agent/status.h"
 #include "net/log.h"
@@ -146,6 +147,11 @@ Task<Result<net::Response>> Agent::pass_on(std::string api_url, net::Request req
 }
 
 Task<Result<ha::Answer>> Agent::operate(ha::Request::Kind kind, bool force, BootTime deadline) {
+  std::optional<ReaderDrain> drain;
+  if (kind == ha::Request::Kind::restart && status().replica && cluster() != nullptr && !cluster()->poolers.empty()) {
+    drain.emplace(std::bind_front(&Agent::publish_drain_tag, this));
+    co_await ReaderDrain::wait(loop_, local_.server().local_target("pgdba_drain"), deadline);
+  }
   const uint64_t id = orders_.next_id++;
   if (upgrade_.suspended())
     co_return ha::Answer{id, false, "a major upgrade is not finished: pgdba cluster upgrade --finish"};

@@ -235,6 +235,7 @@ int agent_main(const std::vector<std::string>& arguments) {
   umask(077);
   // One arena: the helper threads allocate little, and each arena of their own would cost resident memory.
   mallopt(M_ARENA_MAX, 1);
+  enable_agent_restart(environment);
   for (;;) {
     if (const int code = run(file, reading->settings, environment); code != kBeginAnew) return code;
     if (auto again = read_settings(file, environment); again && again->ok()) reading = std::move(again);
