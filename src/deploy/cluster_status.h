@@ -8,6 +8,7 @@
 #include "client/observe.h"
 #include "deploy/context.h"
 #include "deploy/etcd_quorum.h"
+#include "deploy/program_survey.h"
 #include "deploy/supervisor/supervised.h"
 
 namespace pgdba::deploy {
@@ -53,6 +54,7 @@ struct FullSight {
   bool managed = false;         // the JSON field of that name
   bool down = false;            // no member responds, and the network cannot be the cause
   std::optional<EtcdQuorum> quorum{};
+  std::optional<ProgramSurvey> programs{};
 };
 
 }  // namespace pgdba::deploy

@@ -103,6 +103,8 @@ class Deployment {
   virtual std::optional<CapturedLog> capture_log() const { return {}; }  // recent lines that are not in files()
 
   virtual Outcome<std::unique_ptr<ServiceControl>> control(Context& context, Verb verb, double timeout_s) const = 0;
+  // Compares pgdba's services with the executables on disk. Agents also report themselves (survey_members()).
+  virtual ProgramSurvey survey_services(net::Loop&, const Sight&, Duration /*timeout*/) const { return {}; }
   virtual Done down(Context& context, const DownOptions& options) const = 0;
   virtual Outcome<void> check_reinit(const std::string& /*leader*/) const { return {}; }
 

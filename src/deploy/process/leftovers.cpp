@@ -84,6 +84,8 @@ void remove_segments(const std::string& data_dir) {
   }
 }
 
+}  // namespace
+
 Result<void> copy_program(const std::string& target) {
   auto open_as_caller = [] {
     os::ActAsCaller caller;
@@ -93,8 +95,6 @@ Result<void> copy_program(const std::string& target) {
   if (!from) return tl::unexpected(os::errno_error("cannot read the pgdba executable"));
   return os::copy_durably(from.get(), target, {.path = fmt::format("{}.{}.tmp", target, ::getpid()), .mode = 0755}, os::errno_error);
 }
-
-}  // namespace
 
 void remember_shared_memory(const ClusterFile& cluster, const std::string& node,
                             const std::vector<os::ProcessStat>& processes) {

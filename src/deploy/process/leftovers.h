@@ -19,6 +19,8 @@ void remember_shared_memory(const ClusterFile& cluster, const std::string& node,
 // the control segment that it names, and what was noted if no process maps it.
 void remove_shared_memory(const ClusterFile& cluster, const std::string& node);
 
+Result<void> copy_program(const std::string& target);  // this executable
+
 // The program that the cluster's user can execute: this one (then the path is empty and /proc/self/exe is used, which
 // works even when the folders above it are closed to that user), or a copy below `root` when its file itself is.
 Result<std::string> program_for(const os::Identity& identity, const std::string& root);

@@ -139,7 +139,8 @@ Outcome<void> run_supervisor(Progress& progress, const Machine& machine, const o
   if (machine.supervisor_is_another_program()) {
     progress.warn(
         fmt::format("{0} still runs the build of pgdba that started it; to update it: "
-                    "pgdba down --name {0} && pgdba up --name {0}",
+                    "pgdba cluster restart --name {0} --pending   (if it was started from another path: "
+                    "pgdba down --name {0} && pgdba up --name {0})",
                     cluster.name));
   }
   // A supervisor of an older build cannot start a pooler: it starts the program that it is itself. What it watches goes

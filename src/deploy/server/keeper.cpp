@@ -20,6 +20,7 @@
 #include "deploy/server/pooler_keeper.h"
 #include "deploy/server/renewal.h"
 #include "deploy/server/servers.h"
+#include "deploy/server/service_updates.h"
 #include "deploy/server/setup.h"
 #include "net/http_server.h"
 #include "net/log.h"
@@ -185,6 +186,7 @@ Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerA
     out.body = text ? *text : "";
     co_return out;
   }
+  if (request.path() == wire::kProgramsPath) co_return co_await answer_programs(loop_, node_, request, peer);
   if (request.method == "POST" && request.path() == "/requirements")
     co_return co_await answer_requirements(loop_, node_, request.body, peer.ip);
   if (request.method == "POST" && request.path() == "/etcd-data" && peer.certificate_verified) {
@@ -362,6 +364,8 @@ int keeper_main(const std::string& cluster) {
     log::fatal("keeper", node.error().text);
     return 1;
   }
+  enable_keeper_restart();
+  if (node->self.role == Role::pooler) start_programs_listener(*node);
   if (node->self.role == Role::pooler) run_pooler_keeper(*node);
   net::Loop loop;
   auto store = open_store(loop, *node);

@@ -25,6 +25,7 @@ class ServerDeployment final : public ExternalDeployment {
   Outcome<void> read_logs(const LogsOptions& options, const local::LogSink& sink) const override;
   std::optional<CapturedLog> capture_log() const override;
   Outcome<std::unique_ptr<ServiceControl>> control(Context& context, Verb verb, double timeout_s) const override;
+  ProgramSurvey survey_services(net::Loop& loop, const Sight& sight, Duration timeout) const override;
   Done down(Context& context, const DownOptions& options) const override;
   Outcome<void> check_repository(const std::string& directory) const override;
 

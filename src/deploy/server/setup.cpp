@@ -223,7 +223,10 @@ std::optional<os::ProcessId> find_service_process(const NodeFile& node, const st
   for (Service& service : wanted_services(node, {name})) {
     service.argv.front().clear();  // the path of the program can differ
     const std::string arguments = join(service.argv, " ");
-    for (const os::ProcessStat& process : os::all_processes()) {
+    auto processes = os::all_processes();
+    // After an online restart, the older pooler processes only drain.
+    if (name == "pooler") std::ranges::sort(processes, std::greater(), [](auto& each) { return each.id.start_ticks; });
+    for (const os::ProcessStat& process : processes) {
       if (os::command_line(process.id.pid).find(arguments) != std::string::npos) return process.id;
     }
   }

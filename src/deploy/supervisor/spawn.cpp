@@ -11,6 +11,7 @@
 #include <cstring>
 
 #include "net/process.h"
+#include "os/executable.h"
 
 namespace pgdba::local {
 
@@ -50,6 +51,8 @@ namespace {
   bool self = spec.argv.front() == "self";
   std::vector<std::string> arguments = spec.argv;
   if (self) arguments.front() = "pgdba";
+  if (self) environment.push_back(fmt::format("{}={}", os::kExecutableVariable, os::installed_path(::getpid())));
+  if (self && files) environment.push_back(fmt::format("{}={}", os::kRunFileVariable, files->file(spec.name, "run")));
   for (std::string& argument : arguments) argv.push_back(argument.data());
   for (std::string& variable : environment) envp.push_back(variable.data());
   argv.push_back(nullptr);

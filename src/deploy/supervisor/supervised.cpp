@@ -7,6 +7,7 @@
 #include <filesystem>
 
 #include "base/text.h"
+#include "os/executable.h"
 #include "os/files.h"
 
 namespace pgdba::local {
@@ -86,10 +87,7 @@ Want Supervised::read_want(const std::string& name) const {
 Result<void> Supervised::write_own_run(const std::string& name) const {
   auto stat = os::read_stat(::getpid());
   if (!stat) return fail(Errc::invalid, "/proc is not readable");
-  return write_key_values(
-      file(name, "run"),
-      {{"pid", std::to_string(stat->id.pid)}, {"start", std::to_string(stat->id.start_ticks)}, {"boot", os::boot_id()}},
-      false);
+  return os::write_run_file(file(name, "run"), stat->id);
 }
 
 std::optional<os::ProcessId> Supervised::running(const std::string& name) const {

@@ -3,7 +3,8 @@
 //   NAME.spec   how to start it                  written by `up`
 //   NAME.want   "down stop|kill", or absent: up  written by the commands; survives a reboot
 //   NAME.run    pid, start time, boot            written by the process itself between fork and exec, so that it is
-//                                                there even if the supervisor dies in that moment
+//                                                there even if the supervisor dies in that moment; a pooler
+//                                                writes its successor there
 //   NAME.exits  how often it was restarted, why, when the next try is due    written by the supervisor; removed: try
 //   now
 //

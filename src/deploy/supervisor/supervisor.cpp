@@ -21,6 +21,8 @@
 
 #include "deploy/supervisor/spawn.h"
 #include "os/clock.h"
+#include "os/control_socket.h"
+#include "os/executable.h"
 #include "os/files.h"
 
 namespace pgdba::local {
@@ -63,6 +65,8 @@ class Supervisor {
   bool prepare();
   void read_specs();
   void adopt(Watched& watched);
+  bool follow_successor(Watched& watched);
+  void serve_restart_request();
   void start_due();
   void start(Watched& watched);
   void reap();
@@ -74,7 +78,7 @@ class Supervisor {
 
   Supervised files_;
   std::string log_;
-  os::Fd lock_, epoll_, inotify_, signals_;
+  os::Fd lock_, epoll_, inotify_, signals_, control_;
   std::map<std::string, Watched> processes_;
   BootTime next_tick_{};
   bool end_ = false;
@@ -100,7 +104,9 @@ bool Supervisor::prepare() {
   if (!epoll_ || !signals_ || !inotify_) return false;
   if (::inotify_add_watch(inotify_.get(), files_.folder().c_str(), IN_MOVED_TO | IN_DELETE | IN_DELETE_SELF) < 0)
     return false;
-  for (const os::Fd* fd : {&signals_, &inotify_}) {
+  if (auto socket = os::listen_for_control()) control_ = std::move(*socket);
+  for (const os::Fd* fd : {&signals_, &inotify_, &control_}) {
+    if (!*fd) continue;
     epoll_event event{};
     event.events = EPOLLIN;
     event.data.fd = fd->get();
@@ -122,6 +128,7 @@ void Supervisor::read_specs() {
     auto [at, is_new] = processes_.try_emplace(name);
     Watched& watched = at->second;
     watched.spec = std::move(*spec);
+    if (watched.id.pid != 0) follow_successor(watched);
     if (is_new) {
       watched.want = want;
       watched.exits = files_.read_exits(name);
@@ -149,9 +156,27 @@ void Supervisor::adopt(Watched& watched) {
   if (!fd) return;
   watched.id = *id;
   watched.pidfd = std::move(*fd);
-  watched.child = false;
+  const auto stat = os::read_stat(id->pid);
+  watched.child = stat && stat->parent == ::getpid();
   watch(watched);
   say("INFO", fmt::format("{} is already running as process {}: adopted", watched.spec.name, id->pid));
+}
+
+// After an online restart, the pooler's run file names another process.
+bool Supervisor::follow_successor(Watched& watched) {
+  const os::ProcessId before = watched.id;
+  if (files_.running(watched.spec.name).value_or(before) != before) adopt(watched);
+  return watched.id != before;
+}
+
+void Supervisor::serve_restart_request() {
+  const auto request = os::accept_restart_request(control_, {});
+  if (!request || end_) return;
+  const auto usable = os::check_executable(request->executable);
+  request->reply(usable);
+  if (!usable) return say("WARNING", "restart rejected: " + usable.error().text);
+  say("INFO", "restarting with the installed executable");
+  say("ERROR", os::execute(request->executable, os::own_invocation()).text);
 }
 
 void Supervisor::watch(Watched& watched) {
@@ -192,6 +217,7 @@ void Supervisor::start(Watched& watched) {
 }
 
 void Supervisor::died(Watched& watched, const std::string& how) {
+  if (follow_successor(watched)) return;
   const std::string& name = watched.spec.name;
   Duration lived = os::boot_now() - started_at(watched.id);
   watched.id = {};
@@ -279,6 +305,8 @@ int Supervisor::run() {
         while (::read(signals_.get(), &info, sizeof info) == sizeof info) {
           if (info.ssi_signo != SIGCHLD) end_ = true;
         }
+      } else if (events[i].data.fd == control_.get()) {
+        serve_restart_request();
       } else if (events[i].data.fd == inotify_.get()) {
         while (::read(inotify_.get(), buffer, sizeof buffer) > 0) {
         }
