@@ -2,6 +2,7 @@
 #include <memory>
 
 #include "cli/arguments.h"
+#include "cli/updates_view.h"
 #include "ops/recover.h"
 #include "ops/set_password.h"
 
@@ -127,14 +128,15 @@ void add_members(CLI::App& group, Parsed& parsed, const MembersText& text) {
   if (name != "reinit")
     command->add_option("--role", options->role, "Only members of this role: primary, replica")->type_name("ROLE");
   if (name == "restart")
-    command->add_flag("--pending", options->pending, "Only members with a pending restart");
+    command->add_flag("--pending", options->pending, "Apply pending settings and installed updates of PostgreSQL and pgdba");
   if (name == "reinit") command->add_flag("--force", options->force, "Proceed even if another job is running on the member");
   command->add_option("--timeout", options->timeout_s, "Seconds to wait for each member (default: 120)")
       ->check(CLI::Range(0.0, 1e6))->type_name("S");
   add_consent(*command, parsed);
   add_output(*command, parsed);
   command->footer(text.footer);
-  auto run = text.run;
+  std::function<Done(CommandContext&, const ops::MembersOptions&)> run = text.run;
+  if (name == "restart") run = run_restart;
   command->callback(
       [options, run, &parsed] { parsed.run = [options, run](CommandContext& context) { return run(context, *options); }; });
 }

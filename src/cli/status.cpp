@@ -74,6 +74,7 @@ Done status(CommandContext& context, const StatusOptions& options) {
     context.terminal.data(check_line(target, full));
     return static_cast<Exit>(check_code(full));
   }
+  full.programs = deploy::survey_programs(deployment, rest, full.sight, patience);
   print_status(context.terminal, deployment, full, context.loop.now());
   if (full.sight.answers > 0) return full.sight.leader ? Exit::done : Exit::failed;
   std::string next = deployment.hints("").start_cluster;

@@ -6,6 +6,7 @@
 
 #include "base/text.h"
 #include "cli/etcd_view.h"
+#include "cli/updates_view.h"
 #include "wire/backup_plan.h"
 #include "wire/etcd_json.h"
 
@@ -107,6 +108,7 @@ JsonValue status_json(const Deployment& deployment, const deploy::FullSight& ful
   for (const std::string& problem : sight.problems) problems.add(problem);
   for (const std::string& warning : sight.warnings) warnings.add(warning);
   out.set("members", std::move(members)).set("problems", std::move(problems)).set("warnings", std::move(warnings));
+  if (full.programs) out.set("updates", updates_json(*full.programs));
   if (full.quorum) out.set("etcd_quorum", etcd_quorum_json(*full.quorum));
   if (JsonValue figures = backups_of(sight); !figures.is_null()) out.set("backup", std::move(figures));
   if (sight.scheduled_switchover) {
@@ -247,6 +249,7 @@ std::string status_text(const Terminal& terminal, const Deployment& deployment, 
   }
   if (full.quorum) out += etcd_summary(*full.quorum) + "\n";
   out += backups_line(backups_of(sight));
+  if (full.programs) out += terminal.qualify(updates_text(*full.programs, target.flag()));
   if (!full.machine_unknown.empty()) out += fmt::format("could not inspect the containers: {}\n", full.machine_unknown);
   for (const std::string& problem : sight.problems) out += terminal.tint(Tint::warn, "! " + problem) + "\n";
   for (const std::string& warning : sight.warnings) {

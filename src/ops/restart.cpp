@@ -9,6 +9,7 @@
 #include "ops/config_check.h"
 #include "ops/move.h"
 #include "ops/restart_plan.h"
+#include "ops/restart_updates.h"
 #include "wire/patroni_rest.h"
 
 namespace pgdba::ops {
@@ -51,12 +52,6 @@ Outcome<std::string> endpoint_of(const ClusterAction& action, const std::string&
   return member->endpoint;
 }
 
-bool back_in(const Sight& sight, const std::string& name) {
-  const MemberSight* member = sight.find(name);
-  if (!member || !member->status) return false;
-  return sight.leader == name ? sight.leader_answers : member->state == "streaming";
-}
-
 Exit summary(size_t done, size_t wanted) {
   return done == wanted ? Exit::done : done == 0 ? Exit::failed : Exit::partly;
 }
@@ -69,7 +64,7 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
   const auto probe = leads ? action.deployment->start_write_probe() : nullptr;
   BootTime deadline = action.context.loop.after(from_seconds(options.timeout_s));
   wire::RestartRequest request;
-  request.restart_pending = options.pending;
+  request.restart_pending = options.pending && !action.before.find(name)->status->pending_restart_reason.contains("server_version");
   auto answer =
       action.send(*endpoint, "POST", "/restart", wire::format_restart_request(request), from_seconds(options.timeout_s));
   if (!answer) return tl::unexpected(answer.error());
@@ -177,6 +172,7 @@ Outcome<void> find_leader(ClusterAction& action, const MembersOptions& options) 
   auto sight = action.wait_until([](const Sight& now) { return now.leader.has_value(); }, deadline);
   if (!sight) return give_up(Exit::timed_out, "the cluster has no leader", action.status_command());
   action.before = std::move(*sight);
+  if (options.pending) mark_outdated_postgres(action);
   return {};
 }
 
@@ -217,7 +213,6 @@ Done restart_in_place(ClusterAction& action, const MembersOptions& options, std:
 }
 
 Done restart_as_planned(ClusterAction& action, const MembersOptions& options, const RestartPlan& plan) {
-  action.context.progress.restart_clock();
   auto begun = for_each(action, options, plan.first, restart_one);
   if (!begun || plan.leader.empty()) return begun;
   // With something done already, whatever fails from here on leaves it half done.
@@ -289,32 +284,71 @@ void warn_of_waiting(ClusterAction& action) {
   action.progress().warn(fmt::format("a restart is still pending on {}: pgdba cluster restart{} --pending", join(names, ", "), action.target.flag()));
 }
 
+std::string restart_question(const RestartPlan& plan) {
+  const char* cost = plan.leader.empty() ? "" : plan.hand_over ? " Another member will become the leader." : " This includes the leader: writes will wait while it restarts.";
+  return fmt::format("Restart PostgreSQL on {}?{}", plan.describe(), cost);
+}
+
+// pgdba comes first, so that each PostgreSQL starts under a guardian of the new version.
+Outcome<void> apply_restarts(ClusterAction& action, const MembersOptions& options, PendingUpdates& updates, std::vector<std::string> names) {
+  const auto failed = [&](Failure failure) {
+    if (updates.has_services()) failure.exit = Exit::partly;
+    return tl::unexpected(std::move(failure));
+  };
+  if (updates.has_services()) {
+    if (auto done = updates.restart_services(); !done) return done;
+    // An agent of an older version did not report an outdated PostgreSQL.
+    const auto confirmed = std::exchange(names, chosen(action, options, true).value_or(names));
+    if (!std::ranges::all_of(names, [&](const std::string& name) { return std::ranges::count(confirmed, name) > 0; })) {
+      auto sure = updates.check().and_then([&] { return check_restartable(action, names); });
+      if (sure) sure = action.progress().confirm(restart_question(plan_restart(action.before, names, true)));
+      if (!sure) return failed(sure.error());
+    }
+  }
+  updates.report_postgres(names);
+  if (auto done = restart_as_planned(action, options, plan_restart(action.before, names, options.pending)); !done) return failed(done.error());
+  if (options.pending && options.members.empty() && options.role.empty()) warn_of_waiting(action);
+  return {};
+}
+
 }  // namespace
 
 Done restart(Context& context, const MembersOptions& options) {
+  RestartReport report;
+  return restart_with_report(context, options, report);
+}
+
+Done restart_with_report(Context& context, const MembersOptions& options, RestartReport& report) {
   auto begun = ClusterAction::begin(context, options.target);
   if (!begun) return tl::unexpected(begun.error());
   ClusterAction& action = **begun;
   if (options.pending) wait_for_words(action);
+  PendingUpdates updates(action, options, report);
   auto names = chosen(action, options, true);
   if (!names) return tl::unexpected(names.error());
-  if (names->empty()) {
+  if (auto usable = updates.check(); !usable) return tl::unexpected(usable.error());
+  std::vector<std::string> steps, questions;
+  if (updates.has_services()) {
+    steps.push_back(fmt::format("would restart with the installed pgdba: {}\n", updates.describe_services()));
+    questions.push_back(fmt::format("Restart {} with the installed pgdba?", updates.describe_services()));
+  }
+  if (!names->empty()) {
+    if (auto able = check_restartable(action, *names); !able) return tl::unexpected(able.error());
+    warn_of_missing(action, *names);
+    const RestartPlan plan = plan_restart(action.before, *names, options.pending);
+    steps.push_back(fmt::format("would restart {}\n", plan.describe()));
+    questions.push_back(restart_question(plan));
+  }
+  if (steps.empty()) {
     context.progress.say("no member to restart");
-    return Exit::done;
+  } else if (context.progress.dry_run()) {
+    context.progress.plan(join(steps, ""));
+  } else {
+    if (auto sure = context.progress.confirm(join(questions, " ")); !sure) return tl::unexpected(sure.error());
+    context.progress.restart_clock();
+    if (auto done = apply_restarts(action, options, updates, *names); !done) return tl::unexpected(done.error());
   }
-  if (auto able = check_restartable(action, *names); !able) return tl::unexpected(able.error());
-  warn_of_missing(action, *names);
-  const RestartPlan plan = plan_restart(action.before, *names, options.pending);
-  if (context.progress.dry_run()) {
-    context.progress.plan(fmt::format("would restart {}\n", plan.describe()));
-    return Exit::done;
-  }
-  const char* cost = plan.leader.empty() ? "" : plan.hand_over ? " Another member will become the leader." : " This includes the leader: writes will wait while it restarts.";
-  auto sure = context.progress.confirm(fmt::format("Restart PostgreSQL on {}?{}", plan.describe(), cost));
-  if (!sure) return tl::unexpected(sure.error());
-  auto done = restart_as_planned(action, options, plan);
-  if (done && options.pending && options.members.empty() && options.role.empty()) warn_of_waiting(action);
-  return done;
+  return updates.verify().map([] { return Exit::done; });
 }
 
 Done reload(Context& context, const MembersOptions& options) {

@@ -75,11 +75,11 @@ def wait_for_writes(journal):
 
 
 def update(server, journal):
-    """Updates one server as docs/operate.md describes: agent and keeper, then the pooler. Returns the identity of the new program file."""
+    """Updates one server by signals: agent and keeper, then the pooler. Returns the identity of the new program file."""
     postmaster, (old,) = postmaster_pid(server), executables(server)["guardian"]
     new = install_program(server, PROGRAM)
     assert new != old
-    # Without systemd the supervisor comes first (docs/update.md), because it starts services from its own executable.
+    # Without systemd the supervisor comes first, because it starts services from its own executable.
     server.command("kill", supervised_pid(server, "supervisor"))
     wait_until(f"the supervisor of {server.name} exits", DEADLINE, lambda: "supervisor" not in executables(server))
     pgdba(server, "node", "start", "--timeout", DEADLINE, program=INSTALLED)

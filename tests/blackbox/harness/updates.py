@@ -1,0 +1,70 @@
+"""Installs updates on one server of harness/lan.py. The mounts are private to that server and last until it is powered off.
+
+    update_postgres(server)                                 # a new build of the version that it runs; needs no download
+    update_postgres(server, conda_postgres("16.9"))         # for a server created with --pg-bin-dir conda_postgres("16.8")
+    update_pgdba(server)
+    apply_updates(server)
+"""
+import fcntl
+import json
+import os
+import pathlib
+import subprocess
+import tempfile
+
+from .cluster import PROGRAM
+from .nodes import FOLDER
+
+
+def conda_postgres(version):
+    """The bin directory of this PostgreSQL version from conda-forge. It is kept for later runs."""
+    prefix = pathlib.Path(f"/var/tmp/pgdba-postgres-{version}")
+    with open(__file__) as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (prefix / "complete").exists():
+            subprocess.run(["micromamba", "create", "-qy", "-p", prefix, "-c", "conda-forge", f"postgresql={version}"], check=True, timeout=900, umask=0o022)
+            (prefix / "complete").touch()
+    return str(prefix / "bin")
+
+
+def isolate(server, directory):
+    """Gives the server a private, writable view of a directory."""
+    if server.command("findmnt", "--source", "pgdba-update", "--mountpoint", directory, code=None).code != 0:
+        upper, work = tempfile.mkdtemp(dir=server.base), tempfile.mkdtemp(dir=server.base)
+        os.chmod(upper, 0o755)
+        server.command("mount", "-t", "overlay", "pgdba-update", "-o", f"lowerdir={directory},upperdir={upper},workdir={work}", directory)
+
+
+def replace_program(server, path, source):
+    """Replaces a file by rename, as dpkg does."""
+    isolate(server, os.path.dirname(path))
+    server.command("sh", "-ec", 'install "$0" "$1.new"; mv "$1.new" "$1"', source, path)
+
+
+def postgres_bin_dir(server):
+    return json.loads(server.command("cat", f"{FOLDER}/node.json").out)["bin_dir"]
+
+
+def update_postgres(server, new_bin_dir=None):
+    bin_dir = postgres_bin_dir(server)
+    if new_bin_dir:
+        server.command("mount", "--bind", os.path.dirname(new_bin_dir), os.path.dirname(bin_dir))
+    else:
+        replace_program(server, f"{bin_dir}/postgres", f"{bin_dir}/postgres")
+
+
+def update_pgdba(server, source=PROGRAM):
+    replace_program(server, PROGRAM, source)
+
+
+def outdated(status):
+    """The outdated programs in the JSON output of `status`, as {(host, program)}."""
+    return {(entry["host"], entry["program"]) for entry in status["updates"]["programs"] if entry["outdated"]}
+
+
+def apply_updates(server):
+    """Returns the restarted programs in order, as [(host, program)]."""
+    done = server.pgdba("cluster", "restart", "--pending", "--yes", "-o", "json", seconds=400)
+    print(done.err)
+    assert done.json()["remaining"] == done.json()["unchecked"] == [], done
+    return [(entry["host"], entry["program"]) for entry in done.json()["restarted"]]
