@@ -147,14 +147,13 @@ Task<Result<net::Response>> Agent::pass_on(std::string api_url, net::Request req
 }
 
 Task<Result<ha::Answer>> Agent::operate(ha::Request::Kind kind, bool force, BootTime deadline) {
+  if (upgrade_.suspended()) co_return ha::Answer{0, false, "a major upgrade is not finished: pgdba cluster upgrade --finish"};
   std::optional<ReaderDrain> drain;
   if (kind == ha::Request::Kind::restart && status().replica && cluster() != nullptr && !cluster()->poolers.empty()) {
     drain.emplace(std::bind_front(&Agent::publish_drain_tag, this));
     co_await ReaderDrain::wait(loop_, local_.server().local_target("pgdba_drain"), deadline);
   }
   const uint64_t id = orders_.next_id++;
-  if (upgrade_.suspended())
-    co_return ha::Answer{id, false, "a major upgrade is not finished: pgdba cluster upgrade --finish"};
   orders_.requests.push_back({id, kind, force});
   orders_.answers[id] = std::nullopt;
   wake_.notify();

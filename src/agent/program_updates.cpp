@@ -21,6 +21,7 @@ std::string running_child_job() {
     if (process.parent != ::getpid()) continue;
     if (process.name.starts_with("pg_") || process.name == "initdb") return process.name;
     if (os::command_line(process.id.pid).ends_with(" backup-job")) return "a backup job";
+    if (os::command_line(process.id.pid).ends_with(" upgrade-job")) return "a major upgrade";
   }
   return {};
 }

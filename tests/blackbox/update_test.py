@@ -18,7 +18,8 @@ from harness.cluster import PROGRAM
 from harness.nodes import FOLDER, create, join, three
 from harness.releases import executables, file_identity, write_load
 from harness.traffic import traffic
-from harness.updates import apply_updates, conda_postgres, outdated, postgres_bin_dir, replace_program, update_pgdba, update_postgres
+from harness.updates import apply_updates, outdated, postgres_bin_dir, replace_program, update_pgdba, update_postgres
+from harness.upgrades import programs
 from harness.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(1800)
@@ -171,7 +172,7 @@ def test_servers_apply_programs_and_settings_together(servers):
 def test_minor_version_with_witness_and_pooler_host(servers):
     if not shutil.which("micromamba"):
         pytest.skip("needs PostgreSQL 16.8 and 16.9, which micromamba installs")
-    old, new = conda_postgres("16.8"), conda_postgres("16.9")
+    old, new = programs("16.8"), programs("16.9")
     db1, db2, witness, app = servers(4)
     db2.pgdba("node", "join", create(db1, "--pg-bin-dir", old), "--pg-bin-dir", old, seconds=150)
     for host, role in ((witness, "witness"), (app, "pooler")):

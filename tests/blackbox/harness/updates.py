@@ -1,30 +1,16 @@
 """Installs updates on one server of harness/lan.py. The mounts are private to that server and last until it is powered off.
 
     update_postgres(server)                                 # a new build of the version that it runs; needs no download
-    update_postgres(server, conda_postgres("16.9"))         # for a server created with --pg-bin-dir conda_postgres("16.8")
+    update_postgres(server, programs("16.9"))               # for a server created with --pg-bin-dir programs("16.8")
     update_pgdba(server)
     apply_updates(server)
 """
-import fcntl
 import json
 import os
-import pathlib
-import subprocess
 import tempfile
 
 from .cluster import PROGRAM
 from .nodes import FOLDER
-
-
-def conda_postgres(version):
-    """The bin directory of this PostgreSQL version from conda-forge. It is kept for later runs."""
-    prefix = pathlib.Path(f"/var/tmp/pgdba-postgres-{version}")
-    with open(__file__) as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (prefix / "complete").exists():
-            subprocess.run(["micromamba", "create", "-qy", "-p", prefix, "-c", "conda-forge", f"postgresql={version}"], check=True, timeout=900, umask=0o022)
-            (prefix / "complete").touch()
-    return str(prefix / "bin")
 
 
 def isolate(server, directory):
