@@ -11,7 +11,7 @@ namespace pgdba::ops {
 
 namespace {
 
-constexpr Duration kSurveyTimeout = 5s;
+constexpr Duration kProgramSurveyTimeout = 5s;
 
 void mark_outdated_members(const deploy::ProgramSurvey& survey, Sight& sight) {
   for (MemberSight& member : sight.members) {
@@ -33,7 +33,7 @@ bool back_in(const Sight& sight, const std::string& name) {
 
 void mark_outdated_postgres(ClusterAction& action) {
   deploy::ProgramSurvey survey;
-  deploy::survey_members(action.rest, action.before, kSurveyTimeout, survey);
+  deploy::survey_members(action.rest, action.before, kProgramSurveyTimeout, survey);
   mark_outdated_members(survey, action.before);
 }
 
@@ -58,7 +58,7 @@ PendingUpdates::PendingUpdates(ClusterAction& action, const MembersOptions& opti
 
 void PendingUpdates::refresh() {
   action_.before = action_.look_again(2s);
-  survey_ = deploy::survey_programs(*action_.deployment, action_.rest, action_.before, kSurveyTimeout);
+  survey_ = deploy::survey_programs(*action_.deployment, action_.rest, action_.before, kProgramSurveyTimeout);
   mark_outdated_members(survey_, action_.before);
 }
 

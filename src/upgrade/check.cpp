@@ -20,12 +20,28 @@ namespace pgdba::upgrade {
 
 namespace {
 
-// Returns statements that fail on the new version if an extension or a library is missing there.
+// Returns statements that fail on the new version if it lacks an extension, a setting, a column of a system view, or a
+// library. `pg_upgrade --check` finds only the last of these, and only on the primary.
 constexpr const char* kRequirements = R"(
-  SELECT format('DO $do$ BEGIN ASSERT EXISTS (SELECT FROM pg_available_extensions WHERE name = %L), %L; END $do$',
-                extname, format('extension %s is not installed', extname)) FROM pg_extension
+  SELECT format('DO %L', format('BEGIN ASSERT %s, %L; END', condition, message)) FROM (
+    SELECT format('EXISTS (SELECT FROM pg_available_extensions WHERE name = %L)', extname),
+           format('extension %s is not installed (database %s)', extname, current_database()) FROM pg_extension
+    UNION SELECT format('current_setting(%L, true) IS NOT NULL', name), format('a setting was removed: ALTER ROLE %s%s RESET %s',
+                        coalesce(nullif(setrole, 0)::regrole::text, 'ALL'), ' IN DATABASE ' || quote_ident(datname), name)
+      FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) s, split_part(s, '=', 1) name
+      WHERE name NOT LIKE '%.%'
+    UNION SELECT format('EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass(%L) AND attname = %L)', attrelid::regclass, attname),
+                 format('%s in database %s uses %s.%s', pg_describe_object(classid, objid, 0), current_database(), attrelid::regclass, attname)
+      FROM pg_depend JOIN pg_attribute ON (attrelid, attnum) = (refobjid, refobjsubid)
+      WHERE refclassid = 'pg_class'::regclass AND refobjid < 16384 AND objid >= 16384) required (condition, message)
   UNION SELECT format('LOAD %L', probin) FROM pg_proc WHERE probin IS NOT NULL AND oid >= 16384
     AND prolang = (SELECT oid FROM pg_language WHERE lanname = 'c'))";
+
+// pg_upgrade refuses these without saying what to do.
+constexpr const char* kObstacles = R"(
+  SELECT format('commit or roll back prepared transaction %L in database %s', gid, database) FROM pg_prepared_xacts
+  UNION ALL SELECT format('run ALTER DATABASE %I ALLOW_CONNECTIONS true, or drop that database', datname)
+    FROM pg_database WHERE NOT datallowconn AND datname <> 'template0' LIMIT 8)";
 
 constexpr const char* kCatalogSize = R"(SELECT sum(pg_total_relation_size(oid)) FROM pg_class
   WHERE relnamespace = 'pg_catalog'::regnamespace AND relkind = 'r' AND relname <> 'pg_largeobject')";
@@ -35,8 +51,9 @@ constexpr const char* kLosses = R"(
       WHEN {0} < 17 THEN 'logical replication slot %s will be lost, with the changes that it has not delivered'
       ELSE 'logical replication slot %s is kept, but the upgrade is aborted unless its consumer has confirmed all changes' END, slot_name)
     FROM pg_replication_slots WHERE NOT temporary AND slot_name <> ALL (string_to_array({1}, ','))
-  UNION ALL SELECT format('subscription %s will be disabled and lose its state; enable and refresh it afterwards', subname)
-    FROM pg_subscription WHERE {0} < 17
+  UNION ALL SELECT format('subscription %s in database %s will be disabled and lose its state; afterwards, truncate its tables '
+      'before you enable and refresh it, because all rows are copied again', subname, datname)
+    FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE {0} < 17
   UNION ALL SELECT 'the commit timestamps of existing transactions will be lost' WHERE current_setting('track_commit_timestamp')::bool)";
 
 Result<pg::Install> find_new_programs(const Job& job) {
@@ -101,8 +118,10 @@ Result<void> check_archive(const Job& job) {
 // Starts the new version in single-user mode with the member's settings, and loads what the databases need.
 Result<void> check_new_server(Job& job, const pg::Install& install) {
   const Workspace work(job.layout);
-  const auto statements = query_all_databases(job, kRequirements);
+  auto statements = query_all_databases(job, kRequirements);
   if (!statements) return tl::unexpected(statements.error());
+  // Single-user mode ends a statement at a line break, even inside a name.
+  for (std::string& statement : *statements) std::ranges::replace(statement, '\n', ' ');
   std::string settings = setting_line("include_if_exists", job.layout.base_conf());
   for (const auto& [name, value] : *job.order["new_parameters"].as_object()) {
     if (value.as_text() != nullptr && !pg::is_own_setting(name)) settings += setting_line(name, *value.as_text());
@@ -148,11 +167,10 @@ Result<void> check_new_server(Job& job, const pg::Install& install) {
   if (ran)
     return fail(Errc::denied,
                 fmt::format("PostgreSQL {} lacks what the databases use: {}", install.major(), join(errors, "; ")));
-  return fail(
-      Errc::denied,
-      fmt::format(
-          "PostgreSQL {} does not start with the current settings: {}; change the setting, or add --set NAME=null",
-          install.major(), errors.empty() ? ran.error().text : join(errors, "; ")));
+  const std::string cause = errors.empty() ? ran.error().text : join(errors, "; ");
+  const bool altered = cause.find("postgresql.auto.conf") != std::string::npos;
+  return fail(Errc::denied, fmt::format("PostgreSQL {} does not start with the current settings: {}; {}", install.major(), cause,
+      altered ? "run ALTER SYSTEM RESET on this member" : "change the setting, or add --set NAME=null"));
 }
 
 Answer check_member(Job& job) {
@@ -160,6 +178,9 @@ Answer check_member(Job& job) {
   const auto install = find_new_programs(job);
   if (!install) return tl::unexpected(install.error());
   const bool leads = job.member.boolean("leads");
+  const auto obstacles = query(job, kObstacles);
+  if (!obstacles) return tl::unexpected(obstacles.error());
+  if (!obstacles->empty()) return fail(Errc::denied, join(*obstacles, "; "));
   auto good = check_directories(job, install->major());
   if (good) good = check_archive(job);
   if (good && !leads) good = check_source_reachable(job);

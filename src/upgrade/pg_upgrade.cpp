@@ -71,8 +71,9 @@ std::string collect_details(const Workspace& work, const std::string& kept_logs)
     const fs::path& path = entry->path();
     if (path.extension() != ".txt" && path.extension() != ".log") continue;
     for (const std::string& line : split(os::read_file(path).value_or(""), '\n')) {
-      const bool is_error = line.find("error: ") != std::string::npos || line.find("FATAL: ") != std::string::npos;
-      const bool expected = line.find("lock file \"postmaster.pid\" already exists") != std::string::npos;
+      const auto has = [&](const char* text) { return line.find(text) != std::string::npos; };
+      const bool is_error = has("error: ") || has("FATAL: ") || has("from TOC entry");
+      const bool expected = has("lock file \"postmaster.pid\" already exists") || has("due to administrator command");
       if ((path.extension() == ".txt" || is_error) && !expected && !trim(line).empty() && details.size() < 8)
         details.emplace_back(trim(line).substr(0, 300));
     }

@@ -85,6 +85,15 @@ def test_clients_of_the_superuser(make_cluster):
     assert "not stored on this machine" in rotate(cluster, "--patroni-url", f"http://127.0.0.1:{cluster.primary().rest_port}", code=3).err
 
 
+def test_replication_clients_are_reported(make_cluster):
+    cluster, _ = start(make_cluster, nodes=1)
+    address = f"host=127.0.0.1 port={cluster.primary().port} replication=database application_name=consumer"
+    with contextlib.closing(Session(login(address, "postgres", secrets(cluster)["superuser"]), 10)):
+        assert "consumer in database postgres" in rotate(cluster, code=3).err
+    with contextlib.closing(Session(login(address, "replicator", secrets(cluster)["replication"]), 10)):
+        assert 'client "consumer" is not a member' in rotate(cluster, "--superuser", "keep").err
+
+
 def test_the_command_and_the_primary_are_killed_in_each_phase(make_cluster):
     cluster, pooler = start(make_cluster)
     state = pathlib.Path(cluster.data_dir, "secrets", "rotation.json")

@@ -125,6 +125,7 @@ def test_rollback_after_a_restart_then_two_upgrades(old):
     assert "lose all writes since" in upgrade(cluster, "--rollback", "--dry-run").out
     assert "--confirm" in upgrade(cluster, "--rollback", code=3).err
     upgrade(cluster, "--rollback", "--confirm", cluster.name)
+    assert kept.sql("select count(*) from pg_stat_replication where sync_state = 'quorum'")[0] == "2"
     assert cluster.wait_healthy() is kept
     for node in cluster.nodes.values():
         assert (major(node), *node.sql("select string_agg(w, ','), current_setting('work_mem') from t")) == (16, "before", "4MB")
@@ -149,7 +150,10 @@ def test_checks_refuse_and_change_nothing(old):
     assert upgrade(cluster, "--to", 16, "-o", "json").json()["state"] == "unchanged"
     for cause, message, cure in (("create extension adminpack", "extension adminpack is not installed", "drop extension adminpack"),
                                  ("create table odd (p regproc)", "public.odd.p", "drop table odd"),
-                                 ("alter system set trace_recovery_messages = debug1", "trace_recovery_messages", "alter system reset all")):
+                                 ("alter system set trace_recovery_messages = debug1", "ALTER SYSTEM RESET", "alter system reset all"),
+                                 ('create view "a\n$$\'" as select checkpoints_timed from pg_stat_bgwriter', "uses pg_stat_bgwriter.checkpoints_timed",
+                                  'drop view "a\n$$\'"'),
+                                 ("create database closed allow_connections false", "closed ALLOW_CONNECTIONS true", "drop database closed")):
         primary.sql(cause)
         assert message in refusal(*to(18))
         primary.sql(cure)
@@ -163,14 +167,23 @@ def test_checks_refuse_and_change_nothing(old):
     assert primary.rest("/pgdba/upgrade/files", "POST", [{"path": "manifest", "length": 9}])[0] == 403
 
 
+def test_a_removed_setting_of_a_database_is_refused(old):
+    cluster = old(15, nodes=1)
+    cluster.primary().sql("alter database postgres set force_parallel_mode = off")
+    cure = "ALTER ROLE ALL IN DATABASE postgres RESET force_parallel_mode"
+    assert cure in upgrade(cluster, *to(16), "--without-backup", code=3).err
+    cluster.primary().sql(cure)
+    upgrade(cluster, *to(16), "--without-backup", "--dry-run")
+
+
 def test_a_failure_of_pg_upgrade_costs_clients_only_a_wait(old):
     cluster = old()
     primary = cluster.primary()
     # pg_upgrade --check does not notice that this column no longer exists.
-    script(primary, "create view gone as select checkpoints_timed from pg_stat_bgwriter; create unlogged table scratch as select 7 n")
+    script(primary, "create view gone as select daticulocale from pg_database; create unlogged table scratch as select 7 n")
     with writers(cluster.pooled()):
         message = upgrade(cluster, *to(18), code=1).err
-    assert "checkpoints_timed" in message and "runs PostgreSQL 16 as before" in message
+    assert "daticulocale" in message and "VIEW gone" in message and "runs PostgreSQL 16 as before" in message
     assert cluster.wait_healthy() is primary and primary.sql("table scratch")[0] == "7"
     check_members(cluster, 16)
 
@@ -260,7 +273,7 @@ def test_backups_continue_and_older_ones_stay_restorable(folder, monkeypatch, ol
 
     def restored(*arguments):
         with backups.Restored(cluster, "--to", "latest", *arguments) as copy:
-            return copy.sql("select current_setting('server_version_num')::int / 10000 || ' ' || string_agg(w, ',') from t")
+            return copy.sql("select current_setting('server_version_num')::int / 10000 || ' ' || string_agg(w, ',') from t")[0]
 
     with writers(cluster.pooled()):
         assert "--stanza " + stanza in upgrade(cluster, *to(17)).err

@@ -32,10 +32,12 @@ SELECT (SELECT extnamespace::regnamespace FROM pg_extension WHERE extname = 'pg_
   EXISTS (SELECT FROM pg_settings WHERE name = 'pg_stat_statements.max') AS loaded,
   pg_has_role('pg_read_all_stats', 'usage') AS privileged)";
 
+// The pooler polls with pg_sleep() under the roles of its clients.
 constexpr const char* kStatementsQuery = R"(SET search_path = pg_catalog;
 SELECT rolname, datname, left(query, 4096) AS query, calls, rows, total_exec_time / 1000 AS seconds
 FROM {}.pg_stat_statements s LEFT JOIN pg_roles r ON r.oid = userid JOIN pg_database d ON d.oid = dbid
-WHERE calls > 0 AND coalesce(rolname, '') NOT IN ('pgdba_pooler', 'pgdba_monitor') ORDER BY total_exec_time DESC LIMIT {})";
+WHERE calls > 0 AND coalesce(rolname, '') NOT IN ('pgdba_pooler', 'pgdba_monitor')
+  AND query !~ ' FROM pg_catalog[.]pg_sleep[(][$][0-9]+[)]$' ORDER BY total_exec_time DESC LIMIT {})";
 
 std::string redacted_query(const net::Rows& rows, size_t row) {
   return doctor::Redactor().settings(text_at(rows, row, "query"));

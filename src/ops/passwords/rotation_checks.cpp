@@ -150,6 +150,19 @@ Result<net::Rows> RotationChecks::query(const MemberSight& member, const std::st
   return query_for_rotation(action_.context.loop, connection(member), sql);
 }
 
+std::vector<std::string> RotationChecks::external_replication_clients() {
+  std::vector<std::string> names;
+  for (const MemberSight& member : status_.members) {
+    if (!member.status) continue;
+    const auto rows = query(member, "SELECT application_name FROM pg_catalog.pg_stat_replication WHERE usename = " + net::quote_literal(local::kReplicator));
+    for (size_t i = 0; rows && i < rows->size(); ++i) {
+      const std::string name(rows->text(i, "application_name").value_or(""));
+      if (status_.find(name) == nullptr && !name.starts_with("pgdba")) names.push_back(name);
+    }
+  }
+  return names;
+}
+
 // A pooler's idle server connection counts, because it shows a recent client. The pooler's own queries do not.
 Result<std::vector<std::string>> RotationChecks::superuser_applications() {
   std::set<std::string> clients;
@@ -157,7 +170,7 @@ Result<std::vector<std::string>> RotationChecks::superuser_applications() {
     if (!member.status) continue;
     const auto rows = query(member,
                             "SELECT usename AS user, datname AS database, application_name"
-                            " FROM pg_catalog.pg_stat_activity WHERE backend_type = 'client backend'"
+                            " FROM pg_catalog.pg_stat_activity WHERE backend_type IN ('client backend', 'walsender')"
                             " AND (application_name <> '' OR query !~ '^$|pg_catalog[.]|pg_is_in_recovery')");
     if (!rows) return tl::unexpected(rows.error());
     add_superuser_clients(*rows, clients);

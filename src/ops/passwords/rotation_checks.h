@@ -23,6 +23,7 @@ class RotationChecks {
 
   Result<net::Rows> query(const MemberSight& member, const std::string& sql);  // as the superuser
   Result<std::vector<std::string>> superuser_applications();
+  std::vector<std::string> external_replication_clients();
 
  private:
   [[nodiscard]] net::PgTarget connection(const MemberSight& member) const;
