@@ -40,13 +40,15 @@ bool is_synchronous(const model::ClusterView& cluster) {
 // Data that a rollback has abandoned, or an empty directory with the programs of the wrong version.
 bool has_wrong_version(const UpgradeView& view) {
   const Upgrade& record = *view.record;
-  if (record.on_new_version()) return has_system(*view.cluster, record.new_system) && view.major != record.to && view.system.empty();
-  return record.phase == UpgradePhase::reverted && has_system(*view.cluster, record.old_system) && view.major == record.to &&
-         (view.system.empty() || view.system == record.new_system);
+  if (record.on_new_version())
+    return has_system(*view.cluster, record.new_system) && view.major != record.to && view.system.empty();
+  return record.phase == UpgradePhase::reverted && has_system(*view.cluster, record.old_system) &&
+         view.major == record.to && (view.system.empty() || view.system == record.new_system);
 }
 
 bool record_is_lost(const UpgradeView& view) {
-  return view.record == nullptr || view.record->id != view.mark.record.id || view.record->phase < view.mark.record.phase;
+  return view.record == nullptr || view.record->id != view.mark.record.id ||
+         view.record->phase < view.mark.record.phase;
 }
 
 }  // namespace
@@ -73,7 +75,8 @@ bool Upgrader::suspends_core(const UpgradeView& view) const {
   if (view.mark.stage == Stage::outdated && !rules_.u6_outdated_stays_down && record_is_lost(view)) return false;
   if (view.mark.stage != Stage::none && view.mark.stage != Stage::installed) return true;
   if (view.record == nullptr) return false;
-  return view.record->phase == UpgradePhase::converting || view.record->phase == UpgradePhase::reverting || has_wrong_version(view);
+  return view.record->phase == UpgradePhase::converting || view.record->phase == UpgradePhase::reverting ||
+         has_wrong_version(view);
 }
 
 UpgradeDecision Upgrader::step(const UpgradeView& view) {
@@ -194,7 +197,8 @@ void Upgrader::drain() {
   const bool grace_over = view_->now >= phase_.since + upgrade_drain_timeout(cluster());
   if (const std::string pooler = undrained_pooler(grace_over); !pooler.empty()) {
     if (!grace_over) return;
-    if (!record().terminate_clients) return abort("transactions were still open after the grace period, through pooler " + pooler);
+    if (!record().terminate_clients)
+      return abort("transactions were still open after the grace period, through pooler " + pooler);
   }
   // The shutdown must finish within the current lease, which is no longer renewed.
   if (!view_->accepts_clients || require(UpgradeJob::checkpoint) == nullptr) return;
@@ -210,7 +214,8 @@ void Upgrader::resolve() {
     return run_then_mark(UpgradeJob::undo, Stage::none, "returning to the old version");
   if (record().phase == UpgradePhase::converting) return convert();
   // A rollback resets the steps, and does not need the new directory.
-  if (!record().on_new_version() && self_ != record().kept) return run_then_mark(UpgradeJob::undo, Stage::outdated, "returning to the old version");
+  if (!record().on_new_version() && self_ != record().kept)
+    return run_then_mark(UpgradeJob::undo, Stage::outdated, "returning to the old version");
   set_stage(record().members.at(self_).step == UpgradeStep::ready ? Stage::installing : Stage::outdated);
 }
 
@@ -219,7 +224,8 @@ void Upgrader::convert() {
   if (!jobs_.error.empty()) return abort(fmt::format("{}: {}", self_, jobs_.error));
   if (self_ == record().source && command_is_gone()) return abort("the command was interrupted");
   for (const auto& [name, seen] : phase_.beats) {
-    if (name != self_ && view_->now > seen.second + kUpgradeSilence) return abort(name + " stopped responding", name != record().source);
+    if (name != self_ && view_->now > seen.second + kUpgradeSilence)
+      return abort(name + " stopped responding", name != record().source);
   }
   const auto step = self_ == record().source ? work_as_source() : work_as_standby();
   if (step && !(self_ == record().source && step == UpgradeStep::ready && commit())) report(*step);
@@ -261,7 +267,8 @@ std::optional<UpgradeStep> Upgrader::work_as_standby() {
     abort(fmt::format("{} did not receive all WAL of the primary", self_));
     return std::nullopt;
   }
-  if (rules_.u3_same_checkpoint && (!stopped->clean || stopped->checkpoint != record().checkpoint)) return UpgradeStep::diverged;
+  if (rules_.u3_same_checkpoint && (!stopped->clean || stopped->checkpoint != record().checkpoint))
+    return UpgradeStep::diverged;
   if (record().members.at(record().source).step != UpgradeStep::ready) return UpgradeStep::stopped;
   out_.state = "building the upgraded data directory";
   return require(UpgradeJob::link) != nullptr ? UpgradeStep::ready : UpgradeStep::stopped;
@@ -322,7 +329,9 @@ void Upgrader::stay_outdated() {
   } else if (record().phase == UpgradePhase::finished || self_ != record().kept) {
     discard_for_clone();
   } else {
-    out_.state = fmt::format("kept on PostgreSQL {} for a rollback, so redundancy is reduced until: pgdba cluster upgrade --finish", known.from);
+    out_.state = fmt::format(
+        "kept on PostgreSQL {} for a rollback, so redundancy is reduced until: pgdba cluster upgrade --finish",
+        known.from);
   }
 }
 
@@ -346,9 +355,8 @@ void Upgrader::roll_back() {
   if (self_ != record().kept || view_->system != record().old_system) return;
   const model::TermRecord last = term_record(cluster());
   // Without its lock and without replicas that grant it a lease, a primary is stopped within ttl.
-  const bool isolated = std::ranges::all_of(record().members, [&](const auto& member) {
-    return member.first == last.leader || has_stopped(member.first);
-  });
+  const bool isolated = std::ranges::all_of(
+      record().members, [&](const auto& member) { return member.first == last.leader || has_stopped(member.first); });
   if (isolated && !phase_.all_ready_at) phase_.all_ready_at = view_->now;
   const bool expired = phase_.all_ready_at && view_->now > *phase_.all_ready_at + 2 * view_->ttl;
   if (rules_.u7_stop_before_rollback && !has_stopped(last.leader) && !expired) {
