@@ -134,7 +134,7 @@ void Node::put_standby_signal() {
 
 void Node::end_postgres(std::function<void()> done) {
   pg.told_to_stop = true;
-  pg.kill_rest([this, done = std::move(done)] {
+  pg.kill_all([this, done = std::move(done)] {
     if (pg.all_dead()) put_standby_signal();
     done();
   });

@@ -34,6 +34,7 @@ void Postgres::start() {
   told_to_stop = false;
   measured_ = false;
   dying_at_.reset();
+  killed_ = false;
   loaded_ = dir.on_disk;
   obeyed_ = loaded_;
   was_primary_ = sessions_ended_ = false;
@@ -133,6 +134,11 @@ void Postgres::kill_rest(std::function<void()> done) {
     if (server.life() == life) server_ended();
     done();
   });
+}
+
+void Postgres::kill_all(std::function<void()> done) {
+  killed_ = true;
+  kill_rest(std::move(done));
 }
 
 void Postgres::vanish() {

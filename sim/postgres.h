@@ -94,6 +94,9 @@ class Postgres {
   void start();                     // from files alone, as pg_ctl does
   void kill_postmaster();           // the backends go on
   void kill_rest(std::function<void()> done);  // postmaster first, then every descendant; done when all are gone
+  // SIGKILL for the postmaster and its children at once. They may be slow to exit, but run no more code. With kill_rest()
+  // alone, orphaned backends can still commit, because the guardian has yet to find them (G1).
+  void kill_all(std::function<void()> done);
   void vanish();                    // power loss: everything at once
   void crash_backend();
   void stop_fast(std::function<void()> done);
@@ -221,6 +224,7 @@ class Postgres {
   model::PgConfig obeyed_;  // what the startup process has taken
   bool measured_ = false;
   bool was_primary_ = false;
+  bool killed_ = false;           // every process has received SIGKILL
   std::optional<Time> dying_at_;  // a kill is under way
   // standby
   std::shared_ptr<Connection> receiver_;

@@ -338,6 +338,7 @@ void Postgres::client_write(bool old_session, std::function<void(WriteResult)> r
 
 void Postgres::commit(std::function<void(WriteResult)> reply, std::function<void(RecordId)> written, Xid xid) {
   if (phase_ != Phase::primary) return reply(WriteResult::failed);
+  if (killed_) return reply(WriteResult::unknown);
   if (disk_hangs_for() > 0s) {
     ++wait_for_disk_;
     return run(disk_hangs_for(), [this, reply = std::move(reply), written = std::move(written), xid]() mutable {
@@ -351,7 +352,7 @@ void Postgres::commit(std::function<void(WriteResult)> reply, std::function<void
   world_.checkers.on_written(record);
   if (written) written(record);
   run(draw_skewed(world_.random, 50us, world_.plan.disk), [this, reply = std::move(reply), record, life = server.life()]() mutable {
-    if (phase_ != Phase::primary || server.life() != life) return reply(WriteResult::unknown);
+    if (phase_ != Phase::primary || server.life() != life || killed_) return reply(WriteResult::unknown);
     wait_for_standbys(record, std::move(reply));
   });
 }

@@ -78,6 +78,18 @@ TEST(World, ACommitWaitsForTheStandbyThatIsNamed) {
   EXPECT_EQ(stage.world.checkers.acknowledged(), 1u);
 }
 
+TEST(World, AKilledBackendThatIsSlowToExitAcknowledgesNothing) {
+  Stage stage;
+  stage.serve({});
+  stage.world.plan.slow_kill = 1;
+  stage.first->client_write(false, [](WriteResult) {});
+  stage.world.node(0).end_postgres([] {});
+  stage.wait(10ms);
+  EXPECT_FALSE(stage.first->all_dead());
+  stage.wait(3s);
+  EXPECT_EQ(stage.world.checkers.acknowledged(), 0u);
+}
+
 TEST(World, OnlyTheCheckpointerSwitchesWaitingOn) {
   // Y3: the new setting is loaded and shown, and commits still do not wait.
   Stage stage;
