@@ -37,18 +37,37 @@ bool is_synchronous(const model::ClusterView& cluster) {
   return cluster.config && cluster.config->value.synchronous_mode != model::SyncMode::off;
 }
 
-// Data that a rollback has abandoned, or an empty directory with the programs of the wrong version.
-bool has_wrong_version(const UpgradeView& view) {
+// Data that has missed the upgrade or that a rollback has abandoned, or an empty directory with the wrong programs.
+bool has_wrong_version(const UpgradeView& view, const std::string& self) {
   const Upgrade& record = *view.record;
-  if (record.on_new_version())
-    return has_system(*view.cluster, record.new_system) && view.major != record.to && view.system.empty();
+  if (record.on_new_version()) {
+    const bool missed =
+        view.system == record.old_system && (record.phase == UpgradePhase::finished || !record.members.contains(self));
+    return has_system(*view.cluster, record.new_system) && view.major != record.to && (view.system.empty() || missed);
+  }
   return record.phase == UpgradePhase::reverted && has_system(*view.cluster, record.old_system) &&
          view.major == record.to && (view.system.empty() || view.system == record.new_system);
 }
 
 bool record_is_lost(const UpgradeView& view) {
   return view.record == nullptr || view.record->id != view.mark.record.id ||
-         view.record->phase < view.mark.record.phase;
+         view.record->phase < UpgradePhase::converting;
+}
+
+// A rollback resets the beats. It keeps the steps, which are needed if it is canceled.
+bool has_stopped_for_rollback(const Upgrade& record, const std::string& name) {
+  const auto member = record.members.find(name);
+  return member != record.members.end() && member->second.beats > 0;
+}
+
+// Without its lock, a primary is stopped within ttl, unless the cluster is paused or replicas grant it a lease.
+bool last_primary_expires(const Upgrade& record, const model::ClusterView& cluster) {
+  if (!cluster.config || cluster.config->value.pause) return false;
+  const model::TermRecord last = term_record(cluster);
+  if (last.failure_timeout == Duration{} && cluster.config->value.failure_timeout == Duration{}) return true;
+  return std::ranges::all_of(record.members, [&](const auto& member) {
+    return member.first == last.leader || has_stopped_for_rollback(record, member.first);
+  });
 }
 
 }  // namespace
@@ -67,7 +86,7 @@ UpgradeWrite Upgrader::request_rollback(Upgrade record, const model::ClusterView
   if (cluster.sync) {
     for (const std::string& name : cluster.sync->value.standbys) record.members.try_emplace(name);
   }
-  for (auto& [name, member] : record.members) member.step = UpgradeStep::pending;
+  for (auto& [name, member] : record.members) member.beats = 0;
   return {std::move(record), term_record(cluster), ""};
 }
 
@@ -76,13 +95,14 @@ bool Upgrader::suspends_core(const UpgradeView& view) const {
   if (view.mark.stage != Stage::none && view.mark.stage != Stage::installed) return true;
   if (view.record == nullptr) return false;
   return view.record->phase == UpgradePhase::converting || view.record->phase == UpgradePhase::reverting ||
-         has_wrong_version(view);
+         has_wrong_version(view, self_);
 }
 
 UpgradeDecision Upgrader::step(const UpgradeView& view) {
   view_ = &view;
   out_ = {};
   if (view.record != nullptr) observe();
+  const bool reverting = view.record != nullptr && record().phase == UpgradePhase::reverting;
   switch (view.mark.stage) {
     case Stage::joined: resolve(); break;
     case Stage::installing: run_then_mark(UpgradeJob::install, Stage::installed, "installing the upgraded data"); break;
@@ -90,7 +110,7 @@ UpgradeDecision Upgrader::step(const UpgradeView& view) {
     case Stage::discarding: run_then_mark(UpgradeJob::discard, Stage::none, "deleting the data for a clone"); break;
     case Stage::installed:
       // Deleting files would prolong the wait of the clients.
-      if (view.record == nullptr || !record().on_new_version() || record().hold == Duration{}) {
+      if (view.record == nullptr || record().hold == Duration{} || (!record().on_new_version() && !reverting)) {
         run_then_mark(UpgradeJob::clean, Stage::none, "deleting the old data directory");
         break;
       }
@@ -99,6 +119,8 @@ UpgradeDecision Upgrader::step(const UpgradeView& view) {
       if (view.record != nullptr) follow_record();
       break;
   }
+  // PostgreSQL is down in these stages, and a job that keeps failing must not block the rollback.
+  if (reverting && (view.mark.stage == Stage::installing || view.mark.stage == Stage::discarding)) confirm_stop();
   if (!jobs_.error.empty() && !out_.state.empty()) out_.state += ": " + jobs_.error;
   return std::move(out_);
 }
@@ -106,6 +128,10 @@ UpgradeDecision Upgrader::step(const UpgradeView& view) {
 void Upgrader::observe() {
   if (phase_.id != record().id) jobs_ = {jobs_.running, {}, {}, {}};
   if (phase_.id != record().id || phase_.phase != record().phase) phase_ = {record().id, record().phase, view_->now};
+  const Etcd last = std::exchange(etcd_, {cluster().cluster_id, cluster().raft_term, cluster().revision});
+  if (last.revision != 0 &&
+      (etcd_.cluster_id != last.cluster_id || etcd_.raft_term < last.raft_term || etcd_.revision < last.revision))
+    phase_.etcd_replaced = true;
   for (const auto& [name, member] : record().members) {
     auto& seen = phase_.beats.try_emplace(name, member.beats, view_->now).first->second;
     if (seen.first != member.beats) seen = {member.beats, view_->now};
@@ -137,18 +163,28 @@ void Upgrader::run_then_mark(UpgradeJob job, Stage next, const char* state) {
 
 void Upgrader::follow_record() {
   if (record().phase == UpgradePhase::converting) {
-    out_.state = "waiting for the end of a major upgrade";
-    phase_.joined = record().members.contains(self_);
-    if (phase_.joined) set_stage(Stage::joined);
+    join();
   } else if (record().undecided()) {
     drain();
   } else if (record().phase == UpgradePhase::reverting) {
     roll_back();
-  } else if (has_wrong_version(*view_)) {
+  } else if (has_wrong_version(*view_, self_)) {
     discard_for_clone();
   } else if (record().hold != Duration{}) {
     release_clients();
   }
+}
+
+void Upgrader::join() {
+  out_.state = "waiting for the end of a major upgrade";
+  const auto own = record().members.find(self_);
+  if (own == record().members.end()) return;
+  // Progress without a mark means that the disk was replaced or that etcd was restored.
+  if (own->second.beats > 0 || view_->system != record().old_system)
+    return abort(self_ + " no longer has the data that was being upgraded", false);
+  if (view_->now > phase_.since + kUpgradeSilence) return abort(self_ + " could not record the upgrade on its disk");
+  phase_.joined = true;
+  set_stage(Stage::joined);
 }
 
 bool Upgrader::command_is_gone() const {
@@ -207,19 +243,39 @@ void Upgrader::drain() {
   out_.write = std::move(write);
 }
 
-// Without the record, the old directory is still intact, because this member has not started the new one.
+// The old directory is still intact, because this member has not started the new one.
+void Upgrader::undo() {
+  const Upgrade& known = view_->mark.record;
+  // The commit can reappear in etcd, and a partly deleted directory must not be installed then.
+  if (known.phase != UpgradePhase::aborted && (record_is_lost(*view_) || record().phase == UpgradePhase::reverted)) {
+    out_.mark = view_->mark;
+    out_.mark->record.phase = UpgradePhase::aborted;
+  } else if (has_system(cluster(), known.new_system)) {
+    run_then_mark(UpgradeJob::undo, Stage::outdated, "preparing for a clone");
+  } else {
+    run_then_mark(UpgradeJob::undo, Stage::none, "returning to the old version");
+  }
+}
+
 void Upgrader::resolve() {
-  const bool gives_up = !rules_.u5_decision_first && !phase_.joined && view_->record != nullptr && record().undecided();
-  if (record_is_lost(*view_) || record().phase == UpgradePhase::aborted || gives_up)
-    return run_then_mark(UpgradeJob::undo, Stage::none, "returning to the old version");
+  if (record_is_lost(*view_) || view_->mark.record.phase == UpgradePhase::aborted) return undo();
+  const bool gives_up = !rules_.u5_decision_first && !phase_.joined && record().undecided();
+  if (record().phase == UpgradePhase::aborted || record().phase == UpgradePhase::reverted || gives_up) return undo();
   if (record().phase == UpgradePhase::converting) return convert();
-  // A rollback resets the steps, and does not need the new directory.
-  if (!record().on_new_version() && self_ != record().kept)
-    return run_then_mark(UpgradeJob::undo, Stage::outdated, "returning to the old version");
-  set_stage(record().members.at(self_).step == UpgradeStep::ready ? Stage::installing : Stage::outdated);
+  if (record().phase == UpgradePhase::reverting && self_ != record().kept) {
+    out_.state = "waiting for the end of the rollback";
+    return confirm_stop();
+  }
+  if (record().members.at(self_).step == UpgradeStep::ready) return set_stage(Stage::installing);
+  // A record that was recreated from a mark may not show this member's new directory.
+  out_.state = "the cluster has continued on the new version";
+  if (self_ != record().kept && require(UpgradeJob::undo) == nullptr) return;
+  set_stage(Stage::outdated);
+  jobs_.done.erase(UpgradeJob::undo);
 }
 
 void Upgrader::convert() {
+  if (phase_.etcd_replaced) return abort("etcd was restored", false);
   if (!phase_.joined) return abort(fmt::format("the agent of {} was restarted", self_));
   if (!jobs_.error.empty()) return abort(fmt::format("{}: {}", self_, jobs_.error));
   if (self_ == record().source && command_is_gone()) return abort("the command was interrupted");
@@ -317,11 +373,7 @@ void Upgrader::release_clients() {
 void Upgrader::stay_outdated() {
   const Upgrade& known = view_->mark.record;
   if (record_is_lost(*view_) || record().phase <= UpgradePhase::aborted) {
-    out_.state = fmt::format("its data predates the upgrade to PostgreSQL {}, of which etcd has no record", known.to);
-    if (!has_system(cluster(), known.new_system) || (view_->record != nullptr && record().open())) return;
-    out_.write = {known};
-    out_.write->record.hold = {};
-    if (known.phase != UpgradePhase::finished) out_.write->record.phase = UpgradePhase::upgraded;
+    outdated_without_record();
   } else if (record().phase == UpgradePhase::reverting) {
     roll_back();
   } else if (record().phase == UpgradePhase::reverted) {
@@ -335,31 +387,76 @@ void Upgrader::stay_outdated() {
   }
 }
 
+// A snapshot from before the upgrade has no term above the one in the mark (U6).
+void Upgrader::outdated_without_record() {
+  const Upgrade& known = view_->mark.record;
+  const bool superseded = view_->record != nullptr && record().term > known.term;
+  out_.state = fmt::format("its data predates the upgrade to PostgreSQL {}, of which etcd has no record", known.to);
+  if (has_system(cluster(), known.old_system) && term_record(cluster()).term > known.term) {
+    out_.mark = {Stage::none, known};
+  } else if (superseded && record().on_new_version()) {
+    discard_for_clone();
+  } else if (has_system(cluster(), known.new_system) && !(superseded && record().open())) {
+    out_.write = {known};
+    Upgrade& restored = out_.write->record;
+    restored.hold = {};
+    restored.token.clear();
+    const bool finished = superseded || known.kept.empty() || known.phase == UpgradePhase::finished;
+    restored.phase = finished ? UpgradePhase::finished : UpgradePhase::upgraded;
+  } else if (superseded && record().phase == UpgradePhase::reverting) {
+    confirm_stop();
+  } else if (view_->system.empty()) {
+    out_.mark = {Stage::none, known};
+  } else if (term_record(cluster()).term > known.term && !has_system(cluster(), known.new_system)) {
+    out_.state += "; to clone it, empty its data directory and restart its agent";
+  }
+}
+
 void Upgrader::discard_for_clone() {
   out_.state = "waiting for a primary to clone from";
   const auto& lock = cluster().leader;
   if (require(UpgradeJob::stop) == nullptr || !lock) return;
   const auto leader = cluster().members.find(lock->value);
   if (leader == cluster().members.end() || leader->second.value.role != model::Role::primary) return;
-  if (leader->second.value.term >= term_record(cluster()).term) set_stage(Stage::discarding);
+  if (leader->second.value.term < term_record(cluster()).term) return;
+  // A restored etcd shows a primary that may no longer exist. Only a live one confirms its lock.
+  const model::Revision beat = cluster().beat ? cluster().beat->mod : 0;
+  if (!phase_.lock_beat || beat < *phase_.lock_beat) phase_.lock_beat = beat;
+  if (beat > *phase_.lock_beat) set_stage(Stage::discarding);
+}
+
+void Upgrader::confirm_stop() {
+  if (has_stopped_for_rollback(record(), self_)) return;
+  out_.write = {record()};
+  out_.write->record.members[self_].beats = 1;
 }
 
 void Upgrader::roll_back() {
   out_.state = fmt::format("rolling back to PostgreSQL {}", record().from);
+  if (self_ == record().kept && view_->system != record().old_system) {
+    out_.write = {record()};
+    out_.write->record.phase = UpgradePhase::finished;
+    out_.write->record.error = fmt::format("the rollback was canceled because {} has lost the old data", self_);
+    return;
+  }
   if (require(UpgradeJob::stop) == nullptr) return;
-  const auto has_stopped = [&](const std::string& name) {
-    const auto member = record().members.find(name);
-    return member != record().members.end() && member->second.step == UpgradeStep::stopped;
-  };
-  if (!has_stopped(self_)) return report(UpgradeStep::stopped);
-  if (self_ != record().kept || view_->system != record().old_system) return;
+  if (self_ != record().kept || !has_stopped_for_rollback(record(), self_)) return confirm_stop();
+  if (view_->mark.stage == Stage::outdated) return commit_rollback();
+  // Other members may have newer data by now.
+  out_.state =
+      "etcd was restored to the middle of a completed rollback; delete the cluster's keys, then run: pgdba cluster "
+      "recover";
+}
+
+void Upgrader::commit_rollback() {
   const model::TermRecord last = term_record(cluster());
-  // Without its lock and without replicas that grant it a lease, a primary is stopped within ttl.
-  const bool isolated = std::ranges::all_of(
-      record().members, [&](const auto& member) { return member.first == last.leader || has_stopped(member.first); });
-  if (isolated && !phase_.all_ready_at) phase_.all_ready_at = view_->now;
+  if (!last_primary_expires(record(), cluster())) {
+    phase_.all_ready_at.reset();
+  } else if (!phase_.all_ready_at) {
+    phase_.all_ready_at = view_->now;
+  }
   const bool expired = phase_.all_ready_at && view_->now > *phase_.all_ready_at + 2 * view_->ttl;
-  if (rules_.u7_stop_before_rollback && !has_stopped(last.leader) && !expired) {
+  if (rules_.u7_stop_before_rollback && !has_stopped_for_rollback(record(), last.leader) && !expired) {
     out_.state += fmt::format(": waiting for {} to stop", last.leader);
     return;
   }

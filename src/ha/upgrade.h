@@ -97,15 +97,20 @@ class Upgrader {
 
   void observe();
   void follow_record();
+  void join();
   void drain();
   [[nodiscard]] std::string undrained_pooler(bool grace_over) const;
   void resolve();
+  void undo();
   void convert();
   std::optional<model::Upgrade::Step> work_as_source();
   std::optional<model::Upgrade::Step> work_as_standby();
   bool commit();
   void stay_outdated();
+  void outdated_without_record();
   void roll_back();
+  void confirm_stop();
+  void commit_rollback();
   void discard_for_clone();
   void release_clients();
 
@@ -130,8 +135,14 @@ class Upgrader {
     BootTime since{};
     std::map<std::string, std::pair<int64_t, BootTime>> beats{};  // the last count of each member, and when it changed
     std::optional<BootTime> all_ready_at{};
-    bool joined = false;  // by this process
+    std::optional<model::Revision> lock_beat{};  // of pgdba/beat, when a primary was first seen
+    bool joined = false;                         // by this process
+    bool etcd_replaced = false;
   } phase_;
+  struct Etcd {
+    uint64_t cluster_id = 0, raft_term = 0;
+    model::Revision revision = 0;
+  } etcd_;
   struct Jobs {
     std::optional<UpgradeJob> running;
     std::map<UpgradeJob, UpgradeJobResult> done;
