@@ -1,5 +1,5 @@
 # The simulator: the same ha/ code in a made-up world. A library, so that its own parts have unit tests.
-file(GLOB sources CONFIGURE_DEPENDS *.cpp)
+file(GLOB sources CONFIGURE_DEPENDS *.cpp upgrade/*.cpp)
 list(REMOVE_ITEM sources ${CMAKE_CURRENT_SOURCE_DIR}/main.cpp)
 if(sources)
   add_library(pgdba_sim STATIC ${sources})

@@ -1,6 +1,7 @@
 // pgdba-sim: runs seeds, prints what they violate, replays and minimises one.
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <atomic>
 #include <chrono>
 #include <cstdlib>
@@ -11,6 +12,7 @@
 
 #include "base/text.h"
 #include "etcd_keys.h"
+#include "sim/upgrade/run.h"
 #include "world.h"
 
 namespace {
@@ -30,6 +32,7 @@ constexpr const char* kUsage =
     "  --minimise      with --seed: leave out the faults that the violation does not need\n"
     "  --safety-only   judge A and B only, not C and D\n"
     "  --poolers       most seeds also have clients that go through real poolers (src/pool)\n"
+    "  --upgrade       simulate major upgrades; takes --seeds, --first, --seed, --jobs, --stop and --mutate\n"
     "  --stop          at the first violation\n"
     "  --decisions     one hash for each seed, of everything that its members decided\n"
     "  --list-rules    names and meanings\n";
@@ -42,6 +45,8 @@ struct Arguments {
   bool minimise = false;
   bool stop = false;
   bool decisions = false;
+  bool upgrade = false;
+  pgdba::ha::UpgradeRules upgrade_rules;
   Options options;
 };
 
@@ -76,10 +81,12 @@ class Overheard : public pgdba::sim::RealCore {
 int list_rules() {
   for (const pgdba::ha::RuleName& rule : pgdba::ha::rule_names()) fmt::print("{:4} {}\n", rule.name, rule.what);
   for (const pgdba::pool::RuleName& rule : pgdba::pool::rule_names()) fmt::print("{}: of the pooler\n", rule.name);
+  for (const auto& rule : pgdba::sim::upgrade::kRules) fmt::print("{}: with --upgrade\n", rule.name);
   return 0;
 }
 
 bool parse(int argc, char** argv, Arguments& arguments) {
+  arguments.upgrade = std::count(argv + 1, argv + argc, std::string_view("--upgrade")) > 0;
   for (int i = 1; i < argc; ++i) {
     std::string word = argv[i];
     auto number = [&]() -> std::optional<uint64_t> {
@@ -88,7 +95,15 @@ bool parse(int argc, char** argv, Arguments& arguments) {
       if (!value || *value < 0) return std::nullopt;
       return static_cast<uint64_t>(*value);
     };
-    if (word == "--minimise") {
+    if (word == "--upgrade") continue;
+    if (arguments.upgrade && word == "--mutate" && i + 1 < argc) {
+      const auto& rules = pgdba::sim::upgrade::kRules;
+      const auto rule = std::ranges::find(rules, std::string_view(argv[++i]), &pgdba::sim::upgrade::Rule::name);
+      if (rule == rules.end()) return false;
+      arguments.upgrade_rules.*(rule->flag) = false;
+    } else if (arguments.upgrade && !word.starts_with("--seed") && word != "--first" && word != "--jobs" && word != "--stop") {
+      return false;
+    } else if (word == "--minimise") {
       arguments.minimise = true;
     } else if (word == "--safety-only") {
       arguments.options.liveness = false;
@@ -243,6 +258,32 @@ int run_many(const Arguments& arguments) {
   return violations > 0 ? 1 : 0;
 }
 
+int run_upgrades(const Arguments& arguments) {
+  const unsigned jobs = arguments.jobs != 0 ? arguments.jobs : std::max(1u, std::thread::hardware_concurrency());
+  std::atomic<uint64_t> next{arguments.seed.value_or(arguments.first)}, done{0}, violations{0};
+  const uint64_t end = next + (arguments.seed ? 1 : arguments.seeds);
+  std::map<std::string, uint64_t> counts;
+  std::mutex printing;
+  const auto work = [&] {
+    for (uint64_t seed = next++; seed < end && !(arguments.stop && violations > 0); seed = next++) {
+      const auto report = pgdba::sim::upgrade::run(seed, arguments.upgrade_rules, arguments.seed.has_value());
+      ++done;
+      std::lock_guard lock(printing);
+      for (const std::string& line : report.trace) fmt::print("{}\n", line);
+      for (const auto& [event, count] : report.counts) counts[event] += count;
+      if (report.violation.empty()) continue;
+      ++violations;
+      fmt::print("seed {}: {}\n", seed, report.violation);
+    }
+  };
+  std::vector<std::thread> threads;
+  for (unsigned i = 0; i < jobs; ++i) threads.emplace_back(work);
+  for (std::thread& thread : threads) thread.join();
+  for (const auto& [event, count] : counts) fmt::print("{:9} {}\n", count, event);
+  fmt::print("{} seeds: {} violations\n", done.load(), violations.load());
+  return violations > 0 ? 1 : 0;
+}
+
 }  // namespace
 
 int main(int argc, char** argv) {
@@ -254,6 +295,7 @@ int main(int argc, char** argv) {
     fmt::print(stderr, "{}", kUsage);
     return 2;
   }
+  if (arguments.upgrade) return run_upgrades(arguments);
   if (arguments.decisions) return print_decisions(arguments);
   return arguments.seed ? replay(arguments) : run_many(arguments);
 }

@@ -12,11 +12,13 @@ import sys
 DESIGN = "docs/design/failover.md"
 LEASE_DESIGN = "docs/design/replica-lease.md"
 RECOVERY_DESIGN = "docs/design/transaction-recovery.md"
+UPGRADE_DESIGN = "docs/design/upgrade.md"
 FILE = re.compile(r"(?<![\w./<*-])((?:[\w.-]+/)*[\w-]+\.(?:h|cpp|py|md))(?![\w/]|\.\w)")
 FUNCTION = r"(?:\w+::)*(\w+)\(\)"
 PLACED = re.compile(rf"{FUNCTION} (?:in|of) ([\w/]+\.(?:h|cpp))|([\w/]+\.(?:h|cpp)),? {FUNCTION}")
-RULE = re.compile(r"\b([WLGHSYRDEFT]\d{1,2}[a-z]?)\b")
-CITES_RULES = ("src/ha/", "src/agent/", "src/pg/", "src/guardian/", "src/conf/", "src/pooler/", "sim/", "tests/unit/ha/", "tests/unit/sim/", "tests/unit/pg/")
+RULE = re.compile(r"\b([WLGHSYRDEFTU]\d{1,2}[a-z]?)\b")
+CITES_RULES = ("src/ha/", "src/agent/", "src/pg/", "src/guardian/", "src/conf/", "src/pooler/", "src/upgrade/", "sim/",
+               "tests/unit/ha/", "tests/unit/sim/", "tests/unit/pg/")
 
 
 class Repository:
@@ -110,11 +112,14 @@ def check_comments(repository, name, rules):
 
 def problems(root):
     repository = Repository(root)
-    designs = "".join(map(repository.text, (DESIGN, LEASE_DESIGN, RECOVERY_DESIGN)))
+    designs = "".join(map(repository.text, (DESIGN, LEASE_DESIGN, RECOVERY_DESIGN, UPGRADE_DESIGN)))
     rules = set(re.findall(r"^(?:- \*\*|\| )([A-Z]\d+[a-z]?)(?:\*\*| \|)", designs, re.M))
     for switch in re.findall(r'^\s*\{"(\w+)", &Rules::', repository.text("src/ha/rules.cpp"), re.M):
         if switch.upper() not in rules:
             yield f"{DESIGN}: no entry for the rule {switch.upper()} of src/ha/rules.cpp"
+    for switch in re.findall(r"bool (u\d+)_", repository.text("src/ha/upgrade.h")):
+        if switch.upper() not in rules:
+            yield f"{UPGRADE_DESIGN}: no entry for the rule {switch.upper()} of src/ha/upgrade.h"
     for name in sorted(repository.files):
         check = check_document if name.endswith(".md") else check_comments if name.endswith((".h", ".cpp", ".py")) else None
         if check:

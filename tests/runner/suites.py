@@ -72,6 +72,7 @@ def long_sim(session: Session) -> None:
     if build(session, "release"):
         simulate(session, "12,500 more simulator seeds", "release", "--first", "2501", "--seeds", "12500")
         simulate(session, "10,000 simulator seeds with transaction recovery", "release", "--focus", "recovery", "--seeds", "10000")
+        simulate(session, "100,000 simulator seeds of major upgrades", "release", "--upgrade", "--seeds", "100000")
 
 
 def sanitize(session: Session) -> None:
