@@ -147,7 +147,8 @@ Task<Result<net::Response>> Agent::pass_on(std::string api_url, net::Request req
 }
 
 Task<Result<ha::Answer>> Agent::operate(ha::Request::Kind kind, bool force, BootTime deadline) {
-  if (upgrade_.suspended()) co_return ha::Answer{0, false, "a major upgrade is not finished: pgdba cluster upgrade --finish"};
+  if (upgrade_.suspended())
+    co_return ha::Answer{0, false, "a major upgrade is not finished: pgdba cluster upgrade --finish"};
   std::optional<ReaderDrain> drain;
   if (kind == ha::Request::Kind::restart && status().replica && cluster() != nullptr && !cluster()->poolers.empty()) {
     drain.emplace(std::bind_front(&Agent::publish_drain_tag, this));

@@ -169,8 +169,10 @@ Result<void> check_new_server(Job& job, const pg::Install& install) {
                 fmt::format("PostgreSQL {} lacks what the databases use: {}", install.major(), join(errors, "; ")));
   const std::string cause = errors.empty() ? ran.error().text : join(errors, "; ");
   const bool altered = cause.find("postgresql.auto.conf") != std::string::npos;
-  return fail(Errc::denied, fmt::format("PostgreSQL {} does not start with the current settings: {}; {}", install.major(), cause,
-      altered ? "run ALTER SYSTEM RESET on this member" : "change the setting, or add --set NAME=null"));
+  return fail(
+      Errc::denied,
+      fmt::format("PostgreSQL {} does not start with the current settings: {}; {}", install.major(), cause,
+                  altered ? "run ALTER SYSTEM RESET on this member" : "change the setting, or add --set NAME=null"));
 }
 
 Answer check_member(Job& job) {

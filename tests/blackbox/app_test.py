@@ -124,6 +124,12 @@ def test_access_rules_that_prevent_the_login_are_reported(cluster, folder):
         set_rules()
 
 
+def test_rotate_names_an_expired_password(cluster):
+    app(cluster, "create", "expired")
+    cluster.primary().sql("alter role expired valid until '2020-01-01'")
+    assert "VALID UNTIL" in app(cluster, "rotate", "expired", "--yes", code=6)["next"]
+
+
 def test_an_external_cluster_uses_the_callers_credentials(cluster):
     command = ("app", "create", "external", "--patroni-url", f"http://127.0.0.1:{cluster.primary().rest_port}", "-o", "json")
     assert "PGPASSWORD" in cluster.run(*command, code=None).json()["next"]

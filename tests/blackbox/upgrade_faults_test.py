@@ -118,6 +118,24 @@ def test_rollback_without_the_new_primary(old):
     check_members(cluster, 16)
 
 
+def test_finish_cancels_a_rollback_that_lost_the_kept_member(old):
+    cluster = old()
+    with writers(cluster.pooled(), errors_allowed=True) as journal:
+        upgrade(cluster, *to(18))
+        cluster["pg-primary"].agent().send(signal.SIGSTOP)
+        kept = cluster["pg-replica-2"]
+        kept.rest("/pgdba/upgrade", "POST", {"job": "rollback", "id": record(kept)["id"]})
+        cluster.act("kill", kept.name)
+        cluster["pg-primary"].agent().send(signal.SIGCONT)
+        assert "--finish" in cluster.run("cluster", "upgrade", "--rollback", "--timeout", 3, code=4).err
+        assert "cancels the rollback" in upgrade(cluster, "--finish", code=6).err
+        journal.settle()
+        cluster.act("start", kept.name)
+        finished = upgrade(cluster, "--finish")
+    assert "all members run PostgreSQL 18" in finished.err
+    check_members(cluster, 18)
+
+
 def test_the_kept_member_stays_down_when_etcd_loses_its_keys(old):
     cluster = old()
     kept = cluster["pg-replica-2"]

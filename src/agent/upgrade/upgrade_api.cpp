@@ -113,13 +113,14 @@ Result<ha::UpgradeWrite> UpgradeApi::announcement(const JsonValue& order) const 
 Result<ha::UpgradeWrite> UpgradeApi::amendment(const JsonValue& order) const {
   using Phase = model::Upgrade::Phase;
   const model::Upgrade* current = driver_.record();
-  if (current == nullptr || current->id != order.text("id") || !current->on_new_version())
-    return fail(Errc::denied, "the state of the upgrade has changed; repeat the command");
   const std::string kind = order.text("job");
+  if (current == nullptr || current->id != order.text("id") ||
+      !(kind == "cancel" ? current->phase == Phase::reverting : current->on_new_version()))
+    return fail(Errc::denied, "the state of the upgrade has changed; repeat the command");
   ha::UpgradeWrite write{*current};
   if (kind == "completed") {
     write.record.completed = true;
-  } else if (kind == "finish") {
+  } else if (kind == "finish" || kind == "cancel") {
     write.record.phase = Phase::finished;
   } else if (kind == "rollback") {
     if (current->phase != Phase::upgraded || current->kept != node_.settings().name || !driver_.has_old_data())

@@ -2,8 +2,8 @@
 
 #include <fmt/format.h>
 
-#include "deploy/server/monitoring/state.h"
 #include "deploy/common/rotation_files.h"
+#include "deploy/server/monitoring/state.h"
 #include "deploy/server/setup.h"
 #include "os/files.h"
 

@@ -162,9 +162,11 @@ void AppCommand::verify(AppAccess& access) {
     if (verified) continue;
     if (access.unverified) context_.progress.failure(*access.unverified);
     access.unverified = verified.error();
-    const auto expired = session_.query("SELECT 1 FROM pg_roles WHERE rolvaliduntil < now() AND rolname = " + net::quote_literal(login.role));
+    const auto expired = session_.query("SELECT 1 FROM pg_roles WHERE rolvaliduntil < now() AND rolname = " +
+                                        net::quote_literal(login.role));
     if (expired && !expired->empty())
-      access.unverified->next = fmt::format("ALTER ROLE {} VALID UNTIL 'infinity'   (its password has expired)", net::quote_identifier(login.role));
+      access.unverified->next = fmt::format("ALTER ROLE {} VALID UNTIL 'infinity'   (its password has expired)",
+                                            net::quote_identifier(login.role));
   }
 }
 

@@ -186,7 +186,8 @@ Outcome<RotatedPasswords> PasswordRotator::run() {
   }
   const std::string what = fmt::format("the passwords of {} and the REST API", join(roles, ", "));
   for (const std::string& name : checks_.external_replication_clients())
-    progress.warn(fmt::format("replication client \"{}\" is not a member; give it the new password from {}/replication", name, directory_));
+    progress.warn(fmt::format("replication client \"{}\" is not a member; give it the new password from {}/replication",
+                              name, directory_));
   if (progress.dry_run()) {
     std::string text = fmt::format("would {} {}\n", out.resumed ? "finish changing" : "change", what);
     for (const std::string& name : checks_.unavailable())

@@ -154,7 +154,8 @@ std::vector<std::string> RotationChecks::external_replication_clients() {
   std::vector<std::string> names;
   for (const MemberSight& member : status_.members) {
     if (!member.status) continue;
-    const auto rows = query(member, "SELECT application_name FROM pg_catalog.pg_stat_replication WHERE usename = " + net::quote_literal(local::kReplicator));
+    const auto rows = query(member, "SELECT application_name FROM pg_catalog.pg_stat_replication WHERE usename = " +
+                                        net::quote_literal(local::kReplicator));
     for (size_t i = 0; rows && i < rows->size(); ++i) {
       const std::string name(rows->text(i, "application_name").value_or(""));
       if (status_.find(name) == nullptr && !name.starts_with("pgdba")) names.push_back(name);

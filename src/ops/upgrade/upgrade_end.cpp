@@ -38,13 +38,34 @@ Outcome<void> request_rollback(UpgradeSession& session) {
   return session.request(record.kept, "rollback");
 }
 
+Outcome<void> await_rollback_decision(UpgradeSession& session) {
+  const model::Upgrade& record = session.record;
+  ClusterAction& action = *session.site.action;
+  const auto decided = [&](const Sight& now) {
+    action.before = now;
+    const bool read = std::ranges::any_of(
+        now.members, [&](const MemberSight& member) { return member.status && session.request(member.name, "state"); });
+    return read && !record.open();
+  };
+  session.progress().phase(fmt::format("stopping PostgreSQL {}", record.to));
+  if (!action.wait_until(decided, action.context.loop.after(from_seconds(session.options.timeout_s))))
+    return give_up(Exit::timed_out, fmt::format("the cluster is down until {} completes the rollback", record.kept),
+                   "start the members that are down, or cancel the rollback: pgdba cluster upgrade --finish");
+  if (record.phase == model::Upgrade::Phase::reverted) return {};
+  return give_up(Exit::failed, record.error.empty() ? "the rollback was canceled" : record.error,
+                 action.status_command());
+}
+
 }  // namespace
 
 Outcome<void> finish_upgrade(UpgradeSession& session) {
   const model::Upgrade& record = session.record;
-  if (!record.on_new_version()) return give_up(Exit::refused, "there is no upgrade to finish", "pgdba status");
-  if (record.phase == model::Upgrade::Phase::upgraded) {
-    if (!session.sight().leader_answers)
+  const bool cancels = record.phase == model::Upgrade::Phase::reverting;
+  if (!record.on_new_version() && !cancels)
+    return give_up(Exit::refused, "there is no upgrade to finish", "pgdba status");
+  if (record.phase != model::Upgrade::Phase::finished) {
+    if (cancels) session.progress().warn("this cancels the rollback that is in progress");
+    if (!cancels && !session.sight().leader_answers)
       return give_up(Exit::refused, "the new version has no primary, so the old data may still be needed",
                      "pgdba status");
     const std::string what = fmt::format(
@@ -54,7 +75,8 @@ Outcome<void> finish_upgrade(UpgradeSession& session) {
       return {};
     }
     if (auto confirmed = session.progress().confirm("Delete " + what + "?"); !confirmed) return confirmed;
-    if (auto requested = session.request(session.site.any_member().name, "finish"); !requested) return requested;
+    if (auto requested = session.request(session.site.any_member().name, cancels ? "cancel" : "finish"); !requested)
+      return requested;
   }
   return session.wait_for_members(record.to, "").map([&] {
     session.progress().phase(fmt::format("all members run PostgreSQL {}", record.to));
@@ -71,6 +93,7 @@ Outcome<void> roll_back_upgrade(UpgradeSession& session) {
   if (record.phase == Phase::upgraded) {
     if (auto requested = request_rollback(session); !requested || session.progress().dry_run()) return requested;
   }
+  if (auto decided = await_rollback_decision(session); !decided) return decided;
   return session.wait_for_members(record.from, "").map([&] {
     session.progress().phase(fmt::format("all members run PostgreSQL {} again", record.from));
   });

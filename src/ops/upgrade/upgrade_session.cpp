@@ -4,6 +4,8 @@
 
 #include <algorithm>
 
+#include "wire/config_json.h"
+
 namespace pgdba::ops {
 
 namespace {
@@ -20,6 +22,16 @@ std::string awaited_member(const Sight& sight, int major, const std::vector<std:
     return fmt::format("waiting for {} ({})", member.name, cause.empty() ? member.state : cause);
   }
   return {};
+}
+
+// A leader that was alone commits without a standby until it has added one to the sync set.
+bool awaits_synchronous_standby(const Sight& sight, const wire::JsonValue& config) {
+  const auto reading = wire::parse_dynamic_config(wire::format_json_value(config));
+  if (!reading || reading->config.synchronous_mode == model::SyncMode::off) return false;
+  const auto eligible = [](const MemberSight& member) {
+    return member.state == "streaming" && member.status && !member.status->tags.nosync;
+  };
+  return std::ranges::any_of(sight.members, eligible) && std::ranges::none_of(sight.members, &MemberSight::in_sync);
 }
 
 }  // namespace
@@ -65,6 +77,7 @@ Outcome<void> UpgradeSession::wait_for_members(int major, const std::string& exc
         (loop.now() < std::max(began, answered_at[member.name]) + 10s ? present : absent).push_back(member.name);
     }
     awaited = awaited_member(now, major, present);
+    if (awaited.empty() && awaits_synchronous_standby(now, site.config)) awaited = "waiting for a synchronous standby";
     if (awaited.empty() && (!request(now.leader.value_or(""), "state") || record.hold != Duration{}))
       awaited = "waiting for the poolers";
     if (!awaited.empty() && loop.now() > next_report) {
