@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """How long clients wait during a major upgrade of three nodes, compared with `pg_upgrade --link` on a copy of the same data.
 
-    bench/upgrade.py [--rounds 3] [--tables 200] [--rows 2000 20000]
+    bench/upgrade.py [--rounds 3] [--tables 200] [--rows 500 5000]
 """
 import argparse
 import importlib
@@ -44,7 +44,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--tables", type=int, default=200)
-    parser.add_argument("--rows", type=int, nargs="+", default=[2000, 20000], help="per table")
+    parser.add_argument("--rows", type=int, nargs="+", default=[500, 5000], help="per table")
     options = parser.parse_args()
     rounds = [{rows: measure(options.tables, rows) for rows in options.rows} for _ in range(options.rounds)]
     print("| Rows per table | `pg_upgrade --link`, s | Longest wait, s | Ratio |\n|---|---|---|---|")

@@ -64,6 +64,8 @@ net::ProcessSpec BackupJobs::command(const wire::JsonValue& order, const wire::J
       .set("own_archive", node_.settings().postgresql.parameters.contains("archive_command"));
   net::ProcessSpec spec;
   spec.argv = {"/proc/self/exe", subcommand_};
+  // This job never ends, so a restart of the agent must not wait for it.
+  if (order.text("job") == "serve") spec.argv.emplace_back("serve");
   spec.env = {{"PGDBA_BACKUP_JOB", wire::format_json_value(given.set("order", order).set("member", std::move(member)),
                                                            JsonStyle::compact)}};
   spec.cwd = "/";

@@ -75,8 +75,9 @@ Outcome<void> finish_upgrade(UpgradeSession& session) {
       return {};
     }
     if (auto confirmed = session.progress().confirm("Delete " + what + "?"); !confirmed) return confirmed;
-    if (auto requested = session.request(session.site.any_member().name, cancels ? "cancel" : "finish"); !requested)
-      return requested;
+    // A cancellation restarts the agent, possibly before it has responded.
+    auto requested = session.request(session.site.any_member().name, cancels ? "cancel" : "finish");
+    if (!requested && (!cancels || requested.error().exit != Exit::unreachable)) return requested;
   }
   return session.wait_for_members(record.to, "").map([&] {
     session.progress().phase(fmt::format("all members run PostgreSQL {}", record.to));
