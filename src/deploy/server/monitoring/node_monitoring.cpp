@@ -57,7 +57,7 @@ ScrapeConfig make_scrape_config(const node::NodeFile& node) {
 
 // Empty if the target is in the requested state.
 std::string scrape_problem(const ScrapeTarget& target, const Result<net::Response>& response, bool enabled) {
-  const std::string error = response ? "" : response.error().text;
+  std::string error = response ? "" : response.error().text;
   const bool foreign = error.find("wrong version number") != std::string::npos;  // a listener without TLS
   const bool closed = lower(error).find("connection refused") != std::string::npos;
   if (!enabled) {
