@@ -16,10 +16,6 @@ namespace pgdba::cli {
 
 namespace {
 
-std::string up_to(std::string_view text, std::string_view end) {
-  return std::string(text.substr(0, text.find(end)));
-}
-
 ManualOption describe_option(const CLI::Option& option) {
   ManualOption out;
   for (const std::string& name : option.get_snames()) out.names.push_back("-" + name);
@@ -54,8 +50,9 @@ std::optional<ManualOption> option_of_line(std::string_view line) {
   ManualOption out;
   for (const std::string& word : split(line.substr(0, gap), ',')) {
     std::string_view name = trim(word);
-    if (size_t value = name.find('='); value != std::string_view::npos) out.value = name.substr(value + 1);
-    out.names.push_back(up_to(name, "="));
+    const size_t value = name.find_first_of("= ");
+    if (value != std::string_view::npos) out.value = name.substr(value + 1);
+    out.names.emplace_back(name.substr(0, value));
   }
   out.about = trim(line.substr(gap));
   return out;
