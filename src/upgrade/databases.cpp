@@ -6,6 +6,7 @@ Result<Column> query(Job& job, const std::string& sql, const std::string& databa
   net::PgTarget target = pg::target_for(job.socket(), job.login("superuser"), database, "pgdba_upgrade");
   target.sslmode = "disable";
   target.settings = pg::own_session_settings(static_cast<int>(job.member.integer("postgres")));
+  target.settings.emplace_back("jit", "off");
   target.settings.insert(target.settings.end(), settings.begin(), settings.end());
   auto rows = job.runner.ask(std::move(target), sql, backup::kLongWork);
   if (!rows) return tl::unexpected(std::move(rows.error()).context("database " + database));

@@ -54,7 +54,8 @@ def prepared(hosts):  # noqa: F811
 def cluster(prepared):
     """Afterward, each host must have the same passwords, and only those of its role."""
     wait_ok(prepared.db1)
-    prepared.replica, prepared.primary = sorted((prepared.db1, prepared.db2), key=lambda host: host.name == term(prepared.db1)["leader"])
+    leader = prepared.db1.pgdba("status", "-o", "json").json()["leader"]
+    prepared.replica, prepared.primary = sorted((prepared.db1, prepared.db2), key=lambda host: host.name == leader)
     with _network_of(prepared.spare):
         yield prepared
     wait_ok(prepared.db1)

@@ -30,8 +30,9 @@ inline std::string text_at(const net::Rows& rows, size_t row, std::string_view c
 }
 
 // Keeps the following queries out of the slow-statement log and pg_stat_statements, if the role is allowed to.
+// The planner overestimates catalog queries, so that JIT compilation would take longer than their execution.
 inline constexpr const char* kUntrackedSession =
-    "SET search_path = pg_catalog; SELECT set_config('log_min_duration_statement', '-1', false), "
+    "SET search_path = pg_catalog; SET jit = off; SELECT set_config('log_min_duration_statement', '-1', false), "
     "set_config('pg_stat_statements.track', 'none', false) WHERE current_setting('is_superuser')::bool";
 
 // Fails if pgdba manages the superuser's password, but the caller cannot read it on this host.
