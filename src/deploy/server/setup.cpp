@@ -84,7 +84,8 @@ Result<void> stop_one(const local::Supervised& supervised, const local::Spec& sp
   if (id) {
     // On SIGTERM the pooler would wait for its idle clients too.
     os::send_signal(*id, name == "pooler" ? SIGINT : SIGTERM);
-    os::wait_gone({*id}, patience);
+    // etcd can hang during its shutdown, and loses nothing when it is killed. Its systemd unit has the same limit.
+    os::wait_gone({*id}, name == "etcd" ? std::min<Duration>(patience, 15s) : patience);
   }
   // A guardian follows its PostgreSQL within moments; what is left after that hangs.
   auto killed = os::kill_node({local::node_marker(spec.folder), data}, 10s);
