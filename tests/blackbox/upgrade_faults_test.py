@@ -127,6 +127,8 @@ def test_finish_cancels_a_rollback_that_lost_the_kept_member(old):
         kept.rest("/pgdba/upgrade", "POST", {"job": "rollback", "id": record(kept)["id"]})
         cluster.act("kill", kept.name)
         cluster["pg-primary"].agent().send(signal.SIGCONT)
+        for node in (cluster["pg-primary"], cluster["pg-replica-1"]):
+            wait_until("the agent has restarted for the rollback", 30, lambda: "rolling back" in node.rest("/patroni")[1])
         assert "--finish" in cluster.run("cluster", "upgrade", "--rollback", "--timeout", 3, code=4).err
         assert "cancels the rollback" in upgrade(cluster, "--finish", code=6).err
         journal.settle()
