@@ -1,4 +1,4 @@
-"""A major upgrade in containers. The new version is mounted, because PG_NEXT needs the PostgreSQL project's package archive."""
+"""A major upgrade in containers. Both versions are mounted, because PG_NEXT needs the PostgreSQL project's package archive."""
 import json
 import os
 
@@ -12,8 +12,9 @@ pytestmark = pytest.mark.timeout(900)
 
 def test_upgrade_survives_new_containers(bare):
     stack = bare(files=("docker-compose.yml", "newer.yml"))
-    prefix = os.path.dirname(programs(18))
-    (stack.work / "newer.yml").write_text(json.dumps({"services": {name: {"volumes": [f"{prefix}:{prefix}:ro"]} for name in NODES}}))
+    old, new = (os.path.dirname(programs(version)) for version in (17, 18))
+    volumes = [f"{old}:/usr/lib/postgresql/17:ro", f"{old}:{old}:ro", f"{new}:{new}:ro"]
+    (stack.work / "newer.yml").write_text(json.dumps({"services": {name: {"volumes": volumes} for name in NODES}}))
     stack.up()
     stack.wait_healthy()
     stack.sh("../../bin/pgdba cluster connect --name here --patroni-url http://localhost:8008 --pg-host localhost")
