@@ -56,6 +56,7 @@ void draw_cluster(Plan& plan, Random& random) {
       plan.tags[i].nofailover = random.chance(0.25);
       plan.tags[i].nosync = random.chance(0.15);
       plan.tags[i].failover_priority = static_cast<int>(random.between(1, 2));
+      if (plan.tags[i].failover_priority == 2) plan.tags[i].other["sync_priority"] = "2";
     }
   }
   // Strict mode without anybody who may be synchronous would accept no write, rightly.

@@ -158,7 +158,7 @@ constexpr auto kKeys = std::to_array<PatroniKey>({
     {"ctl.certfile", File, Works, ""},
     {"ctl.keyfile", File, Works, ""},
     {"ctl.keyfile_password", File, Works, ""},
-    {"tags", File, Works, ""},
+    {"tags", File, Works, "except replicatefrom, nostream and clonefrom, which are not supported"},
     {"watchdog", File, None, "the guardian stops PostgreSQL when the lease expires"},
     {"citus", File, None, ""},
     {"consul", File, None, "etcd only"},

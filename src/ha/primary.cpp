@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 
 #include "ha/impl.h"
+#include "model/tags.h"
 
 namespace pgdba::ha {
 
@@ -284,8 +285,10 @@ std::vector<std::string> Core::Impl::active_members() {
   }
   for (const std::string& name : gone) tenure.streams.erase(name);
   if (config().synchronous_mode == model::SyncMode::priority) {
-    auto listed = [&](const std::string& name) { return sync_active() && c().sync->value.standbys.contains(name); };
-    std::ranges::stable_sort(active, [&](const std::string& x, const std::string& y) { return listed(x) && !listed(y); });
+    std::ranges::stable_sort(active, std::greater(), [&](const std::string& name) {
+      const bool listed = sync_active() && c().sync->value.standbys.contains(name);
+      return std::pair(model::sync_priority(c().members.at(name).value.tags), listed);
+    });
   }
   if (tenure.active_streamed_at == BootTime{}) tenure.active_streamed_at = now;  // nobody could stream while the server started
   for (const std::string& name : active) tenure.active_streamed_at = std::max(tenure.active_streamed_at, tenure.streams.at(name).last_streaming);

@@ -436,6 +436,13 @@ void Core::Impl::race_for_lock() {
       d.state = fmt::format("no leader: {} is ahead", name);
       return;
     }
+    // The wait is limited, because the preferred member may be unable to acquire the lock.
+    const bool preferred = name != old && member.value.tags.failover_priority > self.tags.failover_priority;
+    const bool level = peer->second.position == pg().answers->flush_lsn && peer->second.timeline >= pg().answers->timeline;
+    if (preferred && level && now < last_lease_ended() + b.ttl) {
+      d.state = fmt::format("no leader: {} has the same WAL position and a higher failover_priority", name);
+      return;
+    }
   }
   if (polled && words <= c().sync->value.quorum) return;
   Txn txn;

@@ -91,6 +91,10 @@ Tags make_tags(const TagEntries& entries) {
   return tags;
 }
 
+int sync_priority(const Tags& tags) {
+  return priority(tags.other, "sync_priority").value_or(1);
+}
+
 TagEntries published_tags(const Tags& tags) {
   Tags from_texts;
   interpret(tags.other, from_texts);

@@ -18,6 +18,9 @@ using TagEntries = std::vector<std::pair<std::string, std::string>>;  // name an
 // taken for what it says.
 Tags make_tags(const TagEntries& entries);
 
+// In priority mode, the members with the highest values are synchronous. The default is 1.
+int sync_priority(const Tags& tags);
+
 // Sorted by name. Of the booleans false ones are left out, nofailover and nosync only without the matching priority.
 TagEntries published_tags(const Tags& tags);
 
