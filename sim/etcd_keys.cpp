@@ -48,6 +48,7 @@ auto with_slot(model::ClusterView& v, const Key& key, F f) {
     case KeyKind::term: return f(OptionalSlot<model::TermRecord>{v.term});
     case KeyKind::beat: return f(OptionalSlot<model::Beat>{v.beat});
     case KeyKind::released: return f(OptionalSlot<model::Released>{v.released});
+    case KeyKind::failsafe: return f(OptionalSlot<std::map<std::string, std::string>>{v.failsafe});
     case KeyKind::starts: return f(OptionalSlot<model::PrimaryStarts>{v.starts});
     case KeyKind::switchover: return f(OptionalSlot<model::Switchover>{v.switchover});
     case KeyKind::timeline:
@@ -64,7 +65,7 @@ auto with_slot(model::ClusterView& v, const Key& key, F f) {
 // The value of a slot's type, or its default when the alternative does not fit (the caller's bug; shown by `fits`).
 template <class T>
 const T* pick(const ha::Value& value) {
-  if constexpr (std::is_same_v<T, model::DynamicConfig> || std::is_same_v<T, model::PoolerRecord>) {
+  if constexpr (std::is_same_v<T, model::DynamicConfig> || std::is_same_v<T, model::PoolerRecord> || std::is_same_v<T, std::map<std::string, std::string>>) {
     return nullptr;
   } else {
     return std::get_if<T>(&value);

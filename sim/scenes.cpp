@@ -348,7 +348,7 @@ class Scene {
   void set_standby_cluster(bool on) {
     if (!w.etcd.state().config) return;
     model::DynamicConfig config = w.etcd.state().config->value;
-    config.standby_cluster = on;
+    config.standby_cluster = on ? std::optional(model::StandbyCluster{}) : std::nullopt;
     w.etcd.put_config(config);
   }
 

@@ -70,6 +70,7 @@ std::string relative_key(const model::Key& key) {
     case KeyKind::beat: return std::string(keys::beat);
     case KeyKind::released: return std::string(keys::released);
     case KeyKind::starts: return std::string(keys::starts);
+    case KeyKind::failsafe: return std::string(keys::failsafe);
     case KeyKind::switchover: return std::string(keys::switchover);
     case KeyKind::timeline: return keys::timeline(static_cast<uint32_t>(parse_int(key.name).value_or(0)));
     case KeyKind::promise: return keys::promise(key.name);

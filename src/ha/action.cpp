@@ -18,7 +18,7 @@ Overloaded(F...) -> Overloaded<F...>;  // clang 16 needs it
 std::string key_text(const model::Key& key) {
   static constexpr std::string_view names[] = {"initialize", "config", "leader", "sync",     "status",  "history", "failover", "members/", "term",
                                                "beat",       "released", "switchover", "timeline/", "promise/", "suspect/", "intent/", "pooler/", "data/",
-                                               "starts"};
+                                               "starts", "failsafe"};
   return std::string(names[static_cast<size_t>(key.kind)]) + key.name;
 }
 

@@ -21,7 +21,8 @@
 //   crash.cpp      the owner whose postgres died (5)
 //   serving.cpp    the owner whose postgres or disk is of no use to anybody
 //   switchover.cpp planned change and shutdown (7)
-//   standby.cpp    follow, clone, rewind (8)
+//   standby.cpp    follow, clone (8)
+//   rejoin.cpp     divergence, rewind (8)
 //   held_restart.cpp      the restart of a primary, ordered by a person
 //   failed_bootstrap.cpp  a new cluster that could not be made
 //   patience.cpp   what failed on our disk is not tried again at once
@@ -421,6 +422,8 @@ struct Core::Impl {
   void refuse_foreign_data();
   void clone(const std::string& why);
   void start_standby(const std::string& why);
+
+  // ---- rejoin.cpp -------------------------------------------------------------------------------------------------
   // Whether our WAL is an ancestor of the leader's, and what mends it if not.
   enum class Divergence { unknown, none, rewind, clone };
   Divergence find_divergence(std::string& why);

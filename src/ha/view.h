@@ -97,6 +97,13 @@ struct Request {
   bool force = false;
 };
 
+// What the agent knows about the other site. Without a second site it is always `current`.
+enum class SiteStanding {
+  current,
+  unchecked,   // the first query has not finished: a starting primary accepts no clients yet
+  superseded,  // as SiteLink::superseded, which etcd may not have stored yet
+};
+
 struct View {
   BootTime now{};
   WallTime wall{};
@@ -107,6 +114,7 @@ struct View {
   GuardianPage guardian_page;
   std::map<std::string, Peer> peers;
   std::optional<UpstreamHistory> upstream;
+  SiteStanding site = SiteStanding::current;
   std::vector<Request> requests;       // not answered yet; a restart that is gone from here before it began is not done any more
   // The longest switchover_drain_timeout among the poolers of this cluster; nullopt: none has said one.
   std::optional<Duration> drain_timeout;

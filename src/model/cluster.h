@@ -155,16 +155,18 @@ struct TermRecord {
   Term term = 0;
   std::string leader;
   std::string from;   // the leader before; empty at bootstrap
-  std::string cause;  // bootstrap, failover, switchover, handover, return, lease, keys
+  std::string cause;  // bootstrap, failover, switchover, handover, return, lease, keys, standby, promotion
   uint32_t timeline = 0;
   Duration failure_timeout{};  // of the replica lease, as the leader has put it in force; zero: off
+  // Standby term: where the WAL that this cluster wrote on `timeline` ends. 0: the timeline came from the remote primary.
+  Lsn demoted_at{};
   bool operator==(const TermRecord&) const = default;
 };
 
 // pgdba/timeline/<tli>: who began this timeline, and the nonce that its data directories carry.
 struct TimelineRecord {
   Term term = 0;
-  std::string node;
+  std::string node;  // empty: a server outside this cluster
   std::string nonce;
   // Where `node` was on the timeline before when it recorded this one: what is not past it is an ancestor of this timeline,
   // which leaves its parent there or later. 0: unknown.

@@ -5,9 +5,11 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
+#include "base/lsn.h"
 #include "base/time.h"
 #include "model/names.h"
 #include "model/slots.h"
@@ -20,6 +22,25 @@ struct Timings {
   Duration retry_timeout = 10s;  // budget of one logical etcd operation
 };
 
+// `standby_cluster`: the source of a cluster whose primary is elsewhere.
+struct StandbyCluster {
+  std::vector<std::string> conn_urls;  // one for each host; empty: only the archive is read
+  std::string primary_slot_name;       // empty: none
+  std::string application_name;        // empty: the name of the standby leader
+  std::map<std::string, std::string> recovery;  // restore_command, archive_cleanup_command, recovery_min_apply_delay
+  std::vector<std::string> create_replica_methods;
+  bool operator==(const StandbyCluster&) const = default;
+};
+
+// The part of `pgdba_site` on which leadership depends.
+struct SiteLink {
+  bool linked = false;      // this cluster is one of two sites
+  bool superseded = false;  // the other site was promoted later: no clients, no upstream server, no rewind
+  Lsn required_lsn;         // a standby leader is promoted only if it has this position
+  Lsn saved_lsn;            // the TermRecord::demoted_at up to which diverged WAL has been saved
+  bool operator==(const SiteLink&) const = default;
+};
+
 struct DynamicConfig {
   Timings timings;
   uint64_t maximum_lag_on_failover = 1048576;  // bytes
@@ -27,6 +48,7 @@ struct DynamicConfig {
   int max_timelines_history = 0;               // 0: all
   Duration primary_start_timeout = 300s;
   Duration primary_stop_timeout = 0s;
+  Duration primary_race_backoff = 0s;
   SyncMode synchronous_mode = SyncMode::off;
   bool synchronous_mode_strict = false;
   int synchronous_node_count = 1;
@@ -36,8 +58,9 @@ struct DynamicConfig {
   bool check_timeline = false;
   Duration member_slots_ttl = 1800s;
   // `standby_cluster` names a remote primary: the data is that one's, and nobody here may write to it.
-  bool standby_cluster = false;
-  DeclaredSlots slots;                   // `slots`, without those of standby clusters
+  std::optional<StandbyCluster> standby_cluster;
+  SiteLink site;
+  DeclaredSlots slots;                   // `slots`, those that apply to this type of cluster
   std::vector<SlotFilter> ignore_slots;
 
   struct Postgresql {

@@ -14,7 +14,7 @@ enum class KeyKind {
   promise, suspect, intent,  // name: member
   pooler,      // name: pooler id
   data,        // name: member; a comparison without a name is one with every key of this kind
-  starts,
+  starts, failsafe,
 };
 
 struct Key {

@@ -65,6 +65,10 @@ struct ReplicationRow {
   bool operator==(const ReplicationRow&) const = default;
 };
 
+// PgConfig::upstream_member of a standby leader. A remote standby stands in for an absent primary, and has no slot for us.
+inline constexpr const char* kRemotePrimary = "the remote primary";
+inline constexpr const char* kRemoteStandby = "a remote standby";
+
 // What this node's PostgreSQL is meant to be configured as, beside the parameters that come from the dynamic
 // configuration. ApplyConfig writes all of it; `loaded` in LocalPg tells what the running server has taken.
 struct PgConfig {
@@ -72,6 +76,8 @@ struct PgConfig {
     frozen,   // no conninfo, failing restore_command that reports `freeze_nonce`: nothing can stream in
     none,     // no conninfo; an ordinary start or a primary
     member,   // streams from `upstream_member`
+    archive,  // no conninfo; replays WAL with the member's restore_command
+    remote,   // a standby leader: streams from `upstream_conn_url`, if any, with the settings of `standby_cluster`
   };
   Upstream upstream = Upstream::frozen;
   std::string upstream_member;

@@ -79,6 +79,7 @@ struct UpstreamAnswer {
   Lsn flush_lsn;                 // how far its WAL is flushed
   std::map<uint32_t, Lsn> ends;  // timeline -> where its history leaves it
   bool in_recovery = true;
+  std::map<uint32_t, std::string> marks;  // the nonces of its recent timelines; empty unless it runs pgdba
 };
 Task<Result<UpstreamAnswer>> fetch_history(Server& server, std::string conn_url, BootTime deadline);
 

@@ -9,6 +9,7 @@
 
 #include "base/secret.h"
 #include "base/time.h"
+#include "model/config.h"
 #include "pg/layout.h"
 
 namespace pgdba::pg {
@@ -65,6 +66,8 @@ struct FileInputs {
   std::vector<std::string> pg_ident;
   bool use_slots = true;    // primary_slot_name = slot_name(name)
   std::string custom_conf;  // included instead of postgresql.base.conf
+  model::StandbyCluster standby_cluster;  // for a standby leader
+  std::string timeline_marks;             // pgdba.timelines; write_files() fills it in
   bool operator==(const FileInputs&) const = default;
 };
 

@@ -158,12 +158,57 @@ void read_postgresql(const js::object& object, ConfigReading& out, const Dynamic
   fields.lines("pg_ident", pg.pg_ident, base.pg_ident);
 }
 
-// Patroni's rule: an object that says where the data comes from.
-bool names_a_remote_primary(const js::object& standby_cluster) {
-  return std::ranges::any_of(std::initializer_list<std::string_view>{"host", "port", "restore_command"}, [&](std::string_view name) {
-    const js::value* value = find(standby_cluster, name);
-    return value && !value->is_null() && !(value->is_string() && value->get_string().empty());
-  });
+// As in libpq, `host` and `port` are comma-separated lists, and a single port applies to every host.
+std::optional<std::vector<std::string>> remote_urls(const std::string& host, const std::string& port) {
+  std::vector<std::string> urls;
+  if (host.empty() && port.empty()) return urls;
+  const std::vector<std::string> hosts = split(host.empty() ? "localhost" : host, ',');
+  const std::vector<std::string> ports = split(port.empty() ? "5432" : port, ',');
+  if (ports.size() != 1 && ports.size() != hosts.size()) return std::nullopt;
+  for (size_t i = 0; i < hosts.size(); ++i) {
+    const std::string name(trim(hosts[i]));
+    const auto number = parse_int(trim(ports[ports.size() == 1 ? 0 : i]));
+    const auto colons = std::ranges::count(name, ':');
+    if (name.empty() || name.find_first_of("/?@ ") != std::string::npos || colons == 1 || !number || *number < 1 || *number > 65535) return std::nullopt;
+    urls.push_back(fmt::format("postgres://{}:{}", colons > 0 && !name.starts_with('[') ? "[" + name + "]" : name, *number));
+  }
+  return urls;
+}
+
+// The section is active if it names a host, a port or a restore_command. An invalid value never promotes the cluster.
+void read_standby_cluster(const js::object& root, ConfigReading& out, const DynamicConfig& base) {
+  const js::object* section = ConfigFields(root, "", out.warnings).child("standby_cluster");
+  if (section == nullptr) {
+    if (const js::value* value = find(root, "standby_cluster"); value && !value->is_null()) out.config.standby_cluster = base.standby_cluster;
+    return;
+  }
+  const auto text = [&](std::string_view name) {
+    const js::value* value = find(*section, name);
+    return value && !value->is_null() ? setting_text(*value).value_or("?") : "";
+  };
+  if (text("host").empty() && text("port").empty() && text("restore_command").empty()) return;
+  model::StandbyCluster& standby = out.config.standby_cluster.emplace();
+  if (auto urls = remote_urls(text("host"), text("port"))) {
+    standby.conn_urls = std::move(*urls);
+  } else {
+    out.warnings.emplace_back("standby_cluster.host: expected comma-separated hosts, and one port or one for each host in standby_cluster.port; the previous value remains in effect");
+    if (base.standby_cluster) standby.conn_urls = base.standby_cluster->conn_urls;
+  }
+  if (!text("primary_slot_name").empty()) standby.primary_slot_name = model::slot_name(text("primary_slot_name"));
+  standby.application_name = text("application_name");
+  for (const char* name : {"restore_command", "archive_cleanup_command", "recovery_min_apply_delay"}) {
+    if (!text(name).empty()) standby.recovery[name] = text(name);
+  }
+  ConfigFields(*section, "standby_cluster.", out.warnings).lines("create_replica_methods", standby.create_replica_methods, {});
+}
+
+void read_site_link(const js::object& section, ConfigReading& out, const model::SiteLink& base) {
+  const auto lsn = [&](std::string_view name) {
+    const js::value* value = find(section, name);
+    return value ? parse_lsn(setting_text(*value).value_or("")).value_or(Lsn{}) : Lsn{};
+  };
+  out.config.site = {true, false, lsn("required_lsn"), lsn("saved_lsn")};
+  ConfigFields(section, "pgdba_site.", out.warnings).boolean("superseded", out.config.site.superseded, base.superseded);
 }
 
 ConfigReading read_object(const js::object& object, const DynamicConfig& base) {
@@ -196,7 +241,8 @@ ConfigReading read_object(const js::object& object, const DynamicConfig& base) {
   f.boolean("pause", c.pause, base.pause);
   f.boolean("check_timeline", c.check_timeline, base.check_timeline);
   f.seconds({"member_slots_ttl"}, c.member_slots_ttl, base.member_slots_ttl, 0s);
-  if (const js::object* standby = f.child("standby_cluster")) c.standby_cluster = names_a_remote_primary(*standby);
+  read_standby_cluster(object, out, base);
+  if (const js::object* site = f.child("pgdba_site")) read_site_link(*site, out, base.site);
   read_slots(object, c, out.warnings);
   if (const js::object* postgresql = f.child("postgresql")) read_postgresql(*postgresql, out, base.postgresql);
   return out;

@@ -60,7 +60,8 @@ void read_declared(const js::value& value, model::DynamicConfig& out, std::vecto
       continue;
     }
     const js::object* object = item.value().if_object();
-    if (object && text_of(*object, "cluster_type").value_or("primary") == "standby") continue;
+    const std::string cluster_type = object != nullptr ? text_of(*object, "cluster_type").value_or("") : "";
+    if (out.standby_cluster ? cluster_type == "primary" || kind->logical : cluster_type == "standby") continue;
     out.slots[name] = std::move(*kind);
   }
 }

@@ -68,7 +68,7 @@ std::string recovery_json(const model::ClusterView& cluster, const model::Dynami
     w.null("leader");
   }
   w.boolean("cluster_known", cluster.initialize && !cluster.initialize->value.empty());
-  w.boolean("standby_cluster", config.standby_cluster);
+  w.boolean("standby_cluster", config.standby_cluster.has_value());
   // The primary may then outlive its leader key. An etcd that has lost its data no longer shows the timeout.
   if (config.failure_timeout > Duration{} || model::failure_timeout_in_force(cluster) > Duration{})
     w.boolean("replica_lease", true);

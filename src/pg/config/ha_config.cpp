@@ -33,7 +33,8 @@ std::string percent_encode(std::string_view text) {
 }
 
 constexpr std::pair<PgConfig::Upstream, std::string_view> kUpstreams[] = {
-    {PgConfig::Upstream::frozen, "frozen"}, {PgConfig::Upstream::none, "none"}, {PgConfig::Upstream::member, "member"}};
+    {PgConfig::Upstream::frozen, "frozen"}, {PgConfig::Upstream::none, "none"}, {PgConfig::Upstream::member, "member"},
+    {PgConfig::Upstream::archive, "archive"}, {PgConfig::Upstream::remote, "remote"}};
 constexpr std::pair<SyncNames::Kind, std::string_view> kKinds[] = {
     {SyncNames::Kind::none, "none"}, {SyncNames::Kind::any, "any"}, {SyncNames::Kind::first, "first"}};
 

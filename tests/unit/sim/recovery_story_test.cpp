@@ -64,7 +64,7 @@ TEST(RecoveryStory, a_standby_cluster_is_led_by_nobody) {
   Story story;
   story.on("has a remote primary", [](World& w, int) {
     model::DynamicConfig config = w.etcd.state().config->value;
-    config.standby_cluster = true;
+    config.standby_cluster.emplace();
     w.etcd.put_config(config);
   });
   expect_story(story, R"(
