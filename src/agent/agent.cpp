@@ -358,6 +358,7 @@ ha::View Agent::take_view() {
   view.guardian_page = local_.page();
   view.peers = hands_.peers;
   view.upstream = hands_.upstream;
+  view.remote = hands_.remote;
   view.requests = orders_.requests;
   view.drain_timeout = longest_drain(view.cluster);
   view.switchover_obstacles = access_.switchover_obstacles();

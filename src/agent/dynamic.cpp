@@ -61,6 +61,11 @@ void Dynamic::set(const model::DynamicConfig& config, std::string json, bool pat
 
 pg::FileInputs Dynamic::current_inputs(std::vector<std::string>& warnings) {
   pg::FileInputs inputs = file_inputs(settings_, in_force_, local_.install().version, warnings);
+  if (in_force_.standby_cluster) {
+    inputs.standby_cluster = *in_force_.standby_cluster;
+  } else if (const auto& before = local_.server().inputs().standby_cluster.recovery; before.contains("restore_command")) {
+    inputs.standby_cluster.recovery["restore_command"] = before.at("restore_command");  // a promotion first replays the archive
+  }
   wire::enforce_archive_settings(json_, local_.install().version, inputs.parameters);
   access_problems_ = access_.apply(json_, inputs);
   warnings.insert(warnings.end(), access_problems_.begin(), access_problems_.end());
@@ -108,6 +113,13 @@ void Dynamic::take(const model::ClusterView& view) {
     log::info(kConfigLog, "the dynamic configuration changed revision={}", view.config->mod);
   }
   set(view.config->value, view.config_json, patroni);
+  if (in_force_.standby_cluster) {
+    // The core acts on the new section at once, and must not connect under a member's name meanwhile (W9b).
+    pg::FileInputs inputs = local_.server().inputs();
+    const bool changed = std::exchange(inputs.standby_cluster, *in_force_.standby_cluster) != *in_force_.standby_cluster;
+    local_.set_inputs(std::move(inputs));
+    if (changed) render_();
+  }
   tell_adjusted();
   revision_ = view.config->mod;
   changed_.notify();
@@ -184,6 +196,7 @@ Task<std::optional<bool>> Dynamic::compute_inputs() {
   }
   warned_ = std::move(warnings);
   inputs_before_check_ = std::move(unchecked);
+  if (in_force_.standby_cluster) inputs.standby_cluster = *in_force_.standby_cluster;  // it may have changed during the check
   const bool differs = !(before == inputs);
   local_.set_inputs(std::move(inputs));
   co_return differs;
@@ -191,9 +204,10 @@ Task<std::optional<bool>> Dynamic::compute_inputs() {
 
 Task<void> Dynamic::keep_copy() {
   // Not into a directory that a clone or initdb wants empty.
-  if (local_.reading().data != model::DataDir::present || json_.empty() || json_ == copied_) co_return;
+  if (local_.reading().data != model::DataDir::present || json_.empty()) co_return;
+  if (json_ == copied_ && !local_.reading().answers) co_return;  // a clone or rewind replaces the copy
   const std::string path = local_.settings().layout.in_data(kCopy);
-  std::function<Result<void>()> write = [path, json = json_] { return os::write_durably(path, json); };
+  std::function<Result<void>()> write = [path, json = json_] { return os::write_if_different(path, json).map([](bool) {}); };
   const std::string writing = json_;
   auto written = co_await loop_.offload<Result<void>>(std::move(write));
   if (written) copied_ = writing;

@@ -168,9 +168,11 @@ Task<ha::Completion> AgentHands::probe(ha::Body body) {
   } else if (const auto* ping = std::get_if<ha::PingLeader>(&body)) {
     completion.succeeded = co_await it_.peers.ping(*ping);
   } else if (const auto* fetch = std::get_if<ha::FetchHistory>(&body)) {
-    auto history = co_await it_.local.fetch_history(fetch->from, fetch->conn_url, fetch->next, it_.loop.after(2s));
+    const bool is_remote = fetch->from == model::kRemotePrimary;
+    auto history = co_await it_.local.fetch_history(fetch->from, fetch->conn_url, fetch->next, it_.loop.after(is_remote ? 5s : 2s));
     if (!history) co_return broken(history.error(), false);
-    upstream = std::move(*history);
+    if (is_remote) history->from = fetch->conn_url;
+    (is_remote ? remote[fetch->conn_url] : upstream.emplace()) = std::move(*history);
   } else if (const auto* find = std::get_if<ha::FindStarts>(&body)) {
     auto found = co_await it_.local.find_starts(find->search);
     if (!found) co_return broken(found.error(), false);

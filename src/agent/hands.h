@@ -49,6 +49,7 @@ class AgentHands final : public Hands {
   // Results that are part of the next view.
   std::map<std::string, ha::Peer> peers;
   std::optional<ha::UpstreamHistory> upstream;
+  std::map<std::string, ha::UpstreamHistory> remote;
   // Memory lane, for the agent.
   std::function<void(const ha::Answer&)> on_answer;
   std::function<void(int)> on_exit;

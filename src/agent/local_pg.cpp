@@ -239,19 +239,23 @@ Task<Result<ha::UpstreamHistory>> LocalPg::fetch_history(std::string from, std::
   ha::UpstreamHistory history;
   history.from = std::move(from);
   history.asked_at = loop_.now();
-  auto answer = co_await pg::fetch_history(server_, conn_url, deadline);
+  auto answer = co_await pg::fetch_history(server_, conn_url, deadline, unmarked_timelines_[conn_url]);
+  const bool unmarked = answer && answer->marks.empty() && history.from == model::kRemotePrimary;
+  unmarked_timelines_[conn_url] = unmarked ? answer->timeline : 0;
   if (!answer) co_return tl::unexpected(std::move(answer.error()));
   if (next != Lsn{}) {
     auto removed = co_await pg::has_removed(server_, conn_url, next, deadline);
-    if (!removed) co_return tl::unexpected(std::move(removed.error()));
+    // A remote primary may admit only replication connections.
+    if (!removed && history.from != model::kRemotePrimary) co_return tl::unexpected(std::move(removed.error()));
     history.next = next;
-    history.removed = *removed;
+    history.removed = removed.value_or(false);
   }
   history.system_id = answer->system_id;
   history.term = answer->term;
   history.timeline = answer->timeline;
   history.flush_lsn = answer->flush_lsn;
   history.ends = std::move(answer->ends);
+  history.marks = std::move(answer->marks);
   history.in_recovery = answer->in_recovery;
   co_return history;
 }

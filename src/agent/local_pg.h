@@ -101,6 +101,7 @@ class LocalPg {
   void judge_newcomer();
   std::map<std::string, model::ValueChange> waits_for_restart_;  // of a server that somebody else has started
 
+  std::map<std::string, uint32_t> unmarked_timelines_;  // of remote servers without pgdba, by conn_url
   net::Loop& loop_;
   guardian::Client client_;
   pg::GuardOf<guardian::Client> guard_;

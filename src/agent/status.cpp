@@ -98,7 +98,8 @@ wire::NodeStatus make_status(const StatusInput& in) {
   status.state = pg_state(pg, in.local_action);
   status.role = in.standing.role;
   if (pg.answers) {
-    status.role = pg.answers->in_recovery ? model::Role::replica : model::Role::primary;
+    const model::Role standby = status.role == model::Role::standby_leader ? status.role : model::Role::replica;
+    status.role = pg.answers->in_recovery ? standby : model::Role::primary;
     describe_running(*pg.answers, status);
   }
   status.sync_role = sync_role(in, status.role);
@@ -121,6 +122,7 @@ wire::NodeStatus make_status(const StatusInput& in) {
   if (in.standing.leader && in.standing.deadline) own.lock_ms = to_ms(*in.standing.deadline - in.now);
   if (in.standing.supported_until) own.support_ms = std::max<int64_t>(0, to_ms(*in.standing.supported_until - in.now));
   own.position = local_position(pg, in.cluster);
+  if (in.cluster != nullptr && in.cluster->term) own.demoted_at = in.cluster->term->value.demoted_at;
   own.frozen = in.standing.frozen;
   own.gate_open = !(pg.loaded && pg.loaded->gate_closed);
   own.no_data = pg.measured_at != BootTime{} && pg.data != model::DataDir::present;

@@ -42,7 +42,7 @@ constexpr auto kKeys = std::to_array<PatroniKey>({
     {"permanent_slots", Cluster, Works, "the former name of slots"},
     {"permanent_replication_slots", Cluster, Works, "the former name of slots"},
     {"ignore_slots", Cluster, Works, ""},
-    {"standby_cluster", Cluster, None, "while it is set, no member that runs pgdba becomes a primary"},
+    {"standby_cluster", Cluster, Works, "see [standby clusters](standby-cluster.md)"},
     {"postgresql.parameters", Both, Works, "in a member's file, only parameters that can differ between members"},
     {"postgresql.pg_hba", Both, Works,
      "a hand-written file's list overrides the cluster's; for generated files, see [access "
@@ -230,8 +230,7 @@ std::string stored_setting_problem(std::string_view path, std::string_view value
         name == "hot_standby" || name == "restart_after_crash" || name == "wal_retrieve_retry_interval";
     return !patroni_members && !value_is_checked && is_set_by_agent(name) ? parameter_problem(name) : "";
   }
-  // standby_cluster prevents promotion, so removing it must never be suggested.
-  if (value == "null" || value == "{}" || covers("standby_cluster", path)) return "";
+  if (value == "null" || value == "{}") return "";
   std::string problem = dynamic_key_slip(path);
   return problem.empty() && !patroni_members ? dynamic_key_without_effect(path, value) : problem;
 }

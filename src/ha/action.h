@@ -127,6 +127,7 @@ struct ProbeLink { std::string name; std::string conn_url; Duration timeout; }; 
 // while clients wait: so `before_hand_over` it leaves a segment that is not nearly empty.
 struct Checkpoint { bool before_hand_over = false; };
 // The leader's timeline, term and history -> View::upstream; with `next` also whether it still has the WAL from there on.
+// From model::kRemotePrimary -> View::remote.
 struct FetchHistory { std::string from; std::string conn_url; Lsn next{}; };
 // Makes logical slots and advances them: takes as long as transactions last, or as there is WAL to decode.
 struct TendLogicalSlots { model::DeclaredSlots make; std::map<std::string, Lsn> advance; };

@@ -76,6 +76,7 @@ void Core::Impl::bootstrap() {
     return;
   }
   d.state = "bootstrapping a new cluster";
+  if (of_remote_primary()) return copy_remote_primary("creating a standby cluster", true);
   // What an earlier attempt of ours has left, pristine, does for this one.
   if (pg().data != model::DataDir::present) {
     if (local_ready()) emit(InitDb{}, "won the bootstrap race");

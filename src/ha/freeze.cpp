@@ -94,7 +94,7 @@ bool Core::Impl::etcd_doubted() const {
 }
 
 bool Core::Impl::election_wanted(std::string& why) const {
-  if (!sync_wanted() || !sync_active() || paused() || !i_am_voter() || etcd_doubted() || of_remote_primary()) return false;
+  if (!sync_wanted() || !sync_active() || paused() || !i_am_voter() || etcd_doubted()) return false;
   const model::SyncState& s = c().sync->value;
   if (s.standbys.empty() || (c().leader && s.leader != c().leader->value)) return false;
   if (!c().leader) {
@@ -217,7 +217,6 @@ void Core::Impl::promised(const model::Keyed<Promise>& mine) {
   bool newer = c().term && c().term->value.term > mine.value.term;
   if (newer) return withdraw(fmt::format("term {} already has a leader", c().term->value.term));
   if (!sync_wanted()) return withdraw("synchronous mode was disabled");
-  if (of_remote_primary()) return withdraw("the configuration names a remote primary");
   if (c().leader && c().leader->value == mine.value.leader) {
     auto peer = v->peers.find(mine.value.leader);
     bool answers = peer != v->peers.end() && peer->second.asked_at > freeze->promised_at && peer->second.pg_port == Peer::Port::accepted;

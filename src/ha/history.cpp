@@ -18,7 +18,8 @@ void Core::Impl::keep_history_files() {
   if (upkeep.history_files_of == pg().incarnation || !rules.r4_history_files) return;
   const uint32_t timeline = pg().answers->timeline;
   const auto& rows = pg().answers->replication;
-  const bool unserved = std::ranges::any_of(c().members, [&](const auto& m) {
+  // The position of a standby cluster is not known here.
+  const bool unserved = config().site.linked || std::ranges::any_of(c().members, [&](const auto& m) {
     const model::Member& member = m.second.value;
     const bool up = member.state == model::PgState::running || member.state == model::PgState::starting;
     return m.first != self.name && up && member.timeline < timeline &&
@@ -52,6 +53,7 @@ std::string Core::Impl::why_timeline_ended() const {
                                            : "failover: " + acquisition.last_leader;
   }
   if (term.cause == "recovery") return fmt::format("recovery: {} has the most data", self.name);
+  if (term.cause == "promotion") return "the standby cluster was promoted";
   if (term.cause == "return") return fmt::format("{} returned", self.name);
   return unknown;
 }

@@ -13,7 +13,9 @@
 //   recover.cpp    the same when no agent remembers: what is on the disks decides (D1-D3)
 //   bootstrap.cpp  a new cluster, where nobody has data (D1)
 //   reads.cpp      a former primary while etcd does not answer (G8)
-//   remote_primary.cpp  a standby cluster, which nobody here leads (L6)
+//   standby_term.cpp    demotion and promotion of the cluster, election of a standby leader (L6, C1)
+//   standby_leader.cpp  the leader of a standby cluster (C2)
+//   remote_primary.cpp  its source, and data that has diverged from it (C3-C5)
 //   newcomer.cpp   a server or backup that was there before pgdba (G7)
 //   primary.cpp    the owner of the lock: start or promote, lead, keep the sync set (6), the gate
 //   history.cpp    the timelines before ours
@@ -45,11 +47,13 @@
 #include "ha/core.h"
 #include "ha/grantor.h"
 #include "ha/lease.h"
+#include "ha/remote_wal.h"
 #include "ha/situation.h"
 #include "ha/state/actions.h"
 #include "ha/state/etcd.h"
 #include "ha/state/leader.h"
 #include "ha/state/orders.h"
+#include "ha/state/remote.h"
 #include "ha/state/server.h"
 #include "ha/state/standby.h"
 #include "ha/state/voter.h"
@@ -60,6 +64,8 @@ namespace pgdba::ha {
 
 // Cause of a term that begins only so that the cluster's keys are in etcd again: its leader lets the lock go at once.
 inline constexpr const char* kOnlyKeys = "keys";
+// Cause of a term whose leader is a standby leader.
+inline constexpr const char* kStandbyTerm = "standby";
 
 // Timelines that are written again at once: etcd takes 128 operations in a transaction. Histories tell of those before.
 inline constexpr uint32_t kTimelinesWritten = 64;
@@ -114,6 +120,7 @@ struct Core::Impl {
   std::optional<Freeze> freeze;
   PastVotes votes;
   LeaderCheck leader_check;
+  RemoteServers remote;
   Rejoining rejoining;
   SlotUpkeep slots;
 
@@ -192,7 +199,7 @@ struct Core::Impl {
   // PostgreSQL counts connections, not names (E5b). A slot keeps the second connection of a member out; without slots one that
   // reconnects counts twice until end_doubles() has ended the older one, and only n = 1 is true all the same.
   [[nodiscard]] int sync_node_count() const { return config().postgresql.use_slots ? std::max(1, config().synchronous_node_count) : 1; }
-  [[nodiscard]] bool sync_wanted() const { return config().synchronous_mode != model::SyncMode::off; }
+  [[nodiscard]] bool sync_wanted() const;
   // Members that may elect the next leader without a word of ours.
   [[nodiscard]] bool has_voters() const { return sync_wanted() && sync_active() && !c().sync->value.standbys.empty(); }
   [[nodiscard]] bool sync_active() const { return c().sync && !c().sync->value.leader.empty(); }
@@ -265,11 +272,48 @@ struct Core::Impl {
   [[nodiscard]] const Peer* answer_since_stop(const std::string& name) const;
   void try_switchover_end();
   void race_for_lock();
+
+  // ---- standby_term.cpp -------------------------------------------------------------------------------------------
+  [[nodiscard]] bool site_superseded() const;
+  [[nodiscard]] bool of_remote_primary() const;  // what the configuration asks for
+  [[nodiscard]] bool in_standby_term() const;    // what is in effect
+  [[nodiscard]] bool led_by_standby() const;     // the same, or under a standby leader that runs Patroni
+  void disconnect_superseded_clients();
+  void change_term(Txn txn, model::TermRecord term, const std::string& why);
+  void begin_standby_term(Txn txn, const std::string& why);
+  void demote_cluster();
+  bool finish_replay();
+  void promote_cluster();
+  void resign_as_standby_leader(const std::string& why);
+  [[nodiscard]] bool lacks_demoted_wal() const;
+  [[nodiscard]] bool competes_as_standby_leader() const;
+  void create_standby_cluster();
+  std::string why_not_standby_leader();
+  void compete_as_standby_leader();
+
+  // ---- standby_leader.cpp -----------------------------------------------------------------------------------------
+  bool run_standby(const model::PgConfig& want, const std::string& why);
+  bool record_timelines(const UpstreamHistory* source);
+  bool serve_standby_leader_requests();
+  bool resolve_divergence(const UpstreamHistory& source, WalRelation relation);
+  bool resolve_missing_remote_wal(const UpstreamHistory& source);
+  [[nodiscard]] Lsn overdue_remote_wal() const;
+  std::optional<model::PgConfig> remote_follower_config();
+  void follow_remote_primary();
+  void lead_standby_cluster();
+
   // ---- remote_primary.cpp -----------------------------------------------------------------------------------------
-  [[nodiscard]] bool of_remote_primary() const;
-  [[nodiscard]] std::string why_not_lead() const;
-  [[nodiscard]] bool left_to_remote_primary() const;
-  void leave_to_remote_primary();
+  [[nodiscard]] std::span<const std::string> remote_urls() const;
+  bool query_remote_servers(Lsn next);
+  [[nodiscard]] const UpstreamHistory* remote_source() const;
+  [[nodiscard]] std::string why_no_remote_source() const;
+  [[nodiscard]] std::optional<model::Position> end_of_local_wal() const;
+  [[nodiscard]] model::Position known_local_wal() const;
+  void note_end_of_wal();
+  [[nodiscard]] WalRelation relation_to(UpstreamHistory source) const;
+  [[nodiscard]] std::string why_keep_diverged_data(const UpstreamHistory& source) const;
+  [[nodiscard]] bool has_unsaved_wal() const;
+  void copy_remote_primary(const std::string& why, bool by_clone);
 
   // ---- reads.cpp --------------------------------------------------------------------------------------------------
   bool reads_only();
@@ -339,6 +383,7 @@ struct Core::Impl {
   std::vector<std::string> active_members();
   [[nodiscard]] bool end_is_on(const model::SyncNames& names) const;
   void housekeeping();
+  void keep_cluster_keys(bool with_history);
   // In its first term a cluster may be one that an earlier version began, whose mark says nothing later.
   [[nodiscard]] bool users_missing() const { return pg().users_missing || (!tenure.users_done && c().term && c().term->value.cause == "bootstrap"); }
   void end_doubles();
@@ -400,7 +445,7 @@ struct Core::Impl {
   [[nodiscard]] std::string last_standby() const;  // whoever streamed to the end and may lead; empty: nobody
   void end_archiving_when_needed();  // of a former primary, for whom others wait
   // Maintenance mode, and no order of a person, or switchover that the pause fell into, is on its way here.
-  [[nodiscard]] bool paused() const { return config().pause && !orders.under_way; }
+  [[nodiscard]] bool paused() const { return config().pause && !orders.under_way && !site_superseded(); }
   void pass_lock();                  // postgres is stopped on purpose: let the candidate take the lock
   std::string pick_candidate(const std::string& wanted, std::string& refusal);
   bool standby_catches_up();
@@ -427,6 +472,7 @@ struct Core::Impl {
   // Whether our WAL is an ancestor of the leader's, and what mends it if not.
   enum class Divergence { unknown, none, rewind, clone };
   Divergence find_divergence(std::string& why);
+  Divergence divergence_in_standby_cluster(std::string& why);  // in remote_primary.cpp
   [[nodiscard]] bool before_fork(const std::string& leader, model::Term term) const;
   void ask_history(const std::string& leader, const model::Member& member, model::Term term);
   // Has all that the leader had when it was asked, after our last start.
@@ -434,7 +480,8 @@ struct Core::Impl {
   // Whether this data directory may be destroyed now, as far as the others are concerned; `waiting` says what for.
   bool may_replace(bool by_clone, std::string& waiting);
   void rejoin(const std::string& why, bool by_clone);
-  void rewind_or_clone(const std::string& why, bool rewindable);
+  void replace_data(const std::string& why, bool by_clone, const std::string& from, const std::string& conn_url);
+  bool rewind_or_clone(const std::string& why, bool rewindable);  // false: the settings allow neither
   [[nodiscard]] BootTime leader_seen_first(model::Term term) const { return etcd.term_seen.first == term ? etcd.term_seen.second : now; }
   [[nodiscard]] bool copied_from_leader() const { return c().term && rejoining.copied_in == c().term->value.term; }
 

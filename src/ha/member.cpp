@@ -91,6 +91,7 @@ PgConfig Core::Impl::standby_config(PgConfig::Upstream upstream) const {
   // A former primary may have rows that a rewind will remove: nobody reads them (G4). Others serve on.
   want.gate_closed = pg().on_disk.term != 0 || pg().on_disk.gate_closed;
   if (!rules.g4_gate) want.gate_closed = false;
+  if (site_superseded()) want.gate_closed = true;
   want.term = 0;
   return want;
 }
@@ -130,7 +131,7 @@ model::Member Core::Impl::member_record() const {
   }
   if (tenure.crashed && stopped()) m.state = model::PgState::crashed;
   // Its roles are not there yet: nobody can clone from it, no client can log in.
-  if (owner() && users_missing() && m.state == model::PgState::running) {
+  if (owner() && !in_standby_term() && users_missing() && m.state == model::PgState::running) {
     m.state = model::PgState::bootstrap_starting;
   }
   if (under_way<InitDb>()) m.state = model::PgState::initdb;
@@ -154,6 +155,12 @@ model::Member Core::Impl::member_record() const {
       m.replay_lsn = pg().answers->replay_lsn;
       if (!pg().answers->streaming_from.empty()) m.replication_state = "streaming";
     }
+  }
+  if (in_standby_term() && leader_name() == self.name) {
+    m.role = model::Role::standby_leader;
+    if (pg().loaded && !pg().loaded->gate_closed) m.ready_term = newest_term;
+  } else if (leader_name() == self.name && m.role == model::Role::replica && c().term && c().term->value.cause == "promotion" && !tenure.led) {
+    m.role = model::Role::standby_leader;
   }
   if (owner() && serves_unobserved()) {
     m.role = model::Role::primary;

@@ -80,6 +80,7 @@ void Core::Impl::promote(const PgConfig& want, const std::optional<RecordTimelin
 }
 
 void Core::Impl::become_primary() {
+  if (of_remote_primary()) return demote_cluster();  // L6
   if (running()) tenure.led = false;  // the agent before this one was about to promote it
   observe(20ms);
   if (!local_ready()) return;
@@ -161,6 +162,7 @@ bool Core::Impl::may_become_primary() {
 }
 
 void Core::Impl::start_as_primary(const std::string& why) {
+  if (of_remote_primary()) return demote_cluster();  // L6
   say(Situation::starts);
   observe(20ms);
   if (!may_become_primary() || !local_ready() || pg().process != PgProcess::stopped) return;
@@ -174,7 +176,7 @@ void Core::Impl::start_as_primary(const std::string& why) {
   if (!configured(want, why)) return;
   tenure.led = true;
   tenure.gate_shut = want.gate_closed;
-  tenure.crashed = tenure.planned_stop = false;
+  tenure.crashed = tenure.planned_stop = tenure.demoting = false;
   sync.restart(SyncDuty::Postmaster::fresh);
   emit(StartPg{true}, why);
 }
@@ -235,6 +237,7 @@ void Core::Impl::lead() {
   bool leader_only = sync_active() && c().sync->value.leader == self.name && c().sync->value.standbys.empty() &&
                      pg().loaded->sync_names.kind == SyncNames::Kind::none;
   bool open = !sync_wanted() || leader_only || sync.confirmed_since_start() || (sync.commits_wait() && end_is_on(want.sync_names)) || !rules.g4_gate;
+  open = open && v->site == SiteStanding::current;
   const std::optional<std::string> starts = maintain_starts();
   if (!pg().loaded->gate_closed && pg().loaded->term == newest_term) want.gate_closed = false;  // an earlier agent has opened it
   want.gate_closed = (want.gate_closed || tenure.gate_shut) && !(open && starts) && tenure.opened_incarnation != pg().incarnation;
@@ -445,8 +448,11 @@ void Core::Impl::housekeeping() {
   if (local_ready()) keep_history_files();
   if (local_ready()) end_doubles();
   if (pg().novote && pg().loaded && !pg().loaded->gate_closed && local_ready()) emit(ClearNovote{}, "this member is the leader, so its data is authoritative");
-  if (!dcs_ready()) return;
+  keep_cluster_keys(serves);
+}
 
+void Core::Impl::keep_cluster_keys(bool with_history) {
+  if (!dcs_ready()) return;
   std::string system_id = pg().control ? fmt::format("{}", pg().control->system_id) : "";
   if (!system_id.empty() && (!c().initialize || c().initialize->value.empty())) {
     emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, lease.lock_mod()}},
@@ -460,7 +466,7 @@ void Core::Impl::housekeeping() {
          "the dynamic configuration was missing", TxnFor::upkeep);
     return;
   }
-  if (serves && write_history()) return;
+  if (with_history && write_history()) return;
   if (now >= upkeep.status_at + b.publish_every) {
     const model::Status status = slots.planner.status(slots_input(true));
     upkeep.status_at = now;

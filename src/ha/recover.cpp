@@ -299,7 +299,6 @@ void Core::Impl::order_recovery(const Request& request) {
     refusal = "the primary is still running: this member receives its heartbeats";
   if (!present()) refusal = "this member has no data";
   if (not_ours()) refusal = kNotAlone;
-  if (of_remote_primary()) refusal = why_not_lead();
   if (present() && !no_cluster() && of_another_cluster()) {
     refusal = fmt::format("the local data has system identifier {}, but the cluster has {}", pg().control->system_id,
                           c().initialize->value);

@@ -13,13 +13,15 @@ namespace pgdba::ha {
 using model::PgProcess;
 
 // Our WAL went elsewhere. It is rewound where that is allowed and works, and given up only where the settings say so.
-void Core::Impl::rewind_or_clone(const std::string& why, bool rewindable) {
+bool Core::Impl::rewind_or_clone(const std::string& why, bool rewindable) {
   const bool use_pg_rewind = self.use_pg_rewind.value_or(config().postgresql.use_pg_rewind);
   const bool rewind = rewindable && use_pg_rewind;
   const bool fails = rejoining.failed_rewinds.term == (current_term()) && rejoining.failed_rewinds.count >= 3;
-  if (rewind && !fails) return rejoin(why, false);
   const bool may_clone = use_pg_rewind && self.remove_data_on_rewind_failure;
-  if (may_clone || (!rewind && self.remove_data_on_diverged_timelines)) return rejoin(why, true);
+  if ((rewind && !fails) || may_clone || (!rewind && self.remove_data_on_diverged_timelines)) {
+    rejoin(why, !rewind || fails);
+    return true;
+  }
   if (rewind) {  // the source may be another one, or keep more WAL, by and by
     retry.clone_at = std::max(retry.clone_at, rejoining.failed_rewinds.at + waits::kRetryLater);
     rejoin(why, false);
@@ -32,7 +34,8 @@ void Core::Impl::rewind_or_clone(const std::string& why, bool rewindable) {
       : rewindable ? "use_pg_rewind is off"
                    : "pg_rewind cannot be used",
       use_pg_rewind ? "remove_data_directory_on_rewind_failure" : "remove_data_directory_on_diverged_timelines",
-      self.name);
+      owner() ? self.name + " --force" : self.name);
+  return rewind && now >= retry.clone_at;
 }
 
 // The leader's own record of the timeline that it is about to begin shows that our WAL is an ancestor of it (R3): so we
@@ -55,7 +58,7 @@ bool Core::Impl::before_fork(const std::string& leader, model::Term term) const 
 // process and is no use.
 void Core::Impl::ask_history(const std::string& leader, const model::Member& member, model::Term term) {
   const bool told = !member.runs_pgdba() || (member.role == model::Role::primary && member.term >= term);
-  const Duration every = told ? 50ms : 500ms;
+  const Duration every = told && !led_by_standby() ? 50ms : 500ms;
   const BootTime next = std::max(rejoining.history_asked, told ? BootTime{} : leader_seen_first(term)) + every;
   if (now < next) return wake(next);
   if (under_way<FetchHistory>()) return;
@@ -88,13 +91,14 @@ Core::Impl::Divergence Core::Impl::find_divergence(std::string& why) {
   const model::Term term = current_term();
   if (running() && before_fork(leader, term)) return Divergence::none;
   const auto& up = v->upstream;
-  const bool leads = up && (!up->in_recovery || of_remote_primary());  // a standby leader of Patroni's streams on
+  const bool leads = up && (!up->in_recovery || led_by_standby());
   if (!up || up->from != leader || !leads || (up->term != 0 && up->term != term) ||
       up->asked_at < leader_seen_first(term)) {
     why = fmt::format("waiting for {} to become the primary of term {}", leader, term);
     return Divergence::unknown;
   }
   if (copied_from_leader()) return Divergence::none;
+  if (led_by_standby()) return divergence_in_standby_cluster(why);
   uint32_t timeline = 0;
   Lsn end;
   if (stopped()) {
@@ -192,6 +196,8 @@ bool Core::Impl::may_replace(bool by_clone, std::string& waiting) {
 
 // Out of the sync set first, n others must hold what we may destroy, and only then stop, mark and rewind or clone.
 void Core::Impl::rejoin(const std::string& why, bool by_clone) {
+  // Before PostgreSQL 16, pg_rewind does not reliably work against a standby.
+  if (led_by_standby() && (owner() || !by_clone)) return copy_remote_primary(why, by_clone);
   const std::string leader = leader_name();
   auto member = c().members.find(leader);
   observe(100ms);
@@ -212,8 +218,8 @@ void Core::Impl::rejoin(const std::string& why, bool by_clone) {
   // Nothing whole is destroyed before its source was seen alive: the leader may own the lock and have lost its disk.
   const auto& up = v->upstream;
   const model::Term term = current_term();
-  const bool alive = up && up->from == leader && !up->in_recovery && (up->term == 0 || up->term == term) &&
-                     now <= up->asked_at + b.ttl;
+  const bool alive = up && up->from == leader && (!up->in_recovery || led_by_standby()) &&
+                     (up->term == 0 || up->term == term) && now <= up->asked_at + b.ttl;
   if (pg().data == model::DataDir::present && !alive) {
     d.state = fmt::format("{}: waiting for {} to respond as the primary", why, leader);
     return ask_history(leader, member->second.value, term);
@@ -224,9 +230,14 @@ void Core::Impl::rejoin(const std::string& why, bool by_clone) {
     return;
   }
   d.state = why;
+  replace_data(why, by_clone, leader, member->second.value.conn_url);
+}
+
+void Core::Impl::replace_data(const std::string& why, bool by_clone, const std::string& from,
+                              const std::string& conn_url) {
   if (now < retry.clone_at) return wake(retry.clone_at);
   if (!stopped()) {
-    if (pg().process == PgProcess::running) emit(StopPg{StopPg::Mode::fast, b.fast_stop}, why);
+    if (pg().process != PgProcess::stopping) emit(StopPg{StopPg::Mode::fast, b.fast_stop}, why);
     return;
   }
   if (!pg().all_dead && rules.g1_all_dead) return;
@@ -236,9 +247,9 @@ void Core::Impl::rejoin(const std::string& why, bool by_clone) {
   }
   rejoining.copying_in = current_term();
   if (by_clone) {
-    emit(Clone{leader, member->second.value.conn_url}, why);
+    emit(Clone{from, conn_url}, why);
   } else {
-    emit(Rewind{leader, member->second.value.conn_url}, why);
+    emit(Rewind{from, conn_url}, why);
   }
 }
 

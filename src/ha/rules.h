@@ -29,7 +29,7 @@ struct LockRules {
   bool l2_ttl_answered = true;         // the deadline uses the ttl that etcd answered, from the time sent
   bool l3_frozen_voters_always = true; // the lease path needs frozen voters too
   bool l5_readopt_by_lease = true;     // a restarted agent adopts by lease and revision, never by its name alone
-  bool l6_standby_cluster = true;      // nobody leads while the configuration names a remote primary
+  bool l6_standby_cluster = true;      // no member is promoted while the configuration names a remote primary
   bool l7_nobody_between = true;       // a lock that vanished is taken back only while sync and term are unchanged
   bool l8_lease_of_before = true;      // without voters a restarted agent counts the last leader's lease from its own start
 };
@@ -65,6 +65,14 @@ struct RejoinRules {
   bool r4_history_files = true;        // a primary has a history file for each timeline before its own
 };
 
+struct StandbyClusterRules {
+  bool c1_demoted_wal = true;        // a member that lacks WAL from before the demotion does not lead
+  bool c2_remote_marks = true;       // timelines of two clusters compare by mark
+  bool c3_no_older_primary = true;   // no rewind to a remote primary that a later one has replaced
+  bool c5_save_own_wal = true;       // a site's own diverged WAL is saved before a rewind
+  bool c6_required_position = true;  // a planned promotion needs all WAL of the other site
+};
+
 // For an etcd without a trace of the cluster.
 struct RecoveryRules {
   bool d1_data_before_initdb = true;   // no new cluster while a member has data
@@ -88,7 +96,7 @@ struct BoundaryRules {
   bool t4_one_postmaster = true;     // each postmaster has a start of its own
 };
 
-struct Rules : ElectionRules, LockRules, WallRules, HandOverRules, SyncRules, RejoinRules, RecoveryRules, ReplicaLeaseRules, BoundaryRules {};
+struct Rules : ElectionRules, LockRules, WallRules, HandOverRules, SyncRules, RejoinRules, StandbyClusterRules, RecoveryRules, ReplicaLeaseRules, BoundaryRules {};
 
 // Every switch by its name ("w1" … ), for the command line of the simulator and its mutation test.
 struct RuleName {

@@ -55,7 +55,8 @@ void Core::Impl::note_service() {
     return stop != nullptr && stop->mode == StopPg::Mode::fast;  // it has a budget of its own
   });
   NotServing& not_serving = tenure.not_serving;
-  if ((running() && !pg().answers->in_recovery) || serves_unobserved() || stops) {
+  const bool leads_standby = in_standby_term() && (running() || under_way<Clone>() || under_way<Rewind>());
+  if ((running() && !pg().answers->in_recovery) || leads_standby || serves_unobserved() || stops) {
     not_serving = {};
     return;
   }

@@ -21,8 +21,6 @@ std::span<const Core::Impl::Row> Core::Impl::situations(Rows rows) {
       {S::shuts_down, [](Impl& m) { return m.orders.shutdown.has_value(); }, &Impl::shut_down, "shutting down"},
       {S::readopts_by_name, [](Impl& m) { return m.writability.by_name; }, &Impl::take_by_name,
        "the leader lock names this member"},
-      {S::standby_cluster, [](Impl& m) { return m.left_to_remote_primary(); }, &Impl::leave_to_remote_primary,
-       "this is a standby cluster"},
       {S::serves_reads, [](Impl& m) { return m.reads_only(); }, &Impl::serve_reads,
        "etcd is unreachable: serving reads only"},
   };
@@ -33,11 +31,19 @@ std::span<const Core::Impl::Row> Core::Impl::situations(Rows rows) {
        "the etcd keys are restored, but local WAL may be incomplete: releasing the leader lock"},
       {S::cannot_serve, [](Impl& m) { return m.cannot_serve(); }, &Impl::step_down,
        "this member cannot serve as the primary: releasing the leader lock"},
+      {S::standby_leader, [](Impl& m) { return m.in_standby_term(); }, &Impl::lead_standby_cluster,
+       "no action. I am ({0}), the standby leader with the lock"},
       {S::hands_over, [](Impl& m) { return m.tenure.led && m.tenure.planned_stop && (m.stopped() || m.pg().wal_end); },
        &Impl::pass_lock, "stopped for a switchover"},
       {S::crashed,
-       [](Impl& m) { return m.tenure.crashed || (m.tenure.led && m.stopped() && m.local_ready() && !m.restarting()); },
+       [](Impl& m) {
+         const bool demoted = m.tenure.demoting && m.of_remote_primary() && m.present() &&
+                              m.pg().control->state == model::ControlState::shut_down;
+         return m.tenure.crashed || (m.tenure.led && m.stopped() && m.local_ready() && !m.restarting() && !demoted);
+       },
        &Impl::handle_crash, "PostgreSQL exited unexpectedly"},
+      {S::demotes_cluster, [](Impl& m) { return m.of_remote_primary(); }, &Impl::demote_cluster,
+       "demoting to a standby cluster"},
       {S::restarts, [](Impl& m) { return m.tenure.led && m.stopped() && m.restarting(); }, &Impl::restart_as_asked,
        "starting as a primary"},
       {S::leads, [](Impl& m) { return m.running() && !m.pg().answers->in_recovery; }, &Impl::serve,
@@ -66,6 +72,8 @@ std::span<const Core::Impl::Row> Core::Impl::situations(Rows rows) {
       {S::etcd_replaced, [](Impl& m) { return m.etcd.reset_at && (!m.c().leader || m.leader_name() == m.self.name); },
        &Impl::restore_cluster,
        "etcd was wiped or restored: waiting for the last leader to recreate the cluster's keys"},
+      {S::standby_cluster, [](Impl& m) { return m.competes_as_standby_leader(); }, &Impl::compete_as_standby_leader,
+       "the standby cluster has no leader"},
       {S::no_leader, [](Impl& m) { return !m.c().leader; }, &Impl::no_leader, "no leader"},
       {S::returns, [](Impl& m) { return m.leader_name() == m.self.name; }, &Impl::try_return,
        "this member last held the leader lock: trying to reacquire it"},
@@ -91,6 +99,8 @@ std::string_view name_of(Situation situation) {
     case Situation::shuts_down: return "shuts_down";
     case Situation::readopts_by_name: return "readopts_by_name";
     case Situation::standby_cluster: return "standby_cluster";
+    case Situation::standby_leader: return "standby_leader";
+    case Situation::demotes_cluster: return "demotes_cluster";
     case Situation::serves_reads: return "serves_reads";
     case Situation::leaves_freeze: return "leaves_freeze";
     case Situation::wrote_keys_only: return "wrote_keys_only";

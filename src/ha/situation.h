@@ -17,14 +17,15 @@ enum class Situation {
   leaves_newcomer,   // The agent is exiting. The existing server is not yet a member and keeps running.
   shuts_down,        // The agent is exiting. It hands over the lock or leaves the sync set.
   readopts_by_name,  // (only without rule L5)
-  standby_cluster,   // The configuration names a remote primary, so no member is promoted.
   serves_reads,      // etcd is unreachable, so the primary stopped at its deadline. It now serves reads.
   // The leader lock is ours.
   leaves_freeze,    // The member was a frozen voter and has acquired the lock.
   wrote_keys_only,  // The member acquired the lock only to rewrite the keys in a new etcd.
   cannot_serve,     // PostgreSQL did not become a primary in time, or the disk hangs.
+  standby_leader,   // The member leads a standby cluster, or prepares its promotion.
   hands_over,       // The primary was stopped as planned. The candidate can acquire the lock.
   crashed,          // The primary exited unexpectedly.
+  demotes_cluster,  // The configuration names a remote primary, so the primary becomes a standby leader.
   restarts,         // The primary was stopped for a restart.
   leads,            // The local PostgreSQL is the primary.
   refuses_agent,    // The primary accepts clients, but refuses the agent's login or query.
@@ -37,6 +38,7 @@ enum class Situation {
   ordered_to_lead,  // The operator chose this member as the leader after etcd lost its data.
   frozen,           // The member is a voter in an election.
   etcd_replaced,    // etcd was wiped or restored. The last leader must rewrite the keys.
+  standby_cluster,  // The standby cluster has no leader.
   no_leader,        // No member holds the lock.
   returns,          // The lock has this member's name, but from an earlier tenure.
   follows,          // Another member holds the lock.

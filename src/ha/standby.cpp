@@ -167,9 +167,9 @@ PgConfig Core::Impl::follower_config() const {
   want.upstream_conn_url = member.conn_url;
   // What a former primary shows is on the new leader when it streams from there; that no later election loses it needs n others
   // as well, which the leader says by its own gate (G4).
-  const bool kept = !sync_wanted() || member.ready_term >= current_term() || !member.runs_pgdba();
+  const bool kept = (!sync_wanted() && !of_remote_primary()) || member.ready_term >= current_term() || !member.runs_pgdba();
   const bool streams_here = running() && pg().answers->streaming_from == leader;
-  if (streams_here && kept && pg().answers->streaming_timeline >= leader_timeline()) want.gate_closed = false;
+  if (streams_here && kept && pg().answers->streaming_timeline >= leader_timeline()) want.gate_closed = site_superseded();
   want.awaits_timeline = !kept && (pg().on_disk.awaits_timeline || (running() && pg().answers->timeline < leader_timeline()));
   return want;
 }
@@ -241,9 +241,9 @@ void Core::Impl::join_leader(const PgConfig& want) {
       return start_standby(why);
     }
     case Divergence::rewind:
-      return rewind_or_clone(why, true);
+      return void(rewind_or_clone(why, true));
     case Divergence::clone:
-      return rewind_or_clone(why, false);
+      return void(rewind_or_clone(why, false));
     case Divergence::none:
       break;
   }

@@ -287,6 +287,9 @@ void Core::Impl::note_switching() {
     const bool named = t.leader == self.name || t.from == self.name;
     part = part || (fresh && !on_it && (named || (running() && pg().answers->in_recovery)));
   }
+  if (in_standby_term() && c().failover && !c().failover->value.scheduled_at && !c().failover->value.candidate.empty()) {
+    part = part || t.leader == self.name || c().failover->value.candidate == self.name;
+  }
   if (orders.restart.request && c().leader) part = true;
   if (orders.reinitialize && c().leader && c().leader->value != self.name) part = true;
   if (part) {
@@ -296,7 +299,7 @@ void Core::Impl::note_switching() {
   if (!orders.under_way || !running() || !pg().loaded || pg().loaded->gate_closed || !local_ready()) return;
   // Nobody leads any more, and nothing of the order is left to do: the pause holds.
   if (!c().leader && pg().answers->in_recovery && !v->freeze_record && !freeze) orders.under_way = false;
-  const bool leads = owner() && !pg().answers->in_recovery;
+  const bool leads = owner() && (!pg().answers->in_recovery || in_standby_term());
   const bool follows = c().leader && c().leader->value != self.name && pg().answers->streaming_from == c().leader->value &&
                        pg().answers->streaming_timeline >= t.timeline && !v->freeze_record && !freeze;
   if (leads || follows) orders.under_way = false;
@@ -416,7 +419,8 @@ void Core::Impl::shut_down() {
   if (stopped() && etcd_is_away && local_ready()) return leave("PostgreSQL is stopped, and etcd is unreachable");
   bool announced = c().intents.contains(self.name) || orders.shutdown->force;
   Duration fast = orders.shutdown->force ? Duration(0) : b.fast_stop;
-  if (owner()) {
+  if (owner() && in_standby_term()) release_lock("the agent is shutting down");
+  if (owner() && !in_standby_term()) {
     if (stopped() || (tenure.led && tenure.planned_stop && pg().wal_end)) {
       if (!tenure.led) {
         release_lock("the agent is shutting down");

@@ -42,10 +42,6 @@ model::SyncState Core::Impl::sync_after(const std::string& old_leader) const {
 void Core::Impl::take_lock(Txn txn, const std::string& cause, std::optional<uint32_t> new_timeline,
                            std::optional<model::SyncState> new_sync, const std::string& why, bool same_primary) {
   if (!dcs_ready()) return;
-  if (of_remote_primary()) {  // L6: whichever way led here
-    d.state = why_not_lead();
-    return;
-  }
   if (new_sync && !recorded(new_sync->standbys)) {  // D2
     d.state += "; recording the member list";
     return wake(now + 20ms);
@@ -70,6 +66,10 @@ void Core::Impl::take_lock(Txn txn, const std::string& cause, std::optional<uint
   // After a reset of etcd the term that it shows is an older one than the one remembered here.
   const auto& known = c().term && !(etcd.reset_at && etcd.last_known.term) ? c().term : etcd.last_known.term;
   term.timeline = new_timeline.value_or(known ? known->value.timeline : 1);
+  if (cause == kStandbyTerm) {
+    term.timeline = acquisition.standby_term.timeline;
+    term.demoted_at = acquisition.standby_term.demoted_at;
+  }
   txn.puts.emplace_back(Key{KeyKind::leader, {}}, self.name, lease.id());
   txn.puts.emplace_back(Key{KeyKind::term, {}}, term, 0);
   if (new_timeline) {
@@ -95,7 +95,7 @@ void Core::Impl::take_lock(Txn txn, const std::string& cause, std::optional<uint
 bool Core::Impl::at_rest_on_own_timeline() const {
   const auto& term = c().term && !etcd.reset_at ? c().term : etcd.last_known.term;
   const auto& timelines = etcd.reset_at ? etcd.last_known.timelines : c().timelines;
-  if (!stopped() || !pg().wal_end || !term || pg().wal_end->timeline != term->value.timeline) return false;
+  if (!stopped() || !pg().wal_end || !term || term->value.cause == kStandbyTerm || pg().wal_end->timeline != term->value.timeline) return false;
   auto record = timelines.find(pg().wal_end->timeline);
   return record == timelines.end() || record->second.value.node == self.name;
 }
@@ -310,7 +310,7 @@ void Core::Impl::try_return() {
   say(Situation::returns);
   observe(50ms);
   if (!dcs_ready() || !lane_idle(Lane::local) || paused()) return;
-  const bool unfit = pg().novote || !present() || now < retry.lead_at || of_remote_primary();
+  const bool unfit = pg().novote || !present() || now < retry.lead_at;
   if (unfit && c().leader && c().leader->lease == lease.id() && lease.id() != 0 && !writability.may_write) {
     // A lock that landed late, for a member that cannot use it: our own lease would keep it from everybody for ever.
     emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, c().leader->mod}},

@@ -70,6 +70,7 @@ struct UpstreamHistory {
   uint32_t timeline = 0;
   Lsn flush_lsn;              // as IDENTIFY_SYSTEM says
   std::map<uint32_t, Lsn> ends;  // timeline -> where the leader's history leaves it
+  std::map<uint32_t, std::string> marks{};  // the nonces of its recent timelines; empty unless it runs pgdba
   bool in_recovery = true;
   Lsn next;              // what FetchHistory named, if it did
   bool removed = false;  // the WAL segment that holds it is gone there
@@ -114,6 +115,7 @@ struct View {
   GuardianPage guardian_page;
   std::map<std::string, Peer> peers;
   std::optional<UpstreamHistory> upstream;
+  std::map<std::string, UpstreamHistory> remote;  // the servers of standby_cluster; the key and `from` are the conn_url
   SiteStanding site = SiteStanding::current;
   std::vector<Request> requests;       // not answered yet; a restart that is gone from here before it began is not done any more
   // The longest switchover_drain_timeout among the poolers of this cluster; nullopt: none has said one.

@@ -74,6 +74,11 @@ inline constexpr Duration kTurnToRestart = 2s;     // standbys that their primar
 inline constexpr Duration kSlotsSettle = 1s;       // then the first standby stops to copy logical slots
 inline constexpr Duration kTurnToCopySlots = 10s;  // and each further one so much later
 
+// ---- a standby cluster ----------------------------------------------------------------------------------------------
+inline constexpr Duration kRemoteSearch = 500ms;  // between two queries of a remote server
+inline constexpr Duration kRemoteCheck = 2s;      // the same while WAL streams from the remote primary
+inline constexpr Duration kRemoteAnswerLasts = 10s;
+
 // ---- what has failed ------------------------------------------------------------------------------------------------
 inline constexpr Duration kRetrySoon = 200ms;  // somebody waits for it
 inline constexpr Duration kRetry = 1s;

@@ -81,6 +81,7 @@ struct UpstreamAnswer {
   bool in_recovery = true;
   std::map<uint32_t, std::string> marks;  // the nonces of its recent timelines; empty unless it runs pgdba
 };
-Task<Result<UpstreamAnswer>> fetch_history(Server& server, std::string conn_url, BootTime deadline);
+// A server on `unmarked_timeline` is not asked for pgdba's settings: each such query would log an error there.
+Task<Result<UpstreamAnswer>> fetch_history(Server& server, std::string conn_url, BootTime deadline, uint32_t unmarked_timeline = 0);
 
 }  // namespace pgdba::pg

@@ -80,14 +80,14 @@ class Site:
     def stop(self, name):
         self.run(f"{BIN}/pg_ctl", "-D", self.data(name), "-w", "-m", "fast", "stop")
 
-    def agent(self, name, dcs=None, port=None, bootstrap=None, **postgresql):
+    def agent(self, name, dcs=None, port=None, bootstrap=None, scope="shop", **postgresql):
         """An agent with the settings that the manual shows."""
         self.make(name)
         port = port or self.ports.setdefault(name, ports.free_ports(1)[0])
         rest = ports.free_ports(1)[0]
         account = {"username": "postgres", "password": "a"}
         settings = {
-            "scope": "shop", "name": name, "restapi": {"listen": f"127.0.0.1:{rest}", "connect_address": f"127.0.0.1:{rest}"},
+            "scope": scope, "name": name, "restapi": {"listen": f"127.0.0.1:{rest}", "connect_address": f"127.0.0.1:{rest}"},
             "etcd3": {"hosts": self.etcd.endpoints},
             "bootstrap": {"dcs": {"ttl": 5, "loop_wait": 1, "retry_timeout": 2, **(dcs or {})}, **(bootstrap or {})},
             "postgresql": {"listen": f"127.0.0.1:{port}", "connect_address": f"127.0.0.1:{port}", "data_dir": self.data(name), "bin_dir": BIN,
@@ -300,7 +300,7 @@ def standby_cluster(site):
     """node1 has no data, would make a database at once, and belongs to a cluster whose primary is elsewhere."""
     remote = {"host": "127.0.0.1", "port": ports.free_ports(1)[0]}
     site.agent("node1", dcs={"standby_cluster": remote}, bootstrap={"delay": 0})
-    site.said("node1", "this is a standby cluster (standby_cluster in its configuration)")
+    site.said("node1", "could not reach the remote primary of standby_cluster")
     return site
 
 

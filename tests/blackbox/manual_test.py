@@ -71,7 +71,7 @@ def test_a_month_with_a_cluster_of_up(booted):
     for line in (manual("pgdba cluster recover --dry-run"), manual("pgdba cluster recover --leader MEMBER", MEMBER=member("running"))):
         assert "nothing to recover" in said(line)
     said("pgdba cluster config set standby_cluster.host=127.0.0.1 standby_cluster.port=1 --yes")
-    wait_until("nobody leads", 60, lambda: not booted.pgdba("status", "-o", "json", code=None).json()["leader"], every=0.5)
+    wait_until("a standby leader", 60, lambda: "standby_leader" in said("pgdba status -o json; true"), every=0.5)
     said(manual("pgdba cluster config set standby_cluster=null") + " --yes")
     wait_until("a write", 90, lambda: sql("create table if not exists t ()"), every=0.5)
     said(manual("pgdba down --purge") + " --yes")

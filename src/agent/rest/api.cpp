@@ -153,7 +153,9 @@ net::Response Api::health(const Call& call) const {
   in.status = &judged;
   in.has_cluster = node_.cluster_fresh();
   const bool supported = !status.pgdba || status.pgdba->support_ms.value_or(1) > 0;
-  in.believes_leader = node_.believes_leader() && supported && gate_open && status.primary.has_value();
+  in.standby_cluster = status.role == model::Role::standby_leader;
+  const bool serves = in.standby_cluster ? status.state == model::PgState::running : status.primary.has_value();
+  in.believes_leader = node_.believes_leader() && supported && gate_open && serves;
   in.noloadbalance = node_.settings().tags.noloadbalance;
   in.leader_lsn = node_.leader_lsn();
   in.tags = &node_.settings().tags;

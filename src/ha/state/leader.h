@@ -55,6 +55,11 @@ struct Tenure {
   BootTime election_asked_at{};  // of the voters
   bool offer_uncertain =
       false;  // a write of the switchover key has no answer and may still land; it compares the leader key's revision
+  bool demoting = false;  // the primary was stopped because the cluster becomes a standby cluster
+  // The promotion of a standby cluster, before its term begins.
+  BootTime promotion_wanted_at{};
+  std::pair<Lsn, BootTime> replayed;  // the last progress of replay
+  bool archive_abandoned = false;
   bool users_done = false;
   bool checkpoint_done = false;  // after promotion
   bool checkpoint_asked = false;

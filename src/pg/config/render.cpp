@@ -118,6 +118,7 @@ std::string ha_conf(const Settings& settings, const FileInputs& inputs, const Pg
   set(out, "pgdba.config_generation", generation);
   set(out, "pgdba.term", std::to_string(config.term));
   set(out, "pgdba.starts", config.starts);
+  if (!inputs.timeline_marks.empty()) set(out, "pgdba.timelines", inputs.timeline_marks);
   // Only the agent restarts PostgreSQL, through the gate (H3).
   set(out, "restart_after_crash", "off");
   set(out, "hot_standby", "on");
@@ -133,12 +134,18 @@ std::string ha_conf(const Settings& settings, const FileInputs& inputs, const Pg
   set(out, "synchronous_standby_names", format_sync_names(config.sync_names));
   set(out, "primary_conninfo", conninfo);
   bool streams = config.upstream == PgConfig::Upstream::member;
-  set(out, "primary_slot_name", streams && inputs.use_slots ? model::slot_name(settings.name) : "");
+  const std::string remote_slot = config.upstream_member == model::kRemotePrimary ? inputs.standby_cluster.primary_slot_name : "";
+  set(out, "primary_slot_name", streams && inputs.use_slots ? model::slot_name(settings.name) : remote_slot);
   // A new timeline needs a new WAL file on each member, and clients would wait while 16 MB of zeros are written into it.
   if (config.awaits_timeline || (config.term != 0 && config.gate_closed)) set(out, "wal_init_zero", "off");
   // Only while it follows somebody: a promotion takes its number after all that an archive knows, too (R1).
   if (config.upstream == PgConfig::Upstream::member) {
     for (const auto& [name, value] : inputs.recovery) set(out, name, value);
+  }
+  if (config.upstream == PgConfig::Upstream::remote) {
+    std::map<std::string, std::string> recovery = inputs.standby_cluster.recovery;
+    recovery.insert(inputs.recovery.begin(), inputs.recovery.end());
+    for (const auto& [name, value] : recovery) set(out, name, value);
   }
   // It belongs to the end of the promotion, when the configuration as a primary is in force.
   if (auto command = inputs.recovery.find("recovery_end_command"); config.upstream == PgConfig::Upstream::none && command != inputs.recovery.end()) {
@@ -203,13 +210,15 @@ RenderedFiles render(const Settings& settings, const FileInputs& inputs, const P
                      const std::string& os_user) {
   RenderedFiles out;
   std::string conninfo;
-  if (config.upstream == PgConfig::Upstream::member) {
+  const bool remote = config.upstream == PgConfig::Upstream::remote && !config.upstream_conn_url.empty();
+  if (config.upstream == PgConfig::Upstream::member || remote) {
     if (auto at = parse_conn_url(config.upstream_conn_url)) {
       std::string passfile = settings.replication.password.empty() ? "" : settings.walreceiver_passfile();
       // By the database the standby copies the primary's failover slots (sync_replication_slots); streaming does not need it.
       std::vector<std::pair<std::string, std::string>> more;
       if (install.major() >= 17) more.emplace_back("dbname", settings.database);
-      conninfo = conninfo_for(*at, settings.replication, passfile, settings.name, more);
+      const std::string& remote_name = inputs.standby_cluster.application_name;
+      conninfo = conninfo_for(*at, settings.replication, passfile, remote && !remote_name.empty() ? remote_name : settings.name, more);
       out.passfile = passfile_line(*at, settings.replication);
     } else {
       out.warnings.push_back(fmt::format("member {} cannot be followed: {}", config.upstream_member, at.error().text));

@@ -12,6 +12,7 @@
 #include "pg/config/own_settings.h"
 #include "pg/config/start_settings.h"
 #include "pg/datadir/elsewhere.h"
+#include "pg/datadir/marks.h"
 #include "pg/wal/history.h"
 
 namespace pgdba::pg {
@@ -81,6 +82,9 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
     if (inputs.pg_hba.empty()) inputs.pg_hba = std::move(*lines);
   }
   const std::string peer_user = settings.use_peer ? os::user_name(::geteuid()) : "";
+  auto marks = recent_timeline_nonces(layout);
+  if (!marks) return tl::unexpected(marks.error());
+  inputs.timeline_marks = std::move(*marks);
   RenderedFiles files = render(settings, inputs, config, install, peer_user);
   if (files.pg_ident.empty()) {
     auto existing = os::read_data_file(layout.ident_conf());
@@ -121,7 +125,7 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   if (out.access_changed && serves && !settings.create_tablespace) {
     log::info("pg", "CREATE TABLESPACE is disabled (pg_tblspc: Permission denied): all nodes on this host would write to the same directory");
   }
-  if (config.upstream == PgConfig::Upstream::member) {
+  if (config.upstream == PgConfig::Upstream::member || config.upstream == PgConfig::Upstream::remote) {
     if (auto removed = remove_history_stubs(layout); !removed) return tl::unexpected(removed.error());
   }
   return out;

@@ -97,11 +97,23 @@ FirstData first_data(const Layout& layout) {
 }
 
 Result<std::map<uint32_t, std::string>> read_timeline_nonces(const Layout& layout) {
-  std::map<uint32_t, std::string> out;
   auto text = os::read_data_file(layout.timelines_file(), 4 << 20);
-  if (!text && text.error().code == Errc::not_found) return out;
-  if (!text) return tl::unexpected(text.error());
-  for (const std::string& line : split(*text, '\n')) {
+  if (!text && text.error().code != Errc::not_found) return tl::unexpected(text.error());
+  return parse_timeline_nonces(text.value_or(""), '\n');
+}
+
+Result<std::string> recent_timeline_nonces(const Layout& layout) {
+  constexpr size_t kRecent = 64;
+  auto all = read_timeline_nonces(layout);
+  if (!all) return tl::unexpected(all.error());
+  std::vector<std::string> entries;
+  for (auto it = all->rbegin(); it != all->rend() && entries.size() < kRecent; ++it) entries.push_back(fmt::format("{} {}", it->first, it->second));
+  return join(entries, ",");
+}
+
+std::map<uint32_t, std::string> parse_timeline_nonces(std::string_view text, char separator) {
+  std::map<uint32_t, std::string> out;
+  for (const std::string& line : split(text, separator)) {
     std::vector<std::string> words = split(trim(line), ' ');
     if (words.size() != 2) continue;
     auto timeline = parse_int(words[0]);

@@ -47,5 +47,8 @@ Result<void> clear_first_data(const Layout& layout);
 FirstData first_data(const Layout& layout);
 
 Result<std::map<uint32_t, std::string>> read_timeline_nonces(const Layout& layout);
+// The value of pgdba.timelines, by which a standby cluster identifies this server's timelines: "NUMBER NONCE,...".
+Result<std::string> recent_timeline_nonces(const Layout& layout);
+std::map<uint32_t, std::string> parse_timeline_nonces(std::string_view text, char separator);
 
 }  // namespace pgdba::pg

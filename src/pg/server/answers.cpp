@@ -231,7 +231,8 @@ std::optional<PgConfig> loaded_config(const RawAnswers& raw) {
     auto claimed = parse_conn_url(config->upstream_conn_url);
     auto host = conninfo_value(raw.conninfo, "host");
     auto port = conninfo_value(raw.conninfo, "port");
-    if (config->upstream != PgConfig::Upstream::member || !claimed || host != claimed->host ||
+    const bool streams = config->upstream == PgConfig::Upstream::member || config->upstream == PgConfig::Upstream::remote;
+    if (!streams || !claimed || host != claimed->host ||
         port != std::to_string(claimed->port)) {
       config->upstream = PgConfig::Upstream::member;
       config->upstream_member.clear();

@@ -4,6 +4,7 @@
 #include "base/text.h"
 #include "pg/actions.h"
 #include "pg/conninfo.h"
+#include "pg/datadir/marks.h"
 #include "pg/wal/history.h"
 #include "wire/probe_sql.h"
 
@@ -96,7 +97,7 @@ Task<Result<void>> end_walsender(Server& server, int pid, BootTime deadline) {
   co_return Result<void>{};
 }
 
-Task<Result<UpstreamAnswer>> fetch_history(Server& server, std::string conn_url, BootTime deadline) {
+Task<Result<UpstreamAnswer>> fetch_history(Server& server, std::string conn_url, BootTime deadline, uint32_t unmarked_timeline) {
   auto at = parse_conn_url(conn_url);
   if (!at) co_return tl::unexpected(at.error());
   const Settings& settings = server.settings();
@@ -114,8 +115,13 @@ Task<Result<UpstreamAnswer>> fetch_history(Server& server, std::string conn_url,
     co_return fail(Errc::invalid, "unexpected response to IDENTIFY_SYSTEM");
   out.flush_lsn = *flushed;
   // Unknown under Patroni: an error, and the session goes on.
-  if (auto term = co_await db.query("SHOW pgdba.term", {}, deadline))
-    out.term = parse_int(term->text(0, 0).value_or("")).value_or(0);
+  if (out.timeline != unmarked_timeline) {
+    if (auto term = co_await db.query("SHOW pgdba.term", {}, deadline)) {
+      out.term = parse_int(term->text(0, 0).value_or("")).value_or(0);
+      auto marks = co_await db.query("SHOW pgdba.timelines", {}, deadline);
+      if (marks) out.marks = parse_timeline_nonces(marks->text(0, 0).value_or(""), ',');
+    }
+  }
   if (!db.is_open()) co_return fail(Errc::unavailable, "the replication connection was closed");
   if (out.timeline > 1) {
     auto history = co_await db.query(fmt::format("TIMELINE_HISTORY {}", out.timeline), {}, deadline);

@@ -1,0 +1,203 @@
+"""Standby clusters (docs/standby-cluster.md). Members a1, a2 … form one cluster, and b1, b2 … another."""
+import json
+import os
+import signal
+import urllib.request
+
+import pytest
+
+from existing_server_test import BIN, site  # noqa: F401
+from harness.servers import http, kill_everything_below
+from harness.waiting import stays, wait_until
+
+pytestmark = pytest.mark.timeout(500)
+
+
+class Clusters:
+    def __init__(self, servers):
+        self.site = servers
+        self.dcs = {}
+        self.rows = 0
+
+    def start(self, name):
+        self.site.agent(name, scope=name[0], dcs={"ttl": 8, **self.dcs[name[0]]}, bootstrap={"delay": 0}, use_pg_rewind=True,
+                        remove_data_directory_on_rewind_failure=True)
+
+    def create(self, leader, *others, **dcs):
+        self.dcs[leader[0]] = dcs
+        self.start(leader)
+        self.wait_role("leader", leader)
+        for name in others:
+            self.start(name)
+        for name in others:
+            self.site.wait_replica(name, leader)
+
+    def source(self, *names, **more):
+        return {"host": ",".join("127.0.0.1" for _ in names), "port": ",".join(str(self.site.ports[name]) for name in names), **more}
+
+    def url(self, name, path):
+        return f"http://127.0.0.1:{self.site.agents[name].rest}/{path}"
+
+    def send(self, name, method, path, body):
+        request = urllib.request.Request(self.url(name, path), json.dumps(body).encode(), method=method)
+        with urllib.request.urlopen(request, timeout=60) as response:
+            assert response.status == 200
+
+    def configure(self, name, **settings):
+        self.send(name, "PATCH", "config", settings)
+
+    def wait_role(self, role, name):
+        wait_until(f"{name} is the {role}", 90, lambda: http(self.url(name, role))[0] == 200)
+
+    def kill(self, name):
+        self.site.agents[name].kill()
+        kill_everything_below(os.path.join(self.site.folder, name))
+
+    def write(self, name):
+        self.rows += 1
+        self.site.sql(name, f"create table if not exists t (n int); insert into t values ({self.rows})")
+        return self.rows
+
+    def content(self, name):
+        return self.site.sql(name, "select string_agg(n::text, ',' order by n) from t")[0].split(",")
+
+    def replicates(self, primary, *standbys):
+        """A new row arrives, and the standbys then have exactly the primary's rows."""
+        self.write(primary)
+        expected = self.content(primary)
+        for name in standbys:
+            wait_until(f"{name} has the rows of {primary}", 90, lambda: self.content(name) == expected)
+
+    def copies(self, name):
+        log = self.site.agents[name].tail(5000)
+        return {"clones": log.count("copying the data directory"), "rewinds": log.count("running pg_rewind")}
+
+
+@pytest.fixture
+def clusters(site):  # noqa: F811
+    return Clusters(site)
+
+
+def test_two_clusters_fail_over_and_swap_roles(clusters):
+    common = {"synchronous_mode": "quorum", "slots": {"other": {"type": "physical", "cluster_type": "primary"}}}
+    clusters.create("a1", "a2", **common)
+    clusters.create("b1", "b2", standby_cluster=clusters.source("a1", "a2", primary_slot_name="other", application_name="far"), **common)
+    clusters.replicates("a1", "b1", "b2")
+    assert [http(clusters.url("b1", path))[0] for path in ("standby-leader", "read-only", "primary", "replica")] == [200, 200, 503, 503]
+    assert clusters.site.status("b1")["role"] == "standby_leader"
+    reader = "select application_name from pg_stat_replication join pg_replication_slots on pid = active_pid where slot_name = 'other'"
+    assert clusters.site.sql("a1", reader)[0] == "far"
+
+    clusters.send("a1", "POST", "switchover", {"leader": "a1", "candidate": "a2"})
+    clusters.replicates("a2", "a1", "b1", "b2")
+    clusters.kill("b1")
+    clusters.wait_role("standby-leader", "b2")
+    clusters.start("b1")
+    clusters.replicates("a2", "b1", "b2")
+
+    clusters.write("a2")
+    clusters.configure("a2", standby_cluster=clusters.source("b1", "b2", primary_slot_name="other"))
+    clusters.wait_role("standby-leader", "a2")
+    clusters.configure("b2", standby_cluster=None)
+    clusters.wait_role("primary", "b2")
+    clusters.replicates("b2", "b1", "a1", "a2")
+    assert clusters.content("b2") == [str(n + 1) for n in range(clusters.rows)]
+    clusters.wait_role("quorum", "b1")
+    clusters.kill("b2")
+    clusters.wait_role("primary", "b1")
+    clusters.replicates("b1", "a1", "a2")
+    assert clusters.copies("a1") == {"clones": 0, "rewinds": 0}
+    assert clusters.copies("a2") == clusters.copies("b1") == {"clones": 1, "rewinds": 0}
+
+
+def test_a_standby_cluster_that_is_ahead_of_a_new_primary_is_rewound(clusters):
+    clusters.create("a1", "a2", maximum_lag_on_failover=2 ** 30)
+    clusters.create("b1", "b2", standby_cluster=clusters.source("a1", "a2"))
+    clusters.replicates("a1", "a2", "b2")
+    os.kill(int(clusters.site.sql("a1", "select pid from pg_stat_replication where application_name = 'a2'")[0]), signal.SIGSTOP)
+    clusters.replicates("a1", "b1", "b2")
+    clusters.kill("a1")
+    clusters.wait_role("primary", "a2")
+    clusters.replicates("a2", "b1", "b2")
+    assert clusters.content("b2") == ["1", "3"]
+    assert clusters.copies("b1") == clusters.copies("b2") == {"clones": 1, "rewinds": 1}
+
+
+def test_timelines_with_the_same_number_and_start_are_told_apart(clusters):
+    clusters.create("a1", "a2")
+    clusters.create("b1", standby_cluster=clusters.source("a1"))
+    clusters.replicates("a1", "b1")
+    clusters.configure("a1", standby_cluster={"restore_command": "false"})
+    clusters.wait_role("standby-leader", "a1")
+    for name in ("b1", "a1"):
+        clusters.configure(name, standby_cluster=None)
+        clusters.wait_role("primary", name)
+    history = "select pg_read_file('pg_wal/00000002.history')"
+    assert clusters.site.sql("a1", history) == clusters.site.sql("b1", history)
+    clusters.replicates("a1", "a2")
+    clusters.site.sql("b1", "create table padding as select generate_series(1, 100000)")
+    clusters.configure("a1", standby_cluster=clusters.source("b1"))
+    clusters.replicates("b1", "a1", "a2")
+    assert clusters.content("a2") == ["1", "3"]
+
+
+def test_a_cluster_replays_its_archive_to_the_end_before_it_is_promoted(clusters):
+    archive = clusters.site.make("archive")
+    command = f"cp %p {archive}/.%f && mv {archive}/.%f {archive}/%f"
+    clusters.create("a1", postgresql={"parameters": {"archive_mode": "on", "archive_command": command}})
+
+    def write_and_archive():
+        clusters.write("a1")
+        segment = clusters.site.sql("a1", "select pg_walfile_name(pg_switch_wal())")[0]
+        wait_until("the segment is archived", 60, lambda: os.path.exists(f"{archive}/{segment}"))
+
+    clusters.site.make("b1")
+    clusters.site.run(f"{BIN}/pg_basebackup", "-h", "127.0.0.1", "-p", clusters.site.ports["a1"], "-U", "postgres", "-D", clusters.site.data("b1"),
+                      "--checkpoint=fast", "--wal-method=none", "--no-sync")
+    clusters.create("b1", "b2", standby_cluster={"restore_command": f"cp {archive}/%f %p"})
+    write_and_archive()
+    wait_until("the row arrives", 60, lambda: clusters.content("b2") == ["1"])
+    clusters.configure("b1", standby_cluster={"recovery_min_apply_delay": "1h"})
+    wait_until("the delay is set", 30, lambda: clusters.site.sql("b1", "show recovery_min_apply_delay")[0] == "1h")
+    for _ in range(3):
+        write_and_archive()
+    stays("replay is delayed", 1, lambda: clusters.content("b1") == ["1"])
+    clusters.configure("b1", standby_cluster=None)
+    clusters.wait_role("primary", "b1")
+    assert clusters.content("b1") == ["1", "2", "3", "4"]
+    clusters.replicates("b1", "b2")
+
+
+def test_a_wrong_host_destroys_nothing_and_missing_wal_is_replaced(clusters):
+    clusters.create("a1", postgresql={"parameters": {"wal_keep_size": "16MB"}})
+    clusters.create("c1")
+    clusters.create("b1", "b2", standby_cluster=clusters.source("a1"))
+    clusters.replicates("a1", "b2")
+    clusters.configure("b1", standby_cluster=clusters.source("c1"))
+    clusters.site.said("b1", "belongs to a different database system")
+    for _ in range(5):
+        clusters.write("a1")
+        clusters.site.sql("a1", "select pg_switch_wal()")
+        clusters.site.sql("a1", "checkpoint")
+    assert clusters.content("b1")[0] == "1"
+    assert clusters.copies("b1") == {"clones": 1, "rewinds": 0}
+    clusters.configure("b1", standby_cluster=clusters.source("a1"))
+    clusters.replicates("a1", "b1", "b2")
+    clusters.site.said("b1", "is no longer available")
+
+
+def test_restarts_of_agents_and_of_the_whole_cluster_promote_nobody(clusters):
+    clusters.create("a1")
+    clusters.create("b1", "b2", standby_cluster=clusters.source("a1"))
+    postmaster = clusters.site.postmaster("b1").pid
+    clusters.site.agents["b1"].kill()
+    clusters.start("b1")
+    clusters.wait_role("standby-leader", "b1")
+    assert clusters.site.postmaster("b1").pid == postmaster
+    clusters.site.agents["b1"].stop()
+    clusters.wait_role("standby-leader", "b2")
+    clusters.site.agents["b2"].stop()
+    for name in ("b1", "b2"):
+        clusters.start(name)
+    clusters.replicates("a1", "b1", "b2")
+    assert [clusters.site.status(name)["timeline"] for name in ("b1", "b2")] == [1, 1]
