@@ -12,7 +12,16 @@ void Checkers::violate(std::string promise, std::string text) {
   violation_ = Violation{world_.events.now(), std::move(promise), std::move(text)};
 }
 
+void Checkers::forget_writes() {
+  for (const RecordId id : acknowledged_) world_.records[id].acknowledged = false;
+  acknowledged_.clear();
+  unacknowledged_.clear();
+  read_.clear();
+}
+
 void Checkers::on_primary(int member) {
+  if (member >= world_.plan.members) return;
+  if (world_.remote_site) world_.remote_site->on_primary(member);
   if (world_.node(member).pg.dir.pristine) {
     violate("A", fmt::format("{} is primary on data that is marked as never written to: it may be thrown away unasked", world_.name(member)));
     return;
@@ -149,7 +158,8 @@ void Checkers::on_sync_release(RecordId record, int member, int count) {
                            world_.name(member), count, held));
 }
 
-void Checkers::on_replace(int member) {
+void Checkers::on_replace(int member, int source) {
+  if (world_.remote_site) world_.remote_site->on_replace(member, source);
   const auto& sync = world_.etcd.state().sync;
   // "Leader only" is one copy by its meaning; two members cannot keep two others.
   const auto able = std::ranges::count_if(world_.plan.tags, [](const model::Tags& tags) { return !tags.nosync; });
@@ -176,11 +186,7 @@ void Checkers::on_deadline(int member, model::LeaseId lease, BootTime deadline) 
 }
 
 void Checkers::on_term(const model::TermRecord& term, const std::string& leader_before) {
-  const auto& config = world_.etcd.state().config;
-  if (config && config->value.standby_cluster && world_.etcd.state().leader) {
-    violate("B", fmt::format("{} took the lock of a standby cluster, whose primary is elsewhere (L6)", term.leader));
-    return;
-  }
+  if (world_.remote_site) world_.remote_site->on_term(term);
   int member = world_.find(term.leader);
   if (member < 0 || term.leader != leader_before) return;
   const Postgres& pg = world_.node(member).pg;

@@ -44,7 +44,7 @@ class Checkers {
   // A commit that waited for `count` standbys was released.
   void on_sync_release(RecordId record, int member, int count);
   // A clone or rewind is about to replace the data of a member.
-  void on_replace(int member);
+  void on_replace(int member, int source);
   // The guardian of a primary was told until when it may write.
   void on_deadline(int member, model::LeaseId lease, BootTime deadline);
   // A term was committed to etcd for the first time.
@@ -55,6 +55,10 @@ class Checkers {
   void on_false_refusal(int member);
   // A fault took data: for a while copies are not counted.
   void on_data_lost();
+  // The member has every write that was acknowledged or read.
+  void check_all(int member);
+  // The operator has accepted the loss of these writes.
+  void forget_writes();
   void violate(std::string promise, std::string text);
 
   [[nodiscard]] const std::vector<RecordId>& unacknowledged() const { return unacknowledged_; }
@@ -67,7 +71,6 @@ class Checkers {
   [[nodiscard]] bool counts_copies() const;
 
  private:
-  void check_all(int member);
   void check_former_primaries();
   [[nodiscard]] int copies(RecordId record, int without) const;
 

@@ -120,7 +120,7 @@ bool parse(int argc, char** argv, Arguments& arguments) {
         arguments.options.pool_rules.*(*pool) = false;
         continue;
       }
-      if ((rule == pgdba::sim::kPoolFocus || rule == pgdba::sim::kRecoveryFocus) && word == "--focus") {
+      if ((rule == pgdba::sim::kStandbyFocus || rule == pgdba::sim::kPoolFocus || rule == pgdba::sim::kRecoveryFocus) && word == "--focus") {
         arguments.options.focus = rule;
         continue;
       }

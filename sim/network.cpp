@@ -3,7 +3,7 @@
 namespace pgdba::sim {
 
 Network::Network(Events& events, Random& random, const Plan& plan)
-    : events_(events), random_(random), plan_(plan), members_(plan.members), places_(plan.members + 2 + plan.poolers),
+    : events_(events), random_(random), plan_(plan), members_(plan.members), places_(plan.members + 4 + plan.poolers),
       links_(static_cast<size_t>(places_ * places_)) {}
 
 Duration Network::latency() {
@@ -48,8 +48,9 @@ void Network::release(int from, int to) {
 }
 
 void Network::heal() {
-  for (int a = 0; a < places_; ++a) {
-    for (int b = 0; b < places_; ++b) {
+  const int used = plan_.remote_site ? places_ : remote(0);
+  for (int a = 0; a < used; ++a) {
+    for (int b = 0; b < used; ++b) {
       link(a, b).cuts = 0;
       link(a, b).rejects = 0;
       release(a, b);

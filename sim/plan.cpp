@@ -1,6 +1,7 @@
 #include "plan.h"
 
 #include "focus.h"
+#include "remote_site.h"
 
 #include <fmt/format.h>
 
@@ -273,6 +274,12 @@ static void focus_on_recovery(Plan& plan, Random& random) {
 }
 
 Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
+  if (focus == kStandbyFocus) {
+    Plan ordinary = draw_plan(seed, "", false);
+    ordinary.focus = focus;
+    draw_remote_site(ordinary);
+    return ordinary;
+  }
   Random random(seed);
   Plan plan;
   plan.seed = seed;
@@ -300,6 +307,7 @@ Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
   } else {
     apply_focus(plan, random);
   }
+  draw_remote_site(plan);
   std::stable_sort(plan.faults.begin(), plan.faults.end(), [](const Fault& a, const Fault& b) { return a.at < b.at; });
   return plan;
 }

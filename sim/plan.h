@@ -143,6 +143,7 @@ struct Plan : Weather, Traffic {
   Duration ttl = 3s;
   Duration failure_timeout{};
   std::vector<model::Tags> tags;
+  bool remote_site = false;  // see remote_site.h
   bool fresh = false;      // bootstrap from nothing; else data directories exist and everything is stopped
   int failing_bootstraps = 0;  // of a fresh cluster: so many times initdb or post_bootstrap says no
   int backup_on = -1;          // of a fresh cluster: this member has a restored backup
@@ -154,6 +155,8 @@ struct Plan : Weather, Traffic {
   std::vector<Fault> faults;
 };
 
+// Ordinary plans, each with a remote site.
+inline constexpr std::string_view kStandbyFocus = "standby";
 // The focus of the pooler's own rules (pool/rules.h).
 inline constexpr std::string_view kPoolFocus = "pool";
 // Poolers with transaction recovery.

@@ -339,7 +339,7 @@ void Postgres::take_reload() {
     });
   }
   run(std::max(delay(), checkpointer_busy_until_ - world_.events.now()), [this] { take_sync_flag(); });
-  bool same = obeyed_.upstream == loaded_.upstream && obeyed_.upstream_member == loaded_.upstream_member &&
+  bool same = obeyed_.upstream == loaded_.upstream && obeyed_.upstream_member == loaded_.upstream_member && obeyed_.upstream_conn_url == loaded_.upstream_conn_url &&
               obeyed_.freeze_nonce == loaded_.freeze_nonce;
   if (phase_ == Phase::recovery && !same) {
     Duration late = world_.random.chance(world_.plan.slow_obey) ? draw_skewed(world_.random, 20ms, world_.plan.slow_obey_max)
@@ -371,7 +371,7 @@ void Postgres::take_sync_flag() {
 
 void Postgres::obey() {
   if (phase_ != Phase::recovery || recovery_.outgrown) return;
-  bool other = obeyed_.upstream != loaded_.upstream || obeyed_.upstream_member != loaded_.upstream_member;
+  bool other = obeyed_.upstream != loaded_.upstream || obeyed_.upstream_member != loaded_.upstream_member || obeyed_.upstream_conn_url != loaded_.upstream_conn_url;
   obeyed_ = loaded_;
   recovery_.frozen_nonce.clear();
   if (other) close_receiver();

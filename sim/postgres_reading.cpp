@@ -88,7 +88,7 @@ void Postgres::look(model::LocalPg& out) const {
     if (recovery_.exhausted && !recovery_.outgrown && world_.events.now() >= recovery_.replay_blocked_until)
       a.replay_lsn = end();
     if (receiver_) {
-      a.streaming_from = world_.name(receiver_->up);
+      a.streaming_from = receiver_->up < world_.plan.members ? world_.name(receiver_->up) : obeyed_.upstream_member;
       a.streaming_timeline = world_.node(receiver_->up).pg.timeline();
     }
     a.frozen_nonce = recovery_.frozen_nonce;

@@ -10,7 +10,7 @@ namespace pgdba::sim {
 
 void Postgres::schedule_connect() {
   if (recovery_.connecting || receiver_ || phase_ != Phase::recovery || !recovery_.exhausted) return;
-  if (obeyed_.upstream != model::PgConfig::Upstream::member) return;
+  if (obeyed_.upstream_member.empty()) return;
   recovery_.connecting = true;
   run(draw_skewed(world_.random, 2ms, 200ms), [this] {
     recovery_.connecting = false;
@@ -20,8 +20,8 @@ void Postgres::schedule_connect() {
 }
 
 void Postgres::try_connect() {
-  if (receiver_ || phase_ != Phase::recovery || obeyed_.upstream != model::PgConfig::Upstream::member) return;
-  int upstream = world_.find(obeyed_.upstream_member);
+  if (receiver_ || phase_ != Phase::recovery || obeyed_.upstream_member.empty()) return;
+  int upstream = world_.find_source(obeyed_.upstream_member, obeyed_.upstream_conn_url);
   if (upstream < 0 || upstream == member_) return;
   Postgres& up = world_.node(upstream).pg;
   if (!up.answers() || !world_.network.both_ways(member_, upstream)) return;
@@ -38,6 +38,7 @@ void Postgres::connect(int upstream) {
     if (up.timeline() != timeline()) return;  // "requested timeline does not contain minimum recovery point"
     if (up.end() < end()) return;
     diverged = true;  // the same timeline number: bytes flow, and fit nothing (E7)
+    if (upstream >= world_.plan.members) world_.checkers.violate("A", world_.name(member_) + " streams another timeline with the same number (C2)");
   }
   // "could not receive timeline history file from the primary server": the walreceiver asks for each number up to the primary's.
   for (uint32_t number = timeline() + 1; number < up.timeline(); ++number) {

@@ -336,22 +336,6 @@ class Scene {
     });
   }
 
-  // The cluster becomes a standby cluster and loses its leader, so somebody would take the lock.
-  void l6() {
-    set_standby_cluster(true);
-    later(draw(dice, 50ms, 500ms), [this] {
-      delete_leader();
-      power_off(l, 6s);
-    });
-    w.events.after(8s, [this] { set_standby_cluster(false); });
-  }
-  void set_standby_cluster(bool on) {
-    if (!w.etcd.state().config) return;
-    model::DynamicConfig config = w.etcd.state().config->value;
-    config.standby_cluster = on ? std::optional(model::StandbyCluster{}) : std::nullopt;
-    w.etcd.put_config(config);
-  }
-
   // L and the pooler lose etcd, and the leader key expires while the voters still grant the lease.
   void q1() {
     cut_etcd(l, 25s);
@@ -467,7 +451,7 @@ void play_scene(World& world, std::string_view rule, uint64_t dice) {
   static const std::map<std::string_view, void (Scene::*)()> scenes = {
       {"w1", &Scene::w1}, {"w2", &Scene::w2}, {"w4", &Scene::w4}, {"w6", &Scene::w6}, {"w9", &Scene::w9}, {"w11", &Scene::w11},
       {"l3", &Scene::l3}, {"l5", &Scene::l5}, {"h2", &Scene::h2}, {"s1", &Scene::s1}, {"y1", &Scene::y1}, {"y4", &Scene::y4}, {"r2", &Scene::r2},
-      {"w14", &Scene::w14}, {"l7", &Scene::l7}, {"l8", &Scene::l8}, {"d1", &Scene::d1}, {"d2", &Scene::d2}, {"l6", &Scene::l6}, {"g7", &Scene::g7}, {"g8", &Scene::g8},
+      {"w14", &Scene::w14}, {"l7", &Scene::l7}, {"l8", &Scene::l8}, {"d1", &Scene::d1}, {"d2", &Scene::d2}, {"g7", &Scene::g7}, {"g8", &Scene::g8},
       {"q1", &Scene::q1}, {"q2", &Scene::q2}, {"q3", &Scene::q3}, {"q4", &Scene::q4}, {"q5", &Scene::q5}, {"q6", &Scene::q6}, {"q7", &Scene::q7},
       {"t1", &Scene::t1}, {"t2", &Scene::t2},
   };

@@ -382,6 +382,12 @@ void Shell::probe(const ha::Action& action, const ha::ProbePeer& wanted) {
         peer.is_primary = !pg.answers->in_recovery;
         peer.timeline = pg.answers->timeline;
         bool known = peer.is_primary || pg.answers->wal_exhausted || !world_.options.rules.w4_position_after_freeze;
+        const auto& term = world_.etcd.state().term;
+        if (term && term->value.cause == "standby") {  // an agent reports no position on a timeline that etcd does not know
+          const auto record = world_.etcd.state().timelines.find(peer.timeline);
+          const auto mark = pg.timeline_nonces.find(peer.timeline);
+          known = known && record != world_.etcd.state().timelines.end() && mark != pg.timeline_nonces.end() && mark->second == record->second.value.nonce;
+        }
         if (known) peer.position = peer.is_primary ? pg.answers->insert_lsn : pg.answers->flush_lsn;
       }
     }
@@ -403,7 +409,7 @@ void Shell::find_starts(const ha::Action& action, Lsn from) {
 }
 
 void Shell::fetch(const ha::Action& action, const ha::FetchHistory& wanted) {
-  int other = world_.find(wanted.from);
+  int other = world_.find_source(wanted.from, wanted.conn_url);
   BootTime asked_at = node_.now();
   run(world_.network.latency() + world_.network.latency(), [this, other, action, asked_at, next = wanted.next] {
     if (other < 0 || !world_.network.both_ways(node_.index, other) || !world_.node(other).pg.answers()) {
@@ -426,7 +432,10 @@ void Shell::fetch(const ha::Action& action, const ha::FetchHistory& wanted) {
       if (before != 0) history.ends[before] = start;
       before = number;
     }
-    view_.upstream = std::move(history);
+    history.marks = pg.dir.nonces;
+    const bool remote = other >= world_.plan.members;
+    if (remote) history.from = world_.conn_url(other);
+    (remote ? view_.remote[world_.conn_url(other)] : view_.upstream.emplace()) = std::move(history);
     report(action, Outcome::done);
   });
 }

@@ -246,12 +246,12 @@ void Shell::promote(uint64_t turn, const ha::Promote& a, int tries) {
 
 void Shell::clone(uint64_t turn, const ha::Clone& clone) {
   Postgres& pg = node_.pg;
-  int from = world_.find(clone.from);
+  int from = world_.find_source(clone.from, clone.conn_url);
   if (!pg.all_dead() || from < 0 || from == node_.index) {
     local_simple(turn, 5ms, [] { return false; });
     return;
   }
-  if (pg.dir.kind == model::DataDir::present) world_.checkers.on_replace(node_.index);
+  if (pg.dir.kind == model::DataDir::present) world_.checkers.on_replace(node_.index, from);
   pg.dir = {};
   pg.dir.kind = model::DataDir::unusable;
   pg.dir.why = "clone has not finished";
@@ -296,14 +296,14 @@ void Shell::clone(uint64_t turn, const ha::Clone& clone) {
 
 void Shell::rewind(uint64_t turn, const ha::Rewind& rewind) {
   Postgres& pg = node_.pg;
-  int from = world_.find(rewind.from);
+  int from = world_.find_source(rewind.from, rewind.conn_url);
   if (pg.dir.kind != model::DataDir::present || !pg.all_dead() || from < 0 || from == node_.index ||
       !world_.node(from).pg.answers() || !world_.network.both_ways(node_.index, from)) {
     local_simple(turn, 200ms, [] { return false; });
     return;
   }
   job_ = Job::rewind;
-  world_.checkers.on_replace(node_.index);
+  world_.checkers.on_replace(node_.index, from);
   pg.dir.kind = model::DataDir::unusable;
   pg.dir.why = "rewind has not finished";
   uint64_t source_life = world_.node(from).pg.server.life();
@@ -326,6 +326,7 @@ void Shell::rewind(uint64_t turn, const ha::Rewind& rewind) {
     dir.oldest = std::min(up.dir.oldest, dir.wal.size() - 1);
     dir.standby_signal = true;
     dir.nonces = up.dir.nonces;
+    if (from >= world_.plan.members) dir.known_timelines.clear();
     dir.known_timelines.insert(up.dir.known_timelines.begin(), up.dir.known_timelines.end());
     dir.control = model::ControlState::in_archive_recovery;
     node_.pg.log_replaced();

@@ -52,6 +52,7 @@ void Postgres::remove_wal_every(Duration pause) {
 }
 
 bool Postgres::may_stream(const std::string& name, size_t next) const {
+  if (member_ >= world_.plan.members) return next >= dir.oldest;
   auto slot = dir.slots.find(model::slot_name(name));
   return slot != dir.slots.end() && !slot->second.lost && next >= dir.oldest;
 }

@@ -17,6 +17,7 @@ World::World(Plan p, Options o)
     nodes_.push_back(std::make_unique<Node>(*this, i, names[i], plan.tags[static_cast<size_t>(i)]));
   }
   slow_watches_.resize(nodes_.size());
+  if (plan.remote_site) remote_site = std::make_unique<RemoteSite>(*this);
   if (plan.poolers > 0) pooled = std::make_unique<Pooled>(*this);
 }
 
@@ -27,6 +28,11 @@ int World::find(const std::string& wanted) const {
     if (candidate->name == wanted) return candidate->index;
   }
   return -1;
+}
+
+int World::find_source(const std::string& wanted, const std::string& url) const {
+  const int member = find(wanted);
+  return member < 0 && remote_site ? remote_site->find(url) : member;
 }
 
 void World::add_note(std::string text) { trace.push_back(fmt::format("{:9.4f} {}", std::chrono::duration<double>(events.now()).count(), text)); }
@@ -45,6 +51,7 @@ model::DynamicConfig World::bootstrap_config() const {
   if (plan.seed % 4 == 2) config.slots["app"] = kLogicalSlot;
   // Loss of unreplicated data is the promise of asynchronous mode; the lag limit is not under test.
   config.maximum_lag_on_failover = 1u << 30;
+  if (remote_site) remote_site->configure(config);
   return config;
 }
 
@@ -122,6 +129,7 @@ void World::cold_start() {
 void World::begin() {
   note("{}", describe(plan));
   if (!plan.fresh) cold_start();
+  if (remote_site) remote_site->start();
   if (plan.backup_on >= 0) put_backup(node(plan.backup_on));
   for (const auto& each : nodes_) {
     events.after(draw(random, 0ms, 300ms), [member = each.get()] { member->start_agent(); });
@@ -176,7 +184,7 @@ void World::live(Verdict& verdict) {
     if (now_well && !well) well_since = events.now();
     well = now_well;
     // It must stay so, and acknowledge something, before the world is believed to be well.
-    if (well && events.now() - well_since >= 500ms && checkers.last_acknowledged() > well_since &&
+    if (well && events.now() - well_since >= 500ms && (checkers.last_acknowledged() > well_since || (remote_site && remote_site->is_primary())) &&
         (!pooled || pooled->served(well_since, &missing))) {
       verdict.settled_after = well_since - begun;
       return;
@@ -202,7 +210,9 @@ bool World::settled(std::string* missing) {
   int owner = leader();
   if (owner < 0) return no("nobody owns the leader key");
   Postgres& primary = node(owner).pg;
-  if (!primary.is_primary()) return no(fmt::format("the leader {} is no primary", name(owner)));
+  if (std::string why = remote_site ? remote_site->unsettled() : ""; !why.empty()) return no(std::move(why));
+  const bool standby = remote_site && remote_site->is_primary();
+  if (!standby && !primary.is_primary()) return no(fmt::format("the leader {} is no primary", name(owner)));
   if (primary.dir.no_roles) return no(fmt::format("nobody can clone {}: its roles were never made", name(owner)));
   if (!primary.takes_clients()) return no(fmt::format("the gate of {} is closed", name(owner)));
   const model::ClusterView& state = etcd.state();
@@ -226,7 +236,7 @@ bool World::settled(std::string* missing) {
   }
   const auto& config = state.config;
   if (!config) return no("the config key is missing");
-  if (config->value.synchronous_mode == model::SyncMode::off) return true;
+  if (standby || config->value.synchronous_mode == model::SyncMode::off) return true;
   if (!state.sync || state.sync->value.leader != name(owner)) return no("sync names another leader");
   const model::SyncState& sync = state.sync->value;
   size_t wanted = eligible.size();
@@ -288,7 +298,8 @@ bool World::may_destroy_data() {
     if (each->pg.dir.novote && state.sync && state.sync->value.standbys.contains(each->name)) return false;
   }
   // What only one disk holds is not promised.
-  if (plan.mode != model::SyncMode::off && (!etcd.state().sync || etcd.state().sync->value.standbys.empty())) return false;
+  const bool standby = remote_site && remote_site->is_primary();
+  if (!standby && plan.mode != model::SyncMode::off && (!etcd.state().sync || etcd.state().sync->value.standbys.empty())) return false;
   data_at_risk_ = false;
   return true;
 }

@@ -22,6 +22,7 @@
 #include "pool/rules.h"
 #include "plan.h"
 #include "pooled_client.h"
+#include "remote_site.h"
 #include "wal.h"
 #include "xid_checker.h"
 
@@ -78,10 +79,12 @@ class World {
   std::set<std::pair<ha::Situation, ha::Situation>> transitions;  // that any agent has made
   Clients clients;
   std::unique_ptr<Pooled> pooled;  // null: this seed has no real pooler
+  std::unique_ptr<RemoteSite> remote_site;  // null: this seed has none
   std::vector<std::string> trace;
 
-  [[nodiscard]] Node& node(int index) { return *nodes_[static_cast<size_t>(index)]; }
-  [[nodiscard]] const std::string& name(int index) const { return nodes_[static_cast<size_t>(index)]->name; }
+  [[nodiscard]] Node& node(int index) const { return index < plan.members ? *nodes_[static_cast<size_t>(index)] : remote_site->server(index); }
+  [[nodiscard]] const std::string& name(int index) const { return node(index).name; }
+  [[nodiscard]] int find_source(const std::string& name, const std::string& url) const;  // a member or a remote server
   [[nodiscard]] int find(const std::string& name) const;  // -1: no such member
   [[nodiscard]] std::string conn_url(int index) const { return "postgres://" + name(index) + ":5432/postgres"; }
   [[nodiscard]] Duration ttl_now() const;

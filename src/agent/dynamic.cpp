@@ -75,7 +75,10 @@ pg::FileInputs Dynamic::current_inputs(std::vector<std::string>& warnings) {
 void Dynamic::load() {
   const std::string path = local_.settings().layout.in_data(kCopy);
   std::string json = settings_.bootstrap.dcs_json;
-  if (auto copy = os::read_data_file(path)) {
+  // A backup of the remote primary contains that cluster's configuration, which would make this one a second primary.
+  const auto initial = wire::parse_dynamic_config(json);
+  const bool foreign = initial && initial->config.standby_cluster && os::target_exists(local_.settings().layout.in_data("backup_label"));
+  if (auto copy = os::read_data_file(path); copy && !foreign) {
     json = *copy;
     copied_ = *copy;
   }

@@ -148,7 +148,8 @@ Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout,
 Task<void> follow_replacement(const Replacing& replacing, const bool& stopping) {
   // A pause has come in between and left PostgreSQL running. The next core looks after it until the cluster is resumed.
   if (pg::living_postmaster(replacing.layout)) co_return co_await replacing.loop.sleep_for(1s);
-  for (std::string told; !stopping;) {
+  std::string told;
+  while (!stopping) {
     auto left = co_await try_to_leave(replacing);
     if (left) {
       log::info("restore", "restarting this member; data from before a restore is kept in {}",

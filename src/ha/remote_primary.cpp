@@ -81,9 +81,9 @@ model::Position Core::Impl::known_local_wal() const {
 }
 
 void Core::Impl::note_end_of_wal() {
-  const auto end = end_of_local_wal();
-  if (!end || (end->timeline == remote.end.timeline && end->lsn == remote.end.lsn)) return;
-  remote.end = *end;
+  const model::Position end = known_local_wal();
+  if (end.timeline == remote.end.timeline && end.lsn == remote.end.lsn) return;
+  remote.end = end;
   remote.end_since = now;
 }
 

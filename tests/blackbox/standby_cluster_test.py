@@ -1,7 +1,6 @@
 """Standby clusters (docs/standby-cluster.md). Members a1, a2 … form one cluster, and b1, b2 … another."""
 import json
 import os
-import signal
 import urllib.request
 
 import pytest
@@ -55,7 +54,8 @@ class Clusters:
 
     def write(self, name):
         self.rows += 1
-        self.site.sql(name, f"create table if not exists t (n int); insert into t values ({self.rows})")
+        self.site.sql(name, "create table if not exists t (n int)")
+        self.site.sql(name, f"insert into t values ({self.rows})")
         return self.rows
 
     def content(self, name):
@@ -89,6 +89,7 @@ def test_two_clusters_fail_over_and_swap_roles(clusters):
     assert clusters.site.sql("a1", reader)[0] == "far"
 
     clusters.send("a1", "POST", "switchover", {"leader": "a1", "candidate": "a2"})
+    clusters.wait_role("primary", "a2")
     clusters.replicates("a2", "a1", "b1", "b2")
     clusters.kill("b1")
     clusters.wait_role("standby-leader", "b2")
@@ -114,9 +115,10 @@ def test_a_standby_cluster_that_is_ahead_of_a_new_primary_is_rewound(clusters):
     clusters.create("a1", "a2", maximum_lag_on_failover=2 ** 30)
     clusters.create("b1", "b2", standby_cluster=clusters.source("a1", "a2"))
     clusters.replicates("a1", "a2", "b2")
-    os.kill(int(clusters.site.sql("a1", "select pid from pg_stat_replication where application_name = 'a2'")[0]), signal.SIGSTOP)
+    clusters.site.agents["a2"].stop()
     clusters.replicates("a1", "b1", "b2")
     clusters.kill("a1")
+    clusters.start("a2")
     clusters.wait_role("primary", "a2")
     clusters.replicates("a2", "b1", "b2")
     assert clusters.content("b2") == ["1", "3"]

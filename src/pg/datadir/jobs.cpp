@@ -166,10 +166,7 @@ void read_progress(std::string_view output, Progress* progress) {
 
 // The end of every job: nothing of the source's configuration counts here, and nothing can stream in or be written.
 Task<Result<void>> finish(Server& server, bool novote, BootTime deadline) {
-  std::function<Result<void>()> tidy = [layout = server.settings().layout, novote, standby = server.inputs().standby_cluster]() -> Result<void> {
-    if (standby != model::StandbyCluster{}) {  // the remote cluster's configuration would make this one a primary
-      if (auto removed = os::remove_durably(layout.in_data("patroni.dynamic.json")); !removed) return removed;
-    }
+  std::function<Result<void>()> tidy = [layout = server.settings().layout, novote]() -> Result<void> {
     for (const char* name : {"recovery.signal", "promote", "postmaster.opts"}) {
       if (auto removed = os::remove_durably(layout.in_data(name)); !removed) return removed;
     }
