@@ -134,7 +134,7 @@ constexpr auto kKeys = std::to_array<PatroniKey>({
     {"postgresql.pg_ident_primary", File, None, ""},
     {"postgresql.pg_ident_replica", File, None, ""},
     {"postgresql.pg_ident_standby_leader", File, None, ""},
-    {"postgresql.recovery_conf", File, None, "set restore_command and similar settings as parameters"},
+    {"postgresql.recovery_conf", File, Works, "overrides parameters of the same name"},
     {"postgresql.callbacks", File, None, ""},
     {"postgresql.create_replica_method", File, None, "the former name"},
     {"postgresql.pre_promote", File, None, ""},

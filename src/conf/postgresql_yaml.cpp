@@ -7,6 +7,7 @@
 #include "base/text.h"
 #include "conf/address.h"
 #include "conf/effective.h"
+#include "conf/methods_yaml.h"
 #include "conf/patroni_keys.h"
 #include "conf/program_options.h"
 #include "model/postgres_settings.h"
@@ -175,6 +176,7 @@ void read_postgresql(Section& top, AgentSettings& settings) {
   out.use_unix_socket = s.boolean("use_unix_socket").value_or(false);
   out.use_unix_socket_repl = s.boolean("use_unix_socket_repl").value_or(false);
   out.pg_ctl_timeout = s.seconds("pg_ctl_timeout", 60s);
+  read_recovery_conf(s, out);
   mark_custom_methods(top, s, read_replica_methods(s, out));
   s.finish();
 }

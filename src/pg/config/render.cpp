@@ -10,6 +10,7 @@
 #include "model/names.h"
 #include "pg/config/config_files.h"
 #include "pg/config/hba.h"
+#include "pg/config/own_files.h"
 #include "pg/config/own_settings.h"
 #include "pg/config/start_settings.h"
 #include "pg/conninfo.h"
@@ -41,7 +42,7 @@ std::string quote(std::string_view value) {
 }
 
 void set(std::string& out, std::string_view name, std::string_view value) {
-  out += fmt::format("{} = {}\n", name, quote(value));
+  out += setting_line(name, value);
 }
 
 // PostgreSQL lets nobody write before its command for the end of recovery has ended, and who does not lead in time loses the
@@ -165,6 +166,10 @@ std::string ha_conf(const Settings& settings, const FileInputs& inputs, const Pg
 }
 
 }  // namespace
+
+std::string setting_line(std::string_view name, std::string_view value) {
+  return fmt::format("{} = {}\n", name, quote(value));
+}
 
 bool is_own_setting(std::string_view name) {
   static constexpr std::array<std::string_view, 24> kOwn = {"cluster_name",

@@ -12,9 +12,11 @@
 #include "net/process.h"
 #include "os/durable.h"
 #include "pg/actions.h"
+#include "pg/config/own_files.h"
 #include "pg/conninfo.h"
 #include "pg/datadir/control.h"
 #include "pg/datadir/elsewhere.h"
+#include "pg/datadir/job_steps.h"
 #include "pg/datadir/marks.h"
 #include "pg/datadir/room.h"
 #include "pg/datadir/source.h"
@@ -22,29 +24,9 @@
 
 namespace pgdba::pg {
 
-namespace {
+namespace jobs {
 
 namespace fs = std::filesystem;
-
-// A file with a secret in it, gone with this object.
-class SecretFile {
- public:
-  SecretFile(std::string path) : path_(std::move(path)) {}
-  // The operator's file (postgresql.pgpass) if there is one, and then it stays; the next writer replaces its content.
-  SecretFile(const Settings& settings, std::string_view name)
-      : path_(settings.pgpass.empty() ? settings.layout.in_run(name) : settings.pgpass), stays_(!settings.pgpass.empty()) {}
-  ~SecretFile() {
-    if (!stays_) ::unlink(path_.c_str());
-  }
-  SecretFile(const SecretFile&) = delete;
-  SecretFile& operator=(const SecretFile&) = delete;
-  Result<void> write(const std::string& text) const { return os::write_durably(path_, text); }
-  const std::string& path() const { return path_; }
-
- private:
-  std::string path_;
-  bool stays_ = false;
-};
 
 void show(Progress* progress, std::string step) {
   if (progress != nullptr) progress->step = std::move(step);
@@ -123,7 +105,7 @@ net::ProcessSpec job_process(const Layout& layout, std::vector<std::string> argv
 }
 
 // Runs it to its end; its last lines become the error.
-Task<Result<void>> run_job(net::Loop& loop, net::ProcessSpec spec, BootTime deadline, std::string* output = nullptr) {
+Task<Result<void>> run_job(net::Loop& loop, net::ProcessSpec spec, BootTime deadline, std::string* output) {
   std::string program = spec.argv[0];
   auto ran = co_await net::run_process(loop, std::move(spec), deadline);
   if (!ran) co_return tl::unexpected(ran.error());
@@ -324,6 +306,13 @@ std::string error_line(std::string_view text) {
   return std::string(trim(text.substr(0, std::min<size_t>(text.find('\n'), 500))));
 }
 
+// pg_rewind reads restore_command from the data directory's files. The next apply() or start() removes the line again.
+Result<void> offer_restore_command(const Layout& layout, const std::string& command) {
+  auto text = os::read_data_file(layout.auto_conf());
+  if (!text && text.error().code != Errc::not_found) return tl::unexpected(text.error());
+  return os::write_durably(layout.auto_conf(), text.value_or("") + "\n" + setting_line("restore_command", command));
+}
+
 // First without writing: what cannot be done (WAL is missing, the source does not answer) leaves the data as it is.
 Task<Result<void>> rehearse_rewind(Server& server, const std::vector<std::string>& argv, const UpstreamAnswer& answer, BootTime deadline) {
   const Layout& layout = server.settings().layout;
@@ -349,7 +338,9 @@ Task<Result<void>> rehearse_rewind(Server& server, const std::vector<std::string
   co_return Result<void>{};
 }
 
-}  // namespace
+}  // namespace jobs
+
+using namespace jobs;
 
 Task<Result<void>> wipe(Server& server, BootTime deadline) {
   Server::JobMark job(server);
@@ -474,6 +465,13 @@ Task<Result<void>> rewind(Server& server, std::string conn_url, Progress* progre
   std::vector<std::string> argv{server.install().program("pg_rewind"), "--target-pgdata=" + layout.data_dir,
                                 "--source-server=" + dsn, "--no-ensure-shutdown"};
   argv.insert(argv.end(), settings.rewind_options.begin(), settings.rewind_options.end());
+  std::map<std::string, std::string> recovery = server.inputs().standby_cluster.recovery;
+  recovery.insert(server.inputs().recovery.begin(), server.inputs().recovery.end());
+  if (const std::string command = recovery["restore_command"]; !trim(command).empty()) {
+    std::function<Result<void>()> offer = [layout, command] { return offer_restore_command(layout, command); };
+    if (auto offered = co_await server.on_files(offer); !offered) co_return offered;
+    argv.push_back("--restore-target-wal");
+  }
   show(progress, "pg_rewind --dry-run");
   if (auto possible = co_await rehearse_rewind(server, argv, *answer, deadline); !possible) co_return possible;
   auto own = std::make_shared<std::vector<std::string>>();
