@@ -29,6 +29,7 @@ ha::Self self_of(const conf::AgentSettings& settings, const std::string& run_id,
   self.bootstrap_config = config;
   self.conn_url = fmt::format("postgres://{}/{}", conf::format_address(settings.postgresql.connect_address), settings.postgresql.database);
   self.api_url = fmt::format("{}://{}/patroni", settings.restapi.certfile.empty() ? "http" : "https", conf::format_address(settings.restapi.connect_address));
+  if (const auto& proxy = settings.postgresql.proxy_address) self.proxy_url = fmt::format("postgres://{}/{}", conf::format_address(*proxy), settings.postgresql.database);
   self.version = kPatroniVersion;
   self.pgdba_version = kVersion;
   self.tags = settings.tags;
@@ -106,6 +107,7 @@ Task<int> Agent::run() {
   }
   dynamic_.load();
   note_cluster();
+  apply_start_settings();
   dynamic_.replace_defaults();
   ha::Self self = self_of(settings_, run_id_, dynamic_.wanted());
   if (auto record = read_cluster_record(local_.settings().layout)) self.record = std::move(*record);
@@ -304,6 +306,7 @@ void Agent::note_cluster() {
   }
   site_.note_members(*view);
   dynamic_.take(*view);
+  if (dynamic_.json() != merged_.json && merge_dynamic_settings()) distribute_settings();
   backups_.take(*view, watch_.followed());
   if (!orders_.replaced && is_pending(watch_.followed().value, settings_.name) &&
       !(dynamic_.in_force().pause && pg::living_postmaster(local_.settings().layout))) {
@@ -450,6 +453,12 @@ bool Agent::load_passwords() {
   return access_.load_passwords();
 }
 
+void Agent::distribute_settings() {
+  dynamic_.reload(settings_);
+  local_.server().set_options(pg_settings(settings_));
+  if (core_) core_->set_self(self_of(settings_, run_id_, dynamic_.wanted()));
+}
+
 Result<void> Agent::reload() {
   if (!read_settings_) return {};
   auto settings = read_settings_();
@@ -476,10 +485,11 @@ Result<void> Agent::reload() {
   if (settings->restapi.certfile.empty() != settings_.restapi.certfile.empty()) {
     keep("whether REST uses TLS (restapi.certfile)", settings->restapi.certfile, settings_.restapi.certfile);
   }
+  settings->dynamic_tree = settings_.dynamic_tree;
   settings_ = std::move(*settings);
-  dynamic_.reload(settings_);
+  merge_dynamic_settings();
+  distribute_settings();
   if (load_passwords()) render_files();
-  if (core_) core_->set_self(self_of(settings_, run_id_, dynamic_.wanted()));
   if (server_ && !settings_.restapi.certfile.empty()) {
     if (auto loaded = server_->reload_tls(*server_options().tls); !loaded) log::error(kLog, "the REST certificate was not reloaded: {}", loaded.error().text);
   }

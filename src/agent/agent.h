@@ -104,6 +104,9 @@ class Agent final : public rest::Node {
   void note_cluster();
   [[nodiscard]] std::vector<std::string> warnings() const;
   void render_files();
+  bool merge_dynamic_settings();  // into settings_; true: they changed
+  void distribute_settings();     // after each change of settings_, by a reload or by the dynamic configuration
+  void apply_start_settings();
   bool load_passwords();  // true: the password of a role has changed
   Task<void> watch_surroundings();
   Task<void> await_first_reading();
@@ -116,6 +119,11 @@ class Agent final : public rest::Node {
   net::Loop& loop_;
   dcs::Store& store_;
   conf::AgentSettings settings_;
+  struct Merged {
+    conf::PostgresqlSettings at_start;  // for the keys that require a restart of the agent
+    std::string json{};                 // the dynamic configuration that settings_ includes
+    std::vector<std::string> problems{};
+  } merged_{settings_.postgresql};
   std::string prefix_;
   net::Event wake_;
   net::Event changed_;       // for REST requests that wait for an effect

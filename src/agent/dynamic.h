@@ -14,6 +14,7 @@
 #include "agent/client_access.h"
 #include "agent/local_pg.h"
 #include "conf/agent_settings.h"
+#include "conf/dynamic_postgresql.h"
 #include "model/cluster.h"
 #include "model/config.h"
 #include "net/loop.h"
@@ -75,6 +76,9 @@ class Dynamic {
   std::vector<std::string> warned_, refused_, ineffective_, access_problems_;
   std::pair<model::Revision, bool> examined_{};  // the revision and patroni_members_ behind ineffective_
 };
+
+// `settings` with the `postgresql` keys of the dynamic configuration `json`.
+conf::MergedSettings with_dynamic_settings(const conf::AgentSettings& settings, const std::string& json);
 
 // The whole of pg::FileInputs but the check by the postgres program.
 pg::FileInputs file_inputs(const conf::AgentSettings& local, const model::DynamicConfig& dynamic, int version, std::vector<std::string>& warnings);

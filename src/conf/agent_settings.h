@@ -7,6 +7,7 @@
 
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <utility>
@@ -20,6 +21,8 @@
 
 namespace pgdba::conf {
 
+struct YamlNode;
+
 // A database user with what libpq needs to log in. `options`: sslmode, sslcert, sslkey, sslrootcert, sslcrl,
 // sslcrldir, gssencmode, channel_binding, sslnegotiation, as given.
 struct Login {
@@ -28,6 +31,14 @@ struct Login {
   Secret sslpassword;
   std::map<std::string, std::string> options;
   bool operator==(const Login&) const = default;
+};
+
+// parameters_ROLE, pg_hba_ROLE and pg_ident_ROLE. An empty list means the general one.
+struct RoleSettings {
+  std::map<std::string, std::string> parameters;
+  std::vector<std::string> pg_hba;
+  std::vector<std::string> pg_ident;
+  bool operator==(const RoleSettings&) const = default;
 };
 
 struct RestapiSettings {
@@ -55,7 +66,10 @@ struct EtcdSettings {
     Address address;
     bool operator==(const Endpoint&) const = default;
   };
-  std::vector<Endpoint> endpoints;  // never empty
+  std::vector<Endpoint> endpoints;  // empty only with srv
+  std::string srv;                  // the domain whose SRV records list the endpoints
+  std::string srv_suffix;
+  bool srv_requires_tls = false;
   std::string username;
   Secret password;
   std::string cacert;
@@ -88,6 +102,11 @@ struct PostgresqlSettings {
   std::string data_dir;
   std::string config_dir;  // of a server that is there already; read once, when it is brought in
   std::string bin_dir;     // empty: PATH
+  std::map<std::string, std::string> bin_name;
+  std::optional<Address> proxy_address;
+  std::string custom_conf;
+  std::string config_base_name;               // empty: postgresql
+  std::map<std::string, RoleSettings> roles;  // primary, replica, standby_leader; only those that are configured
   std::string database = "postgres";
   std::string pgpass;  // absolute; the password file of what connects to other members; empty: some in the run directory
   Login superuser;
@@ -135,6 +154,8 @@ struct AgentSettings {
   std::string scope;
   std::string name;
   std::string name_space = "/service";
+  std::shared_ptr<const YamlNode> local_tree;    // the files and variables, merged
+  std::shared_ptr<const YamlNode> dynamic_tree;  // the dynamic keys in `postgresql` (dynamic_postgresql.h); may be null
   RestapiSettings restapi;
   EtcdSettings etcd;
   BootstrapSettings bootstrap;

@@ -105,19 +105,19 @@ constexpr auto kKeys = std::to_array<PatroniKey>({
     {"postgresql.connect_address", File, Works, ""},
     {"postgresql.data_dir", File, Works, ""},
     {"postgresql.config_dir", File, Works, "read once, from a server that is being adopted"},
-    {"postgresql.bin_dir", File, Works, ""},
-    {"postgresql.database", File, Works, ""},
+    {"postgresql.bin_dir", Both, Works, "read when the agent starts"},
+    {"postgresql.database", Both, Works, "read when the agent starts"},
     {"postgresql.pgpass", File, Works, ""},
     {"postgresql.authentication", File, Works, ""},
-    {"postgresql.basebackup", File, Works, ""},
-    {"postgresql.rewind", File, Works, ""},
-    {"postgresql.remove_data_directory_on_rewind_failure", File, Works, ""},
-    {"postgresql.remove_data_directory_on_diverged_timelines", File, Works, ""},
+    {"postgresql.basebackup", Both, Works, ""},
+    {"postgresql.rewind", Both, Works, ""},
+    {"postgresql.remove_data_directory_on_rewind_failure", Both, Works, ""},
+    {"postgresql.remove_data_directory_on_diverged_timelines", Both, Works, ""},
     {"postgresql.create_tablespace", File, Works, "pgdba extension"},
-    {"postgresql.pg_ctl_timeout", File, Works, ""},
-    {"postgresql.use_unix_socket", File, Works, "always enabled"},
-    {"postgresql.use_unix_socket_repl", File, Works, "always enabled"},
-    {"postgresql.create_replica_methods", File, Works,
+    {"postgresql.pg_ctl_timeout", Both, Works, ""},
+    {"postgresql.use_unix_socket", Both, Works, "always enabled"},
+    {"postgresql.use_unix_socket_repl", Both, Works, "always enabled"},
+    {"postgresql.create_replica_methods", Both, Works,
      "methods listed before basebackup, which is always last; they start with an empty directory and require a leader, "
      "regardless of keep_data and no_leader"},
     {"postgresql.proxy_address", File, None, ""},
@@ -180,6 +180,18 @@ bool is_off(std::string_view value) {
   return std::ranges::find(kOff, value) != std::end(kOff);
 }
 
+// The section of a replica method can have any name, so only a name that resembles a known key is reported.
+bool is_method_option(std::string_view path) {
+  constexpr std::string_view kPrefix = "postgresql.";
+  const std::vector<std::string> parts = split(path, '.');
+  if (!path.starts_with(kPrefix) || parts.size() != 3 || parts[1].size() > 64) return false;
+  std::vector<std::string> names;
+  for (const PatroniKey& key : kKeys) {
+    if (key.path.starts_with(kPrefix)) names.emplace_back(key.path.substr(kPrefix.size()));
+  }
+  return parts[1].find("basebackup") != std::string::npos || !nearest(parts[1], names);
+}
+
 std::string meant(std::string_view path) {
   std::vector<std::string> names;
   for (const PatroniKey& key : kKeys) {
@@ -220,7 +232,7 @@ bool is_dynamic_section(std::string_view path) {
 std::string dynamic_key_slip(std::string_view path) {
   if (path.starts_with(kParameters)) return parameter_problem(path.substr(kParameters.size()));
   const bool known = std::ranges::any_of(kKeys, [&](const PatroniKey& key) { return covers(key.path, path); });
-  return known ? "" : fmt::format("unknown setting, ignored{}", meant(path));
+  return known || is_method_option(path) ? "" : fmt::format("unknown setting, ignored{}", meant(path));
 }
 
 std::string stored_setting_problem(std::string_view path, std::string_view value, bool patroni_members) {

@@ -182,7 +182,7 @@ void warn_about_dcs(Section& bootstrap, const YamlNode& node, const std::string&
   for (const auto& [name, value] : node.map) {
     const std::string path = above + name;
     if (value.is_null() || (path == "postgresql.parameters.hot_standby" && to_json(value) == "\"on\"")) continue;
-    if (value.kind == Kind::map && is_dynamic_section(path)) {
+    if (value.kind == Kind::map && (is_dynamic_section(path) || above == "postgresql.")) {
       warn_about_dcs(bootstrap, value, path + ".");
     } else {
       for (const std::string& problem : {dynamic_key_slip(path), dynamic_key_without_effect(path, to_json(value))}) {
@@ -377,6 +377,7 @@ SettingsReading read_agent_settings(const std::vector<YamlSource>& sources, cons
   Problems problems;
   auto tree = load_tree(sources, environment, problems);
   if (problems.errors.empty()) {
+    out.settings.local_tree = std::make_shared<const YamlNode>(*tree);
     Section top(&*tree, "", problems);
     read_names(top, out.settings);
     read_restapi(top, out.settings);

@@ -20,6 +20,11 @@ struct EtcdOptions {
   Secret password;
   net::TlsClientOptions tls;           // for https endpoints
 
+  // Instead of `endpoints`: the domain whose SRV records list them.
+  std::string srv_domain;
+  std::string srv_suffix;
+  bool srv_requires_tls = false;
+
   // Members that these endpoints name are used, too. Off where there is a reason to go through these alone (use_proxies).
   bool discover = true;
 

@@ -117,6 +117,7 @@ model::Member Core::Impl::member_record() const {
   model::Member m;
   m.conn_url = self.conn_url;
   m.api_url = self.api_url;
+  m.proxy_url = self.proxy_url;
   m.version = self.version;
   m.pgdba_version = self.pgdba_version;
   m.tags = self.tags;

@@ -15,6 +15,7 @@ struct Self {
   std::string run_id;    // of this agent process; fresh at each start
   std::string conn_url;  // as published in the member key
   std::string api_url;
+  std::string proxy_url;
   std::string version;        // Patroni-compatible, numeric
   std::string pgdba_version;
   model::Tags tags;

@@ -278,6 +278,7 @@ std::map<std::string, std::string> keywords(const PgTarget& target, const std::s
   if (!target.sslcert.empty()) out["sslcert"] = target.sslcert;
   if (!target.sslkey.empty()) out["sslkey"] = target.sslkey;
   if (!target.sslcrl.empty()) out["sslcrl"] = target.sslcrl;
+  if (!target.krbsrvname.empty()) out["krbsrvname"] = target.krbsrvname;
   std::string options;
   for (const auto& [name, value] : target.settings) {
     std::string escaped;

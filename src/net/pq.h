@@ -35,6 +35,7 @@ struct PgTarget {
   std::string application_name;
   std::string sslmode = "prefer";
   std::string sslrootcert, sslcert, sslkey, sslcrl;
+  std::string krbsrvname;
   bool replication = false;      // a physical replication connection: IDENTIFY_SYSTEM, TIMELINE_HISTORY
   // Sent at start, for instance {"statement_timeout", "0"}.
   std::vector<std::pair<std::string, std::string>> settings;

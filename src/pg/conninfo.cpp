@@ -86,6 +86,7 @@ std::string conninfo_for(const HostPort& at, const Login& login, const std::stri
     if (auto value = option(login, name, ""); !value.empty()) pairs.emplace_back(name, value);
   }
   pairs.emplace_back("application_name", application_name);
+  if (auto service = option(login, "krbsrvname", ""); !service.empty()) pairs.emplace_back("krbsrvname", service);
   pairs.emplace_back("gssencmode", option(login, "gssencmode", "disable"));
   pairs.emplace_back("channel_binding", option(login, "channel_binding", "prefer"));
   pairs.insert(pairs.end(), more.begin(), more.end());
@@ -130,6 +131,7 @@ net::PgTarget target_for(const HostPort& at, const Login& login, std::string dat
   target.sslcert = option(login, "sslcert", "");
   target.sslkey = option(login, "sslkey", "");
   target.sslcrl = option(login, "sslcrl", "");
+  target.krbsrvname = option(login, "krbsrvname", "");
   target.settings = unlimited_session_settings(kOldestMajor);
   return target;
 }

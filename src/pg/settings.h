@@ -29,7 +29,7 @@ struct PoolerAuth {
   bool operator==(const PoolerAuth&) const = default;
 };
 
-// Fixed while the agent runs, except for the passwords and `use_peer` (see Server).
+// Fixed while the agent runs, except for the passwords, `use_peer` and what Server::set_options() replaces.
 struct Settings {
   std::string name;          // of this member; application_name of its walreceiver
   std::string cluster_name;  // the scope
@@ -56,6 +56,15 @@ struct Settings {
   [[nodiscard]] std::string walreceiver_passfile() const { return pgpass.empty() ? layout.in_run("walreceiver.pass") : pgpass; }
 };
 
+// Replaces the fields of the same names in FileInputs.
+struct RoleInputs {
+  std::map<std::string, std::string> parameters;
+  std::map<std::string, std::string> recovery;
+  std::vector<std::string> pg_hba;
+  std::vector<std::string> pg_ident;
+  bool operator==(const RoleInputs&) const = default;
+};
+
 // What may change while the agent runs, from the local file and from the dynamic configuration.
 struct FileInputs {
   std::vector<std::string> listen_addresses = {"127.0.0.1"};
@@ -66,6 +75,8 @@ struct FileInputs {
   std::vector<std::string> pg_ident;
   bool use_slots = true;    // primary_slot_name = slot_name(name)
   std::string custom_conf;  // included instead of postgresql.base.conf
+  std::string config_base_name;             // empty: postgresql
+  std::map<std::string, RoleInputs> roles;  // only the roles that have settings of their own
   model::StandbyCluster standby_cluster;  // for a standby leader
   std::string timeline_marks;             // pgdba.timelines; write_files() fills it in
   bool operator==(const FileInputs&) const = default;

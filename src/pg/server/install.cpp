@@ -73,6 +73,10 @@ std::vector<std::string> places(int major) {
 
 }  // namespace
 
+std::string Install::program(std::string_view name) const {
+  return bin_dir + "/" + std::string(name);
+}
+
 int data_dir_major(const std::string& data_dir) {
   auto text = os::read_data_file(data_dir + "/PG_VERSION", 64);
   if (!text) return 0;

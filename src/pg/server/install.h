@@ -11,7 +11,7 @@ struct Install {
   std::string bin_dir;
   int version = 0;  // 150018
   [[nodiscard]] int major() const { return version / 10000; }
-  [[nodiscard]] std::string program(std::string_view name) const { return bin_dir + "/" + std::string(name); }
+  [[nodiscard]] std::string program(std::string_view name) const;  // its path, according to postgresql.bin_name
 };
 
 // With `bin_dir`: that one or an error. Else the newest of Debian's /usr/lib/postgresql/N/bin and /usr/pgsql-N/bin,

@@ -61,6 +61,10 @@ class Server {
 
   Result<void> prepare();  // folders and programs; blocking, some 30 ms
   void set_inputs(FileInputs inputs) { inputs_ = std::move(inputs); }
+  // Takes everything except the member's identity, paths, database and logins. For the next action.
+  void set_options(Settings from);
+  // Takes bin_dir, the database and libpq options, before the first action. Blocking. After an error, nothing has changed.
+  Result<void> set_start_options(const Settings& from);
 
   const Settings& settings() const { return settings_; }
   std::shared_ptr<KnownHistories> histories() const { return histories_; }  // a helper thread may outlive the server
@@ -188,6 +192,7 @@ class Server {
   Install install_;
   std::optional<std::map<std::string, std::string>> checked_;  // the parameters as given when they were last checked
   CheckedParameters good_;
+  std::map<std::string, RoleInputs> checked_roles_, good_roles_;
   std::unique_ptr<net::PgConnection> db_;
   bool db_in_other_database_ = false;
   bool needs_agent_role_ = false;
