@@ -39,6 +39,7 @@ void Core::want_input(Conn& conn, bool wanted) {
 void Core::set_route(Route which, RouteState state) {
   RouteState& known = routes_[static_cast<size_t>(which)];
   const bool newer = state.term > known.term;
+  const bool other_role = which == Route::primary && state.standby != known.standby;
   const bool other_candidate = newer || state.candidate != known.candidate;
   if (state.term < known.term) state.open = false;  // news of the past: nobody is lent on it
   state.term = std::max(state.term, known.term);
@@ -46,6 +47,8 @@ void Core::set_route(Route which, RouteState state) {
   for (size_t i = 0; i < pools_.size(); ++i) {
     Pool& pool = *pools_[i];
     if (pool.database->route != which) continue;
+    // A client with target_session_attrs leaves after the greeting, so no server connection would correct it.
+    if (other_role) report_hot_standby(pool, known.standby ? "on" : "off");
     if (newer) {
       pool.failure.reset();  // what failed with the old leader says nothing about the new one
       pool.logged_failures.clear();

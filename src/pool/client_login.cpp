@@ -136,6 +136,10 @@ void Core::tls_ready(Client& client) {
 bool Core::login_begins(Client& client) {
   ClientLogin& login = *client.login;
   host_.log(LogLevel::info, &client, "login attempt");
+  if (const RouteState& state = route(Route::primary); state.rejects && directory_.follows_cluster(login.database)) {
+    close_client(client, {.sqlstate = "57P03", .text = state.why});  // libpq then tries its next host
+    return false;
+  }
   login.method = directory_.method_for(client, login.database, client.user_name);
   switch (login.method) {
     case Method::reject: close_client(client, {.sqlstate = "28000", .text = "login rejected"}); return false;

@@ -91,6 +91,8 @@ struct RouteState {
   std::string leader = {};     // the member of that leadership
   std::string candidate = {};  // the member that a switchover is to make the next one; empty: there is none
   Moment upgrade_until = 0;    // closed for a major upgrade: until then, no timeout applies to a waiting client
+  bool standby = false;        // the leader is a standby leader
+  bool rejects = false;        // closed, and clients receive `why` instead of waiting
 };
 
 class Core {
@@ -271,6 +273,8 @@ class Core {
   void say_welcome(Client& client, std::string bytes);
   void new_welcome(Server& server);
   void refresh_welcome(Client& client);
+  static void report_hot_standby(Pool& pool, std::string_view value);
+  bool expects_primary(const Pool& pool) const { return pool.database->route == Route::primary && !route(Route::primary).standby; }
   void on_untracked(Server& server, std::string_view name, std::string_view value);
   bool fails_fast(const Pool& pool) const;
   void fail_fast(Client& client);

@@ -54,6 +54,8 @@ class Directory {
 
   // The entry, or one that "*" makes; null: there is none.
   virtual Database* database(std::string_view name) = 0;
+  // Whether the entry has a role. Unlike database(), this creates nothing.
+  virtual bool follows_cluster(std::string_view /*name*/) const { return true; }
   // Its entry in [users]; null: none.
   virtual const User* settings_of(std::string_view user) = 0;
   virtual Method method_for(const Client& client, std::string_view database, std::string_view user) = 0;

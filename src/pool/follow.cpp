@@ -41,6 +41,7 @@ Leadership leadership_of(const std::optional<LeaderKey>& leader, const std::opti
   }
   out.own_term = term.has_value();
   out.term = out.last_own;
+  out.standby = term && term->standby;
   if (leader && term->leader != leader->leader) out.leader.clear();  // cannot be; so nobody is lent
   return out;
 }
@@ -56,12 +57,14 @@ uint64_t Succession::number_of(Leadership& now, uint64_t etcd, uint64_t system_i
     return number_;
   }
   const bool same_patroni = created != 0 && created_ != 0 && now.leader == leader_ && !other_etcd;
-  const bool same = number_ != 0 && !other_cluster && now.last_own == last_own_ && (created == created_ || same_patroni) &&
+  const bool same_term = now.last_own == last_own_ || (now.standby && now.leader == leader_);
+  const bool same = number_ != 0 && !other_cluster && same_term && now.standby == standby_ && (created == created_ || same_patroni) &&
                     !(created != 0 && other_etcd);
   if (!same) ++number_;
   leader_ = now.leader;
   last_own_ = now.last_own;
   created_ = created;
+  standby_ = now.standby;
   etcd_ = etcd;
   if (system_identifier != 0) system_identifier_ = system_identifier;
   return number_;
@@ -74,7 +77,15 @@ Micros LockTtl::follow(Micros configured, int64_t lock_mod) {
   return ttl_;
 }
 
-static RouteState closed_for_upgrade(RouteState route, const ClusterState& state) {
+// What applies to all routes of a cluster.
+static RouteState with_cluster_state(RouteState route, const ClusterState& state) {
+  route.standby = state.standby;
+  if (state.superseded) {
+    route.open = false;
+    route.rejects = true;
+    route.why = "this site does not accept connections because the other site was promoted";
+    return route;
+  }
   if (state.upgrade_until == 0) return route;
   route.open = false;
   route.why = "a major upgrade";
@@ -91,13 +102,13 @@ RouteState primary_route(const ClusterState& state, const Rules& rules) {
   route.candidate = state.candidate;
   route.open = state.known && state.leader_reachable && !switching;
   if (!route.open) route.why = !state.known ? "the cluster is not known yet" : switching ? kSwitchover : "no leader";
-  return closed_for_upgrade(std::move(route), state);
+  return with_cluster_state(std::move(route), state);
 }
 
 RouteState reader_route(const ClusterState& state) {
   RouteState route;
   route.open = state.known && state.any_member;
-  return closed_for_upgrade(std::move(route), state);
+  return with_cluster_state(std::move(route), state);
 }
 
 std::string_view verify_question() {
@@ -115,10 +126,11 @@ std::string judge_server(const Server& server, const std::vector<std::optional<s
   if (row.size() < 4 || !row[0] || !row[1]) return "the server did not report its role";
   if (expected.system_identifier != 0 && *row[1] != std::to_string(expected.system_identifier)) return "the server belongs to another cluster";
   if (server.pool->database->route != Route::primary) return {};
-  if (*row[0] != "f") return std::string(kNotYetPrimary);
+  if (expected.standby && *row[0] != "t") return "the server is not the standby leader";
+  if (!expected.standby && *row[0] != "f") return std::string(kNotYetPrimary);
   if (server.term != expected.number) return "the primary has moved";
   // Its own word for which term it serves; written before it was promoted (G5).
-  if (expected.own_term && row[2] != std::to_string(expected.term)) return "the server serves another term";
+  if (expected.own_term && !expected.standby && row[2] != std::to_string(expected.term)) return "the server serves another term";
   if (expected.own_term && row[3] == "t" && rules.waits_for_gate) return std::string(kNotYetOpen);
   return {};
 }

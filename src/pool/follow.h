@@ -5,7 +5,8 @@
 // term say together; leaderships are numbered in the order in which they followed each other; "drained" is said only while
 // nothing is in flight, in a key written after the switchover that it answers; lending begins again when the switchover is
 // over, or when the time to hold is. Each pooler holds when the notice is over, however early it is ready: its clients would only wait
-// for the others.
+// for the others. In a standby cluster the route to the primary leads to the standby leader, and only while its server is in recovery:
+// a writable server is never assigned without its term (G5).
 #pragma once
 
 #include <cstdint>
@@ -27,6 +28,7 @@ struct TermKey {
   uint64_t term = 0;
   std::string leader;
   int64_t mod = 0;
+  bool standby = false;
 };
 
 struct Leadership {
@@ -34,6 +36,7 @@ struct Leadership {
   uint64_t term = 0;      // ours, or under a Patroni leader the create revision of its key
   bool own_term = false;  // `term` is the setting pgdba.term of the leader's server
   uint64_t last_own = 0;  // the newest term of ours, whoever leads
+  bool standby = false;   // the leader is a standby leader
 };
 // A member of ours writes its term in the transaction in which it takes the lock. So a lock that is younger than the term is
 // a Patroni leader's, and the term is that of somebody before it.
@@ -42,7 +45,8 @@ Leadership leadership_of(const std::optional<LeaderKey>& leader, const std::opti
 // Numbers leaderships, since terms of ours and revisions of etcd cannot be compared: whoever is lent under a lower number is
 // of the past. A newer leader has a newer term of ours; between Patroni leaders the younger lock counts (one that makes its lock
 // again is the same: a primary is stopped before it may lead once more). Another etcd, or one that went back in time, counts
-// its revisions anew; another cluster of the same name also its terms.
+// its revisions anew; another cluster of the same name also its terms. A standby leader keeps its number across its own terms,
+// which begin with each remote timeline. A promotion or demotion always changes the number.
 class Succession {
  public:
   // The newest number. Where `now` is news of the past its leader is taken out: nobody may be lent on it. `etcd`: grows with each
@@ -54,6 +58,7 @@ class Succession {
   std::string leader_;
   uint64_t last_own_ = 0;
   uint64_t created_ = 0;  // a Patroni leader's lock; 0: the leader is one of ours
+  bool standby_ = false;
   uint64_t etcd_ = 0;
   uint64_t system_identifier_ = 0;
 };
@@ -80,6 +85,8 @@ struct ClusterState {
   std::string leader = {};
   std::string candidate = {};     // of a switchover that is announced or under way
   Moment upgrade_until = 0;       // see UpgradeHold
+  bool standby = false;
+  bool superseded = false;        // the other site was promoted
 };
 RouteState primary_route(const ClusterState& state, const Rules& rules);
 RouteState reader_route(const ClusterState& state);
@@ -98,6 +105,7 @@ struct Expected {
   uint64_t number = 0;             // of the leadership
   uint64_t term = 0;
   bool own_term = false;
+  bool standby = false;
 };
 std::string judge_server(const Server& server, const std::vector<std::optional<std::string>>& row, const Expected& expected, const Rules& rules = {});
 

@@ -73,6 +73,7 @@ void Core::tick_queues(Pool& pool) {
   while (!pool.waiting.empty() && fails_fast(pool)) fail_fast(pool.waiting.front());
   for (ClientQueue* queue : {&pool.waiting, &pool.sessions, &pool.newcomers, &pool.replicas}) {
     const bool is_in = queue == &pool.waiting || queue == &pool.sessions;
+    while (state.rejects && !queue->empty()) close_client(queue->front(), {.sqlstate = is_in ? "08006" : "57P03", .text = why});
     while (hold_ends_first && !queue->empty() && timed_out(&pool, queue->front().request_at, hold)) {
       // Nothing of the statement has left, and its session ends here: a broken connection, which drivers open again. At login
       // 57P03 says more: libpq goes on to the next host of its list for nothing else.

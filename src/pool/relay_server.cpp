@@ -326,7 +326,7 @@ void Core::on_error(Server& server, std::string_view body, bool expected) {
     note_loss(*server.pool);  // its client may be back before the connection's end is here
   }
   // A primary that turns out to be read-only is none: it is not lent again.
-  if (fields->sqlstate == "25006" && server.pool->database->route == Route::primary) {
+  if (fields->sqlstate == "25006" && expects_primary(*server.pool)) {
     server.close_when_free = true;
     server.close_reason = "server refuses to write";
     host_.suspect_leader();

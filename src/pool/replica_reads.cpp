@@ -87,8 +87,9 @@ void ReplicaReads::ask(Server& server, bool after_pause) {
   const bool measures = server.client->reader->step == Reader::Step::measure;
   server.arrival.row.clear();
   core_.want_input(*server.client, false);
+  const bool on_primary = measures && !core_.route(Route::primary).standby;
   core_.start_chore(server, Chore::position,
-                    std::string(measures ? kPrimaryPosition : kReplicaPosition) +
+                    std::string(on_primary ? kPrimaryPosition : kReplicaPosition) +
                         (after_pause ? " FROM pg_catalog.pg_sleep(0.01)" : ""));
 }
 

@@ -3,7 +3,8 @@
 // Invariant: a client never moves to a member that is behind what it has read. It stays on one member for as long as
 // that member qualifies. Then it moves to the primary, and from there to a replica that has replayed the primary's WAL
 // up to that point. New clients go to the member on which a transaction has exported a snapshot, so that they can
-// import it.
+// import it. In a standby cluster, the standby leader and its replay position take the primary's place; a replica can
+// have replayed more.
 #pragma once
 
 #include <string>

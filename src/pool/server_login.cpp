@@ -216,7 +216,7 @@ void Core::logged_in(Server& server) {
   const bool physical = server.replication && server.client->physical;  // takes no SQL
   const std::string question = physical ? std::string() : directory_.verify_query(*server.pool);
   if (!question.empty()) return start_chore(server, Chore::verify, question);
-  if (server.pool->database->route == Route::primary && settings_.rules.verify_first) {
+  if (expects_primary(*server.pool) && settings_.rules.verify_first) {
     for (const auto& [name, value] : server.login->welcome) {
       if (name != "in_hot_standby" || value != "on") continue;
       host_.suspect_leader();

@@ -153,14 +153,18 @@ void Core::refresh_welcome(Client& client) {
 void Core::on_untracked(Server& server, std::string_view name, std::string_view value) {
   if (name != kStandby) return;
   Pool& pool = *server.pool;
-  if (pool.database->route == Route::primary && value == "on") {
+  if (expects_primary(pool) && value == "on") {
     server.close_when_free = true;
     server.close_reason = "the server is no longer primary";
     host_.suspect_leader();
     return;
   }
+  report_hot_standby(pool, value);
+}
+
+void Core::report_hot_standby(Pool& pool, std::string_view value) {
   for (auto& [known, old] : pool.welcome.reported) {
-    if (known != name || old == value) continue;
+    if (known != kStandby || old == value) continue;
     old = value;
     pool.welcome.told_to.reset();
     ++pool.welcome.version;

@@ -43,7 +43,7 @@ ClusterNews ApiFollower::follow(const std::string& body, pool::Moment now) {
     one.name = member.name;
     one.host = member.host;
     one.port = member.port.value_or(5432);
-    one.running = member.state == "running" || member.state == "streaming";
+    one.running = member.state == "running" || member.state == "streaming" || (member.is_leader() && member.state == "in archive recovery");
     one.role = member.role;
     one.state = member.state;
     one.timeline = member.timeline.value_or(0);
@@ -65,6 +65,8 @@ ClusterNews ApiFollower::follow(const std::string& body, pool::Moment now) {
     news.members.push_back(std::move(one));
   }
   news.term = term_;
+  news.standby = standby_;
+  news.superseded = report->superseded;
   return news;
 }
 
@@ -80,9 +82,17 @@ bool ApiFollower::follow_upgrade(const wire::UpgradeReport& report) {
 }
 
 bool ApiFollower::believes(const ClusterMember& leader) {
+  if (leader.role == "standby_leader") {
+    if (!standby_ && leader.timeline < timeline_) return false;
+    if (!standby_ || leader.name != leader_) ++term_;
+    standby_ = true;
+    moved_ = false;
+    leader_ = leader.name;
+    return true;
+  }
   if (leader.timeline == 0 || leader.timeline < timeline_) return false;
   const bool newer = leader.timeline > timeline_;
-  const bool changes = leader.name != leader_;
+  const bool changes = leader.name != leader_ || standby_;
   if (changes && !newer && moved_) return false;
   if (changes) {
     term_ = std::max<uint64_t>(leader.timeline, term_ + 1);
@@ -93,6 +103,7 @@ bool ApiFollower::believes(const ClusterMember& leader) {
     moved_ = false;
   }
   timeline_ = leader.timeline;
+  standby_ = false;
   return true;
 }
 
@@ -136,7 +147,7 @@ struct ApiWatch::Impl {
   Task<void> ask_leader() {
     auto url = net::parse_url(last.leader_url);
     if (last.leader.empty() || !url) co_return;
-    url->target = "/primary";
+    url->target = last.standby ? "/standby-leader" : "/primary";
     const BootTime sent = loop.now();
     net::Request request;
     auto answer = co_await client->request(*url, std::move(request), loop.after(kPatience));

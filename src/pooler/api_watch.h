@@ -42,7 +42,8 @@ class ApiWatch {
 // A member writes its timeline down a while after it was promoted, so a new leader is at first reported with the timeline of the
 // old one; and a member that is cut off goes on reporting the old leader. Hence: with the newest timeline seen, one change of leader
 // is believed; the next one, and the way back, only with a newer timeline. A leader that keeps its place keeps its term, whatever
-// its timeline (it was restarted, and its old connections with it).
+// its timeline (it was restarted, and its old connections with it). A standby leader begins no timeline, so it is accepted unless its
+// timeline is older than a primary's.
 class ApiFollower {
  public:
   ClusterNews follow(const std::string& body, pool::Moment now = 0);
@@ -56,6 +57,7 @@ class ApiFollower {
   std::string leader_;
   uint32_t timeline_ = 0;     // the newest that a leader was reported with
   bool moved_ = false;        // the leader has changed within it
+  bool standby_ = false;      // it is a standby leader
   uint64_t term_ = 0;
 };
 

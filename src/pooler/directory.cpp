@@ -135,6 +135,10 @@ ClientDirectory::Found ClientDirectory::by_suffix(std::string_view name) const {
 
 bool ClientDirectory::has_database(std::string_view name) const { return name == kConsole || find_entry(name).conf != nullptr; }
 
+bool ClientDirectory::follows_cluster(std::string_view name) const {
+  return name != kConsole && has_database(name) && find_entry(name).conf->role.has_value();
+}
+
 pool::Database ClientDirectory::make_database(const Found& found, std::string_view requested) {
   pool::Database made = core_database(*found.conf, std::string(requested));
   if (!found.conf->dbname) made.server_name = found.name;

@@ -134,10 +134,11 @@ void ClientDirectory::apply(const ClusterNews& news) {
   for (const ClusterMember& member : news.members) leader_known = leader_known || (member.leader && !member.host.empty());
   const pool::ClusterState state{.known = news.known, .leader_reachable = leader_known, .any_member = !news.members.empty(),
                                  .switching = news.switching, .number = news.leadership(), .fresh_until = news.fresh_until_us,
-                                 .leader = news.leader, .candidate = news.candidate, .upgrade_until = news.upgrade_until_us};
+                                 .leader = news.leader, .candidate = news.candidate, .upgrade_until = news.upgrade_until_us,
+                                 .standby = news.standby, .superseded = news.superseded};
   const pool::RouteState readers = pool::reader_route(state);
   pool::Core& core = worker_->core();
-  if (moved) log::info("pooler", "the primary is {} term={}", news.leader.empty() ? "not known" : news.leader, news.term);
+  if (moved) log::info("pooler", "the {} is {} term={}", news.standby ? "standby leader" : "primary", news.leader.empty() ? "not known" : news.leader, news.term);
   const pool::RouteState before = core.route(pool::Route::primary);
   core.set_route(pool::Route::primary, pool::primary_route(state, settings_.rules));
   note_change(before, moved);
@@ -182,7 +183,7 @@ std::string ClientDirectory::verify_query(const pool::Pool& pool) {
 std::string ClientDirectory::judge(const pool::Server& server, const std::vector<std::optional<std::string>>& row) {
   if (server.pool->database->route == pool::Route::fixed) return {};
   return pool::judge_server(server, row, {.system_identifier = news_.system_identifier, .number = news_.leadership(), .term = news_.term,
-                                    .own_term = news_.own_term});
+                                    .own_term = news_.own_term, .standby = news_.standby});
 }
 
 }  // namespace pgdba::pooler

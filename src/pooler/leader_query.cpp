@@ -71,7 +71,7 @@ Task<void> LeaderQuery::ask(Target target) {
   const BootTime sent = loop_.now();
   Result<Duration> valid = fail(Errc::invalid, "invalid URL");
   if (auto url = net::parse_url(target.api_url)) {
-    url->target = target.patroni ? "/primary" : "/patroni";
+    url->target = !target.patroni ? "/patroni" : target.standby ? "/standby-leader" : "/primary";
     net::Request request;
     const auto answer = co_await client_.request(std::move(*url), std::move(request), sent + target.ttl / 4);
     valid = answer ? confirmed_for(*answer, target) : Result<Duration>(tl::unexpected(answer.error()));

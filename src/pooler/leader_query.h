@@ -24,6 +24,7 @@ class LeaderQuery {
     Duration ttl = 30s;
     Duration failure_timeout{};  // in force, or else configured
     BootTime etcd_as_of{};
+    bool standby = false;
   };
 
   LeaderQuery(net::Loop& loop, std::shared_ptr<net::TlsContext> tls, std::function<void()> confirmed);

@@ -39,6 +39,13 @@ std::string pooler_id(const LeaderWatch::Options& options) {
   return fmt::format("{}-{}", host, options.port);
 }
 
+// Patroni changes the leader's role some time after the configuration.
+bool patroni_leads_standby(const model::ClusterView& view) {
+  const auto leader = view.leader ? view.members.find(view.leader->value) : view.members.end();
+  const model::Role role = leader == view.members.end() ? model::Role::replica : leader->second.value.role;
+  return role == model::Role::standby_leader || (role != model::Role::primary && view.config && view.config->value.standby_cluster);
+}
+
 }  // namespace
 
 struct LeaderWatch::Impl {
@@ -122,7 +129,7 @@ struct LeaderWatch::Impl {
       last_leader.reset();
       last_leader_url.clear();
     }
-    query->follow({last_leader_url, out.term, !out.own_term, ttl(), replica_lease ? timeout : configured_failure_timeout(), view.as_of});
+    query->follow({last_leader_url, out.term, !out.own_term, ttl(), replica_lease ? timeout : configured_failure_timeout(), view.as_of, out.standby});
     out.fresh_until_us = query->confirmation().fresh_until(out.term, replica_lease, out.fresh_until_us, {});
     if (!replica_lease || !last_leader || moment() >= out.fresh_until_us) return;
     out.leader = name;
@@ -142,8 +149,11 @@ struct LeaderWatch::Impl {
     std::optional<pool::LeaderKey> leader;
     std::optional<pool::TermKey> term;
     if (view.leader) leader = {view.leader->value, view.leader->create};
-    if (view.term) term = {static_cast<uint64_t>(view.term->value.term), view.term->value.leader, view.term->mod};
+    if (view.term) term = {static_cast<uint64_t>(view.term->value.term), view.term->value.leader, view.term->mod, view.term->value.cause == "standby"};
     pool::Leadership leads = pool::leadership_of(leader, term);
+    if (!leads.own_term) leads.standby = patroni_leads_standby(view);
+    out.standby = leads.standby;
+    out.superseded = view.config && view.config->value.site.superseded;
     out.number = succession.number_of(leads, source->epoch(), out.system_identifier);
     out.leader = std::move(leads.leader);
     out.term = leads.term;

@@ -58,6 +58,8 @@ struct ClusterNews {
   std::string trouble;       // why etcd is not heard
   std::shared_ptr<const AccessPolicy> access{};  // null until the dynamic configuration has been read
   int64_t upgrade_until_us = 0;                  // see pool::UpgradeHold
+  bool standby = false;                          // the leader is a standby leader
+  bool superseded = false;                       // the other site was promoted
 
   // What servers are lent under: whoever was lent under less belongs to the past.
   [[nodiscard]] uint64_t leadership() const { return number != 0 ? number : term; }

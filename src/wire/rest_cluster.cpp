@@ -18,7 +18,7 @@ using model::ClusterView;
 
 bool is_standby_cluster(const ClusterView& view) {
   auto config = parse_dynamic_config(view.config_json);
-  return config && config->config.standby_cluster;
+  return config && (config->config.standby_cluster || config->config.site.superseded);
 }
 
 std::string role_of(const std::string& name, const ClusterView& view, bool standby_cluster) {
@@ -146,6 +146,7 @@ ClusterReport make_cluster_report(const ClusterView& view, std::string_view scop
   report.pause = view.config && view.config->value.pause;
   if (view.failover && view.failover->value.scheduled_at) report.scheduled_switchover = view.failover->value;
   report.scope = scope;
+  report.superseded = view.config && view.config->value.site.superseded;
   if (view.upgrade && view.initialize && view.term) {
     report.upgrade = {view.upgrade->mod, view.upgrade->value.hold_ms, view.initialize->value, view.term->value.term};
   }
@@ -166,6 +167,7 @@ std::string format_cluster_answer(const ClusterReport& report) {
     w.end_object();
   }
   if (!report.scope.empty()) w.text("scope", report.scope);
+  if (report.superseded) w.boolean("pgdba_superseded", true);
   if (const auto& upgrade = report.upgrade) {
     w.key("pgdba_upgrade").begin_object().integer("revision", upgrade->revision).integer("hold_ms", upgrade->hold_ms);
     w.text("system_identifier", upgrade->system_identifier).integer("term", upgrade->term).end_object();
@@ -185,6 +187,7 @@ Result<ClusterReport> parse_cluster_answer(std::string_view text) {
   }
   std::ranges::stable_sort(report.members, {}, &MemberReport::name);
   report.pause = true_of(*object, "pause");
+  report.superseded = true_of(*object, "pgdba_superseded");
   if (const js::object* planned = object_of(*object, "scheduled_switchover")) {
     model::FailoverRequest request;
     request.leader = text_of(*planned, "from").value_or("");

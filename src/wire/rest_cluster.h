@@ -54,6 +54,7 @@ struct ClusterReport {
   std::optional<model::FailoverRequest> scheduled_switchover;
   std::string scope;  // empty in answers of Patroni before 4.0
   std::optional<UpgradeReport> upgrade{};
+  bool superseded = false;  // the other site was promoted
   [[nodiscard]] const MemberReport* leader() const;
   bool operator==(const ClusterReport&) const = default;
 };

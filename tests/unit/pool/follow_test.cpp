@@ -125,6 +125,24 @@ TEST(Follow, JudgesANewServerByItsOwnWord) {
   EXPECT_EQ(judged(Route::primary, Answer{"f", "11", "3", "t"}, {11, 9, 4, false}), "") << "Patroni leads on files that were ours";
   EXPECT_EQ(judged(Route::primary, Answer{"f"}, {11, 9, 4, true}), "the server did not report its role");
   EXPECT_EQ(judged(Route::replica, Answer{"t", "11", std::nullopt, "f"}, {11, 9, 4, true}), "");
+  const Expected standby{11, 9, 4, true, true};
+  EXPECT_EQ(judged(Route::primary, Answer{"t", "11", "0", "f"}, standby), "");
+  EXPECT_EQ(judged(Route::primary, Answer{"t", "11", "0", "t"}, standby), "the server does not accept clients yet");
+  EXPECT_EQ(judged(Route::primary, Answer{"f", "11", "3", "f"}, standby), "the server is not the standby leader");
+}
+
+TEST(Follow, AStandbyLeaderKeepsItsNumberUntilItIsReplacedOrPromoted) {
+  Succession succession;
+  const auto number = [&](const std::string& leader, uint64_t term, bool standby) {
+    Leadership now = leadership_of(LeaderKey{leader, 1}, TermKey{term, leader, 2, standby});
+    return succession.number_of(now, 1, 11);
+  };
+  EXPECT_EQ(number("a", 1, false), 1u);
+  EXPECT_EQ(number("a", 2, true), 2u);
+  EXPECT_EQ(number("a", 3, true), 2u);
+  EXPECT_EQ(number("b", 4, true), 3u);
+  EXPECT_EQ(number("b", 5, false), 4u);
+  EXPECT_EQ(number("b", 6, false), 5u);
 }
 
 TEST(SwitchoverHold, HoldsForTheSwitchoverOfItsLeaderAndNoLongerThanItSays) {
