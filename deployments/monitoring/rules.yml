@@ -3,10 +3,15 @@ groups:
   - name: pgdba
     rules:
       - alert: PgdbaNoPrimary
-        expr: 'max by (cluster) (pgdba_writable or up{job="pgdba"} == 0) == 0'
+        expr: 'max by (cluster) (pgdba_writable or up{job="pgdba"} == 0) == 0 unless on (cluster) pgdba_standby_cluster == 1'
         for: 10s
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.cluster }} is not accepting writes"}
+      - alert: PgdbaStandbyNotReceiving
+        expr: max by (cluster) (pgdba_standby_cluster) == 1 unless on (cluster) (patroni_standby_leader == 1 and patroni_postgres_streaming + patroni_postgres_in_archive_recovery > 0)
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The standby cluster {{ $labels.cluster }} receives no WAL"}
       - alert: PgdbaTwoPrimaries
         expr: count by (cluster) (patroni_primary == 1) > 1
         for: 15s
@@ -57,7 +62,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.member }} of {{ $labels.cluster }} cannot archive its WAL"}
       - alert: PgdbaBackupOld
-        expr: time() - max by (cluster) (pgdba_backup_end_time) > 2 * 86400
+        expr: time() - max by (cluster) (pgdba_backup_end_time) > 2 * 86400 unless on (cluster) pgdba_standby_cluster == 1
         labels: {severity: warning}
         annotations: {summary: "The newest backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old"}
       - alert: PgdbaArchiveGap

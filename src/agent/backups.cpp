@@ -155,8 +155,8 @@ Task<std::optional<JsonValue>> Backups::tend(Duty& duty, const char* kind, bool 
 
 Task<void> Backups::lead() {
   const auto& answers = local_.reading().answers;
-  if (!node_.believes_leader()) leading_ = {};
-  if (!node_.believes_leader() || !answers || answers->in_recovery) co_return;
+  if (!node_.believes_leader() || node_.dynamic().standby_cluster) leading_ = {};
+  if (!node_.believes_leader() || node_.dynamic().standby_cluster || !answers || answers->in_recovery) co_return;
   const BootTime began = leading_.survey.job ? leading_.survey.job->began : loop_.now();
   auto figures = co_await tend(leading_.survey, "survey", true, kSoon);
   if (!plan_) co_return;
@@ -302,7 +302,7 @@ JsonValue Backups::standing() const {
   if (!settling_.problem.empty()) return out.set("problem", "could not set up WAL archiving: " + settling_.problem);
   if (!overrides_.undo.problem.empty())
     return out.set("problem", "could not undo ALTER SYSTEM for the archive settings: " + overrides_.undo.problem);
-  if (!node_.believes_leader()) return out;
+  if (!node_.believes_leader() || node_.dynamic().standby_cluster) return out;
   if (queue_.looked_at > queue_.next_wal_since + kStuck)
     return out.set("problem",
                    fmt::format("could not archive {} to the repository, so no later WAL is archived: see pgdba logs {}",

@@ -2,7 +2,7 @@
 // Pure.
 //
 // A time without writes begins with the last sign of life of the primary that went, not with the moment at which that
-// was noticed.
+// was noticed. Time as a standby cluster is not an outage.
 #pragma once
 
 #include <cstdint>
@@ -21,21 +21,22 @@ class LeaderTally {
 
   [[nodiscard]] bool writable() const { return writable_; }
   [[nodiscard]] Duration unwritable(BootTime now) const {
-    return writable_ || !begun_ ? before_ : before_ + (now - since_);
+    return outage_ ? before_ + (now - since_) : before_;
   }
   [[nodiscard]] const std::map<std::string, uint64_t>& changes() const { return changes_; }
 
  private:
   bool begun_ = false;
   bool writable_ = false;
-  BootTime since_{};     // if not writable: since when
+  bool outage_ = false;
+  BootTime since_{};     // the start of the outage
   Duration before_{};    // in all, until it was writable last
   BootTime alive_at_{};  // when the leader's last beat came
   int64_t beat_ = 0;
   model::Term term_ = 0;
   // Each that there can be has a value from the start: who looks at a counter's growth must have seen it at 0.
   std::map<std::string, uint64_t> changes_ = {
-      {"failover", 0}, {"switchover", 0}, {"handover", 0}, {"return", 0}, {"recovery", 0}};
+      {"failover", 0}, {"switchover", 0}, {"handover", 0}, {"return", 0}, {"recovery", 0}, {"standby", 0}, {"promotion", 0}};
 };
 
 // A member leads, its PostgreSQL lets clients in, and no switchover holds them.

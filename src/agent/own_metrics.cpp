@@ -46,6 +46,8 @@ void add_cluster(const OwnFigures& in, OwnList& out) {
   out.flag(own_metric("pgdba_frozen"), in.standing.frozen);
   out.seconds(own_metric("pgdba_view_age_seconds"), in.cluster == nullptr ? none : in.now - in.cluster->as_of);
   out.flag(own_metric("pgdba_writable"), in.leaders.writable());
+  out.flag(own_metric("pgdba_standby_cluster"),
+           in.cluster != nullptr && in.cluster->config && in.cluster->config->value.standby_cluster);
   out.seconds(own_metric("pgdba_unwritable_seconds_total"), in.leaders.unwritable(in.now));
   for (const auto& [cause, count] : in.leaders.changes())
     out.add(own_metric("pgdba_leader_changes_total"), count, cause);

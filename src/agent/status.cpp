@@ -46,6 +46,23 @@ void describe_running(const model::PgAnswers& answers, wire::NodeStatus& status)
   status.pending_restart = !answers.pending_restart.empty();
 }
 
+// The restore_command of the cluster's own backups provides no WAL of the remote primary, so it does not count.
+void describe_remote_source(const StatusInput& in, wire::NodeStatus& status) {
+  const model::LocalPg& pg = *in.pg;
+  if (!pg.answers || !pg.loaded || pg.loaded->upstream != model::PgConfig::Upstream::remote) return;
+  if (!pg.answers->streaming_from.empty()) {
+    const std::string& url = pg.loaded->upstream_conn_url;
+    status.pgdba->remote_source = url.substr(url.rfind('/') + 1);
+    if (pg.answers->streaming_from == model::kRemoteStandby)
+      status.pgdba->warnings.emplace_back("no host of standby_cluster is a reachable primary, so WAL comes from a standby");
+  } else if (in.cluster != nullptr && in.cluster->config) {
+    const auto& standby = in.cluster->config->value.standby_cluster;
+    if (!standby || !standby->recovery.contains("restore_command")) return;
+    status.replication_state = "in archive recovery";
+    status.pgdba->remote_source = "archive";
+  }
+}
+
 }  // namespace
 
 std::optional<PgState> pg_state(const model::LocalPg& pg, const ha::Action* local_action) {
@@ -133,6 +150,7 @@ wire::NodeStatus make_status(const StatusInput& in) {
   own.cannot_reach_leader = in.standing.cannot_reach_leader;
   own.config_revision = in.config_revision;
   status.pgdba = own;
+  if (status.role == model::Role::standby_leader) describe_remote_source(in, status);
   return status;
 }
 

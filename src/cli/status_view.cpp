@@ -99,6 +99,10 @@ JsonValue status_json(const Deployment& deployment, const deploy::FullSight& ful
   out.set("scope", sight.scope.empty() ? JsonValue() : JsonValue(sight.scope));
   out.set("system_identifier", sight.system_identifier.empty() ? JsonValue() : JsonValue(sight.system_identifier));
   out.set("managed", full.managed).set("healthy", sight.healthy()).set("leader", sight.leader);
+  if (sight.standby_cluster()) {
+    const std::string source = sight.remote_source();
+    out.set("standby_cluster", JsonValue().set("source", source.empty() ? JsonValue() : JsonValue(source)));
+  }
   out.set("leader_since", sight.leader_since ? JsonValue(format_utc(*sight.leader_since)) : JsonValue());
   out.set("pause", sight.answers > 0 ? JsonValue(sight.pause) : JsonValue());
   out.set("age_ms", sight.answers > 0 ? JsonValue(to_ms(now - sight.measured_at)) : JsonValue());
@@ -213,7 +217,8 @@ std::string status_text(const Terminal& terminal, const Deployment& deployment, 
          : sight.leader && sight.leader_answers ? terminal.tint(Tint::warn, "degraded")
                                                 : terminal.tint(Tint::bad, "UNHEALTHY");
   if (sight.leader) {
-    out += fmt::format("   leader {}", *sight.leader);
+    out += fmt::format("   {}leader {}", sight.standby_cluster() ? "standby " : "", *sight.leader);
+    if (const std::string source = sight.remote_source(); !source.empty()) out += ", replicating from " + source;
     if (sight.leader_since)
       out += fmt::format(" since {}",
                          format_utc(std::chrono::floor<std::chrono::seconds>(*sight.leader_since)).substr(0, 19) + "Z");

@@ -159,6 +159,8 @@ model::Member Core::Impl::member_record() const {
   }
   if (in_standby_term() && leader_name() == self.name) {
     m.role = model::Role::standby_leader;
+    const bool restores = config().standby_cluster && config().standby_cluster->recovery.contains("restore_command") && !site_superseded();
+    if (restores && running() && m.replication_state.empty()) m.replication_state = "in archive recovery";
     if (pg().loaded && !pg().loaded->gate_closed) m.ready_term = newest_term;
   } else if (leader_name() == self.name && m.role == model::Role::replica && c().term && c().term->value.cause == "promotion" && !tenure.led) {
     m.role = model::Role::standby_leader;

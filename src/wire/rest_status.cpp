@@ -64,6 +64,7 @@ void write_pgdba(JsonWriter& w, const PgdbaStatus& p) {
   }
   w.boolean("frozen", p.frozen).boolean("gate_open", p.gate_open);
   if (p.demoted_at != Lsn{}) w.text("demoted_at", format_lsn(p.demoted_at));
+  if (!p.remote_source.empty()) w.text("remote_source", p.remote_source);
   if (p.no_data) w.boolean("no_data", true);
   if (p.wal_in_doubt) w.boolean("wal_in_doubt", true);
   if (p.config_revision != 0) w.integer("config_revision", p.config_revision);
@@ -113,6 +114,7 @@ std::optional<PgdbaStatus> pgdba_of(const js::object& parent) {
   const js::value* gate = find(*object, "gate_open");
   p.gate_open = !gate || !gate->is_bool() || gate->get_bool();
   p.demoted_at = parse_lsn(text_of(*object, "demoted_at").value_or("")).value_or(Lsn{});
+  p.remote_source = text_of(*object, "remote_source").value_or("");
   p.no_data = true_of(*object, "no_data");
   p.wal_in_doubt = true_of(*object, "wal_in_doubt");
   p.config_revision = integer_of(*object, "config_revision").value_or(0);

@@ -79,6 +79,7 @@ struct PgdbaStatus {
   std::optional<BadSetting> bad_setting{};
   std::string backup{};                     // a JSON object with the figures of the cluster's backups; empty: none
   Lsn demoted_at{};                         // see model::TermRecord
+  std::string remote_source{};              // of a standby leader: HOST:PORT or "archive"; empty: it receives no WAL
   bool wal_in_doubt = false;                // its WAL may be incomplete, so it will not lead (H4)
   std::vector<std::string> problems{};      // like `warnings`, but the cluster is not healthy while there is one
   std::optional<bool> agent_login{};        // whether PostgreSQL accepts a new login of the agent; absent: an older agent

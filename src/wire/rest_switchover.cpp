@@ -36,7 +36,8 @@ Parsed<std::vector<std::string>> precheck_switchover(const SwitchoverRequest& r,
   if (r.scheduled_at) return std::vector<std::string>();
   auto refuse = [](std::string text) { return tl::unexpected(RestAnswer{412, std::move(text)}); };
   std::string leader = leader_of(view);
-  bool must_be_sync = view.config && view.config->value.synchronous_mode == model::SyncMode::priority;
+  bool must_be_sync = view.config && view.config->value.synchronous_mode == model::SyncMode::priority &&
+                      !view.config->value.standby_cluster;
   if (!r.leader.empty() && r.leader != leader) return refuse("leader name does not match");
   if (!r.candidate.empty()) {
     if (r.switchover && must_be_sync && !in_sync(view, r.candidate))

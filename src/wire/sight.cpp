@@ -15,9 +15,14 @@ bool runs_as_primary(const NodeStatus& status) {
   return status.role == model::Role::primary && status.state == model::PgState::running && status.primary.has_value();
 }
 
+bool runs_as_leader(const NodeStatus& status) {
+  return runs_as_primary(status) ||
+         (status.role == model::Role::standby_leader && status.state == model::PgState::running);
+}
+
 // Behind a closed gate it lets no client in yet.
-bool serves_as_primary(const NodeStatus& status) {
-  return runs_as_primary(status) && (!status.pgdba || status.pgdba->gate_open);
+bool serves_as_leader(const NodeStatus& status) {
+  return runs_as_leader(status) && (!status.pgdba || status.pgdba->gate_open);
 }
 
 std::string state_text(const NodeStatus& status) {
@@ -50,6 +55,10 @@ void fill_from_itself(MemberSight& sight, const NodeStatus& status) {
   sight.lag_bytes.reset();
   sight.pending_restart = status.pending_restart;
   if (!sight.role) sight.role = status.role == model::Role::primary ? "primary" : "replica";
+  // The report follows the configuration, which is ahead of the server during a promotion or demotion.
+  if (sight.role == "leader" && status.role == model::Role::standby_leader) sight.role = "standby_leader";
+  if (sight.role == "standby_leader" && (status.pgdba ? status.role != model::Role::standby_leader : runs_as_primary(status)))
+    sight.role = "leader";
   if (status.sync_role == SyncRole::quorum_standby) sight.role = "quorum_standby";
   if (status.sync_role == SyncRole::sync_standby) sight.role = "sync_standby";
 }
@@ -60,6 +69,7 @@ void judge_lag(MemberSight& sight, const MemberSight* leader, WallTime now) {
   std::optional<Lsn> ahead = leader && leader->status && leader->status->primary
                                  ? std::optional(leader->status->primary->location)
                                  : std::nullopt;
+  if (!ahead && leader && leader->role == "standby_leader") ahead = leader->received;
   if (ahead) sight.lag_bytes = lag_bytes(*ahead, replica.replayed);
   bool streams = sight.state == "streaming";
   bool nothing_left = (ahead && replica.replayed >= *ahead) || (streams && replica.replayed >= replica.received);
@@ -88,7 +98,7 @@ std::optional<std::string> sync_state_of(const MemberSight& sight) {
 // History has a line for each promotion; on timeline 1 there was none, and this primary leads at least since its start.
 std::optional<WallTime> since(const Sight& sight) {
   const MemberSight* leader = sight.leader_sight();
-  if (!leader) return std::nullopt;
+  if (!leader || sight.standby_cluster()) return std::nullopt;
   for (auto line = sight.history.rbegin(); line != sight.history.rend(); ++line) {
     if (line->new_leader.empty()) continue;
     return line->new_leader == *sight.leader ? parse_utc(line->timestamp) : std::nullopt;
@@ -115,9 +125,20 @@ void find_setting_problems(Sight& sight) {
   }
 }
 
+void find_standby_leader_problems(Sight& sight, const MemberSight& leader) {
+  if (!sight.leader_answers) {
+    sight.problems.push_back(
+        fmt::format("the standby leader {} does not accept clients{}", leader.name, outage_details(leader)));
+  } else if (leader.state != "streaming" && leader.state != "in archive recovery") {
+    sight.problems.push_back(fmt::format("the standby leader {} receives no WAL from the remote primary", leader.name));
+  }
+}
+
 void find_problems(Sight& sight) {
   if (!sight.leader) sight.problems.emplace_back("no leader");
-  if (sight.leader && !sight.leader_answers) {
+  if (sight.standby_cluster() && sight.leader_sight()->status) {
+    find_standby_leader_problems(sight, *sight.leader_sight());
+  } else if (sight.leader && !sight.leader_answers) {
     const MemberSight* leader = sight.leader_sight();
     sight.problems.push_back(leader && !leader->endpoint.empty() && !leader->status
                                  ? fmt::format("the leader {} is not responding", *sight.leader)
@@ -192,8 +213,7 @@ void judge_members(Sight& out, std::map<std::string, MemberSight>& members, cons
     if (!out.leader && sight.role && (*sight.role == "leader" || *sight.role == "standby_leader"))
       sight.role = "replica";
   }
-  out.leader_answers = leader && leader->status &&
-                       (serves_as_primary(*leader->status) || leader->status->role == model::Role::standby_leader);
+  out.leader_answers = leader && leader->status && serves_as_leader(*leader->status);
   for (auto& [name, sight] : members) {
     ask_leader_about(sight, leader);
     judge_lag(sight, leader, now);
@@ -212,7 +232,7 @@ const ClusterReport* best_report(const std::vector<MemberAnswers>& answers) {
   for (const MemberAnswers& answer : answers) {
     if (!answer.report) continue;
     const MemberReport* leader = answer.report->leader();
-    bool own = leader && answer.status && leader->name == answer.status->name && runs_as_primary(*answer.status) &&
+    bool own = leader && answer.status && leader->name == answer.status->name && runs_as_leader(*answer.status) &&
                !answer.status->cluster_unlocked;
     int rank = own ? 2 : leader ? 1 : 0;
     if (rank > best_rank) {
@@ -226,6 +246,16 @@ const ClusterReport* best_report(const std::vector<MemberAnswers>& answers) {
 const MemberSight* Sight::find(std::string_view name) const {
   auto found = std::ranges::find(members, name, [](const MemberSight& m) { return std::string_view(m.name); });
   return found == members.end() ? nullptr : &*found;
+}
+
+bool Sight::standby_cluster() const {
+  const MemberSight* member = leader_sight();
+  return member != nullptr && member->role == "standby_leader";
+}
+
+std::string Sight::remote_source() const {
+  const MemberSight* member = leader_sight();
+  return member != nullptr && member->status && member->status->pgdba ? member->status->pgdba->remote_source : "";
 }
 
 std::vector<std::string> Sight::names() const {
@@ -289,6 +319,8 @@ Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<
       out.warnings.push_back(fmt::format("{}: {}", member.name, warning));
   }
   out.leader_since = since(out);
+  if (report && report->superseded)
+    out.problems.emplace_back("the other site was promoted; to follow it, run: pgdba cluster demote");
   find_problems(out);
   add_reported_problems(out);
   find_setting_problems(out);

@@ -52,7 +52,7 @@ struct Sight {
   std::string scope;
   std::string system_identifier;
   std::optional<std::string> leader;  // holds the lock, as far as the members say
-  bool leader_answers = false;        // and says itself that it is a running primary
+  bool leader_answers = false;        // and says itself that it accepts clients, as a primary or a standby leader
   std::optional<WallTime> leader_since;
   bool pause = false;
   std::optional<model::FailoverRequest> scheduled_switchover;
@@ -66,6 +66,8 @@ struct Sight {
   [[nodiscard]] bool healthy() const { return leader && leader_answers && problems.empty(); }
   [[nodiscard]] const MemberSight* find(std::string_view name) const;
   [[nodiscard]] const MemberSight* leader_sight() const { return leader ? find(*leader) : nullptr; }
+  [[nodiscard]] bool standby_cluster() const;       // the leader is a standby leader
+  [[nodiscard]] std::string remote_source() const;  // see PgdbaStatus; empty also under Patroni
   [[nodiscard]] std::vector<std::string> names() const;
   // Quorum mode, and a replica that streams but is not counted on yet: it soon will be.
   [[nodiscard]] bool soon_in_sync(const MemberSight& member) const;

@@ -18,6 +18,39 @@ tests:
             exp_annotations: {summary: "2 members of prod are primaries"}
       - {eval_time: 110s, alertname: PgdbaTwoPrimaries, exp_alerts: []}
 
+  - name: a standby cluster needs WAL instead of a primary
+    interval: 1m
+    input_series:
+      - {series: 'pgdba_writable{cluster="streams", member="db1"}', values: "0x4"}
+      - {series: 'pgdba_standby_cluster{cluster="streams", member="db1"}', values: "1x4"}
+      - {series: 'patroni_standby_leader{cluster="streams", member="db1"}', values: "1x4"}
+      - {series: 'patroni_postgres_streaming{cluster="streams", member="db1"}', values: "1x4"}
+      - {series: 'patroni_postgres_in_archive_recovery{cluster="streams", member="db1"}', values: "0x4"}
+      - {series: 'pgdba_writable{cluster="archive", member="db1"}', values: "0x4"}
+      - {series: 'pgdba_standby_cluster{cluster="archive", member="db1"}', values: "1x4"}
+      - {series: 'patroni_standby_leader{cluster="archive", member="db1"}', values: "1x4"}
+      - {series: 'patroni_postgres_streaming{cluster="archive", member="db1"}', values: "0x4"}
+      - {series: 'patroni_postgres_in_archive_recovery{cluster="archive", member="db1"}', values: "1x4"}
+      - {series: 'pgdba_writable{cluster="cut", member="db1"}', values: "0x4"}
+      - {series: 'pgdba_standby_cluster{cluster="cut", member="db1"}', values: "1x4"}
+      - {series: 'patroni_standby_leader{cluster="cut", member="db1"}', values: "1x4"}
+      - {series: 'patroni_postgres_streaming{cluster="cut", member="db1"}', values: "0x4"}
+      - {series: 'patroni_postgres_in_archive_recovery{cluster="cut", member="db1"}', values: "0x4"}
+      - {series: 'pgdba_writable{cluster="leaderless", member="db1"}', values: "0x4"}
+      - {series: 'pgdba_standby_cluster{cluster="leaderless", member="db1"}', values: "1x4"}
+      - {series: 'patroni_standby_leader{cluster="leaderless", member="db1"}', values: "0x4"}
+      - {series: 'patroni_postgres_streaming{cluster="leaderless", member="db1"}', values: "1x4"}
+      - {series: 'patroni_postgres_in_archive_recovery{cluster="leaderless", member="db1"}', values: "0x4"}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: PgdbaNoPrimary, exp_alerts: []}
+      - eval_time: 3m
+        alertname: PgdbaStandbyNotReceiving
+        exp_alerts:
+          - exp_labels: {cluster: cut, severity: critical}
+            exp_annotations: {summary: "The standby cluster cut receives no WAL"}
+          - exp_labels: {cluster: leaderless, severity: critical}
+            exp_annotations: {summary: "The standby cluster leaderless receives no WAL"}
+
   - name: transaction ids run out
     interval: 1m
     input_series:

@@ -39,7 +39,8 @@ RestAnswer Api::delete_restart() {
 Task<RestAnswer> Api::reinitialize(const Call& call) {
   auto request = wire::parse_reinitialize_request(call.body);
   if (!request) co_return request.error();
-  if (node_.believes_leader()) co_return RestAnswer{503, "I am the leader, can not reinitialize", false};
+  const bool clones_remote = request->force && node_.status().role == model::Role::standby_leader;
+  if (node_.believes_leader() && !clones_remote) co_return RestAnswer{503, "I am the leader, can not reinitialize", false};
   const model::ClusterView* view = node_.cluster();
   if (view == nullptr || !view->leader) co_return RestAnswer{503, "Cluster has no leader, can not reinitialize", false};
   auto answer = co_await node_.operate(ha::Request::Kind::reinitialize, request->force, node_.now() + 2s);

@@ -69,6 +69,7 @@ void Film::see(const ClusterView& view, WallTime now) {
   std::optional<Seen> last = std::exchange(seen_, note(view));
   if (!last) return;
   if (seen_->beat != last->beat && view.leader) last_beat_ = now;
+  if (view.term && view.term->value.cause == "standby") last_beat_.reset();  // a standby leader writes no heartbeat
   see_doubts(view, *last, now);
   see_switchover(view, *last, now);
   see_lock(view, *last, now);
@@ -129,6 +130,7 @@ void Film::see_lock(const ClusterView& view, const Seen& before, WallTime now) {
   }
   if (!view.term || view.term->value.term <= before.term || view.term->value.from.empty()) return;
   const model::TermRecord& record = view.term->value;
+  if (record.cause == "standby" && record.from == record.leader) return;
   if (now_playing_ && now_playing_->term != 0) finish();  // the one before never served
   add(What::takes_over, now, record.leader);
   now_playing_->term = record.term;

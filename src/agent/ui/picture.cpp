@@ -102,6 +102,7 @@ std::string picture(const PictureInput& in) {
       .set("films", in.films);
   out.set("scope", sight.scope).set("healthy", sight.healthy() && !in.stale).set("leader", leader_of(in));
   out.set("serves", sight.leader_answers).set("stale", in.stale).set("backup", backup_of(sight));
+  if (sight.standby_cluster()) out.set("standby_cluster", JsonValue().set("source", or_null(sight.remote_source())));
   out.set("leader_since", sight.leader_since ? JsonValue(format_utc(*sight.leader_since)) : JsonValue())
       .set("pause", sight.pause);
   JsonValue members = JsonValue::list();

@@ -17,10 +17,11 @@ const offset = (at, start) => `${at >= start ? '+' : '−'}${(Math.abs(at - star
 
 function show(scene, open) {
   const start = scene.silent_since;
-  const planned = scene.steps.length > 0 && scene.steps[0].what === 'drains';
+  const standby = scene.cause === 'standby';
+  const planned = standby || scene.cause === 'promotion' || scene.steps.length > 0 && scene.steps[0].what === 'drains';
   const steps = planned ? scene.steps : [{ at: start, what: 'silent', who: scene.from, text: '' }, ...scene.steps];
   const end = Math.max(start + 1, ...steps.map(step => step.at));
-  const took = scene.serves_at ? say('took', { seconds: ((scene.serves_at - start) / 1000).toFixed(1) }) : say('never');
+  const took = scene.serves_at ? say(standby ? 'took_standby' : 'took', { seconds: ((scene.serves_at - start) / 1000).toFixed(1) }) : say('never');
   const track = make('div', { class: 'track', 'aria-hidden': 'true' });
   for (const step of steps) {
     const dot = make('i');
@@ -28,7 +29,7 @@ function show(scene, open) {
     track.append(dot);
   }
   const list = make('ol', { class: 'steps' }, ...steps.map(step => make('li', {},
-    make('time', {}, offset(step.at, start)), make('span', {}, say(`step_${step.what}`, { who: step.who, text: step.text })))));
+    make('time', {}, offset(step.at, start)), make('span', {}, say(standby && step.what === 'serves' ? 'step_serves_reads' : `step_${step.what}`, { who: step.who, text: step.text })))));
   const details = make('details', { 'data-term': scene.term }, make('summary', {}, clock(start), make('b', {}, `${scene.from} → ${scene.to}`), `${why(scene)}; ${took}`), track, list);
   details.open = open;
   return details;

@@ -23,7 +23,7 @@ function drawHead() {
   const word = picture.healthy ? 'healthy' : picture.serves ? 'degraded' : picture.stale ? 'cut_off' : 'unhealthy';
   put('health', say(word), { healthy: 'good', degraded: 'warn', unhealthy: 'bad', cut_off: 'bad' }[word]);
   const { leader, leader_since: since } = picture;
-  put('since', !leader ? say(picture.stale ? 'leader_unknown' : 'nobody_leads') : since ? say('leads_since', { leader, time: clock(since) }) : say('leads', { leader }));
+  put('since', !leader ? say(picture.stale ? 'leader_unknown' : 'nobody_leads') : since ? say('leads_since', { leader, time: clock(since) }) : say(picture.standby_cluster ? 'leads_standby' : 'leads', { leader }));
   const notes = [picture.stale && say('stale', picture), picture.pause && say('paused'), picture.scheduled_switchover && say('scheduled', { time: clock(picture.scheduled_switchover) })].filter(Boolean);
   byId('problems').replaceChildren(...notes.map(note => make('li', {}, note)), ...[...picture.problems, ...picture.warnings].map(text => make('li', { lang: 'en' }, text)));
   put('source', say('source', { member: picture.member, time: clock(picture.at) }));
@@ -57,7 +57,8 @@ function drawMembers() {
     lag.textContent = lagText(member);
     timeline.textContent = member.timeline ?? '';
   });
-  put('sync', picture.stale ? '' : picture.sync && picture.sync.members.length > 0 ? say('sync', { needed: picture.sync.needed, members: picture.sync.members.join(', ') }) : say('no_sync'));
+  put('sync', picture.stale ? '' : picture.standby_cluster ? say(picture.standby_cluster.source ? 'standby_of' : 'standby', picture.standby_cluster)
+    : picture.sync && picture.sync.members.length > 0 ? say('sync', { needed: picture.sync.needed, members: picture.sync.members.join(', ') }) : say('no_sync'));
 }
 
 function draw() {

@@ -27,11 +27,11 @@ async function carryOut(order, method, path, body) {
   }
 }
 
-function button(kind, member, method, path, body) {
+function button(kind, member, method, path, body, cost = kind) {
   const made = make('button', { type: 'button', 'data-order': kind, ...(member ? { 'aria-label': `${say(kind)}: ${member}` } : {}) }, say(kind));
   made.onclick = () => {
     byId('confirm-title').textContent = say(`do_${kind}`, { member });
-    byId('confirm-cost').textContent = say(`cost_${kind}`, { member });
+    byId('confirm-cost').textContent = say(`cost_${cost}`, { member });
     byId('confirm-do').textContent = say(kind);
     byId('confirm').querySelector('form').onsubmit = event => {
       event.preventDefault();
@@ -49,7 +49,7 @@ export function ordersFor(picture, member) {
   const path = `ui/members/${encodeURIComponent(member.name)}`;
   const restart = button('restart', member.name, 'POST', `${path}/restart`, {});
   if (member.name === picture.leader) return [restart];
-  return [button('switchover', member.name, 'POST', 'switchover', { leader: picture.leader, candidate: member.name }), restart,
+  return [button('switchover', member.name, 'POST', 'switchover', { leader: picture.leader, candidate: member.name }, picture.standby_cluster ? 'standby' : 'switchover'), restart,
     button('reinit', member.name, 'POST', `${path}/reinitialize`, {})];
 }
 
