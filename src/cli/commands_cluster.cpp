@@ -126,10 +126,10 @@ void add_members(CLI::App& group, Parsed& parsed, const MembersText& text) {
   add_target(*command, options->target, true);
   std::string name = text.name;
   if (name != "reinit")
-    command->add_option("--role", options->role, "Only members of this role: primary, replica")->type_name("ROLE");
+    command->add_option("--role", options->role, "Only members of this role: primary, standby-leader, replica")->type_name("ROLE");
   if (name == "restart")
     command->add_flag("--pending", options->pending, "Apply pending settings and installed updates of PostgreSQL and pgdba");
-  if (name == "reinit") command->add_flag("--force", options->force, "Proceed even if another job is running on the member");
+  if (name == "reinit") command->add_flag("--force", options->force, "Proceed even if another job is running on the member, or if it is a standby leader");
   command->add_option("--timeout", options->timeout_s, "Seconds to wait for each member (default: 120)")
       ->check(CLI::Range(0.0, 1e6))->type_name("S");
   add_consent(*command, parsed);

@@ -33,7 +33,7 @@ Done node_list(CommandContext& context, const deploy::NodeOptions& options) {
   wire::JsonValue list = wire::JsonValue::list();
   for (const auto& server : node->servers) {
     const std::string& state = server.postgresql;
-    const bool good = state == "primary" || state == "streaming" || state == "none";
+    const bool good = state == "primary" || state == "standby leader" || state == "streaming" || state == "none";
     const auto ends = parse_utc(server.certificate_ends);
     const bool old = ends && *ends < context.loop.wall_now() + kSoon;
     table.row({{server.name},

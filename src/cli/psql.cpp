@@ -3,6 +3,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdlib>
 #include <cstring>
@@ -29,20 +30,32 @@ bool may_run(const std::string& program) {
   }
 }
 
+// No value of target_session_attrs selects a standby leader, so the hosts are ordered instead. False: there is none.
+bool order_standby_hosts(CommandContext& context, const Deployment& deployment, bool replica, std::vector<net::PgTarget>& hosts) {
+  const Target& target = deployment.target();
+  client::Rest rest(context.loop, target.credentials, target.tls);
+  const Sight sight = client::observe(rest, target, 500ms);
+  if (!sight.standby_cluster()) return false;
+  const net::PgTarget leader = deployment.member_connection(sight, static_cast<size_t>(sight.leader_sight() - sight.members.data())).target;
+  std::ranges::stable_partition(hosts, [&](const net::PgTarget& host) { return (host.host == leader.host && host.port == leader.port) != replica; });
+  return true;
+}
+
 }  // namespace
 
 Done psql(CommandContext& context, const PsqlOptions& options) {
   const auto found = deploy::find_deployment(context, options.target);
   if (!found) return tl::unexpected(found.error());
-  const auto launch = (*found)->psql(context);
+  auto launch = (*found)->psql(context);
   if (!launch) return tl::unexpected(launch.error());
   if (!launch->warning.empty() && context.terminal.interactive() && ::isatty(STDERR_FILENO) != 0) context.terminal.warn(launch->warning);
   const std::string own = launch->bin_dir + "/psql";
   const std::string program = !launch->bin_dir.empty() && may_run(own) ? own : "psql";
+  const bool standby = order_standby_hosts(context, **found, options.replica, launch->connections.members);
   for (const auto& [name, value] : launch->connections.libpq_variables()) ::setenv(name.c_str(), value.c_str(), 1);
   // "read-write" rejects a primary with default_transaction_read_only, but libpq 13 has no other value.
   const char* leader = launch->pg_major == 13 ? "read-write" : "primary";
-  ::setenv("PGTARGETSESSIONATTRS", options.replica ? "standby" : leader, 1);
+  ::setenv("PGTARGETSESSIONATTRS", standby ? "any" : options.replica ? "standby" : leader, 1);
   ::setenv("PGUSER", "postgres", 0);
   ::setenv("PGDATABASE", "postgres", 0);
   ::setenv("PGCONNECT_TIMEOUT", "3", 0);

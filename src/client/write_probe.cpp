@@ -39,6 +39,14 @@ Task<Result<void>> connect_and_write(net::Loop& loop, net::PgTarget target, Boot
   co_return Result<void>{};
 }
 
+Task<Result<void>> connect_and_read(net::Loop& loop, net::PgTarget target, BootTime deadline) {
+  net::PgConnection db(loop);
+  auto connected = co_await log_in_to(db, std::move(target), deadline);
+  if (!connected) co_return connected;
+  const auto rows = co_await db.query("SELECT 1", {}, deadline);
+  co_return rows.map([](const net::Rows&) {});
+}
+
 Task<Result<void>> connect_only(net::Loop& loop, net::PgTarget target, BootTime deadline) {
   net::PgConnection db(loop);
   co_return co_await log_in_to(db, std::move(target), deadline);
@@ -121,6 +129,12 @@ Result<void> write_once(net::Loop& loop, net::PgTarget target, Duration patience
   net::forget_libpq_environment();
   BootTime deadline = loop.after(patience);
   return net::run_blocking(loop, connect_and_write(loop, std::move(target), deadline), deadline + 100ms);
+}
+
+Result<void> read_once(net::Loop& loop, net::PgTarget target, Duration timeout) {
+  net::forget_libpq_environment();
+  const BootTime deadline = loop.after(timeout);
+  return net::run_blocking(loop, connect_and_read(loop, std::move(target), deadline), deadline + 100ms);
 }
 
 Result<void> log_in(net::Loop& loop, uint16_t port, const std::string& user, const Secret& password, Duration patience) {

@@ -37,6 +37,9 @@ class WriteProbe {
 // One write, acknowledged by PostgreSQL (in synchronous mode that includes the standbys).
 Result<void> write_once(net::Loop& loop, net::PgTarget target, Duration patience);
 
+// One query, for a standby cluster.
+Result<void> read_once(net::Loop& loop, net::PgTarget target, Duration timeout);
+
 // denied: the node at this port does not take this password of the user.
 Result<void> log_in(net::Loop& loop, uint16_t port, const std::string& user, const Secret& password, Duration patience);
 Result<void> log_in(net::Loop& loop, net::PgTarget target, Duration patience);

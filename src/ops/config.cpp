@@ -14,6 +14,7 @@
 #include "ops/action.h"
 #include "ops/config_access.h"
 #include "ops/config_check.h"
+#include "ops/standby_cluster.h"
 #include "os/files.h"
 #include "wire/archive_settings.h"
 #include "wire/config_json.h"
@@ -239,6 +240,8 @@ Done config_set(Context& context, const ConfigOptions& options) {
   if (!changes) return give_up(Exit::failed, changes.error().text);
   for (const std::string& idle : idle_changes(action.before, *current, patched->json, *changes)) progress.warn(idle);
   warn_of_lost_durability(progress, *changes);
+  const auto role_change = check_role_change(action, *current, patched->json, options.force);
+  if (!role_change) return tl::unexpected(role_change.error());
   if (access || changes_parameters(*changes)) {
     if (auto valid = validate_on_members(action, patched->json, options.force); !valid) return tl::unexpected(valid.error());
   }
@@ -278,7 +281,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
   }
   progress.phase("configuration written; members apply the settings that PostgreSQL accepts");
   warn_of_pending_restart(action, seen);
-  return Exit::done;
+  return await_role_change(action, *role_change).map([] { return Exit::done; });
 }
 
 }  // namespace pgdba::ops

@@ -137,17 +137,16 @@ std::string possible_cost(const std::vector<Holder>& holders, const Holder& lead
 std::string why_none_leads(const wire::JsonValue& recovery, const std::string& flag) {
   if (recovery["members"].is_null() || !recovery["leader"].is_null()) return {};
   const std::string look = fmt::format("pgdba cluster recover{} --dry-run", flag);
-  if (recovery.boolean("standby_cluster", false)) {
-    return "no leader is elected because this is a standby cluster (standby_cluster in its configuration): "
-           "its primary is outside the cluster";
-  }
   if (recovery.boolean("cluster_known", true)) {
     // An election looks the same from here, and takes seconds.
     return fmt::format(
         "if no leader is elected soon, automatic election is impossible: {} shows each member's WAL position", look);
   }
   const std::vector<Holder> holders = read_holders(recovery);
-  if (std::ranges::none_of(holders, &Holder::told)) return {};  // a new cluster is being made
+  if (std::ranges::none_of(holders, &Holder::told)) {  // a new cluster is being made
+    const bool standby = recovery.boolean("standby_cluster", false);
+    return standby ? "no member has been cloned from the source in standby_cluster yet" : "";
+  }
   std::vector<std::string> missing;
   for (const Holder& h : holders) {
     if (!h.ready()) missing.push_back(fmt::format("{} ({})", h.name, h.running ? "without data" : "not running"));

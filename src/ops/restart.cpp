@@ -28,9 +28,11 @@ Outcome<std::vector<std::string>> chosen(const ClusterAction& action, const Memb
     names.push_back(name);
   }
   if (names.empty()) names = action.before.names();
-  bool wants_primary = options.role == "primary" || options.role == "leader";
+  const bool wants_standby = options.role == "standby-leader" || options.role == "standby_leader";
+  bool wants_primary = options.role == "primary" || options.role == "leader" || wants_standby;
   if (!options.role.empty() && !wants_primary && options.role != "replica")
-    return give_up(Exit::usage, "--role must be primary or replica, not " + options.role);
+    return give_up(Exit::usage, "--role must be primary, standby-leader or replica, not " + options.role);
+  if (action.before.standby_cluster() ? options.role == "primary" : wants_standby) names.clear();
   std::erase_if(names, [&](const std::string& name) {
     const MemberSight* member = action.before.find(name);
     bool leads = action.before.leader == name;
@@ -61,7 +63,7 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
   if (!endpoint) return tl::unexpected(endpoint.error());
   auto started = action.before.find(name)->status->postmaster_start_time;
   bool leads = action.before.leader == name;
-  const auto probe = leads ? action.deployment->start_write_probe() : nullptr;
+  const auto probe = leads && !action.before.standby_cluster() ? action.deployment->start_write_probe() : nullptr;
   BootTime deadline = action.context.loop.after(from_seconds(options.timeout_s));
   wire::RestartRequest request;
   request.restart_pending = options.pending && !action.before.find(name)->status->pending_restart_reason.contains("server_version");
@@ -124,7 +126,7 @@ Outcome<void> reinit_one(ClusterAction& action, const MembersOptions& options, c
   if (!after)
     return give_up(Exit::timed_out, fmt::format("{} is not streaming yet: either cloning is still in progress, or its log shows the cause", name),
                    fmt::format("pgdba logs{} {}", action.target.flag(), name));
-  action.context.progress.phase(fmt::format("{} was reinitialized and is streaming", name));
+  action.context.progress.phase(fmt::format("{} was reinitialized and is {}", name, after->find(name)->state));
   return {};
 }
 
@@ -264,6 +266,7 @@ void wait_for_words(ClusterAction& action) {
 
 // With one replica away already, the restart of another one may leave the leader without any.
 void warn_of_missing(ClusterAction& action, const std::vector<std::string>& names) {
+  if (action.before.standby_cluster()) return;
   for (const MemberSight& member : action.before.members) {
     if (member.name == action.before.leader || back_in(action.before, member.name) || names == std::vector{member.name}) continue;
     action.progress().warn(fmt::format("{} is {}: writes may have to wait while another member restarts", member.name, member.state));
@@ -370,17 +373,21 @@ Done reinit(Context& context, const MembersOptions& options) {
   ClusterAction& action = **begun;
   auto names = chosen(action, options, false);
   if (!names) return tl::unexpected(names.error());
+  const bool from_remote = action.before.standby_cluster() && names->size() == 1 && action.before.leader == names->front();
+  if (from_remote && !options.force)
+    return give_up(Exit::refused, fmt::format("{} is the standby leader, so it would be cloned from the remote primary", names->front()),
+                   "the same command with --force");
   for (const std::string& name : *names) {
-    if (action.before.leader == name)
+    if (action.before.leader == name && !from_remote)
       return give_up(Exit::refused, fmt::format("{} is the leader and cannot be reinitialized", name),
                      fmt::format("pgdba cluster switchover{}, then reinit", action.target.flag()));
   }
-  if (!action.before.leader_answers)
+  if (!action.before.leader_answers && !from_remote)
     return give_up(Exit::refused, "there is no running leader to clone from", action.status_command());
-  if (auto safe = action.deployment->check_reinit(*action.before.leader); !safe) return tl::unexpected(safe.error());
+  if (auto safe = from_remote ? Outcome<void>() : action.deployment->check_reinit(*action.before.leader); !safe) return tl::unexpected(safe.error());
   if (context.progress.dry_run()) {
     context.progress.plan(
-        fmt::format("would delete the data of {} and clone it from the cluster\n", join(*names, ", ")));
+        fmt::format("would delete the data of {} and clone it from the {}\n", join(*names, ", "), from_remote ? "remote primary" : "cluster"));
     return Exit::done;
   }
   auto sure =

@@ -189,7 +189,7 @@ Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& op
   // It may have gone since it was looked at last.
   if (auto leads = check_leader(action, options); !leads) return tl::unexpected(leads.error());
   const std::string from = before.leader.value_or("nobody");
-  auto probe = action.deployment->start_write_probe();
+  auto probe = before.standby_cluster() ? nullptr : action.deployment->start_write_probe();
   wire::SwitchoverRequest request;
   request.switchover = !options.failover;
   request.leader = options.failover ? "" : *before.leader;

@@ -177,7 +177,7 @@ Done Action::run() {
   bool watches = hits_leader && others_stay && options_.wait;
   // The probe is a client of the pooler.
   const bool measures = watches && std::ranges::count(*names, services_.resolve("pooler").value_or("")) == 0;
-  const auto probe = measures ? deployment_.start_write_probe() : nullptr;
+  const auto probe = measures && !before_.standby_cluster() ? deployment_.start_write_probe() : nullptr;
   context_.progress.restart_clock();
   for (const std::string& name : *names) {
     auto done = services_.act(options_.verb, name);

@@ -266,3 +266,15 @@ def test_backups_are_drawn_with_whatever_the_leader_tells(cluster, browser):
     lines = drawn({"newest_backup": now, "newest_wal": now, "gaps": 2, "bytes": 2 ** 30, "drill": {"at": now, "ok": False}, "problem": "<b>full"})
     assert [text.split(":")[0] for kind, text in lines if kind == "bad"] == ["<b>full", "gaps in the WAL", "restore test failed"]
     assert len(lines) == 6 and ["", "1.0 GB in total"] in lines
+
+
+def test_a_standby_cluster_is_shown_as_read_only(make_cluster, browser):
+    cluster = make_cluster(nodes=2)
+    cluster.up()
+    browser.open(f"http://127.0.0.1:{cluster['pg-primary'].rest_port}/ui/")
+    cluster.run("cluster", "config", "set", "standby_cluster.restore_command=/bin/false", "--name", cluster.name, "--yes")
+    says(browser, "#sync", "read-only. WAL source: archive")
+    says(browser, "#health", "healthy")
+    cluster.run("cluster", "switchover", "--name", cluster.name, "--yes")
+    says(browser, "#since", "pg-replica-1 is the standby leader")
+    says(browser, "#film", "pg-replica-1 accepts read-only connections")

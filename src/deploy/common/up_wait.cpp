@@ -90,6 +90,7 @@ Outcome<void> Waiting::write() {
   std::string why;
   bool denied = false;
   auto done = until("the leader to acknowledge a write", [&] {
+    if (full_.sight.standby_cluster()) return true;
     const auto* node = full_.sight.leader ? cluster().find_node(*full_.sight.leader) : nullptr;
     auto patience = std::min<Duration>(deadline_ - context_.loop.now(), 5s);
     auto written = node ? write_at_port(context_.loop, cluster(), node->pg_port, patience)
@@ -112,7 +113,7 @@ Outcome<void> Waiting::pooler() {
   std::string why;
   bool outdated = false;  // a stored password; waiting does not help, and the status that follows has the command
   bool may_ask = cluster.compose.has_value();  // there the role got its password when the database was made
-  auto done = until("the pooler to forward a write", [&] {
+  auto done = until(full_.sight.standby_cluster() ? "the pooler to forward a read" : "the pooler to forward a write", [&] {
     const auto* node = full_.sight.leader ? cluster.find_node(*full_.sight.leader) : nullptr;
     auto patience = std::min<Duration>(deadline_ - context_.loop.now(), 5s);
     Result<void> step = fail(Errc::unavailable, "no leader");
@@ -121,7 +122,10 @@ Outcome<void> Waiting::pooler() {
           [&](const Secret& password) { return ensure_pooler_login(context_.loop, superuser_at(cluster, node->pg_port), password, patience); });
     }
     may_ask = may_ask || step.has_value();
-    if (may_ask) step = write_at_port(context_.loop, cluster, cluster.pooler_port, patience);
+    if (may_ask) {
+      step = full_.sight.standby_cluster() ? client::read_once(context_.loop, superuser_at(cluster, cluster.pooler_port), patience)
+                                           : write_at_port(context_.loop, cluster, cluster.pooler_port, patience);
+    }
     if (!step) {
       why = step.error().text;
       look_now();
@@ -151,6 +155,7 @@ Outcome<void> Waiting::synchronous() {
   return until("the replicas to become synchronous", [&] {
     look_now();
     const Sight& sight = full_.sight;
+    if (sight.standby_cluster()) return true;
     if (!mode) {
       auto answer = rest_.call({.url = client::best_endpoint(sight) + "/config"}, 1s);
       auto config = answer && answer->status == 200 ? wire::parse_dynamic_config(answer->body) : fail(Errc::unavailable, "");
@@ -192,7 +197,8 @@ Outcome<void> Waiting::until(const std::string& what, const std::function<bool()
 
 Outcome<void> wait_serving(Progress& progress, Waiting& waiting, const local::ClusterFile& cluster) {
   if (auto done = waiting.leader(); !done) return done;
-  progress.phase(fmt::format("{} is the leader", *waiting.full().sight.leader));
+  const bool standby = waiting.full().sight.standby_cluster();
+  progress.phase(fmt::format("{} is the {}leader", *waiting.full().sight.leader, standby ? "standby " : ""));
   if (auto done = waiting.replicas(); !done) return done;
   size_t others = cluster.nodes.size() - 1;
   if (others > 0) progress.phase(fmt::format("{} replica{} streaming", others, others == 1 ? " is" : "s are"));
@@ -203,7 +209,7 @@ Outcome<void> wait_serving(Progress& progress, Waiting& waiting, const local::Cl
   }
   if (auto done = waiting.write(); !done) return done;
   if (auto done = waiting.pooler(); !done) return done;
-  if (waiting.pooler_checked()) progress.phase("a write through the pooler was acknowledged: ready");
+  if (waiting.pooler_checked()) progress.phase(standby ? "a read through the pooler succeeded: ready" : "a write through the pooler was acknowledged: ready");
   waiting.settle();
   return {};
 }

@@ -55,9 +55,11 @@ Outcome<void> start_monitoring(Context& context, const local::Machine& machine, 
                    "pgdba up --monitoring" + target.flag());
   net::forget_libpq_environment();  // PGPASSWORD of whoever calls would beat the passfile
   backup::Runner runner(context.loop, os::current_identity());
-  const auto role = role_sql(cluster).and_then(
-      [&](const std::string& sql) { return runner.ask(superuser_at(cluster, leader->pg_port), sql, 10s); });
-  const auto made = role.and_then([&](const net::Rows&) { return local::write_monitoring_specs(cluster); });
+  const auto role = role_sql(cluster).and_then([&](const std::string& sql) -> Result<void> {
+    if (sight.standby_cluster()) return {};  // its roles are replicated
+    return runner.ask(superuser_at(cluster, leader->pg_port), sql, 10s).map([](const net::Rows&) {});
+  });
+  const auto made = role.and_then([&] { return local::write_monitoring_specs(cluster); });
   if (!made) return tl::unexpected(as_failure(made.error()));
   const uint16_t port = cluster.monitoring->prometheus_port;
   const BootTime deadline = context.loop.after(kPrometheusStarts);

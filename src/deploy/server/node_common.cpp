@@ -235,33 +235,36 @@ Outcome<void> enlist_self(Context& context, const node::NodeFile& node, BootTime
   });
 }
 
-Outcome<void> wait_write(Context& context, const node::NodeFile& as_known, BootTime deadline) {
+Outcome<void> wait_write(Context& context, const node::NodeFile& as_known, BootTime deadline,
+                         const std::string& report) {
   node::NodeFile node = as_known;
   Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
-  bool may_ask = false;
-  return wait_until(context, node, deadline, "a write through the pooler", [&]() -> Result<void> {
-    if (!may_ask) {
-      // The role's password is a matter of the database, so it is set where the primary is.
-      const Sight sight = client::observe(rest, target, 1s);
-      const auto leader =
-          std::ranges::find_if(node.servers, [&](const node::Server& server) { return sight.leader == server.name; });
-      if (leader == node.servers.end()) {
-        // Others may have joined since this server last heard of it.
-        node.servers = newest_servers(context, node);
-        target.members = node_target(node).members;
-        return fail(Errc::unavailable, sight.problems.empty() ? "no primary yet" : join(sight.problems, "; "));
-      }
-      const auto secrets = node::ensure_secrets(node);  // the keeper may have fetched rotated passwords
-      if (!secrets) return tl::unexpected(secrets.error());
-      if (auto set = ensure_pooler_login(context.loop, node::superuser_at(node, leader->address, node::kPostgresPort),
-                                         secrets->pooler, 3s);
-          !set)
-        return set;
-      may_ask = true;
+  bool standby = false;
+  auto served = wait_until(context, node, deadline, "a write through the pooler", [&]() -> Result<void> {
+    // The role's password is a matter of the database, so it is set where the primary is.
+    const Sight sight = client::observe(rest, target, 1s);
+    const auto leader =
+        std::ranges::find_if(node.servers, [&](const node::Server& server) { return sight.leader == server.name; });
+    if (leader == node.servers.end()) {
+      // Others may have joined since this server last heard of it.
+      node.servers = newest_servers(context, node);
+      target.members = node_target(node).members;
+      return fail(Errc::unavailable, sight.problems.empty() ? "no primary yet" : join(sight.problems, "; "));
     }
-    return client::write_once(context.loop, node::superuser_at(node, "127.0.0.1", node::kPoolerPort), 5s);
+    const auto secrets = node::ensure_secrets(node);  // the keeper may have fetched rotated passwords
+    if (!secrets) return tl::unexpected(secrets.error());
+    if (auto set = ensure_pooler_login(context.loop, node::superuser_at(node, leader->address, node::kPostgresPort),
+                                       secrets->pooler, 3s);
+        !set)
+      return set;
+    standby = sight.standby_cluster();
+    const auto probe = standby ? client::read_once : client::write_once;
+    return probe(context.loop, node::superuser_at(node, "127.0.0.1", node::kPoolerPort), 5s);
   });
+  if (served && !report.empty())
+    context.progress.phase(standby ? "a read through this server's pooler succeeded" : report);
+  return served;
 }
 
 Outcome<std::string> join_line(const Context& context, const node::NodeFile& node, int servers, node::Role role) {

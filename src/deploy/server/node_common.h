@@ -62,8 +62,10 @@ Outcome<void> patch_dynamic_config(Context& context, const node::NodeFile& node,
                                    const wire::JsonValue& patch, BootTime deadline, const std::string& what);
 // Puts this server on the list in a new etcd, as soon as that answers.
 Outcome<void> enlist_self(Context& context, const node::NodeFile& node, BootTime deadline);
-// A write through this server's pooler, acknowledged; as the cluster's user.
-Outcome<void> wait_write(Context& context, const node::NodeFile& node, BootTime deadline);
+// A write through this server's pooler, acknowledged; as the cluster's user. In a standby cluster, a read.
+// Unless `report` is empty, prints it after a write, or a corresponding line after a read.
+Outcome<void> wait_write(Context& context, const node::NodeFile& node, BootTime deadline,
+                         const std::string& report = {});
 
 // node_pooler.cpp
 Done verify_pooler_host(Context& context, const node::NodeFile& node, BootTime deadline);

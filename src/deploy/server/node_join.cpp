@@ -187,7 +187,12 @@ Outcome<void> wait_counted_on(Context& context, const NodeFile& node, BootTime d
   return wait_until(context, node, deadline, "this server to follow the primary", [&]() -> Result<void> {
     const Sight sight = client::observe(rest, target, 1s);
     const MemberSight* self = sight.find(node.self.name);
-    if (self != nullptr && (self->in_sync() || sight.leader == self->name)) return {};
+    const bool standby = sight.standby_cluster();
+    if (self != nullptr && (self->in_sync() || sight.leader == self->name || (standby && self->state == "streaming"))) {
+      context.progress.phase(standby ? "PostgreSQL is a member of the standby cluster"
+                                     : "PostgreSQL follows the primary as a synchronous standby");
+      return {};
+    }
     return fail(Errc::unavailable,
                 self == nullptr ? "its agent has not registered yet" : fmt::format("it is {}", self->state));
   });
@@ -197,9 +202,8 @@ Done verify_joined(Context& context, const NodeFile& node, const os::Identity& o
   if (!node.self.has_data()) return verify_services(context, node, owner, deadline);
   const os::ActAs act(owner);
   if (auto follows = wait_counted_on(context, node, deadline); !follows) return tl::unexpected(follows.error());
-  context.progress.phase("PostgreSQL follows the primary as a synchronous standby");
-  if (auto wrote = wait_write(context, node, deadline); !wrote) return tl::unexpected(wrote.error());
-  context.progress.phase("a write through this server's pooler was acknowledged");
+  const auto served = wait_write(context, node, deadline, "a write through this server's pooler was acknowledged");
+  if (!served) return tl::unexpected(served.error());
   return Exit::done;
 }
 

@@ -34,7 +34,8 @@ Outcome<ServerList> list_servers(Context& context, const NodeOptions& options) {
   for (node::Server& host : newest_pooler_hosts(context, *node)) hosts.push_back(std::move(host));
   for (const node::Server& server : hosts) {
     const MemberSight* seen = sight.find(server.name);
-    const std::string state = seen == nullptr ? "missing" : sight.leader == server.name ? "primary" : seen->state;
+    const char* leader = sight.standby_cluster() ? "standby leader" : "primary";
+    const std::string state = seen == nullptr ? "missing" : sight.leader == server.name ? leader : seen->state;
     out.servers.push_back({server.name, server.address, server.has_data() ? state : "none",
                            etcd_role(out.quorum, server), server.authority, server.certificate_ends,
                            node::role_name(server.role)});

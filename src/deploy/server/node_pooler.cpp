@@ -9,13 +9,14 @@ namespace pgdba::deploy {
 
 namespace {
 
-Task<Result<void>> query_through_pooler(net::Loop& loop, net::PgTarget target, BootTime deadline) {
+// True: the query reached a standby leader. The pooler has verified the role of the server.
+Task<Result<bool>> query_through_pooler(net::Loop& loop, net::PgTarget target, BootTime deadline) {
   net::PgConnection connection(loop);
-  if (auto open = co_await connection.connect(std::move(target), deadline); !open) co_return open;
+  if (auto open = co_await connection.connect(std::move(target), deadline); !open)
+    co_return tl::unexpected(open.error());
   const auto rows = co_await connection.query("SELECT 1 WHERE NOT pg_catalog.pg_is_in_recovery()", {}, deadline);
   if (!rows) co_return tl::unexpected(rows.error());
-  if (rows->empty()) co_return fail(Errc::unavailable, "the pooler connected to a replica");
-  co_return Result<void>();
+  co_return rows->empty();
 }
 
 // False: this is a dry run.
@@ -44,13 +45,16 @@ Done verify_pooler_host(Context& context, const node::NodeFile& node, BootTime d
   if (!secrets) return tl::unexpected(as_failure(secrets.error()));
   net::PgTarget target = node::superuser_at(node, "127.0.0.1", node::kPoolerPort);
   target.user = local::kPoolerUser;
+  bool standby = false;
   const auto served = wait_until(context, node, deadline, "a query through the pooler", [&] {
     target.password = node::ensure_secrets(node).value_or(*secrets).pooler;  // the keeper may fetch a rotated one
     const BootTime soon = context.loop.after(5s);
-    return net::run_blocking(context.loop, query_through_pooler(context.loop, target, soon), soon + 100ms);
+    return net::run_blocking(context.loop, query_through_pooler(context.loop, target, soon), soon + 100ms)
+        .map([&](bool in_recovery) { standby = in_recovery; });
   });
   if (!served) return tl::unexpected(served.error());
-  context.progress.phase("a query through this host's pooler reached the primary");
+  context.progress.phase(
+      fmt::format("a query through this host's pooler reached the {}", standby ? "standby leader" : "primary"));
   return Exit::done;
 }
 

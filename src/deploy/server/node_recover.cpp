@@ -98,7 +98,7 @@ Outcome<void> lead_alone(Context& context, const NodeFile& node, BootTime deadli
     return fail(Errc::unavailable, answer ? answer->body : answer.error().text);
   });
   if (!leads) return leads;
-  return wait_write(context, node, deadline);
+  return wait_write(context, node, deadline, "a write through the pooler was acknowledged by this server only");
 }
 
 }  // namespace
@@ -134,7 +134,6 @@ Outcome<std::string> node_recover(Context& context, const NodeOptions& options) 
   if (auto leads = lead_alone(context, *node, context.loop.after(from_seconds(options.timeout_s))); !leads)
     return tl::unexpected(leads.error());
   if (auto done = os::remove_tree(recovery_mark(*node)); !done) return tl::unexpected(as_failure(done.error()));
-  context.progress.phase("a write through the pooler was acknowledged by this server only");
   if (!node->self.authority) return std::string();
   auto line = join_line(context, *node, 2);
   if (!line) return tl::unexpected(line.error());

@@ -109,8 +109,8 @@ Done verify_services(Context& context, node::NodeFile node, const os::Identity& 
   if (!node.self.has_data()) return Exit::done;
   if (auto ready = wait_for_own_postgres(context, node, deadline); !ready) return tl::unexpected(ready.error());
   context.progress.phase("PostgreSQL is running on this server");
-  if (auto wrote = wait_write(context, node, deadline); !wrote) return tl::unexpected(wrote.error());
-  context.progress.phase("a write through this server's pooler was acknowledged");
+  const auto served = wait_write(context, node, deadline, "a write through this server's pooler was acknowledged");
+  if (!served) return tl::unexpected(served.error());
   return Exit::done;
 }
 

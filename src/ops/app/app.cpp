@@ -7,6 +7,7 @@
 #include "net/password.h"
 #include "ops/action.h"
 #include "ops/app/app_login.h"
+#include "ops/standby_cluster.h"
 
 namespace pgdba::ops {
 
@@ -76,6 +77,7 @@ Outcome<void> AppCommand::connect() {
 // The lock also waits for a statement that a killed command left running.
 Outcome<void> AppCommand::load(bool lock) {
   if (auto ready = check_app_name(options_.name).and_then([&] { return connect(); }); !ready) return ready;
+  if (auto primary = require_primary(*action_, "change applications"); lock && !primary) return primary;
   if (lock && !context_.progress.dry_run()) {
     auto locked = session_.execute(
         fmt::format("SELECT pg_advisory_lock(hashtext('pgdba app'), hashtext({}))", net::quote_literal(options_.name)));

@@ -8,6 +8,7 @@
 
 #include "base/human.h"
 #include "ops/backup/backup_parts.h"
+#include "ops/standby_cluster.h"
 
 namespace pgdba::ops {
 
@@ -32,6 +33,8 @@ Outcome<wire::JsonValue> drill_somewhere(const BackupSite& site, const wire::Jso
 Done backup_drill(Context& context, const BackupOptions& options) {
   const auto site = BackupSite::find_enabled(context, options.target);
   if (!site) return tl::unexpected(site.error());
+  if (auto primary = require_primary(*site->action, "run a restore test"); !primary)
+    return tl::unexpected(primary.error());
   context.progress.restart_clock();
   auto done = site->run_on_leader(job("flush"));
   if (done) done = drill_somewhere(*site, (*done)["xid"]);

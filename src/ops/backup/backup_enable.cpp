@@ -11,6 +11,7 @@
 #include "net/certificates.h"
 #include "ops/backup/backup_parts.h"
 #include "ops/backup/backup_place.h"
+#include "ops/standby_cluster.h"
 
 namespace pgdba::ops {
 
@@ -167,6 +168,8 @@ Done restart_for_archiving(Context& context, const deploy::TargetOptions& target
 Done backup_enable(Context& context, const BackupOptions& options) {
   const auto site = BackupSite::find(context, options.target);
   if (!site) return tl::unexpected(site.error());
+  if (auto primary = require_primary(*site->action, "enable backups"); !primary)
+    return tl::unexpected(primary.error());
   auto setup = plan_setup(context, options, *site);
   if (!setup) return tl::unexpected(setup.error());
   auto good = check_setup(*site, *setup);

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "ops/backup/restore_parts.h"
+#include "ops/standby_cluster.h"
 #include "ops/upgrade/upgrade.h"
 
 namespace pgdba::ops {
@@ -119,6 +120,8 @@ Done restore_in_place(Context& context, const RestoreOptions& options, const bac
   Progress& progress = context.progress;
   auto site = BackupSite::find(context, options.target);
   if (!site) return tl::unexpected(site.error());
+  if (auto primary = require_primary(*site->action, "restore in place"); !primary)
+    return tl::unexpected(primary.error());
   const bool ask = options.confirm != site->name();
   if (ask && !progress.dry_run() && (!options.confirm.empty() || !progress.interactive()))
     return give_up(Exit::refused, "an in-place restore must be confirmed with the cluster name; nothing was changed",

@@ -158,6 +158,7 @@ void cluster_facts(const Sight& sight, const std::string& config, const Commands
   Fact fact = commands.row("");
   fact.set("members", static_cast<double>(sight.members.size())).set("paused", sight.pause ? "t" : "f");
   fact.set("programs", differing(programs)).set("servers", differing(servers));
+  if (sight.standby_cluster()) return facts[doctor::kCluster].push_back(std::move(fact));  // no commits, no backups
   if (sight.leader_answers)
     fact.set("in_sync", static_cast<double>(std::ranges::count_if(sight.members, &MemberSight::in_sync)));
   if (auto read = wire::parse_dynamic_config(config)) {

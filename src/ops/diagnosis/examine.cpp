@@ -73,6 +73,7 @@ void ask_members(Context& context, Examination& seen, const Commands& commands, 
 }
 
 void dead_row_facts(net::Loop& loop, Examination& seen, const Commands& commands, Duration timeout) {
+  if (seen.full.sight.standby_cluster()) return;
   const auto primary = std::ranges::find(seen.doors, seen.full.sight.leader.value_or(""), &deploy::Door::member);
   // A primary that could not be queried has been reported already.
   if (primary == seen.doors.end() || std::ranges::count(seen.unknown, primary->member, &Unknown::member) > 0) return;
@@ -129,6 +130,7 @@ void await_backup_figures(Rest& rest, const Deployment& deployment, Examination&
   const auto plan =
       wire::parse_backup_plan(wire::parse_json_value(seen.config).value_or(wire::JsonValue())[wire::kBackupKey]);
   const BootTime deadline = rest.loop().after(3s);
+  if (seen.full.sight.standby_cluster()) return;
   while (plan && plan->enabled && seen.full.sight.leader_answers && rest.loop().now() < deadline) {
     const auto& own = seen.full.sight.leader_sight()->status->pgdba;
     const auto figures = wire::parse_json_value(own ? own->backup : "").value_or(wire::JsonValue());

@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "ops/standby_cluster.h"
 #include "ops/upgrade/upgrade_session.h"
 #include "os/files.h"
 
@@ -67,6 +68,7 @@ void set_upgrade_patches(UpgradeSession& session, const JsonValue& settings, con
 Outcome<void> plan_upgrade(UpgradeSession& session) {
   const UpgradeOptions& options = session.options;
   const Sight& sight = session.sight();
+  if (auto primary = require_primary(*session.site.action, "upgrade PostgreSQL"); !primary) return primary;
   if (sight.pause) return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume");
   if (!sight.healthy())
     return give_up(Exit::refused, "the cluster must be healthy: " + join(sight.problems, "; "), "pgdba doctor");

@@ -23,6 +23,7 @@ Task<Result<net::Rows>> read_monitor_login(net::Loop& loop, NodeFile node, std::
   if (!open) co_return tl::unexpected(open.error());
   const std::string sql = fmt::format(
       "SELECT {} AS address, NOT pg_is_in_recovery() AS is_primary, pg_read_file({}, 0, 4096, true) AS password,"
+      " current_setting('pgdba.ha_config', true) LIKE '% upstream=remote %' AS is_standby_leader,"
       " (SELECT rolpassword FROM pg_authid WHERE rolname = '{}') AS verifier",
       net::quote_literal(address), net::quote_literal(monitor_password_file(node)), local::kMonitorUser);
   co_return co_await db.query(sql, {}, deadline);
@@ -50,7 +51,8 @@ Task<Result<MonitorLogin>> find_monitor_login(net::Loop& loop, NodeFile node) {
       continue;
     }
     candidates.emplace_back(std::string(trim(rows->text(0, "password").value_or(""))));
-    if (rows->boolean(0, "is_primary") != true) continue;
+    if (rows->boolean(0, "is_primary") != true && rows->boolean(0, "is_standby_leader") != true) continue;
+    out.standby = rows->boolean(0, "is_primary") != true;
     out.primary = rows->text(0, "address").value_or("");
     verifier = rows->text(0, "verifier").value_or("");
   }
@@ -59,6 +61,11 @@ Task<Result<MonitorLogin>> find_monitor_login(net::Loop& loop, NodeFile node) {
   for (const Secret& password : candidates) {
     if (!out.password && !password.empty() && wire::password_matches(verifier, local::kMonitorUser, password))
       out.password = password;
+  }
+  if (out.standby && !out.password) {
+    co_return fail(Errc::denied, fmt::format("a standby cluster cannot set the password of role {}: enable monitoring "
+                                             "on the primary site, then copy its file secrets/monitor to {}",
+                                             local::kMonitorUser, monitor_password_file(node)));
   }
   co_return out;
 }
@@ -71,6 +78,7 @@ Result<void> store_monitor_password(const NodeFile& node, const Secret& password
 Result<void> ensure_monitor_login(net::Loop& loop, const NodeFile& node, const MonitorLogin& login) {
   const auto password = login.password ? Result<Secret>(*login.password) : local::generate_secret();
   if (!password) return tl::unexpected(password.error());
+  if (login.standby) return store_monitor_password(node, *password);
   std::string sql = fmt::format(
       "DO $$BEGIN IF to_regrole('{0}') IS NULL THEN CREATE ROLE {0}; END IF; END$$;"
       "GRANT pg_monitor TO {0}; GRANT CONNECT ON DATABASE postgres TO {0}; ALTER ROLE {0} LOGIN",

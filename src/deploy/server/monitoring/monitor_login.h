@@ -14,6 +14,7 @@ struct MonitorLogin {
   std::string primary;             // its address
   bool has_password = false;       // in PostgreSQL
   std::optional<Secret> password;  // none: no reachable server stores it
+  bool standby = false;            // `primary` is a standby leader
 };
 
 std::string monitor_password_file(const NodeFile& node);

@@ -1,0 +1,114 @@
+#include "ops/standby_cluster.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <limits>
+
+#include "base/text.h"
+#include "base/units.h"
+#include "ops/upgrade/upgrade.h"
+#include "wire/config_json.h"
+
+namespace pgdba::ops {
+
+namespace {
+
+constexpr Duration kRoleChangeTimeout = 120s;
+
+// Only values that differ from `before` are checked. Empty: there is no error.
+std::string standby_section_error(const wire::JsonValue& before, const wire::JsonValue& after) {
+  const std::vector<std::string> known = {"host",
+                                          "port",
+                                          "primary_slot_name",
+                                          "application_name",
+                                          "restore_command",
+                                          "archive_cleanup_command",
+                                          "recovery_min_apply_delay",
+                                          "create_replica_methods"};
+  if (after.as_object() == nullptr) return {};
+  for (const auto& [name, value] : *after.as_object()) {
+    if (value == before[name]) continue;
+    if (std::ranges::count(known, name) == 0) {
+      const auto guess = nearest(name, known);
+      return fmt::format("standby_cluster.{} is not a setting{}", name,
+                         guess ? fmt::format("; did you mean {}?", *guess) : "");
+    }
+    if (name != "recovery_min_apply_delay") continue;
+    const auto delay = parse_duration(
+        value.as_text() != nullptr ? *value.as_text() : wire::format_json_value(value, JsonStyle::compact), 1ms);
+    if (!delay || *delay < Duration{} || to_ms(*delay) > std::numeric_limits<int32_t>::max())
+      return "standby_cluster.recovery_min_apply_delay must be a duration between 0 and 24d, such as 30min";
+  }
+  return {};
+}
+
+std::string own_member_error(const Sight& sight, const model::StandbyCluster& standby) {
+  for (const std::string& url : standby.conn_urls) {
+    const auto address = wire::parse_conn_url(url);
+    for (const MemberSight& member : sight.members) {
+      if (address && member.host == address->host && member.port == address->port)
+        return fmt::format("standby_cluster.host names {}, which is a member of this cluster", member.name);
+    }
+  }
+  return {};
+}
+
+}  // namespace
+
+Outcome<void> require_primary(const ClusterAction& action, std::string_view what) {
+  if (!action.before.standby_cluster()) return {};
+  return give_up(Exit::refused, fmt::format("cannot {} in a standby cluster", what),
+                 "the same command on the primary cluster, or first: pgdba cluster promote" + action.target.flag());
+}
+
+Outcome<RoleChange> check_role_change(const ClusterAction& action, const std::string& before, const std::string& after,
+                                      bool force) {
+  const auto section = [](const std::string& json) -> wire::JsonValue {
+    return wire::parse_json_value(json).value_or(wire::JsonValue())["standby_cluster"];
+  };
+  const auto current = wire::parse_dynamic_config(before), wanted = wire::parse_dynamic_config(after);
+  if (!current || !wanted || section(before) == section(after)) return RoleChange::none;
+  const auto& standby = wanted->config.standby_cluster;
+  std::string error = standby_section_error(section(before), section(after));
+  if (error.empty() && standby) error = own_member_error(action.before, *standby);
+  if (!error.empty() && !force)
+    return give_up(Exit::refused, "the configuration was not changed: " + error,
+                   "correct it; --force stores it anyway");
+  if (!standby && !section(after).is_null())
+    action.progress().warn("standby_cluster has no effect without host, port or restore_command");
+  if (standby.has_value() == current->config.standby_cluster.has_value()) return RoleChange::none;
+  if (auto allowed = refuse_during_upgrade(action.before); !allowed) return tl::unexpected(allowed.error());
+  if (wanted->config.site.linked && !force) {
+    return give_up(Exit::refused, "this cluster is one of two sites, whose roles must change together",
+                   fmt::format("pgdba cluster {}{}", standby ? "demote" : "promote", action.target.flag()));
+  }
+  action.progress().warn(standby ? "this demotes the cluster: it stops accepting writes, and data that the remote "
+                                   "primary does not have can be discarded"
+                                 : "this promotes the cluster: it stops replicating and accepts writes; stop or demote "
+                                   "the remote primary first");
+  if (!wanted->config.pause) return standby ? RoleChange::demotion : RoleChange::promotion;
+  action.progress().warn("the cluster is paused; to complete the change, run: pgdba cluster resume" +
+                         action.target.flag());
+  return RoleChange::none;
+}
+
+Outcome<void> await_role_change(ClusterAction& action, RoleChange change) {
+  if (change == RoleChange::none) return {};
+  const bool demotion = change == RoleChange::demotion;
+  const auto changed = [&](const Sight& sight) {
+    return sight.standby_cluster() == demotion && (demotion || sight.leader_answers);
+  };
+  const auto after = action.wait_until(changed, action.context.loop.after(kRoleChangeTimeout));
+  if (!after) {
+    return give_up(Exit::timed_out,
+                   fmt::format("the configuration is stored, but the {} has not completed yet",
+                               demotion ? "demotion" : "promotion"),
+                   action.status_command());
+  }
+  action.context.progress.phase(
+      fmt::format("{} is the {}", after->leader.value_or(""), demotion ? "standby leader" : "primary"));
+  return {};
+}
+
+}  // namespace pgdba::ops

@@ -1,0 +1,21 @@
+// Standby clusters in operations: commands that need a primary, and changes of the `standby_cluster` setting.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "ops/action.h"
+
+namespace pgdba::ops {
+
+// Fails in a standby cluster. `what` completes "cannot ...".
+Outcome<void> require_primary(const ClusterAction& action, std::string_view what);
+
+enum class RoleChange { none, demotion, promotion };
+
+// Compares two dynamic configurations, validates the new `standby_cluster`, and warns of a demotion or promotion.
+Outcome<RoleChange> check_role_change(const ClusterAction& action, const std::string& before, const std::string& after,
+                                      bool force);
+Outcome<void> await_role_change(ClusterAction& action, RoleChange change);
+
+}  // namespace pgdba::ops
