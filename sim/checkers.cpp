@@ -187,6 +187,7 @@ void Checkers::on_deadline(int member, model::LeaseId lease, BootTime deadline) 
 
 void Checkers::on_term(const model::TermRecord& term, const std::string& leader_before) {
   if (world_.remote_site) world_.remote_site->on_term(term);
+  if (term.cause == "standby") newest_ = -1;
   int member = world_.find(term.leader);
   if (member < 0 || term.leader != leader_before) return;
   const Postgres& pg = world_.node(member).pg;

@@ -91,10 +91,14 @@ const std::map<std::string_view, Recipe> kRecipes = {
     {"l8", {SyncMode::off, {Kind::scene}, 10s, calm_and_long}},
     {"l6", {SyncMode::quorum, {Kind::power_loss}, 8s, calm}},
     {"c1", {SyncMode::quorum, {Kind::kill_agent}, 15s, calm}},
-    {"c2", {SyncMode::quorum, {Kind::kill_agent}, 15s, calm}},
+    {"c2", {SyncMode::quorum, {Kind::kill_agent}, 15s,
+            [](Plan& plan, Random& random) {
+              calm(plan, random);
+              plan.think = 1s;  // the remote primary writes more
+            }}},
     {"c3", {SyncMode::quorum, {Kind::kill_agent}, 15s, calm}},
+    {"c4", {SyncMode::quorum, {Kind::kill_agent}, 15s, calm}},
     {"c5", {SyncMode::quorum, {Kind::kill_agent}, 15s, calm}},
-    {"c6", {SyncMode::quorum, {Kind::kill_agent}, 15s, calm}},
     {"d1", {SyncMode::quorum, {Kind::scene}, 10s, calm}},
     {"d2", {SyncMode::quorum, {Kind::scene}, 10s, calm}},
     {"h2", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
@@ -208,7 +212,7 @@ const std::vector<Focus>& focuses() {
       {"w12", 20}, {"w13", 600}, {"w14", 20}, {"l1", 20}, {"l2", 20}, {"l3", 20}, {"l5", 20}, {"l7", 20}, {"l8", 20}, {"g1", 20},  {"g2", 20}, {"g4", 20}, {"g7", 20}, {"g8", 20},
       {"h1", 20}, {"h2", 20},  {"h3", 60}, {"h4", 60},  {"y1", 20}, {"y2", 600}, {"y3", 200}, {"y4", 20}, {"y6", 60}, {"r1", 20}, {"r2", 20},
       {"r3", 20, true}, {"r4", 60, true}, {"s1", 20}, {"l6", 20}, {"d1", 20}, {"d2", 20},
-      {"c1", 40}, {"c2", 40}, {"c3", 60}, {"c5", 40}, {"c6", 100},
+      {"c1", 40}, {"c2", 40}, {"c3", 60}, {"c4", 40}, {"c5", 100},
       {"q1", 40}, {"q2", 40}, {"q3", 40}, {"q4", 40}, {"q5", 40}, {"q6", 40}, {"q7", 40},
       {"t1", 60}, {"t2", 60}, {"t3", 20}, {"t4", 20},
   };

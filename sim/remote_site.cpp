@@ -7,7 +7,7 @@
 namespace pgdba::sim {
 
 void draw_remote_site(Plan& plan) {
-  static const std::set<std::string_view> kFocuses = {kStandbyFocus, "l6", "c1", "c2", "c3", "c5", "c6"};
+  static const std::set<std::string_view> kFocuses = {kStandbyFocus, "l6", "c1", "c2", "c3", "c4", "c5"};
   Random dice(plan.seed * 0x9E3779B97F4A7C15ULL + 36);
   plan.remote_site = kFocuses.contains(plan.focus) || (plan.focus.empty() && plan.poolers == 0 && dice.below(6) == 0);
   if (!plan.remote_site) return;
@@ -231,7 +231,7 @@ void RemoteSite::on_primary(int member) {
     world_.checkers.violate("B", world_.name(member) + " became the primary of a standby cluster (L6)");
   }
   if (required_ && world_.plan.mode != model::SyncMode::off && !holds(world_.records, pg.dir.wal, *required_)) {
-    world_.checkers.violate("A", world_.name(member) + " was promoted without the end of the other site's WAL (C6)");
+    world_.checkers.violate("A", world_.name(member) + " was promoted without the end of the other site's WAL (C5)");
   }
 }
 
@@ -247,7 +247,7 @@ void RemoteSite::on_replace(int member, int source) {
     return world_.records[id].acknowledged && !holds(world_.records, replacement, id);
   };
   if (phase_ == Phase::unsaved && member == world_.leader() && std::ranges::any_of(wal, lost)) {
-    world_.checkers.violate("A", world_.name(member) + " discards acknowledged writes that were not saved (C5)");
+    world_.checkers.violate("A", world_.name(member) + " discards acknowledged writes that were not saved (C4)");
   }
 }
 

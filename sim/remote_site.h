@@ -2,7 +2,7 @@
 // sides.
 //
 // The remote servers fail over and lose the end of their WAL, and a deposed one keeps answering for a while. Roles are
-// swapped as planned, or by force while the simulated cluster keeps writing. This class checks rules L6 and C1 to C6.
+// swapped as planned, or by force while the simulated cluster keeps writing. This class checks rules L6 and C1 to C5.
 #pragma once
 
 #include <array>

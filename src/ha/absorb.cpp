@@ -224,7 +224,7 @@ void Core::Impl::note_cluster() {
   if (!etcd.reset_at && newer_term && etcd.revision != c().revision) {
     etcd.last_known.term = c().term;
     etcd.last_known.sync = c().sync;
-    if (etcd.last_known.timelines.size() != c().timelines.size()) etcd.last_known.timelines = c().timelines;
+    if (etcd.last_known.timelines != c().timelines) etcd.last_known.timelines = c().timelines;
     etcd.last_known.initialize = c().initialize;
     for (const auto& [name, member] : c().members) etcd.members.insert(name);
   }

@@ -379,7 +379,7 @@ void Core::Impl::requests() {
         break;
       case Request::Kind::reinitialize:
         if (orders.reinitialize == r.id || orders.reinitialized == r.id) break;
-        if ((owner() || leader_name() == self.name) && !(r.force && in_standby_term() && !site_superseded() && of_remote_primary() && !has_unsaved_wal())) {
+        if ((owner() || leader_name() == self.name) && !(r.force && in_standby_term())) {
           emit(Answer{r.id, false, "I am the leader, can not reinitialize"}, "the leader holds the data");
         } else if (!c().leader) {
           emit(Answer{r.id, false, "Cluster has no leader, can not reinitialize"}, "no leader to clone from");

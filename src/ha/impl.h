@@ -15,7 +15,7 @@
 //   reads.cpp      a former primary while etcd does not answer (G8)
 //   standby_term.cpp    demotion and promotion of the cluster, election of a standby leader (L6, C1)
 //   standby_leader.cpp  the leader of a standby cluster (C2)
-//   remote_primary.cpp  its source, and data that has diverged from it (C3-C5)
+//   remote_primary.cpp  its source, and data that has diverged from it (C3-C4)
 //   newcomer.cpp   a server or backup that was there before pgdba (G7)
 //   primary.cpp    the owner of the lock: start or promote, lead, keep the sync set (6), the gate
 //   history.cpp    the timelines before ours
@@ -312,6 +312,9 @@ struct Core::Impl {
   void note_end_of_wal();
   [[nodiscard]] WalRelation relation_to(UpstreamHistory source) const;
   [[nodiscard]] std::string why_keep_diverged_data(const UpstreamHistory& source) const;
+  [[nodiscard]] bool written_here(uint32_t timeline) const;  // by a primary of this cluster
+  [[nodiscard]] bool may_be_deposed(const UpstreamHistory& source) const;
+  [[nodiscard]] bool on_replaced_timeline() const;
   [[nodiscard]] bool has_unsaved_wal() const;
   void copy_remote_primary(const std::string& why, bool by_clone);
 

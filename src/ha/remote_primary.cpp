@@ -2,8 +2,8 @@
 //
 // Invariant (C3): data is discarded only for a remote primary of the same database system, which answered after local
 // WAL stopped advancing, and which is not older than a timeline that came from the remote side.
-// Invariant (C4): the standby leader replaces its data before the other members do, so that a copy remains.
-// Invariant (C5): a site does not discard WAL that it wrote itself until that WAL has been saved.
+// Invariant: the standby leader replaces its data before the other members do, so that a copy remains.
+// Invariant (C4): a site does not discard WAL that it wrote itself until that WAL has been saved.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -92,13 +92,21 @@ WalRelation Core::Impl::relation_to(UpstreamHistory source) const {
   return compare_wal(pg(), known_local_wal(), source);
 }
 
+bool Core::Impl::written_here(uint32_t timeline) const {
+  const auto record = c().timelines.find(timeline);
+  return record != c().timelines.end() && !record->second.value.node.empty() &&
+         (term_of(timeline) || !pg().timeline_nonces.contains(timeline));
+}
+
+bool Core::Impl::may_be_deposed(const UpstreamHistory& source) const {
+  const uint32_t timeline = known_local_wal().timeline;
+  return rules.c3_no_older_primary && source.timeline < timeline && !written_here(timeline);
+}
+
 // Why the standby leader must keep its diverged data; empty if it may replace it.
 std::string Core::Impl::why_keep_diverged_data(const UpstreamHistory& source) const {
   if (source.in_recovery) return "that server is not a primary";
-  const uint32_t timeline = known_local_wal().timeline;
-  const auto record = c().timelines.find(timeline);
-  const bool written_here = record != c().timelines.end() && !record->second.value.node.empty();
-  if (rules.c3_no_older_primary && source.timeline < timeline && !written_here) {
+  if (may_be_deposed(source)) {
     return fmt::format(
         "that server is on an older timeline and may have been deposed; to discard the newer data, run: "
         "pgdba cluster reinit {} --force",
@@ -115,7 +123,7 @@ std::string Core::Impl::why_keep_diverged_data(const UpstreamHistory& source) co
 
 bool Core::Impl::has_unsaved_wal() const {
   const Lsn written = c().term->value.demoted_at;
-  return rules.c5_save_own_wal && config().site.linked && written != Lsn{} && config().site.saved_lsn != written;
+  return rules.c4_save_own_wal && config().site.linked && written != Lsn{} && config().site.saved_lsn != written;
 }
 
 // For a standby leader, and for a member of a standby cluster in which no member has data.
@@ -141,6 +149,13 @@ void Core::Impl::copy_remote_primary(const std::string& why, bool by_clone) {
   // A stale view could hide a promotion of this cluster.
   if (!local_ready() || !dcs_ready() || now > c().as_of + b.ttl) return;
   replace_data(why, by_clone, model::kRemotePrimary, source == nullptr ? "" : source->from);
+}
+
+// PostgreSQL streams by timeline number, even after the standby leader has replaced the timeline of that number (C2).
+bool Core::Impl::on_replaced_timeline() const {
+  const uint32_t timeline = known_local_wal().timeline;
+  return led_by_standby() && c().timelines.contains(timeline) && pg().timeline_nonces.contains(timeline) &&
+         !term_of(timeline);
 }
 
 // find_divergence() for a member that follows a standby leader. It can be ahead of that leader without having diverged.
@@ -172,11 +187,12 @@ Core::Impl::Divergence Core::Impl::divergence_in_standby_cluster(std::string& wh
   }
   const WalRelation to_remote = relation_to(*source);
   const bool leader_follows = member.replication_state == "streaming" && leader.timeline == source->timeline;
-  const bool source_is_older =
-      rules.c3_no_older_primary && source->timeline < remote.end.timeline && term_of(remote.end.timeline);
-  if (leader_follows && !source_is_older && to_remote == WalRelation::diverged) return Divergence::rewind;
-  if (leader_follows && to_remote == WalRelation::collision) return Divergence::clone;
-  why += ": waiting until the standby leader follows the remote primary";
+  if (leader_follows && !may_be_deposed(*source)) {
+    if (to_remote == WalRelation::diverged) return Divergence::rewind;
+    if (to_remote == WalRelation::collision) return Divergence::clone;
+  }
+  why +=
+      ": waiting until it follows the newest remote primary; to clone it now, run: pgdba cluster reinit " + self.name;
   return Divergence::unknown;
 }
 

@@ -69,8 +69,8 @@ struct StandbyClusterRules {
   bool c1_demoted_wal = true;        // a member that lacks WAL from before the demotion does not lead
   bool c2_remote_marks = true;       // timelines of two clusters compare by mark
   bool c3_no_older_primary = true;   // no rewind to a remote primary that a later one has replaced
-  bool c5_save_own_wal = true;       // a site's own diverged WAL is saved before a rewind
-  bool c6_required_position = true;  // a planned promotion needs all WAL of the other site
+  bool c4_save_own_wal = true;       // a site's own diverged WAL is saved before a rewind
+  bool c5_required_position = true;  // a planned promotion needs all WAL of the other site
 };
 
 // For an etcd without a trace of the cluster.

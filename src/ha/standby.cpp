@@ -111,7 +111,7 @@ void Core::Impl::follow() {
   }
   if (stopped() && !pg().all_dead && rules.g1_all_dead) return;
   const PgConfig want = follower_config();
-  if (!keep_streaming(want)) join_leader(want);
+  if (on_replaced_timeline() || !keep_streaming(want)) join_leader(want);
 }
 
 // Our initdb lost the race: its lease ended, and another member has made the cluster since. Other data is never given up for that.

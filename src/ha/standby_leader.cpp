@@ -34,6 +34,8 @@ bool Core::Impl::record_timelines(const UpstreamHistory* source) {
   std::map<uint32_t, std::string> marks;
   if (source != nullptr) marks = marks_of(*source);
   const auto recorded = c().timelines.find(own);
+  if (on_replaced_timeline() && source == nullptr && !remote_urls().empty())
+    return true;  // the remote primary decides which one counts
   const auto begin = pg().timeline_starts.find(own);
   marks.emplace(own, recorded != c().timelines.end()
                          ? recorded->second.value.nonce
@@ -47,24 +49,27 @@ bool Core::Impl::record_timelines(const UpstreamHistory* source) {
       if (local_ready()) emit(RecordTimeline{timeline, mark}, "a timeline of the remote primary");
       return false;
     }
-    if (term_of(timeline)) continue;
+    // Positions compare by term, so the remote primary's timeline must outrank those that this cluster has abandoned.
+    const model::Term term = term_of(timeline).value_or(0);
+    const bool current = source != nullptr && !source->in_recovery && timeline == source->timeline;
+    const auto outranks = [&](const auto& other) {
+      return !other.second.value.node.empty() && other.second.value.term > term;
+    };
+    if (term != 0 && !(current && std::ranges::any_of(c().timelines, outranks))) continue;
     txn.puts.emplace_back(Key{KeyKind::timeline, std::to_string(timeline)},
                           model::TimelineRecord{newest_term + 1, "", mark, 0, {}}, 0);
   }
-  // Timelines that this cluster began and that the remote primary has superseded must not outrank its own.
-  for (const auto& [timeline, record] : c().timelines) {
-    const bool abandoned = source != nullptr && !source->in_recovery && timeline > source->timeline &&
-                           (!record.value.node.empty() || pg().fresh_copy);
-    if (abandoned && txn.deletes.size() < kTimelinesWritten)
-      txn.deletes.push_back(Key{KeyKind::timeline, std::to_string(timeline)});
-  }
-  if (txn.puts.empty() && txn.deletes.empty() && (own == leader_timeline() || !end_of_local_wal())) return true;
+  if (txn.puts.empty() && (own == leader_timeline() || !end_of_local_wal())) return true;
   begin_standby_term(std::move(txn), "the timelines of the remote primary have changed");
   return false;
 }
 
 // Handles a switchover, restart or reinitialization. Returns true if one is in progress.
 bool Core::Impl::serve_standby_leader_requests() {
+  if (orders.reinitialize && (has_unsaved_wal() || site_superseded() || !of_remote_primary())) {
+    emit(Answer{*orders.reinitialize, false, "I am the leader, can not reinitialize"}, "the leader holds the data");
+    orders.reinitialized = std::exchange(orders.reinitialize, std::nullopt);
+  }
   if (orders.reinitialize) {
     copy_remote_primary("reinitialize requested", true);
     return true;
@@ -139,8 +144,8 @@ std::optional<PgConfig> Core::Impl::remote_follower_config() {
   if (!queried && source != nullptr && source->in_recovery) source = nullptr;
   PgConfig want = standby_config(site_superseded() ? PgConfig::Upstream::none : PgConfig::Upstream::remote);
   const WalRelation relation = source == nullptr ? WalRelation::ancestor : relation_to(*source);
-  const bool level = relation == WalRelation::ahead && (source->in_recovery || source->asked_at <= remote.end_since);
-  const bool fits = relation == WalRelation::ancestor || level;
+  // pg_rewind can copy WAL that the primary has not flushed yet, so being ahead is no reason to discard data.
+  const bool fits = relation == WalRelation::ancestor || relation == WalRelation::ahead;
   if (source == nullptr || (!fits && (!queried || source->asked_at <= remote.end_since))) {
     if (!remote_urls().empty() && source == nullptr) d.state = why_no_remote_source();
     // A stream that works is kept, for example when the source has no free connection for the query.
@@ -157,7 +162,12 @@ std::optional<PgConfig> Core::Impl::remote_follower_config() {
   }
   if (resolve_missing_remote_wal(*source) || !record_timelines(source)) return std::nullopt;
   want.gate_closed = false;
-  if (relation == WalRelation::ahead && source->from != pg().on_disk.upstream_conn_url) return want;
+  if (relation == WalRelation::ahead && source->asked_at > remote.end_since && running() &&
+      pg().answers->streaming_from.empty()) {
+    d.state = fmt::format("local WAL is ahead of {}; if that server has lost WAL, run: pgdba cluster reinit {} --force",
+                          source->from, self.name);
+    if (source->in_recovery) d.state = why_no_remote_source();
+  }
   const bool substitute = source->in_recovery && (remote_urls().size() > 1 || config().site.linked);
   want.upstream_member = substitute ? model::kRemoteStandby : model::kRemotePrimary;
   want.upstream_conn_url = source->from;

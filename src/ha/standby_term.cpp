@@ -72,8 +72,17 @@ void Core::Impl::begin_standby_term(Txn txn, const std::string& why) {
   term.timeline = end.timeline;
   if (in_standby_term() && !end_of_local_wal() && !pg().fresh_copy) {
     term = c().term->value;
-  } else if (term_of(end.timeline) && !c().timelines.at(end.timeline).value.node.empty()) {
+  } else if (written_here(end.timeline) && (!in_standby_term() || c().term->value.demoted_at != Lsn{})) {
     term.demoted_at = end.lsn;
+  }
+  if (!in_standby_term() && begins_a_timeline() && !pg().timeline_nonces.contains(leader_timeline())) {
+    txn.deletes.push_back(Key{KeyKind::timeline, std::to_string(leader_timeline())});  // reserved, but never used
+  }
+  if (!in_standby_term() && term_of(end.timeline) && end.timeline != leader_timeline()) {
+    // No promotion follows this election, so the winner's timeline must itself outrank those that it abandons.
+    model::TimelineRecord record = c().timelines.at(end.timeline).value;
+    record.term = newest_term + 1;
+    txn.puts.emplace_back(Key{KeyKind::timeline, std::to_string(end.timeline)}, record, 0);
   }
   if (c().sync) txn.deletes.push_back(Key{KeyKind::sync, {}});
   change_term(std::move(txn), std::move(term), why);
@@ -128,7 +137,7 @@ void Core::Impl::promote_cluster() {
   if (tenure.promotion_wanted_at == BootTime{}) tenure.promotion_wanted_at = now;
   if (!finish_replay() || !record_timelines(nullptr)) return;
   const Lsn required = config().site.required_lsn;
-  if (rules.c6_required_position && pg().answers->flush_lsn < required) {
+  if (rules.c5_required_position && pg().answers->flush_lsn < required) {
     d.state =
         fmt::format("not promoted: local WAL ends before {}, where the other site stopped; run: pgdba cluster promote",
                     format_lsn(required));
@@ -154,6 +163,8 @@ bool Core::Impl::lacks_demoted_wal() const {
   const model::TermRecord& term = c().term->value;
   if (!rules.c1_demoted_wal || term.demoted_at == Lsn{}) return false;
   if (pg().fresh_copy && term.leader == self.name) return false;  // it has been replaced by the remote primary's
+  const uint32_t timeline = known_local_wal().timeline;
+  if (!term_of(timeline) && (pg().fresh_copy || timeline > term.timeline)) return false;  // it came from there as well
   const auto own = own_position();
   return !own || *own < position_on(term.timeline, term.demoted_at);
 }
@@ -240,6 +251,7 @@ void Core::Impl::compete_as_standby_leader() {
     return;
   }
   if (stopped()) start_standby("no standby leader yet");
+  if (known_local_wal().timeline == leader_timeline() && note_streamed_timeline()) return;
   // A server that needs WAL or a rewind before it can start gets them only from a leader.
   if (!eligible || (!running() && now < etcd.leader_seen_at + b.ttl)) return;
   if (const std::string why = why_not_standby_leader(); !why.empty()) {

@@ -60,7 +60,7 @@ TEST(RecoveryStory, an_empty_member_makes_no_database_beside_data) {
 }
 
 // A standby cluster of Patroni's that was moved over got a writable primary.
-TEST(RecoveryStory, a_standby_cluster_is_led_by_nobody) {
+TEST(RecoveryStory, a_demoted_primary_becomes_the_standby_leader) {
   Story story;
   story.on("has a remote primary", [](World& w, int) {
     model::DynamicConfig config = w.etcd.state().config->value;
