@@ -10,6 +10,7 @@ import pytest
 from etcd_lost_test import lose_disk, lose_etcd, missing
 from existing_server_test import BIN, TRUST, site  # noqa: F401
 from harness import ports
+from harness.nodes import create, join, listed
 from harness.patroni import PatroniCluster
 from harness.pooler import Pooler, open_folder
 from harness.servers import http
@@ -206,6 +207,18 @@ def test_recover_after_the_loss_of_etcd_keeps_a_standby_cluster(pair):
     command(pair, "cluster recover --yes")
     assert healthy(pair)["standby_cluster"] == {"source": "archive"}
     assert_read_only(pair.pooler_port)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")
+def test_servers_join_and_start_in_a_standby_cluster(servers):
+    db1, db2 = servers(2)
+    token = create(db1)
+    db1.pgdba("cluster", "config", "set", ARCHIVE_ONLY, "--yes")
+    join(db2, token)
+    assert [server["postgresql"] for server in listed(db1).values()] == ["standby leader", "streaming"]
+    assert "a read through this server's pooler succeeded" in db2.pgdba("node", "start").err
+    db2.pgdba("cluster", "switchover", "--yes")
+    assert db1.pgdba("psql", "--", "-Atc", "select inet_server_addr()").out.strip() == db2.address
 
 
 def test_patroni_standby_leader_is_followed(make_cluster, tree13):
