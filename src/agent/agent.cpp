@@ -6,6 +6,7 @@
 #include <chrono>
 
 #include "agent/cluster_record.h"
+#include "agent/methods.h"
 #include "agent/replacement.h"
 #include "agent/ui/film_file.h"
 #include "base/version.h"
@@ -34,6 +35,9 @@ ha::Self self_of(const conf::AgentSettings& settings, const std::string& run_id,
   self.pgdba_version = kVersion;
   self.tags = settings.tags;
   self.may_bootstrap = settings.bootstrap.present;
+  self.custom_bootstrap = settings.bootstrap.custom.has_value();
+  self.has_replica_methods = settings.postgresql.create_replica_methods.size() > 1;
+  self.has_no_leader_method = has_no_leader_method(settings.postgresql);
   self.bootstrap_delay = settings.bootstrap.delay;
   self.use_pg_rewind = settings.postgresql.use_pg_rewind;
   self.remove_data_on_rewind_failure = settings.postgresql.remove_data_directory_on_rewind_failure;

@@ -38,6 +38,10 @@ wire::NodeStatus Agent::status() const {
   const wire::JsonValue backups = backups_.standing();
   for (std::string& warning : backups_.warnings()) in.warnings.push_back(std::move(warning));
   wire::NodeStatus out = make_status(in);
+  if (out.state == model::PgState::initdb && settings_.bootstrap.custom) {
+    const bool recovering = local_.progress().step == pg::kBootstrapRecoveryStep;
+    out.state = recovering ? model::PgState::bootstrap_starting : model::PgState::custom_bootstrap;
+  }
   outage_.describe(in.local_action, *out.pgdba);
   settings_check_.describe(*out.pgdba);
   if (out.pgdba && !backups.is_null()) out.pgdba->backup = wire::format_json_value(backups, JsonStyle::compact);

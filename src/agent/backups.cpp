@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "agent/methods.h"
 #include "agent/replacement.h"
 #include "agent/rest/access.h"
 #include "agent/rest/api.h"
@@ -50,23 +51,6 @@ JsonValue refusal_of(const Error& error) {
   return JsonValue().set("error", error.text).set("refused", error.code == Errc::denied);
 }
 
-// With the arguments that Patroni gives it.
-net::ProcessSpec command_of(const conf::ReplicaMethod& method, const pg::Settings& settings,
-                            const std::string& conn_url, int major) {
-  net::ProcessSpec spec;
-  spec.argv = {"/bin/sh", "-c", fmt::format("exec {} \"$@\"", trim(method.command)), "create_replica_methods"};
-  spec.env = {{"PGPASSWORD", settings.replication.password.reveal()},
-              {"PGOPTIONS", pg::unlimited_session_options(major)}};
-  spec.parent_death_signal = SIGKILL;
-  if (method.no_params) return spec;
-  const std::string source = pg::conninfo_for(pg::parse_conn_url(conn_url).value_or(pg::HostPort()),
-                                              settings.replication, "", "pgdba_clone_" + settings.name);
-  spec.argv.insert(spec.argv.end(), method.arguments.begin(), method.arguments.end());
-  spec.argv.insert(spec.argv.end(), {"--scope=" + settings.cluster_name, "--role=replica",
-                                     "--datadir=" + settings.layout.data_dir, "--connstring=" + source});
-  return spec;
-}
-
 std::string backup_job_summary(std::string_view job) {
   if (job == "examine") return "checking access to the backup repository";
   if (job == "mark") return "checking that all members share the backup repository";
@@ -85,14 +69,17 @@ std::string backup_job_summary(std::string_view job) {
 
 Backups::Backups(net::Loop& loop, rest::Node& node, LocalPg& local)
     : loop_(loop), node_(node), local_(local), jobs_(loop, node, local), changed_(loop) {
-  local_.replica_methods = [this](const std::string& conn_url) {
-    std::vector<net::ProcessSpec> out;
-    if (os::target_exists(pg::restored_origin(local_.settings().layout)))
-      out.push_back(jobs_.command(JsonValue().set("job", "clone_origin").set("conn_url", conn_url), JsonValue()));
-    for (const conf::ReplicaMethod& method : node_.settings().postgresql.replica_methods)
-      out.push_back(command_of(method, local_.settings(), conn_url, local_.install().major()));
-    if (plan_ && plan_->enabled && plan_->clone)
-      out.push_back(jobs_.command(JsonValue().set("job", "clone"), json_of(*plan_)));
+  local_.clone_plan = [this](const ha::Clone& action) {
+    pg::ClonePlan out = configured_clone_plan(node_, local_.server(), action);
+    if (action.from == model::kRemotePrimary || action.conn_url.empty()) return out;
+    if (os::target_exists(pg::restored_origin(local_.settings().layout))) {
+      const JsonValue job = JsonValue().set("job", "clone_origin").set("conn_url", action.conn_url);
+      out.methods.insert(out.methods.begin(), pg::CloneMethod{"pgdba restore", jobs_.command(job, JsonValue())});
+    }
+    if (plan_ && plan_->enabled && plan_->clone) {
+      const pg::CloneMethod method{"pgdba backup", jobs_.command(JsonValue().set("job", "clone"), json_of(*plan_))};
+      out.methods.insert(std::ranges::find(out.methods, "basebackup", &pg::CloneMethod::name), method);
+    }
     return out;
   };
 }

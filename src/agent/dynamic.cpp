@@ -78,7 +78,8 @@ void Dynamic::load() {
   // A backup of the remote primary contains that cluster's configuration, which would make this one a second primary.
   const auto initial = wire::parse_dynamic_config(json);
   const bool foreign = initial && initial->config.standby_cluster && os::target_exists(local_.settings().layout.in_data("backup_label"));
-  if (auto copy = os::read_data_file(path); copy && !foreign) {
+  const bool unfinished = os::target_exists(local_.settings().layout.unusable_mark());  // possibly a copy of another cluster
+  if (auto copy = os::read_data_file(path); copy && !foreign && !unfinished) {
     json = *copy;
     copied_ = *copy;
   }

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "agent/methods.h"
 #include "base/text.h"
 #include "net/log.h"
 #include "net/process.h"
@@ -26,6 +27,7 @@ constexpr std::string_view kPostgresLog = "postgres";
 constexpr Duration kQuick = 5s;
 constexpr Duration kSlow = 10min;
 constexpr Duration kJob = 48h;
+constexpr Duration kBootstrapJob = 30 * 24h;  // includes a recovery that may wait for the operator
 constexpr Duration kDying = 60s;   // after a kill, until the kernel has let go of everything
 constexpr Duration kArchiving = 30s;  // for WAL that waits when a primary has shut down; then this agent archives the rest
 constexpr Duration kFirstCommits = 100ms;  // of clients who have waited for a promotion; its checkpoint comes after them
@@ -63,6 +65,7 @@ pg::Settings pg_settings(const conf::AgentSettings& from) {
   to.rewind = login(from.postgresql.rewind);
   to.create_tablespace = from.postgresql.create_tablespace;
   to.initdb_options = from.bootstrap.initdb;
+  to.bootstrap_method = bootstrap_method(from);
   to.basebackup_options = from.postgresql.basebackup;
   to.rewind_options = from.postgresql.rewind_options;
   to.post_bootstrap = from.bootstrap.post_bootstrap;
@@ -330,7 +333,7 @@ Task<Result<bool>> LocalPg::create_users() {
 }
 
 Task<Result<bool>> LocalPg::init_db() {
-  auto made = co_await pg::init_db(server_, &progress_, loop_.after(kJob));
+  auto made = co_await pg::init_db(server_, &progress_, loop_.after(kBootstrapJob));
   if (!made) {
     // initdb itself refused, or the folder holds something else: the next attempt would say the same.
     if (made.error().code == Errc::invalid || made.error().code == Errc::denied) {
@@ -449,9 +452,9 @@ Task<Result<bool>> LocalPg::perform(ha::Body body) {
     co_return as_bool(co_await pg::ensure_pooler_auth(server_, loop_.after(kQuick)));
   }
   if (const auto* a = std::get_if<ha::Clone>(&body)) {
-    std::vector<net::ProcessSpec> methods;
-    if (replica_methods && !methods_tried_) methods = replica_methods(a->conn_url);
-    auto cloned = co_await pg::clone(server_, a->conn_url, &progress_, loop_.after(kJob), std::move(methods));
+    pg::ClonePlan plan;
+    if (clone_plan && (!methods_tried_ || a->conn_url.empty())) plan = clone_plan(*a);
+    auto cloned = co_await pg::clone(server_, a->conn_url, &progress_, loop_.after(kJob), &plan);
     methods_tried_ = methods_tried_ || cloned.has_value();
     co_return as_bool(std::move(cloned));
   }

@@ -54,8 +54,7 @@ class LocalPg {
   Task<Result<void>> tend_logical_slots(ha::TendLogicalSlots wanted);
   Task<Result<std::vector<model::StartRecord>>> find_starts(model::StartSearch search);
 
-  // What a clone from this source tries before pg_basebackup.
-  std::function<std::vector<net::ProcessSpec>(const std::string& conn_url)> replica_methods;
+  std::function<pg::ClonePlan(const ha::Clone&)> clone_plan;
 
   // Runs before the checkpoint that precedes a handover.
   std::function<Task<void>()> check_before_hand_over;

@@ -78,12 +78,22 @@ struct EtcdSettings {
   bool use_proxies = false;  // true: these endpoints and no others, no member discovery
 };
 
+// The section that bootstrap.method names.
+struct CustomBootstrap {
+  std::string command;                 // for the shell
+  std::vector<std::string> arguments;  // its other keys, as "--name=value"
+  std::map<std::string, std::string> recovery_conf;
+  bool no_params = false;
+  bool keep_existing_recovery_conf = false;
+};
+
 struct BootstrapSettings {
   bool present = false;             // without the section this node never starts a new cluster
   std::string dcs_json = "{}";      // bootstrap.dcs, compact JSON, verbatim
   std::vector<std::string> initdb;  // arguments as they go to argv: "--encoding=UTF8", "--data-checksums"
   std::vector<std::string> pg_hba;
   std::string method = "initdb";
+  std::optional<CustomBootstrap> custom;
   std::string post_bootstrap;  // a command for the shell, run once in a new cluster; gets a connection string as its argument
   Duration delay{};  // pgdba's own: so long this node leaves it to others to make a new cluster
 };
@@ -93,6 +103,8 @@ struct ReplicaMethod {
   std::string command;                 // for the shell
   std::vector<std::string> arguments;  // its other keys, as "--name=value"
   bool no_params = false;
+  bool keep_data = false;
+  bool no_leader = false;
 };
 
 struct PostgresqlSettings {
@@ -116,7 +128,8 @@ struct PostgresqlSettings {
   std::optional<std::vector<std::string>> pg_hba;  // given, also empty: hides the dynamic one
   std::optional<std::vector<std::string>> pg_ident;
   std::vector<std::string> basebackup;  // arguments for pg_basebackup: "--checkpoint=fast"
-  std::vector<ReplicaMethod> replica_methods;  // those in front of basebackup
+  std::vector<std::string> create_replica_methods;       // always includes basebackup
+  std::map<std::string, ReplicaMethod> replica_methods;  // by name, including unlisted ones, which standby_cluster can use
   std::vector<std::string> rewind_options;
   std::optional<bool> use_pg_rewind;  // nullopt: what the dynamic configuration says
   bool remove_data_directory_on_rewind_failure = false;

@@ -6,6 +6,8 @@
 
 namespace pgdba::conf {
 
+void read_bootstrap_method(Section& top, Section& bootstrap, BootstrapSettings& out);
+void read_replica_methods(Section& top, Section& postgresql, PostgresqlSettings& out);
 // Adds the settings to `out.parameters`, replacing those of the same name.
 void read_recovery_conf(Section& postgresql, PostgresqlSettings& out);
 

@@ -9,6 +9,7 @@
 #include "base/units.h"
 #include "conf/address.h"
 #include "conf/environment.h"
+#include "conf/methods_yaml.h"
 #include "conf/patroni_keys.h"
 #include "conf/postgresql_yaml.h"
 #include "conf/program_options.h"
@@ -206,9 +207,7 @@ void read_bootstrap(Section& top, AgentSettings& settings) {
   }
   out.initdb = read_program_options(s, "initdb", kInitdbOptions);
   out.pg_hba = s.texts("pg_hba", "a list of lines of pg_hba.conf").value_or(std::vector<std::string>());
-  out.method = s.text_or("method", "initdb");
-  if (out.method != "initdb")
-    s.error("method", "custom bootstrap methods are not supported yet; omit this setting to use initdb");
+  read_bootstrap_method(top, s, out);
   out.delay = std::chrono::seconds(s.integer("delay", 10, 0, 3600));
   // Patroni's newer and older name for the same; the newer one wins.
   const std::string former = s.text_or("post_init", "");

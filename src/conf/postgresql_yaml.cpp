@@ -108,40 +108,6 @@ void read_parameters(Section& s, PostgresqlSettings& out) {
   }
 }
 
-void mark_custom_methods(Section& top, Section& s, const std::vector<std::string>& used) {
-  const YamlNode* postgresql = top.get("postgresql");
-  if (!postgresql) return;
-  for (const auto& [name, value] : postgresql->map) {
-    if (value.kind == Kind::map && value.find("command") && std::ranges::count(used, name) == 0) s.known_but_idle(name);
-  }
-}
-
-// Returns their names.
-std::vector<std::string> read_replica_methods(Section& s, PostgresqlSettings& out) {
-  std::vector<std::string> used;
-  const YamlNode* names = s.get("create_replica_methods");
-  if (names == nullptr) return used;
-  for (const YamlNode& name : names->list) {
-    if (name.text == "basebackup") break;
-    used.push_back(name.text);
-    ReplicaMethod& method = out.replica_methods.emplace_back(ReplicaMethod{name.text, {}, false});
-    const YamlNode* section = s.get(name.text);
-    if (section == nullptr) continue;
-    for (const auto& [key, value] : section->map) {
-      if (key == "command") {
-        method.command = value.text;
-      } else if (key == "no_params") {
-        method.no_params = value.boolean || value.integer != 0;
-      } else {
-        method.arguments.push_back(fmt::format("--{}={}", key, value.text));
-      }
-    }
-  }
-  if (!used.empty() && std::ranges::count(names->list, "basebackup", &YamlNode::text) == 0)
-    s.warn("create_replica_methods", "basebackup is tried when these fail, though it is not in the list");
-  return used;
-}
-
 }  // namespace
 
 void read_postgresql(Section& top, AgentSettings& settings) {
@@ -177,7 +143,7 @@ void read_postgresql(Section& top, AgentSettings& settings) {
   out.use_unix_socket_repl = s.boolean("use_unix_socket_repl").value_or(false);
   out.pg_ctl_timeout = s.seconds("pg_ctl_timeout", 60s);
   read_recovery_conf(s, out);
-  mark_custom_methods(top, s, read_replica_methods(s, out));
+  read_replica_methods(top, s, out);
   s.finish();
 }
 

@@ -89,7 +89,7 @@ void Core::Impl::bootstrap() {
   if (rules.d1_data_before_initdb) txn.compares.push_back(nobody_has_data);
   txn.puts.emplace_back(key, fmt::format("{}", pg().control->system_id), 0);
   if (!c().config) txn.puts.emplace_back(Key{KeyKind::config, {}}, PutBootstrapConfig{}, 0);
-  take_lock(std::move(txn), "bootstrap", 1, std::nullopt, "initialized a new cluster");
+  take_lock(std::move(txn), "bootstrap", pg().control->timeline, std::nullopt, "initialized a new cluster");
 }
 
 }  // namespace pgdba::ha

@@ -2,8 +2,8 @@
 // ends, as Patroni's does. Whoever restarts it, or another member, begins anew.
 //
 // Invariant: keys are taken away only by the member that has made them, and only while its cluster never was complete:
-// the mark on its disk says so, nobody else has led since, and nobody else has data, since the role by which others
-// clone is made last. The term itself stays, for terms only grow.
+// the mark on its disk says so, nobody else has led since, and nobody else has data, since no member clones it
+// before then. The term itself stays, for terms only grow.
 #include <fmt/format.h>
 
 #include "ha/impl.h"

@@ -469,6 +469,8 @@ struct Core::Impl {
   [[nodiscard]] bool of_another_cluster() const;  // our data, by its system identifier
   void refuse_foreign_data();
   void clone(const std::string& why);
+  void clone_without_leader();  // leaderless_clone.cpp
+  bool restored_older_timeline();
   void start_standby(const std::string& why);
 
   // ---- rejoin.cpp -------------------------------------------------------------------------------------------------

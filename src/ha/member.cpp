@@ -135,7 +135,8 @@ model::Member Core::Impl::member_record() const {
   if (owner() && !in_standby_term() && users_missing() && m.state == model::PgState::running) {
     m.state = model::PgState::bootstrap_starting;
   }
-  if (under_way<InitDb>()) m.state = model::PgState::initdb;
+  if (under_way<InitDb>()) m.state = self.custom_bootstrap ? model::PgState::custom_bootstrap : model::PgState::initdb;
+  if (self.custom_bootstrap && !pg().bootstrap_failed.empty()) m.state = model::PgState::custom_bootstrap_failed;
   if (under_way<Clone>()) m.state = model::PgState::creating_replica;
   if (pg().data == model::DataDir::empty) m.role = model::Role::uninitialized;
   if (running()) {

@@ -155,6 +155,11 @@ bool Core::Impl::may_replace(bool by_clone, std::string& waiting) {
     waiting = fmt::format("waiting for the member key of {}", leader);
     return false;
   }
+  // A restored leader already has the replication role, but its post_bootstrap can still fail.
+  if (self.custom_bootstrap && !present() && member->second.value.state == model::PgState::bootstrap_starting) {
+    waiting = "waiting for leader to bootstrap";
+    return false;
+  }
   bool listed = sync_active() && c().sync->value.standbys.contains(self.name);
   if (listed && rules.w9_no_clone_of_voter && rules.r2_keep_other_copy) {
     waiting = "waiting until the leader has dropped this member from the sync set";

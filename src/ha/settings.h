@@ -22,6 +22,9 @@ struct Self {
   model::DynamicConfig bootstrap_config;  // counts until etcd has shown a configuration
   std::optional<model::ClusterRecord> record;  // as an agent before this one has left it on the disk
   bool may_bootstrap = true;      // a bootstrap section is configured
+  bool custom_bootstrap = false;      // InitDb restores a backup
+  bool has_replica_methods = false;   // Clone may restore a backup instead of copying its source
+  bool has_no_leader_method = false;  // Clone works without a source
   Duration bootstrap_delay{};     // so long, while there is no cluster, it is left to others to make one
   std::optional<bool> use_pg_rewind;  // none: as the dynamic configuration says
   bool remove_data_on_rewind_failure = false;

@@ -20,10 +20,7 @@ void Core::Impl::no_leader() {
   if (!initialized && (pg().data != model::DataDir::present || ours || pg().pristine)) return bootstrap();
   if (!initialized) return void(recover());
   if (recovery_is_asked()) return;
-  if (!present()) {
-    d.state = "waiting for a leader to clone from";
-    return;
-  }
+  if (!present()) return clone_without_leader();
   if (of_another_cluster()) {
     if (!pg().pristine) return refuse_foreign_data();
     d.state = "another member created the cluster first: waiting for a leader to clone from";
@@ -31,6 +28,7 @@ void Core::Impl::no_leader() {
   }
   if (!sync_wanted() || !sync_active()) {
     if (c().term && c().term->value.leader == self.name && stopped()) return try_return();
+    if (restored_older_timeline()) return;
     return race_for_lock();
   }
   if (c().sync->value.leader == self.name) return try_return();
@@ -54,6 +52,11 @@ void Core::Impl::no_leader() {
 }
 
 bool Core::Impl::of_another_cluster() const {
+  // Two bootstraps from one backup have the same system ID and timeline number, but different WAL (R1).
+  if (present() && pg().pristine && pg().timeline_nonces.empty() && !no_cluster()) {
+    const bool won = c().leader ? leader_name() == self.name : c().term && c().term->value.leader == self.name;
+    if (!won) return true;
+  }
   return present() && c().initialize && !c().initialize->value.empty() && c().initialize->value != fmt::format("{}", pg().control->system_id);
 }
 
@@ -226,6 +229,7 @@ void Core::Impl::join_leader(const PgConfig& want) {
   const model::Term term = current_term();
   observe(50ms);
   if (!rejoining.missing_wal.gone.empty() && rejoining.missing_wal.term == term) return begin_anew_without_wal();
+  if (self.has_replica_methods && running() && pg().answers->starved) rejoining.copied_in = -1;  // a backup may have diverged
   if (waits_until_leader_is_open(leader, member)) return;
   if (stopped() && !pg().wal_end && !copied_from_leader()) return measure("checking whether local WAL has diverged from the leader");
   std::string why;

@@ -28,13 +28,28 @@ struct Progress {
   int64_t total_kib = 0;  // 0: not known
 };
 
-// InitDb. The data directory must be empty or unusable; leaves it present, with standby.signal, without novote.
+inline constexpr const char* kBootstrapRecoveryStep = "recovery after custom bootstrap";
+
+struct CloneMethod {
+  std::string name = "basebackup";
+  std::optional<net::ProcessSpec> process{};  // none: pg_basebackup
+  bool custom = false;                        // a command of the operator
+  bool keep_data = false;                     // the data directory is not emptied first
+};
+struct ClonePlan {
+  std::vector<CloneMethod> methods;  // tried in order; empty: pg_basebackup
+  std::string own_host;              // as the other members address it
+  uint64_t system_id = 0;            // required of a backup if there is no source to ask; 0: any
+  bool replay_archive = false;       // the copy must be able to start without an upstream server
+};
+
+// InitDb: initdb, or Settings::bootstrap_method and the recovery of what it has restored.
+// The data directory must be empty or unusable; leaves it present, with standby.signal, without novote.
 Task<Result<void>> init_db(Server& server, Progress* progress, BootTime deadline);
 // Clone {from, conn_url}: wipes (once the source has answered), pg_basebackup, standby.signal, novote, configuration
 // files (frozen until the next apply). denied: the folder holds something that is no data directory of PostgreSQL.
-// `methods` are programs that fill the empty folder in place of pg_basebackup; the first that succeeds counts. They are passed
-// over where the data has parts elsewhere, since they know nothing of whose folders those are (elsewhere.h).
-Task<Result<void>> clone(Server& server, std::string conn_url, Progress* progress, BootTime deadline, std::vector<net::ProcessSpec> methods = {});
+// With an empty `conn_url`, only the commands of the plan are tried.
+Task<Result<void>> clone(Server& server, std::string conn_url, Progress* progress, BootTime deadline, const ClonePlan* plan = nullptr);
 // Rewind {from, conn_url}: recovery if it was not shut down cleanly (a primary in single-user mode, a standby frozen
 // and with the gate closed), a rehearsal (--dry-run), pg_rewind, then as after a clone. unavailable: the source does
 // not answer, nothing was changed. invalid: pg_rewind says that it cannot be done (WAL missing, …); data usable as
@@ -46,6 +61,7 @@ Task<Result<void>> wipe(Server& server, BootTime deadline);
 // CreateUsers, on a running primary: superuser, replication, rewind with its grants, pooler auth, post_bootstrap.
 // Passwords are sent as SCRAM verifiers, and statements are not logged. `with_post_bootstrap`: after initdb only.
 Task<Result<void>> create_users(Server& server, bool with_post_bootstrap, BootTime deadline);
+Task<Result<void>> reset_superuser_password(Server& server, BootTime deadline);
 // EnsurePoolerAuth: the role and `pgdba.user_lookup(text)` (SECURITY DEFINER, returns name and secret).
 Task<Result<void>> ensure_pooler_auth(Server& server, BootTime deadline);
 

@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -20,6 +21,14 @@ struct Login {
   Secret password;
   std::map<std::string, std::string> options;
   bool operator==(const Login&) const = default;
+};
+
+struct BootstrapMethod {
+  std::string name;
+  std::string command;  // for the shell
+  std::vector<std::string> arguments;
+  std::map<std::string, std::string> recovery_conf;
+  bool keep_existing_recovery_conf = false;
 };
 
 // The least-privileged role with which a pooler looks up passwords (auth_query). Without a user none is made.
@@ -45,6 +54,7 @@ struct Settings {
   PoolerAuth pooler;
   bool use_peer = true;  // false: peer authentication has failed here, and the agent logs in with the superuser's password
   std::vector<std::string> initdb_options;  // as they go to argv
+  std::optional<BootstrapMethod> bootstrap_method;  // replaces initdb
   std::vector<std::string> basebackup_options;
   std::vector<std::string> rewind_options;
   // false: the member shares its machine with others, and a tablespace would be one folder for all of them (elsewhere.h).

@@ -137,7 +137,9 @@ Task<Result<void>> Server::keep_unarchived(NextUse next, BootTime deadline) {
   }
   auto names = std::make_shared<std::vector<std::string>>();
   std::function<Result<void>()> look = [layout]() -> Result<void> {
-    return has_ready_wal(layout) ? Result<void>{} : fail(Errc::not_found, "");
+    // A bootstrap that never acquired the lock may have used the same timeline number as the one that did.
+    const bool never_led = os::target_exists(layout.initdb_mark()) && !os::target_exists(layout.timelines_file());
+    return !never_led && has_ready_wal(layout) ? Result<void>{} : fail(Errc::not_found, "");
   };
   if (auto there = co_await on_files(look); !there) co_return Result<void>{};
   const std::string mode = (co_await ask_setting(*this, "archive_mode")).value_or("on");

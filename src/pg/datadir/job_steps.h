@@ -45,7 +45,12 @@ Result<void> may_be_wiped(const Layout& layout);
 Task<Result<void>> wipe_offloaded(Server& server, std::string why, BootTime deadline);
 Task<Result<std::vector<std::string>>> take_folders(Server& server, std::vector<std::string> options,
                                                     std::vector<SourceTablespace> tablespaces, BootTime deadline);
-Task<Result<void>> make_durable(Server& server, std::shared_ptr<os::FileSystem> file_system, BootTime deadline);
+Task<Result<void>> run_basebackup(Server& server, HostPort source, std::vector<std::string> options,
+                                  bool has_tablespaces, Progress* progress, BootTime deadline);
+Task<Result<void>> run_bootstrap_method(Server& server, BootstrapMethod method, Progress* progress, BootTime deadline);
+// `own_directories`: the tablespace and WAL directories came from take_folders(), so a later wipe may empty them.
+Task<Result<void>> make_durable(Server& server, std::shared_ptr<os::FileSystem> file_system, bool own_directories,
+                                BootTime deadline);
 Task<Result<void>> finish(Server& server, bool novote, BootTime deadline);
 
 }  // namespace pgdba::pg::jobs

@@ -1,4 +1,4 @@
-// init_db, clone, rewind, wipe: jobs on a stopped data directory; see actions.h.
+// init_db, rewind, wipe and the steps of job_steps.h: jobs on a stopped data directory; see actions.h.
 #include <fmt/format.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -18,7 +18,7 @@
 #include "pg/datadir/elsewhere.h"
 #include "pg/datadir/job_steps.h"
 #include "pg/datadir/marks.h"
-#include "pg/datadir/room.h"
+#include "pg/datadir/method_command.h"
 #include "pg/datadir/source.h"
 #include "pg/wal/history.h"
 
@@ -121,11 +121,13 @@ bool reaches_elsewhere(const Layout& layout) {
 }
 
 // Everything that the job wrote is on disk. What lies outside of the data directory initdb finds and syncs file by file.
-Task<Result<void>> make_durable(Server& server, std::shared_ptr<os::FileSystem> file_system, BootTime deadline) {
+Task<Result<void>> make_durable(Server& server, std::shared_ptr<os::FileSystem> file_system, bool own_directories, BootTime deadline) {
   const Layout& layout = server.settings().layout;
   if (reaches_elsewhere(layout)) {
     std::function<Result<void>()> sign = [layout] { return sign_elsewhere(layout, folders_elsewhere(layout)); };
-    if (auto own = co_await server.on_files(sign); !own) co_return own;
+    if (own_directories) {
+      if (auto own = co_await server.on_files(sign); !own) co_return own;
+    }
     net::ProcessSpec spec = job_process(layout, {server.install().program("initdb"), "--sync-only", "--pgdata=" + layout.data_dir});
     co_return co_await run_job(server.loop(), std::move(spec), deadline);
   }
@@ -279,33 +281,6 @@ Task<Result<void>> run_basebackup(Server& server, HostPort source, std::vector<s
   }
 }
 
-Task<Result<void>> copy_source(Server& server, HostPort source, std::vector<SourceTablespace> tablespaces, std::vector<net::ProcessSpec> methods,
-                               Progress* progress, BootTime deadline) {
-  const bool has_tablespaces = !tablespaces.empty();
-  auto options = co_await take_folders(server, server.settings().basebackup_options, std::move(tablespaces), deadline);
-  if (!options) co_return tl::unexpected(options.error());
-  if (has_tablespaces || !given(*options, "--waldir").empty()) methods.clear();
-  for (net::ProcessSpec& method : methods) {
-    show(progress, "restoring a backup");
-    auto ran = co_await run_job(server.loop(), std::move(method), deadline);
-    if (ran && data_dir_major(server.settings().layout.data_dir) != 0) {
-      log::info("pg", "this replica was created from a backup, not from the leader");
-      co_return ran;
-    }
-    log::warning("pg", "replica creation method failed, trying the next one: {}", ran ? "it produced no data" : ran.error().text);
-    if (auto wiped = co_await wipe_offloaded(server, "a clone was interrupted", deadline); !wiped) co_return wiped;
-  }
-  show(progress, "pg_basebackup");
-  co_return co_await run_basebackup(server, source, std::move(*options), has_tablespaces, progress, deadline);
-}
-
-// Of a program's output the one line that says why: "pg_basebackup: error: could not write …".
-std::string error_line(std::string_view text) {
-  const size_t error = text.find("error: ");
-  if (error != std::string_view::npos) text.remove_prefix(error + 7);
-  return std::string(trim(text.substr(0, std::min<size_t>(text.find('\n'), 500))));
-}
-
 // pg_rewind reads restore_command from the data directory's files. The next apply() or start() removes the line again.
 Result<void> offer_restore_command(const Layout& layout, const std::string& command) {
   auto text = os::read_data_file(layout.auto_conf());
@@ -338,29 +313,10 @@ Task<Result<void>> rehearse_rewind(Server& server, const std::vector<std::string
   co_return Result<void>{};
 }
 
-}  // namespace jobs
-
-using namespace jobs;
-
-Task<Result<void>> wipe(Server& server, BootTime deadline) {
-  Server::JobMark job(server);
-  if (auto stopped = co_await server.make_sure_stopped(deadline); !stopped) co_return stopped;
-  co_return co_await wipe_offloaded(server, "it was emptied", deadline);
-}
-
-Task<Result<void>> init_db(Server& server, Progress* progress, BootTime deadline) {
+Task<Result<void>> run_initdb(Server& server, Progress* progress, BootTime deadline) {
   const Settings& settings = server.settings();
   const Layout& layout = settings.layout;
-  Server::JobMark job(server);
-  if (auto stopped = co_await server.make_sure_stopped(deadline); !stopped) co_return stopped;
-  auto why = unusable_why(layout);
-  if (!why) co_return tl::unexpected(why.error());
-  if (data_dir_major(layout.data_dir) != 0 && !*why)
-    co_return fail(Errc::conflict, fmt::format("{} already contains a data directory", layout.data_dir));
-  show(progress, "wiping");
-  if (auto wiped = co_await wipe_offloaded(server, "initdb was interrupted", deadline); !wiped) co_return wiped;
   show(progress, "initdb");
-  auto file_system = std::make_shared<os::FileSystem>(layout.data_dir);
   std::vector<std::string> argv{server.install().program("initdb"), "--pgdata=" + layout.data_dir, "--no-sync",
                                 "--username=" + settings.superuser.user};
   auto own = co_await take_folders(server, settings.initdb_options, {}, deadline);
@@ -374,9 +330,38 @@ Task<Result<void>> init_db(Server& server, Progress* progress, BootTime deadline
     if (auto written = password.write(settings.superuser.password.reveal() + "\n"); !written) co_return written;
     argv.push_back("--pwfile=" + password.path());
   }
-  if (auto ran = co_await run_job(server.loop(), job_process(layout, std::move(argv)), deadline); !ran) co_return ran;
+  co_return co_await run_job(server.loop(), job_process(layout, std::move(argv)), deadline);
+}
+
+}  // namespace jobs
+
+using namespace jobs;
+
+Task<Result<void>> wipe(Server& server, BootTime deadline) {
+  Server::JobMark job(server);
+  if (auto stopped = co_await server.make_sure_stopped(deadline); !stopped) co_return stopped;
+  co_return co_await wipe_offloaded(server, "it was emptied", deadline);
+}
+
+Task<Result<void>> init_db(Server& server, Progress* progress, BootTime deadline) {
+  const Settings& settings = server.settings();
+  const Layout& layout = settings.layout;
+  const std::optional<BootstrapMethod> method = settings.bootstrap_method;
+  const std::string interrupted = method ? "the bootstrap method was interrupted" : "initdb was interrupted";
+  Server::JobMark job(server);
+  if (auto stopped = co_await stop_method_processes(server); !stopped) co_return stopped;
+  if (auto stopped = co_await server.make_sure_stopped(deadline); !stopped) co_return stopped;
+  auto why = unusable_why(layout);
+  if (!why) co_return tl::unexpected(why.error());
+  if (data_dir_major(layout.data_dir) != 0 && !*why)
+    co_return fail(Errc::conflict, fmt::format("{} already contains a data directory", layout.data_dir));
+  show(progress, "wiping");
+  if (auto wiped = co_await wipe_offloaded(server, interrupted, deadline); !wiped) co_return wiped;
+  auto file_system = std::make_shared<os::FileSystem>(layout.data_dir);
+  auto create = method ? run_bootstrap_method(server, *method, progress, deadline) : run_initdb(server, progress, deadline);
+  if (auto created = co_await std::move(create); !created) co_return created;
   show(progress, "syncing");
-  if (auto synced = co_await make_durable(server, file_system, deadline); !synced) co_return synced;
+  if (auto synced = co_await make_durable(server, file_system, !method, deadline); !synced) co_return synced;
   if (auto found = server.prepare(); !found) co_return found;
   show(progress, "configuring");
   // Until the mark `unusable` goes this directory may be wiped for that; from then on for this one, which names what is in it.
@@ -385,43 +370,6 @@ Task<Result<void>> init_db(Server& server, Progress* progress, BootTime deadline
   std::function<Result<void>()> mark = [layout, made = InitdbMark{control->file.system_id, control->file.checkpoint}] { return mark_initdb(layout, made); };
   if (auto marked = co_await server.on_files(mark); !marked) co_return marked;
   co_return co_await finish(server, false, deadline);
-}
-
-Task<Result<void>> clone(Server& server, std::string conn_url, Progress* progress, BootTime deadline, std::vector<net::ProcessSpec> methods) {
-  const Settings& settings = server.settings();
-  const Layout& layout = settings.layout;
-  auto source = parse_conn_url(conn_url);
-  if (!source) co_return tl::unexpected(source.error());
-  Server::JobMark job(server);
-  if (auto stopped = co_await server.make_sure_stopped(deadline); !stopped) co_return stopped;
-  // Nothing is destroyed for a source that does not answer, nor for a copy that has no room.
-  show(progress, "querying the source");
-  if (auto answer = co_await fetch_history(server, conn_url, std::min(deadline, server.loop().after(5s))); !answer) {
-    co_return tl::unexpected(std::move(answer.error()).context("the source of the clone"));
-  }
-  SourceData data = co_await ask_source(server, *source, std::min(deadline, server.loop().after(5s)));
-  std::function<Result<void>()> measure = [folder = layout.data_dir, need = data.bytes] { return room_for(folder, need); };
-  if (auto room = co_await net::with_deadline(server.loop(), server.loop().offload(measure), deadline); !room) co_return room;
-  show(progress, "wiping");
-  if (auto wiped = co_await wipe_offloaded(
-          server, fmt::format("a clone from {}:{} was interrupted", source->host, source->port), deadline);
-      !wiped)
-    co_return wiped;
-
-  auto file_system = std::make_shared<os::FileSystem>(layout.data_dir);
-  if (auto copied = co_await copy_source(server, *source, std::move(data.tablespaces), std::move(methods), progress, deadline); !copied) {
-    // The mark is what logs and `status` show of this member from now on.
-    std::function<Result<void>()> say = [layout, why = fmt::format("the clone from {}:{} failed: {}", source->host, source->port, error_line(copied.error().text))] {
-      return mark_unusable(layout, why);
-    };
-    (void)co_await server.on_files(say);
-    co_return copied;
-  }
-  show(progress, "syncing");
-  if (auto synced = co_await make_durable(server, file_system, deadline); !synced) co_return synced;
-  if (auto found = server.prepare(); !found) co_return found;
-  show(progress, "configuring");
-  co_return co_await finish(server, true, deadline);
 }
 
 Task<Result<void>> rewind(Server& server, std::string conn_url, Progress* progress, BootTime deadline) {

@@ -73,7 +73,7 @@ std::optional<InitdbMark> initdb_mark(const Layout& layout) {
 bool is_pristine(const std::optional<InitdbMark>& mark, const model::ControlFile& control) {
   const bool at_rest = control.state == model::ControlState::shut_down || control.state == model::ControlState::shut_down_in_recovery ||
                        control.state == model::ControlState::in_archive_recovery;
-  return mark && at_rest && control.timeline == 1 && mark->system_id == control.system_id && mark->checkpoint == control.checkpoint;
+  return mark && at_rest && mark->system_id == control.system_id && mark->checkpoint == control.checkpoint;
 }
 
 namespace {

@@ -196,7 +196,7 @@ Task<void> Observer::Impl::read_processes(LocalPg& out) {
     bool ending =
         status.state == GuardStatus::State::killing || status.told_to_stop || (file && file->status == "stopping");
     out.process = ending ? PgProcess::stopping : ready && postmaster ? PgProcess::running : PgProcess::starting;
-  } else if (postmaster) {
+  } else if (postmaster && !os::target_exists(layout.unusable_mark())) {  // with the mark, it is part of a job or a leftover
     // Nobody watches it: started by hand, or its guardian was killed and it is about to end.
     out.all_dead = false;
     if (*postmaster != status.postmaster_pid)

@@ -106,7 +106,8 @@ bool kill_unguarded(const Layout& layout) {
   if (auto postmaster = living_postmaster(layout)) ::kill(*postmaster, SIGKILL);
   std::vector<pid_t> left = processes_in(layout.data_dir);
   for (pid_t pid : left) ::kill(pid, SIGKILL);
-  if (!left.empty() || (file && shared_memory_in_use(file->shm_id))) return false;
+  // An unfinished copy can contain the postmaster.pid of its running source.
+  if (!left.empty() || (file && shared_memory_in_use(file->shm_id) && !os::target_exists(layout.unusable_mark()))) return false;
   if (file) ::unlink(layout.postmaster_pid().c_str());
   return true;
 }

@@ -156,6 +156,13 @@ Task<Result<void>> create_users(Server& server, bool with_post_bootstrap, BootTi
   co_return co_await pooler_auth(server.loop(), on, settings.pooler, deadline);
 }
 
+Task<Result<void>> reset_superuser_password(Server& server, BootTime deadline) {
+  auto db = co_await quiet_connection(server, deadline);
+  if (!db) co_return tl::unexpected(db.error());
+  const Login& login = server.settings().superuser;
+  co_return co_await ensure_role(server.loop(), **db, login.user, login.password, "SUPERUSER LOGIN", deadline);
+}
+
 Task<Result<void>> ensure_pooler_auth(Server& server, BootTime deadline) {
   auto db = co_await quiet_connection(server, deadline);
   if (!db) co_return tl::unexpected(db.error());
