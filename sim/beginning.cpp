@@ -52,6 +52,30 @@ void Shell::init_db(uint64_t turn) {
   });
 }
 
+// A replica method with no_leader. The backup is another member's data as of its last checkpoint.
+void Shell::restore_backup(uint64_t turn) {
+  DataDirectory backup;
+  for (int i = 0; i < world_.plan.members; ++i) {
+    const DataDirectory& source = world_.node(i).pg.dir;
+    if (source.kind != model::DataDir::present || source.no_roles || source.pristine || source.wal.empty()) continue;
+    backup.kind = model::DataDir::present;
+    backup.novote = backup.fresh_copy = backup.standby_signal = true;
+    backup.control = model::ControlState::in_archive_recovery;
+    backup.system_id = source.system_id;
+    backup.nonces = source.nonces;
+    backup.pooler_auth = source.pooler_auth;
+    backup.wal = source.wal;
+    backup.oldest = backup.checkpoint = std::min(source.checkpoint, source.wal.size() - 1);
+    backup.wal.resize(backup.checkpoint + 1);
+  }
+  local_simple(turn, draw_skewed(world_.random, 150ms, 1500ms), [this, backup] {
+    if (backup.kind != model::DataDir::present) return false;
+    node_.pg.dir = backup;
+    node_.pg.log_replaced();
+    return true;
+  });
+}
+
 // post_bootstrap runs before the role by which others clone is made.
 bool Shell::create_users() {
   Postgres& pg = node_.pg;

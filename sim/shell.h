@@ -105,6 +105,7 @@ class Shell {
   void promote(uint64_t turn, const ha::Promote& promote, int tries);
   void stop_pg(uint64_t turn, const ha::StopPg& stop);
   void clone(uint64_t turn, const ha::Clone& clone);
+  void restore_backup(uint64_t turn);
   void rewind(uint64_t turn, const ha::Rewind& rewind);
   void copy_slots(uint64_t turn, const ha::CopySlots& copy);
   void probe_sync(uint64_t turn);

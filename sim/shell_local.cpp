@@ -245,6 +245,7 @@ void Shell::promote(uint64_t turn, const ha::Promote& a, int tries) {
 }
 
 void Shell::clone(uint64_t turn, const ha::Clone& clone) {
+  if (clone.conn_url.empty()) return restore_backup(turn);
   Postgres& pg = node_.pg;
   int from = world_.find_source(clone.from, clone.conn_url);
   if (!pg.all_dead() || from < 0 || from == node_.index) {
