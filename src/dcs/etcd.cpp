@@ -131,14 +131,14 @@ class EtcdStore final : public Store {
 
 Result<std::unique_ptr<Store>> make_etcd_store(net::Loop& loop, EtcdOptions options) {
   std::vector<net::Url> urls;
-  bool tls = false;
+  bool tls = !options.srv_domain.empty();
   for (const std::string& text : options.endpoints) {
     auto url = net::parse_url(text);
     if (!url) return tl::unexpected(std::move(url.error()).context("etcd endpoint"));
     tls = tls || url->tls;
     urls.push_back(std::move(*url));
   }
-  if (urls.empty()) return fail(Errc::invalid, "no etcd endpoint is configured");
+  if (urls.empty() && options.srv_domain.empty()) return fail(Errc::invalid, "no etcd endpoint is configured");
   std::shared_ptr<net::TlsClient> client;
   if (tls) {
     auto made = net::TlsClient::make(options.tls);

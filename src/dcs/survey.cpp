@@ -6,8 +6,10 @@
 #include <utility>
 #include <vector>
 
+#include "dcs/srv_records.h"
 #include "net/log.h"
 #include "wire/etcd_json.h"
+#include "wire/json_value.h"
 
 namespace pgdba::dcs {
 
@@ -61,6 +63,44 @@ int64_t quota_of(std::string_view metrics) {
   double value = 0;
   const auto [end, error] = std::from_chars(metrics.data(), metrics.data() + metrics.size(), value);
   return error == std::errc() && end != metrics.data() && value < 1e18 ? static_cast<int64_t>(value) : 0;
+}
+
+Task<std::vector<std::string>> client_urls_from_peers(Self calls, std::vector<std::string> peers) {
+  std::vector<std::string> out;
+  for (const std::string& peer : peers) {
+    const auto url = net::parse_url(peer);
+    if (!url || !out.empty()) continue;
+    const auto body = co_await fetch(calls, *url, "GET", "/members");
+    const wire::JsonValue members = wire::parse_json_value(body.value_or("")).value_or(wire::JsonValue());
+    if (members.as_list() == nullptr) continue;
+    for (const wire::JsonValue& member : *members.as_list()) {
+      const auto* urls = member["clientURLs"].as_list();
+      if (urls == nullptr || member.boolean("isLearner")) continue;
+      for (const wire::JsonValue& text : *urls) {
+        if (text.as_text() != nullptr) out.push_back(*text.as_text());
+      }
+    }
+  }
+  co_return out;
+}
+
+// Adds the endpoints that DNS lists now. Returns the reason if there are none.
+Task<std::string> add_srv_endpoints(Self calls) {
+  const std::function<Result<SrvRecords>()> query = [options = calls->options] { return look_up_srv(options); };
+  auto records = co_await calls->loop.offload(query);
+  if (!records) co_return records.error().text;
+  std::string problem = "no usable client URL was found at " + records->urls.front();
+  if (records->peers) records->urls = co_await client_urls_from_peers(calls, records->urls);
+  Endpoints& endpoints = calls->endpoints;
+  for (const std::string& text : records->urls) {
+    const auto url = net::parse_url(text);
+    const bool requires_tls = calls->options.srv_requires_tls || (endpoints.size() > 0 && endpoints.at(0).url.tls);
+    if (!url || (requires_tls && !url->tls)) continue;
+    endpoints.add(*url);
+    if (const auto at = endpoints.find(*url)) endpoints.at(*at).configured = true;
+    problem.clear();
+  }
+  co_return problem;
 }
 
 class Survey {
@@ -187,8 +227,13 @@ Task<std::vector<MemberHealth>> look_at_members(Self calls) {
 
 Task<void> survey(Self calls) {
   Survey survey(calls);
-  for (;;) {
-    const bool complete = co_await survey.round();
+  std::string srv_problem;
+  for (bool complete = false;;) {
+    if (!complete && !calls->options.srv_domain.empty()) {
+      const std::string problem = co_await add_srv_endpoints(calls);
+      if (std::exchange(srv_problem, problem) != problem && !problem.empty()) log::warning("dcs", "could not discover etcd: {}", problem);
+    }
+    if (calls->endpoints.size() > 0) complete = co_await survey.round();
     // A full etcd is looked at more often: somebody is making room, and waits for the word that it helped.
     co_await calls->loop.sleep_for(complete && calls->findings.problems.empty() ? kEvery : kSoon);
   }
