@@ -493,7 +493,7 @@ Result<void> Agent::reload() {
   settings_ = std::move(*settings);
   merge_dynamic_settings();
   distribute_settings();
-  if (load_passwords()) render_files();
+  if (load_passwords() || !local_.server().inputs().custom_conf.empty()) render_files();  // that file may have changed
   if (server_ && !settings_.restapi.certfile.empty()) {
     if (auto loaded = server_->reload_tls(*server_options().tls); !loaded) log::error(kLog, "the REST certificate was not reloaded: {}", loaded.error().text);
   }

@@ -55,7 +55,7 @@ net::ProcessSpec BackupJobs::command(const wire::JsonValue& order, const wire::J
   member.set("data_dir", settings.layout.data_dir)
       .set("state_dir", settings.layout.state_dir)
       .set("run_dir", settings.layout.run_dir);
-  member.set("bin_dir", os::folder_of(local_.install().program("postgres"))).set("postgres", local_.install().major());
+  member.set("bin_dir", local_.install().bin_dir).set("postgres", local_.install().major());
   member.set("host", node_.settings().postgresql.connect_address.host)
       .set("socket", server.host)
       .set("port", int{server.port});

@@ -8,6 +8,7 @@
 #include "agent/rest/api.h"
 #include "base/units.h"
 #include "os/durable.h"
+#include "pg/config/member_files.h"
 #include "wire/json_value.h"
 #include "wire/keys.h"
 #include "wire/rest_cluster.h"
@@ -105,6 +106,21 @@ std::vector<std::string> ClientAccess::apply(std::string_view config_json, pg::F
   const wire::AccessSettings settings = wire::parse_access_settings(config_json);
   const conf::AccessRules rules = conf::parse_access_rules(settings.pg_hba);
   std::vector<std::string> problems = {settings.problem, rules.problem};
+  // A role's list replaces the operator's rules, never those that replication and the poolers need.
+  for (auto& [name, role] : inputs.roles) {
+    wire::JsonValue config = wire::parse_json_value(config_json).value_or(wire::JsonValue()), postgresql = config["postgresql"];
+    if (role.pg_hba != inputs.pg_hba) {
+      postgresql.set("pg_hba", wire::JsonValue::List(role.pg_hba.begin(), role.pg_hba.end()));
+      config.set(wire::kAccessKey, wire::JsonValue(config[wire::kAccessKey]).set("pg_hba", true));
+    }
+    pg::FileInputs own = pg::inputs_for_role(inputs, name);
+    own.roles.clear();
+    for (const std::string& problem : apply(wire::format_json_value(config.set("postgresql", postgresql)), own)) {
+      if (role.pg_hba != inputs.pg_hba) problems.push_back(fmt::format("in the role {}: {}", name, problem));
+    }
+    role.pg_hba = std::move(own.pg_hba);
+    role.pg_ident = std::move(own.pg_ident);
+  }
   if (settings.owns_pg_ident && inputs.pg_ident.empty()) inputs.pg_ident = {"# postgresql.pg_ident is not set"};
   if (!settings.pg_hba.empty()) inputs.pg_hba = internal_rules(rules.hba, settings.require_tls);
   const bool ssl = inputs.parameters.contains("ssl") && parse_bool(inputs.parameters.at("ssl")).value_or(false);

@@ -21,6 +21,16 @@ namespace {
 constexpr std::string_view kConfigLog = "config";
 constexpr std::string_view kCopy = "patroni.dynamic.json";
 
+pg::RoleInputs role_inputs(conf::AgentSettings local, const conf::RoleSettings& role, const model::DynamicConfig& dynamic, int version) {
+  local.postgresql.roles.clear();
+  for (const auto& [name, value] : role.parameters) local.postgresql.parameters[name] = value;
+  if (!role.pg_hba.empty()) local.postgresql.pg_hba = role.pg_hba;
+  if (!role.pg_ident.empty()) local.postgresql.pg_ident = role.pg_ident;
+  std::vector<std::string> repeated;
+  const pg::FileInputs inputs = file_inputs(local, dynamic, version, repeated);
+  return {inputs.parameters, inputs.recovery, inputs.pg_hba, inputs.pg_ident};
+}
+
 }  // namespace
 
 pg::FileInputs file_inputs(const conf::AgentSettings& local, const model::DynamicConfig& dynamic, int version, std::vector<std::string>& warnings) {
@@ -40,12 +50,36 @@ pg::FileInputs file_inputs(const conf::AgentSettings& local, const model::Dynami
   // A logical slot that is there after a failover was decoded on a standby, from rows that vacuum must have left on the primary.
   const bool logical = std::any_of(dynamic.slots.begin(), dynamic.slots.end(), [](const auto& slot) { return slot.second.logical; });
   if (logical && local.tags.may_lead()) inputs.parameters["hot_standby_feedback"] = "on";
+  inputs.config_base_name = local.postgresql.config_base_name;
+  inputs.custom_conf = local.postgresql.custom_conf;
+  if (inputs.custom_conf.empty() && !inputs.config_base_name.empty()) inputs.custom_conf = inputs.config_base_name + ".base.conf";
+  for (const auto& [name, role] : local.postgresql.roles) inputs.roles[name] = role_inputs(local, role, dynamic, version);
   inputs.use_slots = dynamic.postgresql.use_slots;
   if (!inputs.use_slots && dynamic.synchronous_mode != model::SyncMode::off && dynamic.synchronous_node_count > 1) {
     warnings.push_back(fmt::format("synchronous_node_count {} counts as 1 with use_slots: false, where a standby that reconnects may count twice",
                                    dynamic.synchronous_node_count));
   }
   return inputs;
+}
+
+Task<Result<std::vector<std::string>>> remove_invalid_parameters(net::Loop& loop, const LocalPg& local, pg::FileInputs& inputs, BootTime deadline) {
+  using Parameters = std::map<std::string, std::string>;
+  std::vector<std::pair<Parameters*, Parameters*>> groups = {{&inputs.parameters, &inputs.recovery}};
+  for (auto& role : inputs.roles) groups.emplace_back(&role.second.parameters, &role.second.recovery);
+  std::vector<std::string> messages;
+  for (const auto& group : groups) {
+    Parameters all = *group.first;
+    all.insert(group.second->begin(), group.second->end());
+    auto checked = co_await pg::check_parameters(loop, local.install(), local.settings().layout.run_dir, std::move(all), deadline);
+    if (!checked) co_return tl::unexpected(checked.error());
+    const auto invalid = [&](const auto& setting) { return !checked->good.contains(setting.first); };
+    std::erase_if(*group.first, invalid);
+    std::erase_if(*group.second, invalid);
+    for (const std::string& message : checked->warnings) {
+      if (std::ranges::count(messages, message) == 0) messages.push_back(message);
+    }
+  }
+  co_return messages;
 }
 
 Dynamic::Dynamic(net::Loop& loop, LocalPg& local, ClientAccess& access, const conf::AgentSettings& settings, std::function<void()> render)
@@ -67,6 +101,7 @@ pg::FileInputs Dynamic::current_inputs(std::vector<std::string>& warnings) {
     inputs.standby_cluster.recovery["restore_command"] = before.at("restore_command");  // a promotion first replays the archive
   }
   wire::enforce_archive_settings(json_, local_.install().version, inputs.parameters);
+  for (auto& role : inputs.roles) wire::enforce_archive_settings(json_, local_.install().version, role.second.parameters);
   access_problems_ = access_.apply(json_, inputs);
   warnings.insert(warnings.end(), access_problems_.begin(), access_problems_.end());
   return inputs;
@@ -182,15 +217,10 @@ Task<std::optional<bool>> Dynamic::compute_inputs() {
   pg::FileInputs before = local_.server().inputs();
   if (inputs_before_check_ && *inputs_before_check_ == inputs) co_return false;
   pg::FileInputs unchecked = inputs;
-  std::map<std::string, std::string> all = inputs.parameters;
-  all.insert(inputs.recovery.begin(), inputs.recovery.end());
-  auto checked = co_await pg::check_parameters(loop_, local_.install(), local_.settings().layout.run_dir, std::move(all), loop_.after(20s));
+  auto checked = co_await remove_invalid_parameters(loop_, local_, inputs, loop_.after(20s));
   if (checked) {
-    auto bad = [&](const auto& setting) { return !checked->good.contains(setting.first); };
-    std::erase_if(inputs.parameters, bad);
-    std::erase_if(inputs.recovery, bad);
-    warnings.insert(warnings.end(), checked->warnings.begin(), checked->warnings.end());
-    refused_ = checked->warnings;
+    warnings.insert(warnings.end(), checked->begin(), checked->end());
+    refused_ = *checked;
   } else {
     log::warning(kConfigLog, "could not validate the parameters; the previous values remain in effect: {}", checked.error().text);
     co_return std::nullopt;

@@ -80,6 +80,9 @@ class Dynamic {
 // `settings` with the `postgresql` keys of the dynamic configuration `json`.
 conf::MergedSettings with_dynamic_settings(const conf::AgentSettings& settings, const std::string& json);
 
+// Removes the parameters that the postgres program rejects, in all roles, and returns a message for each.
+Task<Result<std::vector<std::string>>> remove_invalid_parameters(net::Loop& loop, const LocalPg& local, pg::FileInputs& inputs, BootTime deadline);
+
 // The whole of pg::FileInputs but the check by the postgres program.
 pg::FileInputs file_inputs(const conf::AgentSettings& local, const model::DynamicConfig& dynamic, int version, std::vector<std::string>& warnings);
 

@@ -5,6 +5,7 @@
 
 #include "agent/agent.h"
 #include "net/log.h"
+#include "pg/server/program_names.h"
 #include "wire/json_value.h"
 
 namespace pgdba::agent {
@@ -55,9 +56,11 @@ bool Agent::merge_dynamic_settings() {
 void Agent::apply_start_settings() {
   conf::PostgresqlSettings from_file = settings_.postgresql;
   if (restore_start_settings(from_file, merged_.at_start).empty()) return;
+  pg::set_program_names(settings_.postgresql.bin_name);
   if (auto applied = local_.server().set_start_options(pg_settings(settings_)); !applied) {
     log::error("config", "ignoring bin_dir, bin_name, database and krbsrvname of the dynamic configuration: {}",
                applied.error().text);
+    pg::set_program_names(from_file.bin_name);
     settings_.postgresql = std::move(from_file);
   }
   merged_.at_start = settings_.postgresql;

@@ -12,6 +12,7 @@
 #include "conf/effective.h"
 #include "net/log.h"
 #include "pg/config/hba.h"
+#include "pg/config/member_files.h"
 #include "wire/config_json.h"
 
 namespace pgdba::agent {
@@ -30,17 +31,22 @@ Task<Result<SettingsCheck::Verdict>> SettingsCheck::evaluate(pg::FileInputs inpu
   const BootTime deadline = loop_.after(kTrialTimeout);
   const pg::Layout layout = local_.settings().layout;
   const pg::Install install = local_.install();
-  std::map<std::string, std::string> parameters = inputs.parameters;
-  parameters.insert(inputs.recovery.begin(), inputs.recovery.end());
-  auto checked = co_await pg::check_parameters(loop_, install, layout.run_dir, std::move(parameters), deadline);
-  if (!checked) co_return tl::unexpected(checked.error());
-  std::erase_if(inputs.parameters, [&](const auto& parameter) { return !checked->good.contains(parameter.first); });
-  pg::Trial trial{install, layout, std::move(inputs), layout.in_run(scratch)};
-  auto fault = co_await pg::try_settings(loop_, std::move(trial), deadline);
+  auto rejected = co_await remove_invalid_parameters(loop_, local_, inputs, deadline);
+  if (!rejected) co_return tl::unexpected(rejected.error());
+  std::vector<std::string> roles(1);  // the general settings come first
+  for (const auto& role : inputs.roles) {
+    if (role.second.parameters != inputs.parameters) roles.push_back(role.first);
+  }
+  Result<std::optional<pg::SettingFault>> fault;
+  for (const std::string& role : roles) {
+    pg::Trial trial{install, layout, pg::inputs_for_role(inputs, role), layout.in_run(scratch)};
+    fault = co_await pg::try_settings(loop_, std::move(trial), deadline);
+    if (!fault || *fault) break;
+  }
   if (!fault) co_return tl::unexpected(fault.error());
   const std::function<std::map<std::string, std::string>()> read = [layout] { return pg::read_auto_conf(layout); };
   Verdict verdict;
-  verdict.rejected = std::move(checked->warnings);
+  verdict.rejected = std::move(*rejected);
   verdict.fault = std::move(*fault);
   verdict.altered = co_await loop_.offload(read);
   co_return verdict;
@@ -100,12 +106,18 @@ void SettingsCheck::check_access(const model::DynamicConfig& proposed, const std
                                  wire::JsonValue& warnings) const {
   const auto problems_of = [&](const model::DynamicConfig& config, const std::string& text) {
     std::vector<std::string> ignored;
-    pg::FileInputs inputs = file_inputs(node_.settings(), config, local_.install().version, ignored);
+    pg::FileInputs inputs = file_inputs(with_dynamic_settings(node_.settings(), text).settings, config, local_.install().version, ignored);
     std::vector<std::string> problems =
         access_.generated()
             ? access_.apply(text, inputs)
             : pg::render_hba(local_.settings(), inputs.pg_hba, false, "", local_.install().major()).warnings;
     problems.push_back(conf::ident_syntax_problem(inputs.pg_ident));
+    for (const auto& [name, role] : inputs.roles) {
+      if (role.pg_ident != inputs.pg_ident) problems.push_back(conf::ident_syntax_problem(role.pg_ident));
+      if (role.pg_hba == inputs.pg_hba) continue;
+      std::ranges::copy(pg::render_hba(local_.settings(), role.pg_hba, false, "", local_.install().major()).warnings, std::back_inserter(problems));
+    }
+    std::ranges::copy(with_dynamic_settings(node_.settings(), text).errors, std::back_inserter(problems));
     return problems;
   };
   const model::DynamicConfig& current = node_.dynamic();
@@ -127,8 +139,9 @@ Task<Result<wire::JsonValue>> SettingsCheck::compare(std::optional<model::Dynami
   const model::DynamicConfig current = node_.dynamic();
   std::vector<std::string> ignored;
   const pg::FileInputs current_inputs = file_inputs(node_.settings(), current, local_.install().version, ignored);
-  const pg::FileInputs inputs =
-      file_inputs(node_.settings(), proposed.value_or(current), local_.install().version, ignored);
+  conf::AgentSettings settings = node_.settings();
+  if (proposed) settings = with_dynamic_settings(settings, json).settings;
+  const pg::FileInputs inputs = file_inputs(settings, proposed.value_or(current), local_.install().version, ignored);
   auto after = co_await evaluate(inputs, ".trial-request");
   if (!after) co_return tl::unexpected(after.error());
   Result<Verdict> before = Verdict();

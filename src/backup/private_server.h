@@ -16,6 +16,7 @@
 #include "backup/runner.h"
 #include "net/pq.h"
 #include "net/process.h"
+#include "pg/server/program_names.h"
 
 namespace pgdba::backup {
 
@@ -50,7 +51,7 @@ class PrivateServer {
   // The end of the server's log. The SQLSTATE precedes the severity: "XX001 ERROR:  invalid page".
   [[nodiscard]] std::string server_log() const { return process_ ? process_->output() : std::string(); }
   [[nodiscard]] const std::string& socket_dir() const { return socket_dir_; }
-  [[nodiscard]] std::string program(const std::string& name) const { return bin_dir_ + "/" + name; }
+  [[nodiscard]] std::string program(const std::string& name) const { return pg::program_path(bin_dir_, name); }
 
  private:
   [[nodiscard]] std::vector<std::string> command(const Settings& more) const;

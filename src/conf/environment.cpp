@@ -42,6 +42,7 @@ std::vector<Variable> make_variables() {
   add_all(v, "POSTGRESQL_", "postgresql.", "LISTEN CONNECT_ADDRESS PROXY_ADDRESS DATA_DIR CONFIG_DIR BIN_DIR PGPASS");
   add_all(v, "POSTGRESQL_BIN_", "postgresql.bin_name.",
           "PG_CTL INITDB PG_CONTROLDATA PG_BASEBACKUP POSTGRES PG_ISREADY PG_REWIND");
+  v.push_back({"POSTGRESQL_BIN_IS_READY", "postgresql.bin_name.pg_isready"});  // as Patroni's manual spells it
   for (auto [prefix, path] :
        {std::pair{"SUPERUSER_", "superuser."}, {"REPLICATION_", "replication."}, {"REWIND_", "rewind."}}) {
     add_all(v, prefix, fmt::format("postgresql.authentication.{}", path),

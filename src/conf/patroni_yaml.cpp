@@ -170,12 +170,13 @@ void read_etcd(Section& top, AgentSettings& settings) {
     out.endpoints.push_back({url->protocol, url->address});
   }
   bool named = s.has("host") || s.has("hosts") || s.has("url") || s.has("proxy");
-  if (!named && s.has("srv")) {
-    s.error("srv", "discovery by DNS is not supported yet; specify hosts instead");
-  } else if (!named) {
-    s.missing("hosts", "the addresses of etcd, for example \"127.0.0.1:2379\"");
+  for (const char* key : {"srv", "discovery_srv", "srv_domain"}) {
+    if (s.get(key) && named) s.warn(key, "ignored: hosts are specified");
+    if (!named) out.srv = s.text_or(key, out.srv);
   }
-  if (s.get("srv") && named) s.warn("srv", "ignored: hosts are specified");
+  out.srv_suffix = s.text_or("srv_suffix", "");
+  out.srv_requires_tls = protocol.empty() ? tls : protocol == "https";
+  if (!named && out.srv.empty()) s.missing("hosts", "the addresses of etcd, for example \"127.0.0.1:2379\"");
   s.finish();
 }
 
@@ -370,6 +371,10 @@ Result<YamlNode> load_tree(const std::vector<YamlSource>& sources, const Environ
 }
 
 }  // namespace
+
+std::string local_settings_json(const AgentSettings& settings) {
+  return settings.local_tree ? to_json(*settings.local_tree) : "{}";
+}
 
 SettingsReading read_agent_settings(const std::vector<YamlSource>& sources, const Environment& environment) {
   SettingsReading out;

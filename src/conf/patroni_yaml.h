@@ -36,6 +36,9 @@ struct SettingsReading {
 SettingsReading read_agent_settings(const std::vector<YamlSource>& sources,
                                     const std::vector<std::pair<std::string, std::string>>& environment);
 
+// The merged files and variables from which `settings` were read, including passwords.
+std::string local_settings_json(const AgentSettings& settings);
+
 // One YAML document as compact JSON, scalars resolved as YAML 1.1 and PyYAML do ("on" is true, 010 is 8, "1:30" is 90,
 // quoted is text). For `cluster config set --file` and bootstrap.dcs. An error names the line.
 Result<std::string> yaml_to_json(const YamlSource& source);

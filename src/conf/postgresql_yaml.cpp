@@ -48,6 +48,24 @@ void read_authentication(Section& postgresql, PostgresqlSettings& out) {
   } else if (out.rewind.username.empty()) {
     s.missing("rewind.username", "the database user for pg_rewind");
   }
+  if (const auto service = postgresql.text("krbsrvname")) {
+    for (Login* login : {&out.superuser, &out.replication, &out.rewind}) login->options["krbsrvname"] = *service;
+  }
+}
+
+void read_file_names(Section& s, PostgresqlSettings& out) {
+  Section programs = s.section("bin_name");
+  for (const char* program : {"pg_ctl", "initdb", "pg_controldata", "pg_basebackup", "postgres", "pg_isready", "pg_rewind"}) {
+    if (std::string name = programs.text_or(program, ""); !name.empty()) out.bin_name[program] = std::move(name);
+  }
+  programs.finish();
+  out.custom_conf = s.text_or("custom_conf", "");
+  if (!out.custom_conf.empty() && !out.custom_conf.starts_with('/') && !out.config_dir.empty())
+    out.custom_conf = out.config_dir + "/" + out.custom_conf;
+  const std::string name = s.text_or("config_base_name", "");
+  const bool reserved = name == "pg_hba" || name == "pg_ident" || name == "recovery" || name.ends_with(".base") || name.ends_with(".auto");
+  if (reserved || name.find('/') != std::string::npos) s.error("config_base_name", "expected a file name without \".conf\" that PostgreSQL does not use otherwise");
+  if (name != "postgresql") out.config_base_name = name;
 }
 
 void read_addresses(Section& s, PostgresqlSettings& out) {
@@ -60,6 +78,10 @@ void read_addresses(Section& s, PostgresqlSettings& out) {
     }
   } else if (!s.has("listen")) {
     s.missing("listen", "the listen address of PostgreSQL, for example \"127.0.0.1:5432\"");
+  }
+  if (auto proxy = s.address_text("proxy_address"); proxy && !proxy->empty()) {
+    out.proxy_address = parse_address(*proxy, 5432);
+    if (!out.proxy_address) s.warn("proxy_address", "ignored: expected \"host:port\" of this member's connection pooler");
   }
   if (auto connect = s.address_text("connect_address")) {
     if (auto address = parse_address(*connect, out.port == 0 ? 5432 : out.port)) {
@@ -83,28 +105,38 @@ std::string setting_text(const std::string& setting, const YamlNode& value) {
   return value.text;
 }
 
-void read_parameters(Section& s, PostgresqlSettings& out) {
-  const YamlNode* node = s.get("parameters");
+void read_parameters(Section& s, const std::string& key, std::map<std::string, std::string>& out) {
+  const YamlNode* node = s.get(key);
   if (!node) return;
   if (node->kind != Kind::map) {
-    s.wrong("parameters", "a map");
+    s.wrong(key, "a map");
     return;
   }
   for (const auto& [name, value] : node->map) {
     if (value.is_null()) continue;
     if (!value.is_scalar()) {
-      s.error("parameters",
+      s.error(key,
               fmt::format("the value of {} must be a string, a number or a boolean, not {}", name, describe(value)));
       continue;
     }
     if (is_controlled(lower(name))) {
-      s.warn("parameters", fmt::format("{} has no effect in a member's own file; all members must agree on it: "
+      s.warn(key, fmt::format("{} has no effect in {}; all members must agree on it: "
                                        "`pgdba cluster config set postgresql.parameters.{}=…`",
-                                       name, lower(name)));
+                                       name, key == "parameters" ? "a member's own file" : "the settings of a role", lower(name)));
     }
     const std::string problem = is_controlled(lower(name)) ? "" : parameter_problem(name);
-    if (!problem.empty()) s.warn("parameters", fmt::format("{}: {}", name, problem));
-    out.parameters[lower(name)] = setting_text(lower(name), value);
+    if (!problem.empty()) s.warn(key, fmt::format("{}: {}", name, problem));
+    out[lower(name)] = setting_text(lower(name), value);
+  }
+}
+
+void read_roles(Section& s, PostgresqlSettings& out) {
+  for (const std::string role : {"primary", "replica", "standby_leader"}) {
+    RoleSettings own;
+    read_parameters(s, "parameters_" + role, own.parameters);
+    own.pg_hba = s.texts("pg_hba_" + role, "a list of lines of pg_hba.conf").value_or(own.pg_hba);
+    own.pg_ident = s.texts("pg_ident_" + role, "a list of lines of pg_ident.conf").value_or(own.pg_ident);
+    if (own != RoleSettings{}) out.roles[role] = std::move(own);
   }
 }
 
@@ -129,7 +161,9 @@ void read_postgresql(Section& top, AgentSettings& settings) {
     out.pgpass.clear();
   }
   read_authentication(s, out);
-  read_parameters(s, out);
+  read_file_names(s, out);
+  read_parameters(s, "parameters", out.parameters);
+  read_roles(s, out);
   out.pg_hba = s.texts("pg_hba", "a list of lines of pg_hba.conf");
   out.pg_ident = s.texts("pg_ident", "a list of lines of pg_ident.conf");
   out.basebackup = read_program_options(s, "basebackup", kBasebackupOptions);

@@ -48,7 +48,7 @@ std::vector<char*> environment_of_postgres() {
                                     "PGOPTIONS", "ETCD", "NOTIFY_SOCKET"}) {
       drop = drop || text.starts_with(prefix);
     }
-    if (!drop) out.push_back(*variable);
+    if (!drop || text.starts_with("PGDBA_BIN_postgres=")) out.push_back(*variable);
   }
   out.push_back(nullptr);
   return out;

@@ -6,6 +6,7 @@
 
 #include <csignal>
 #include <cstdio>
+#include <cstdlib>
 #include <cstring>
 
 #include "guardian/process.h"
@@ -29,8 +30,13 @@ bool is_postgres_in(const struct stat& folder, pid_t pid) {
   std::snprintf(path, sizeof path, "/proc/%d/exe", static_cast<int>(pid));
   const ssize_t length = readlink(path, program, sizeof program);
   if (length <= 0) return false;
-  const auto size = static_cast<size_t>(length);
-  return ends_with(program, size, "/postgres") || ends_with(program, size, "/postgres (deleted)");
+  auto size = static_cast<size_t>(length);
+  if (ends_with(program, size, " (deleted)")) size -= std::strlen(" (deleted)");
+  if (ends_with(program, size, "/postgres")) return true;
+  const char* configured = std::getenv("PGDBA_BIN_postgres");  // pg/server/program_names.h
+  if (configured == nullptr) return false;
+  const char* name = basename(configured);
+  return ends_with(program, size, name) && ends_with(program, size - std::strlen(name), "/");
 }
 
 struct Search {

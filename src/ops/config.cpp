@@ -95,6 +95,10 @@ bool changes_parameters(const std::vector<wire::ConfigChange>& changes) {
   return std::ranges::any_of(changes, [](const wire::ConfigChange& change) { return change.path.starts_with("postgresql.parameters"); });
 }
 
+bool is_validated_by_members(const wire::ConfigChange& change) {
+  return change.path.starts_with("postgresql.") && !change.path.starts_with("postgresql.use_") && change.path != "postgresql.clone_on_missing_wal";
+}
+
 void warn_of_lost_durability(const Progress& progress, const std::vector<wire::ConfigChange>& changes) {
   for (const wire::ConfigChange& change : changes) {
     std::string value = lower(change.after);
@@ -242,7 +246,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
   warn_of_lost_durability(progress, *changes);
   const auto role_change = check_role_change(action, *current, patched->json, options.force);
   if (!role_change) return tl::unexpected(role_change.error());
-  if (access || changes_parameters(*changes)) {
+  if (access || std::ranges::any_of(*changes, is_validated_by_members)) {
     if (auto valid = validate_on_members(action, patched->json, options.force); !valid) return tl::unexpected(valid.error());
   }
   if (progress.dry_run()) {

@@ -4,6 +4,7 @@
 #include "os/durable.h"
 #include "pg/archive/archive.h"
 #include "pg/datadir/control.h"
+#include "pg/server/program_names.h"
 #include "upgrade/databases.h"
 #include "upgrade/manifest.h"
 #include "upgrade/pg_upgrade.h"
@@ -14,7 +15,7 @@ namespace {
 
 Result<std::string> new_system_identifier(Job& job) {
   const auto control =
-      job.runner.run({job.order.text("bin_dir") + "/pg_controldata", Workspace(job.layout).new_data()}, 1min);
+      job.runner.run({pg::program_path(job.order.text("bin_dir"), "pg_controldata"), Workspace(job.layout).new_data()}, 1min);
   return control.and_then(pg::parse_controldata).map([](const pg::ControlData& data) {
     return std::to_string(data.file.system_id);
   });

@@ -4,6 +4,7 @@
 
 #include "net/log.h"
 #include "os/durable.h"
+#include "pg/config/member_files.h"
 #include "pg/datadir/control.h"
 #include "pg/server/programs.h"
 #include "wire/backup_plan.h"
@@ -35,7 +36,8 @@ Task<ha::UpgradeJobResult> UpgradeJobs::run(ha::UpgradeJob job, model::Upgrade r
 Result<std::shared_ptr<BackupJob>> UpgradeJobs::start_process(wire::JsonValue order) {
   const conf::AgentSettings& settings = node_.settings();
   wire::JsonValue parameters = wire::JsonValue::object(), tls;
-  for (const auto* group : {&local_.server().inputs().parameters, &local_.server().inputs().recovery}) {
+  const pg::FileInputs inputs = pg::inputs_for_role(local_.server().inputs(), "primary");
+  for (const auto* group : {&inputs.parameters, &inputs.recovery}) {
     for (const auto& [name, value] : *group) parameters.set(name, value);
   }
   order.set("parameters", parameters);

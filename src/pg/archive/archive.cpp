@@ -14,6 +14,7 @@
 #include "net/process.h"
 #include "os/durable.h"
 #include "pg/archive/archive_gap.h"
+#include "pg/config/member_files.h"
 #include "pg/datadir/control.h"
 #include "pg/server/install.h"
 #include "pg/server/processes.h"
@@ -44,6 +45,11 @@ std::string last_words(const Layout& layout) {
 
 // A setting as PostgreSQL would read it now, from all its files.
 Task<std::optional<std::string>> ask_setting(Server& server, std::string name) {
+  // A former primary archives its remaining WAL with the primary's command, although its files are now a replica's.
+  if (name.starts_with("archive_") && !server.inputs().roles.empty()) {
+    auto primary = inputs_for_role(server.inputs(), "primary").parameters;
+    if (primary.contains(name) && primary[name] != inputs_for_role(server.inputs(), "replica").parameters[name]) co_return primary[name];
+  }
   const Layout& layout = server.settings().layout;
   if (data_dir_major(layout.data_dir) != 0 && os::target_exists(layout.ha_conf())) {
     net::ProcessSpec spec;
@@ -71,7 +77,8 @@ net::ProcessSpec shell(const Layout& layout, std::string command) {
 Task<bool> archive_has(Server& server, std::string name, std::string ours) {
   const Layout& layout = server.settings().layout;
   std::string command;
-  for (const auto* settings : {&server.inputs().parameters, &server.inputs().recovery}) {
+  const FileInputs inputs = inputs_for_role(server.inputs(), "replica");
+  for (const auto* settings : {&inputs.parameters, &inputs.recovery}) {
     if (auto given = settings->find("restore_command"); given != settings->end()) command = given->second;
   }
   if (command.empty()) co_return false;

@@ -16,6 +16,17 @@ namespace pgdba::pg {
 constexpr Duration kBackendIsTold = 200ms;  // of a reload; then a new one is asked
 
 Task<Result<void>> Server::check_inputs(BootTime deadline) {
+  // All roles at once, so that a promotion does not wait for a check.
+  while (checked_roles_ != inputs_.roles) {
+    std::map<std::string, RoleInputs> asked = inputs_.roles, good = asked;
+    for (auto& role : good) {
+      auto checked = co_await check_parameters(loop_, install_, settings_.layout.run_dir, role.second.parameters, deadline);
+      if (!checked) co_return tl::unexpected(checked.error());
+      role.second.parameters = std::move(checked->good);
+    }
+    checked_roles_ = std::move(asked);
+    good_roles_ = std::move(good);
+  }
   while (!checked_ || *checked_ != inputs_.parameters) {
     const std::map<std::string, std::string> asked = inputs_.parameters;  // others may be set meanwhile
     auto checked = co_await check_parameters(loop_, install_, settings_.layout.run_dir, asked, deadline);
@@ -32,6 +43,7 @@ Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
   if (auto checked = co_await check_inputs(deadline); !checked) co_return tl::unexpected(checked.error());
   FileInputs inputs = inputs_;
   inputs.parameters = good_.good;
+  inputs.roles = good_roles_;
   auto written = std::make_shared<Written>();
   std::function<Result<void>()> write = [written, settings = settings_, inputs, config,
                                          install = install_]() mutable -> Result<void> {
@@ -40,7 +52,10 @@ Task<Result<Applied>> Server::apply(model::PgConfig config, BootTime deadline) {
       if (auto taken = take_own_files(layout, find_own_files(layout, settings.config_dir)); !taken) return taken;
     }
     if (!inputs.parameters.contains("unix_socket_directories")) {
-      if (std::string sockets = own_socket_folders(layout); !sockets.empty()) inputs.parameters["unix_socket_directories"] = sockets;
+      if (std::string sockets = own_socket_folders(layout, inputs.custom_conf); !sockets.empty()) {
+        inputs.parameters["unix_socket_directories"] = sockets;
+        for (auto& role : inputs.roles) role.second.parameters.emplace("unix_socket_directories", sockets);
+      }
     }
     auto done = write_files(settings, inputs, config, install);
     if (!done) return tl::unexpected(done.error());

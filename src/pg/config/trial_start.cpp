@@ -313,7 +313,7 @@ std::map<std::string, std::string> read_auto_conf(const Layout& layout) {
 
 std::string trial_files_fingerprint(const Layout& layout, const FileInputs& inputs) {
   const SettingValues values = effective_values(layout, inputs);
-  std::vector<std::string> files = {layout.auto_conf(), layout.base_conf(),
+  std::vector<std::string> files = {layout.auto_conf(), layout.base_conf(), inputs.custom_conf,
                                     setting_value(values, "ssl_cert_file", "server.crt"),
                                     setting_value(values, "ssl_key_file", "server.key")};
   for (const char* setting : {"ssl_ca_file", "ssl_crl_file", "ssl_dh_params_file"})

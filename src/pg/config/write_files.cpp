@@ -9,6 +9,7 @@
 #include "pg/config/config_files.h"
 #include "pg/config/hba.h"
 #include "pg/config/ident.h"
+#include "pg/config/member_files.h"
 #include "pg/config/own_settings.h"
 #include "pg/config/start_settings.h"
 #include "pg/datadir/elsewhere.h"
@@ -76,7 +77,13 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   const Layout& layout = settings.layout;
   // Somebody's server gets our files for the first time: its own rules are kept for its way back.
   const bool found = !os::target_exists(layout.base_conf()) && !os::target_exists(layout.initdb_mark()) && !os::target_exists(layout.unusable_mark());
-  if (inputs.pg_hba.empty() || found) {
+  const auto problems = prepare_included_files(settings, inputs);
+  if (!problems) return tl::unexpected(problems.error());
+  const auto ident = unconfigured_ident(layout, inputs);
+  const bool keeps_hba = inputs.pg_hba.empty();  // at least for the roles without a list
+  inputs = inputs_for_role(std::move(inputs), role_of_config(config));
+  if (!ident && (inputs.pg_ident.empty() || !inputs.roles.empty())) return tl::unexpected(ident.error());
+  if (keeps_hba || found) {
     auto lines = first_hba(layout);
     if (!lines) return tl::unexpected(lines.error());
     if (inputs.pg_hba.empty()) inputs.pg_hba = std::move(*lines);
@@ -86,16 +93,13 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   if (!marks) return tl::unexpected(marks.error());
   inputs.timeline_marks = std::move(*marks);
   RenderedFiles files = render(settings, inputs, config, install, peer_user);
-  if (files.pg_ident.empty()) {
-    auto existing = os::read_data_file(layout.ident_conf());
-    if (!existing && existing.error().code != Errc::not_found) return tl::unexpected(existing.error());
-    files.pg_ident = existing.value_or("");
-  }
+  if (files.pg_ident.empty()) files.pg_ident = *ident;
   files.pg_ident = with_agent_map(files.pg_ident, peer_user, settings.superuser.user);
   Written out;
   out.needs_agent_role = files.needs_agent_role;
   out.generation = files.generation;
   out.warnings = std::move(files.warnings);
+  out.warnings.insert(out.warnings.end(), problems->begin(), problems->end());
   if (auto kept = keep_base(layout); !kept) return tl::unexpected(kept.error());
   auto write = [&](const std::string& path, const std::string& text) -> Result<void> {
     auto done = os::write_if_different(path, text);

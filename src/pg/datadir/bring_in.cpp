@@ -10,6 +10,7 @@
 #include "net/log.h"
 #include "os/durable.h"
 #include "pg/config/hba.h"
+#include "pg/config/member_files.h"
 #include "pg/config/own_files.h"
 #include "pg/config/own_settings.h"
 #include "pg/datadir/control.h"
@@ -146,7 +147,7 @@ Task<Result<Applied>> apply_elsewhere(Server& server, model::PgConfig config, Bo
   auto made = std::make_shared<Made>();
   std::function<Result<void>()> write = [layout, made, files = *files, config, settings = server.settings(),
                                          inputs = server.inputs(), major = server.install().major()]() -> Result<void> {
-    add_hba_lines(settings, inputs, files.hba_file, major, made->warnings);
+    add_hba_lines(settings, inputs_for_role(inputs, "primary"), files.hba_file, major, made->warnings);
     const std::string hba = os::read_data_file(files.hba_file).value_or("");
     made->generation = fmt::format("{:08x}{:08x}", path_hash(format_ha_config(config)), path_hash(hba));
     if (auto taken = take_own_files(layout, files); !taken) return taken;

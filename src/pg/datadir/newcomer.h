@@ -48,7 +48,7 @@ struct OwnFiles {
 // it.
 OwnFiles find_own_files(const Layout& layout, const std::string& config_dir);
 // The folders of a server's own unix sockets, as far as they can be used here; empty: it names none.
-std::string own_socket_folders(const Layout& layout);
+std::string own_socket_folders(const Layout& layout, const std::string& custom_conf = {});
 // Copies them into the data directory, includes and all, once more when they have changed. Does nothing after the first
 // start by pgdba. Blocking.
 Result<void> take_own_files(const Layout& layout, const OwnFiles& files);

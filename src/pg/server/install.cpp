@@ -12,6 +12,7 @@
 #include "net/log.h"
 #include "net/process.h"
 #include "os/durable.h"
+#include "pg/server/program_names.h"
 
 namespace pgdba::pg {
 
@@ -44,7 +45,7 @@ std::optional<int> parse_version(std::string_view text) {
 }
 
 std::optional<int> version_of(const std::string& bin_dir) {
-  std::string program = bin_dir + "/postgres";
+  std::string program = program_path(bin_dir, "postgres");
   if (::access(program.c_str(), X_OK) != 0) return std::nullopt;
   net::ProcessSpec spec;
   spec.argv = {program, "--version"};
@@ -74,7 +75,7 @@ std::vector<std::string> places(int major) {
 }  // namespace
 
 std::string Install::program(std::string_view name) const {
-  return bin_dir + "/" + std::string(name);
+  return program_path(bin_dir, name);
 }
 
 int data_dir_major(const std::string& data_dir) {

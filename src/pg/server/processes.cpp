@@ -10,6 +10,7 @@
 #include "base/text.h"
 #include "os/durable.h"
 #include "os/process.h"
+#include "pg/server/program_names.h"
 
 namespace pgdba::pg {
 
@@ -20,7 +21,7 @@ bool is_postgres_or_job(pid_t pid) {
   const std::string program = os::executable_of(pid);
   const std::string name = program.substr(program.rfind('/') + 1);
   for (std::string_view known : {"postgres", "pg_basebackup", "pg_rewind", "initdb"}) {
-    if (name == known) return true;
+    if (name == known || program_path("", known).ends_with("/" + name)) return true;
   }
   return false;
 }

@@ -377,7 +377,7 @@ TEST(PatroniYaml, etcd_in_all_spellings) {
       {"etcd3: {proxy: 'http://h:2'}", "http://h:2", ""},
       {"etcd: {host: h}", "http://h:2379", ""},
       {"etcd3: {}", "", ""},
-      {"etcd3: {srv: example.org}", "", ""},
+      {"etcd3: {srv: ''}", "", ""},
       {"etcd3: {hosts: []}", "", ""},
       {"etcd3: {hosts: {a: b}}", "", ""},
       {"etcd3: {url: 'ftp://h'}", "", ""},

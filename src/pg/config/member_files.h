@@ -1,0 +1,25 @@
+// The parts of the configuration that depend on the member's role or on files that the operator names.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "base/error.h"
+#include "model/local.h"
+#include "pg/settings.h"
+
+namespace pgdba::pg {
+
+// A key of FileInputs::roles. A primary's configuration is loaded before the promotion, while clients are blocked.
+std::string role_of_config(const model::PgConfig& config);
+FileInputs inputs_for_role(FileInputs inputs, const std::string& role);
+
+// Creates the files of config_base_name. Clears an unreadable custom_conf, because PostgreSQL would then reject every
+// reload, including that of an election. Returns warnings. Blocking.
+Result<std::vector<std::string>> prepare_included_files(const Settings& settings, FileInputs& inputs);
+
+// The text of pg_ident.conf for a role without configured lines. While only other roles have lines, the original is
+// stored in pg_ident.base.conf. Call it before each write of pg_ident.conf. Blocking.
+Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& inputs);
+
+}  // namespace pgdba::pg
