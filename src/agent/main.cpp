@@ -11,6 +11,7 @@
 #include <random>
 
 #include "agent/agent.h"
+#include "agent/config_commands.h"
 #include "agent/replacement.h"
 #include "agent/startup.h"
 #include "agent/stored_format.h"
@@ -22,6 +23,7 @@
 #include "net/pq.h"
 #include "pg/conninfo.h"
 #include "pg/layout.h"
+#include "pg/server/program_names.h"
 #include "wire/keys.h"
 
 namespace pgdba::agent {
@@ -29,14 +31,19 @@ namespace pgdba::agent {
 namespace {
 
 constexpr const char* kUsage =
-    "Usage: pgdba agent [FILE] [--validate-config]\n"
+    "Usage: pgdba agent [FILE] [--validate-config [-p] [-i] | --generate-config [--dsn DSN] | --generate-sample-config]\n"
     "\n"
     "Runs the HA agent of one PostgreSQL node until it is stopped.\n"
     "\n"
-    "  FILE               patroni.yml, or a directory of *.yml files; without it, PATRONI_* variables only\n"
-    "  --validate-config  validate the settings without changing anything; exit 0 or 1\n"
-    "  --version          print the version\n"
-    "  --help             print this help\n"
+    "  FILE                      patroni.yml, or a directory of *.yml files; without it, PATRONI_* variables only\n"
+    "  --validate-config         validate the settings without changing anything; exit 0 or 1\n"
+    "  -p, --print               after validation, print the merged settings, including passwords\n"
+    "  -i, --ignore-listen-port  during validation, do not check whether the ports are free\n"
+    "  --generate-config         write settings for a running local server to FILE or standard output\n"
+    "  --dsn=DSN                 connection string of that server (default: the PG* variables)\n"
+    "  --generate-sample-config  write settings for a new cluster to FILE or standard output\n"
+    "  --version                 print the version\n"
+    "  --help                    print this help\n"
     "\n"
     "SIGTERM hands the leader lock over, stops PostgreSQL and exits; a second one does not wait for clients.\n"
     "SIGUSR2 stops only the agent: PostgreSQL keeps running for the next agent (a primary until its lease expires).\n"
@@ -71,6 +78,9 @@ log::Options log_options(const conf::LogSettings& settings) {
 dcs::EtcdOptions etcd_options(const conf::EtcdSettings& settings) {
   dcs::EtcdOptions options;
   for (const auto& endpoint : settings.endpoints) options.endpoints.push_back(fmt::format("{}://{}", endpoint.protocol, conf::format_address(endpoint.address)));
+  options.srv_domain = settings.srv;
+  options.srv_suffix = settings.srv_suffix;
+  options.srv_requires_tls = settings.srv_requires_tls;
   options.discover = !settings.use_proxies;
   options.user = settings.username;
   options.password = settings.password;
@@ -145,6 +155,7 @@ Task<void> run_agent(net::Loop& loop, Agent& agent, dcs::Store& store, std::stri
 }
 
 int run(const std::string& file, conf::AgentSettings settings, std::vector<std::pair<std::string, std::string>> environment) {
+  pg::set_program_names(settings.postgresql.bin_name);
   pg::Settings pg = pg_settings(settings);
   if (auto known = check_data_format(pg.layout); !known) return complain(1, known.error().text);
   if (auto made = pg::prepare(pg.layout); !made) return complain(1, made.error().text);
@@ -198,8 +209,12 @@ int run(const std::string& file, conf::AgentSettings settings, std::vector<std::
 
 int agent_main(const std::vector<std::string>& arguments) {
   std::string file;
-  bool validate = false;
-  for (const std::string& argument : arguments) {
+  std::optional<std::string> dsn;
+  bool validate = false, generate = false, sample = false, print = false, ignore_ports = false;
+  const std::map<std::string, bool*> flags = {{"--validate-config", &validate}, {"--generate-config", &generate}, {"--generate-sample-config", &sample},
+                                              {"--print", &print}, {"-p", &print}, {"--ignore-listen-port", &ignore_ports}, {"-i", &ignore_ports}};
+  for (size_t i = 0; i < arguments.size(); ++i) {
+    const std::string& argument = arguments[i];
     if (argument == "--help" || argument == "-h") {
       fmt::print("{}", kUsage);
       return 0;
@@ -208,13 +223,27 @@ int agent_main(const std::vector<std::string>& arguments) {
       fmt::print("pgdba {} (patroni {})\n", kVersion, kPatroniVersion);
       return 0;
     }
-    if (argument == "--validate-config") {
-      validate = true;
+    if (flags.contains(argument)) {
+      *flags.at(argument) = true;
+    } else if (argument == "-ip" || argument == "-pi") {
+      print = ignore_ports = true;
+    } else if (argument.starts_with("--dsn=")) {
+      dsn = argument.substr(argument.find('=') + 1);
+    } else if (argument == "--dsn") {
+      if (++i == arguments.size()) return complain(2, "--dsn requires a connection string");
+      dsn = arguments[i];
     } else if (argument.starts_with("-") || !file.empty()) {
       return complain(2, fmt::format("unexpected argument '{}'\n{}", argument, kUsage));
     } else {
       file = argument;
     }
+  }
+
+  if (validate + generate + sample > 1 || (dsn && !generate) || ((print || ignore_ports) && !validate))
+    return complain(2, fmt::format("invalid combination of options\n{}", kUsage));
+  if (generate || sample) {
+    const auto written = sample ? generate_sample_config(file) : generate_config(file, dsn.value_or(""));
+    return written ? 0 : complain(1, written.error().text);
   }
 
   // Whoever starts the agent may have PGPASSWORD or PGOPTIONS for a psql of their own; here it would beat the passfile.
@@ -227,7 +256,11 @@ int agent_main(const std::vector<std::string>& arguments) {
   for (const std::string& warning : reading->warnings) complain(0, "warning: " + warning);
   for (const std::string& error : reading->errors) complain(1, error);
   if (!reading->ok()) return 1;
-  if (validate) return 0;
+  if (validate) {
+    const auto free = ignore_ports ? Result<void>() : check_listen_ports(reading->settings);
+    if (free && print) fmt::print("{}", local_settings_yaml(reading->settings));
+    return free ? 0 : complain(1, free.error().text);
+  }
 
   auto user = leave_root(reading->settings.postgresql.data_dir);
   if (!user) return complain(1, user.error().text);

@@ -115,7 +115,7 @@ def test_completion_of_zsh_has_every_command_and_flag(installed, surface):
 
 def test_examples_are_accepted(installed):
     examples = installed / "share" / "doc" / "pgdba" / "examples"
-    run(PROGRAM, "agent", "--validate-config", examples / "patroni.yml")
+    run(PROGRAM, "agent", "--validate-config", "--ignore-listen-port", examples / "patroni.yml")
 
 
 @pytest.mark.parametrize("name", ["agent", "pooler"])
