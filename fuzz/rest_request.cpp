@@ -1,4 +1,5 @@
 #include "target.h"
+#include "wire/failsafe_json.h"
 #include "wire/rest_requests.h"
 
 FUZZ_TARGET(rest_request) {
@@ -12,7 +13,7 @@ FUZZ_TARGET(rest_request) {
   }
   (void)parse_reinitialize_request(data);
   (void)parse_config_request(data);
-  (void)parse_failsafe_request(data);
+  (void)parse_consent_request(data);
   (void)parse_schedule(data, now);
   (void)parse_postgres_version(data);
   (void)is_json_content_type(data);

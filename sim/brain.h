@@ -16,6 +16,7 @@ class Brain {
   virtual ~Brain() = default;
   virtual ha::Decision step(const ha::View& view) = 0;
   virtual bool grant(const model::Heartbeat&, BootTime) { return false; }
+  virtual model::ConsentReply consent(const model::ConsentRequest&, BootTime) { return model::ConsentReply::disabled; }
   [[nodiscard]] virtual ha::Core::Status status(BootTime) const { return {}; }
 };
 
@@ -24,6 +25,7 @@ class RealCore : public Brain {
   RealCore(const ha::Self& self, const ha::Rules& rules) : core_(self, rules) {}
   ha::Decision step(const ha::View& view) override { return core_.step(view); }
   bool grant(const model::Heartbeat& heartbeat, BootTime now) override { return core_.grant(heartbeat, now); }
+  model::ConsentReply consent(const model::ConsentRequest& request, BootTime now) override { return core_.consent(request, now); }
   [[nodiscard]] ha::Core::Status status(BootTime now) const override { return core_.status(now); }
 
  private:

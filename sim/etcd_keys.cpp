@@ -65,7 +65,7 @@ auto with_slot(model::ClusterView& v, const Key& key, F f) {
 // The value of a slot's type, or its default when the alternative does not fit (the caller's bug; shown by `fits`).
 template <class T>
 const T* pick(const ha::Value& value) {
-  if constexpr (std::is_same_v<T, model::DynamicConfig> || std::is_same_v<T, model::PoolerRecord> || std::is_same_v<T, std::map<std::string, std::string>>) {
+  if constexpr (std::is_same_v<T, model::DynamicConfig> || std::is_same_v<T, model::PoolerRecord>) {
     return nullptr;
   } else {
     return std::get_if<T>(&value);
@@ -147,7 +147,7 @@ std::string describe(const Key& key) {
   static constexpr std::string_view names[] = {"initialize", "config",  "leader",   "sync",       "status",
                                                "history",    "failover", "members",  "term",       "beat",
                                                "released",   "switchover", "timeline", "promise", "suspect",
-                                               "intent",     "pooler",     "data", "starts"};
+                                               "intent",     "pooler",     "data", "starts", "failsafe"};
   std::string text(names[static_cast<size_t>(key.kind)]);
   if (!key.name.empty()) text += "/" + key.name;
   return text;
@@ -175,6 +175,11 @@ std::string describe(const ha::Value& value) {
     }
     std::string operator()(const model::Released& r) const { return fmt::format("{{term {}, {}}}", r.term, r.leader); }
     std::string operator()(const model::PrimaryStarts& s) const { return fmt::format("{{{} starts}}", s.list.size()); }
+    std::string operator()(const model::FailsafeMembers& members) const {
+      std::vector<std::string> names;
+      for (const auto& [name, url] : members) names.push_back(name);
+      return "{" + join(names, " ") + "}";
+    }
     std::string operator()(const model::TimelineRecord& t) const { return fmt::format("{{term {}, {}, {}}}", t.term, t.node, t.nonce); }
     std::string operator()(const model::Promise& p) const {
       if (p.state == model::Promise::State::withdrawn) return "withdrawn";

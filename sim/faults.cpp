@@ -1,6 +1,7 @@
 // What each kind of fault does to the world. A fault's own dice choose the victim and the duration.
 #include <algorithm>
 
+#include "failsafe.h"
 #include "loss.h"
 #include "scenes.h"
 #include "world.h"
@@ -158,6 +159,7 @@ void Injector::inject() {
     }
     return;
   }
+  if (kind_ == Kind::failsafe_outage) return inject_failsafe_outage(world_, dice_.next());
   if (kind_ == Kind::lose_etcd) return lose_etcd(world_, dice_);
   if (kind_ >= Kind::freeze_pooler) return poolers();
   if (kind_ <= Kind::freeze_postgres || kind_ == Kind::kill_everything) {

@@ -47,6 +47,14 @@ void with_replica_lease(Plan& plan, Random& random) {
   plan.poolers = plan.pooled_writers = 1;
 }
 
+template <int TtlSeconds>
+void with_failsafe(Plan& plan, Random& random) {
+  calm(plan, random);
+  plan.ttl = std::chrono::seconds(TtlSeconds);
+  plan.failsafe = true;
+  plan.think = 50ms;
+}
+
 void with_open_transactions(Plan& plan, Random& random) {
   calm(plan, random);
   plan.long_statement = 0.3;
@@ -60,6 +68,12 @@ const std::map<std::string_view, Recipe> kRecipes = {
     {"q5", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
     {"q6", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
     {"q7", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
+    {"f1", {SyncMode::off, {Kind::failsafe_outage}, 12s, with_failsafe<2>}},
+    {"f2", {SyncMode::off, {Kind::failsafe_outage}, 12s, with_failsafe<5>}},
+    {"f3", {SyncMode::off, {Kind::failsafe_outage}, 12s, with_failsafe<3>}},
+    {"f4", {SyncMode::off, {Kind::failsafe_outage}, 12s, with_failsafe<3>}},
+    {"f5", {SyncMode::off, {Kind::failsafe_outage}, 12s, with_failsafe<5>}},
+    {"f6", {SyncMode::quorum, {Kind::failsafe_outage}, 12s, with_failsafe<5>}},
     {"t1", {SyncMode::quorum, {Kind::scene}, 4s, with_open_transactions}},
     {"t2", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
     {"t3", {SyncMode::quorum, {Kind::kill_everything, Kind::crash_backend}, 3s, with_open_transactions}},
@@ -214,6 +228,7 @@ const std::vector<Focus>& focuses() {
       {"r3", 20, true}, {"r4", 60, true}, {"s1", 20}, {"l6", 20}, {"d1", 20}, {"d2", 20},
       {"c1", 40}, {"c2", 40}, {"c3", 60}, {"c4", 40}, {"c5", 100},
       {"q1", 40}, {"q2", 40}, {"q3", 40}, {"q4", 40}, {"q5", 40}, {"q6", 40}, {"q7", 40},
+      {"f1", 20}, {"f2", 20}, {"f3", 20}, {"f4", 20}, {"f5", 20}, {"f6", 20},
       {"t1", 60}, {"t2", 60}, {"t3", 20}, {"t4", 20},
   };
   return all;

@@ -55,6 +55,7 @@ class Node {
   ha::GuardianPage page;  // in the guardian's memory
   std::optional<model::FreezeRecord> freeze_record;  // on disk, outside the data directory
   std::optional<model::ClusterRecord> cluster_record;  // beside it
+  Duration failsafe_consent{};                         // also beside it
   bool bootstrap_failed = false;                       // a mark there
   std::unique_ptr<Shell> shell;
   bool supervised = true;  // the agent is restarted when it ends

@@ -1,5 +1,6 @@
 #include "plan.h"
 
+#include "failsafe.h"
 #include "focus.h"
 #include "remote_site.h"
 
@@ -250,6 +251,7 @@ std::string_view to_string(Fault::Kind kind) {
     case Kind::refuse_agents: return "refuse_agents";
     case Kind::change_failure_timeout: return "change_failure_timeout";
     case Kind::block_incoming: return "block_incoming";
+    case Kind::failsafe_outage: return "failsafe_outage";
     case Kind::freeze_pooler: return "freeze_pooler";
     case Kind::kill_pooler: return "kill_pooler";
     case Kind::cut_pooler: return "cut_pooler";
@@ -287,7 +289,8 @@ Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
   plan.focus = focus;
   draw_cluster(plan, random);
   draw_speeds(plan, random);
-  if (focus.empty()) {
+  if (focus == kFailsafeFocus && seed % 3 != 0) plan.mode = SyncMode::off;
+  if (focus.empty() || focus == kFailsafeFocus) {
     draw_faults(plan, random);
     draw_beginning(plan);
     draw_etcd(plan);
@@ -296,6 +299,7 @@ Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
     draw_absences(plan);
     draw_greater_settings(plan);
     draw_hanging_disks(plan);
+    draw_failsafe(plan);
     draw_refusals(plan);
     draw_replica_lease(plan);
   } else if (focus == kRecoveryFocus) {
@@ -317,6 +321,7 @@ std::string describe(const Plan& plan) {
   std::string text = fmt::format("seed {}: {} members, {}{}, n = {}, ttl {} s, {}", plan.seed, plan.members, modes, plan.strict ? " strict" : "",
                                  plan.node_count, plan.ttl.count() / 1000000000, plan.fresh ? "from nothing" : "from a cold start");
   if (plan.failure_timeout > Duration{}) text += fmt::format(", failure_timeout {} ms", to_ms(plan.failure_timeout));
+  if (plan.failsafe) text += ", failsafe_mode";
   if (plan.failing_bootstraps > 0) text += fmt::format(", failing bootstraps: {}", plan.failing_bootstraps);
   if (plan.backup_on >= 0) text += fmt::format(", {} has a restored backup", static_cast<char>('a' + plan.backup_on));
   for (size_t i = 0; i < plan.tags.size(); ++i) {

@@ -72,6 +72,7 @@ struct Fault {
     refuse_agents,     // one server or all refuse their agent's queries for a while, but serve clients (H5); drawn separately
     change_failure_timeout,  // drawn separately, where the plan has one
     block_incoming,    // no member can connect to one member, whose heartbeats still arrive; drawn like the previous one
+    failsafe_outage,   // the leader loses etcd for longer than ttl (failsafe.h); drawn separately
     freeze_pooler,     // these are drawn with dice of their own, where there are real poolers
     kill_pooler,
     cut_pooler,        // from etcd, a member or its clients
@@ -142,6 +143,7 @@ struct Plan : Weather, Traffic {
   int node_count = 1;
   Duration ttl = 3s;
   Duration failure_timeout{};
+  bool failsafe = false;
   std::vector<model::Tags> tags;
   bool remote_site = false;  // see remote_site.h
   bool fresh = false;      // bootstrap from nothing; else data directories exist and everything is stopped

@@ -167,7 +167,7 @@ void PoolerFollow::tell() {
   if (change == pool::SwitchoverHold::Change::announced) run(pool::Micros(switchover->notice), [this] { tell(); });
   else if (change != pool::SwitchoverHold::Change::none) world_.note("{}: {}", id_, holding() ? "holds for a switchover" : "holds no more");
   const bool replica_lease = model::failure_timeout_in_force(view_) > Duration{};
-  const bool confirmed = replica_lease && micros(now) < confirmation_.until(term->term);
+  const bool confirmed = (replica_lease || (world_.plan.failsafe && term)) && micros(now) < confirmation_.until(term->term);
   leads_ = pool::leadership_of(leader, term);
   if (!leader && confirmed) leads_.leader = term->leader;
   if (view_.initialize) system_identifier_ = static_cast<uint64_t>(std::strtoull(view_.initialize->value.c_str(), nullptr, 10));
@@ -183,7 +183,7 @@ void PoolerFollow::tell() {
   state_.leader = leads_.leader;
   state_.candidate = hold_.candidate();
   const pool::Micros lock_ttl = lock_ttl_.follow(std::chrono::duration_cast<pool::Micros>(ttl()), view_.leader ? view_.leader->mod : 0);
-  state_.fresh_until = confirmation_.fresh_until(leads_.term, replica_lease, micros(as_of_ + lock_ttl / 2), world_.options.pool_rules);
+  state_.fresh_until = confirmation_.fresh_until(leads_.term, replica_lease || (!leader && confirmed), micros(as_of_ + lock_ttl / 2), world_.options.pool_rules);
   news_();
   if (change != pool::SwitchoverHold::Change::none) registration();
 }
@@ -196,7 +196,8 @@ void PoolerFollow::teller() {
 void PoolerFollow::ask_leader() {
   const Duration timeout = model::failure_timeout_in_force(view_);
   run(timeout > Duration{} ? timeout / 6 : Duration(100ms), [this] { ask_leader(); });
-  if (timeout == Duration{}) return;
+  const bool failsafe = world_.plan.failsafe && view_.term && (!view_.leader || world_.events.now() >= as_of_ + ttl() / 4);
+  if (timeout == Duration{} && !failsafe) return;
   Node& node = world_.node(world_.find(view_.term->value.leader));
   const auto answer = [this, &node, life = process_.life(), sent = micros(world_.events.now())] {
     const ha::Core::Status status = node.shell ? node.shell->status() : ha::Core::Status{};

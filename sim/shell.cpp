@@ -20,6 +20,7 @@ Shell::Shell(World& world, Node& node) : world_(world), node_(node), life_(node.
   self.tags = node.tags;
   self.bootstrap_config = world.bootstrap_config();
   self.record = node.cluster_record;
+  self.failsafe_consent = node.failsafe_consent;
   if (!world.plan.fresh || world.plan.backup_on >= 0 || world.etcd_was_replaced()) self.bootstrap_delay = 10s;  // as pgdba up, which knows whether its cluster is new
   self.has_replica_methods = self.has_no_leader_method = world.plan.seed % 2 == 0;
   self.remove_data_on_rewind_failure = true;
@@ -61,6 +62,7 @@ void Shell::step() {
   completed_.clear();
   ha::Decision decision = core_->step(view_);
   view_.completed.clear();
+  if (node_.failsafe_consent > Duration{} && status().failsafe_consent == Duration{}) node_.failsafe_consent = {};
   // In pause a primary serves on whoever owns the lock; it counts from when this agent has read that the pause is over.
   bool paused = cluster_.config && cluster_.config->value.pause;
   bool other = have_view_ && !paused && cluster_.leader && cluster_.leader->value != node_.name;
@@ -196,7 +198,7 @@ void Shell::enqueue(ha::Action action) {
   if (world_.tracing() && !std::holds_alternative<ha::ProbePeer>(action.body) && !std::holds_alternative<ha::KeepAlive>(action.body) &&
       !std::holds_alternative<ha::ProveLock>(action.body) && !std::holds_alternative<ha::SetDeadline>(action.body) &&
       !std::holds_alternative<ha::SendHeartbeat>(action.body) && !std::holds_alternative<ha::PingLeader>(action.body) &&
-      !std::holds_alternative<ha::ProbeLink>(action.body)) {
+      !std::holds_alternative<ha::ProbeLink>(action.body) && !std::holds_alternative<ha::RequestConsent>(action.body)) {
     world_.note("{}: {}", node_.name, ha::describe(action));
   }
   if (std::holds_alternative<ha::WriteFreezeRecord>(action.body)) judge_freeze();
@@ -208,6 +210,7 @@ void Shell::enqueue(ha::Action action) {
   if (lane == ha::Lane::probe) {
     if (const auto* peer = std::get_if<ha::ProbePeer>(&action.body)) probe(action, *peer);
     if (const auto* sent = std::get_if<ha::SendHeartbeat>(&action.body)) send_heartbeat(action, sent->heartbeat);
+    if (const auto* sent = std::get_if<ha::RequestConsent>(&action.body)) request_consent(action, sent->request);
     if (const auto* link = std::get_if<ha::ProbeLink>(&action.body)) probe_link(action, *link);
     if (const auto* leader = std::get_if<ha::PingLeader>(&action.body)) ping(action, *leader);
     if (const auto* history = std::get_if<ha::FetchHistory>(&action.body)) fetch(action, *history);
@@ -316,6 +319,8 @@ void Shell::memory(const ha::Action& action) {
     page.leader_mod = set->leader_mod;
     page.term = set->term;
     node_.set_page(page);
+    const bool only_member = cluster_.failsafe && cluster_.failsafe->value.size() == 1 && cluster_.failsafe->value.contains(node_.name);
+    if (only_member) world_.checkers.on_grant(node_.index);  // its own consent is sufficient
     if (page.deadline) world_.checkers.on_deadline(node_.index, page.lease, *page.deadline);
   } else if (std::holds_alternative<ha::CancelJob>(action.body)) {
     if (job_ != Job::none) overtake("cancelled");

@@ -76,6 +76,8 @@ class Shell {
   void send_heartbeat(const ha::Action& action, const model::Heartbeat& heartbeat);
   void probe_link(const ha::Action& action, const ha::ProbeLink& link);
   void ping(const ha::Action& action, const ha::PingLeader& ping);
+  // failsafe.cpp
+  void request_consent(const ha::Action& action, const model::ConsentRequest& request);
   // shell_dcs.cpp
   struct Asked {
     ha::Completion::Outcome outcome = ha::Completion::Outcome::unknown;

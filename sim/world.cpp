@@ -43,6 +43,7 @@ model::DynamicConfig World::bootstrap_config() const {
   model::DynamicConfig config;
   config.timings = {plan.ttl, plan.ttl / 3, plan.ttl / 3};
   config.failure_timeout = plan.failure_timeout;
+  config.failsafe_mode = plan.failsafe;
   config.synchronous_mode = plan.mode;
   config.synchronous_mode_strict = plan.strict;
   config.synchronous_node_count = plan.node_count;
@@ -236,6 +237,7 @@ bool World::settled(std::string* missing) {
   }
   const auto& config = state.config;
   if (!config) return no("the config key is missing");
+  if (config->value.failsafe_mode && (!state.failsafe || state.failsafe->value.size() != nodes_.size())) return no("the failsafe key is incomplete");
   if (standby || config->value.synchronous_mode == model::SyncMode::off) return true;
   if (!state.sync || state.sync->value.leader != name(owner)) return no("sync names another leader");
   const model::SyncState& sync = state.sync->value;

@@ -11,6 +11,7 @@ import sys
 
 DESIGN = "docs/design/failover.md"
 LEASE_DESIGN = "docs/design/replica-lease.md"
+FAILSAFE_DESIGN = "docs/design/failsafe.md"
 RECOVERY_DESIGN = "docs/design/transaction-recovery.md"
 UPGRADE_DESIGN = "docs/design/upgrade.md"
 FILE = re.compile(r"(?<![\w./<*-])((?:[\w.-]+/)*[\w-]+\.(?:h|cpp|py|md))(?![\w/]|\.\w)")
@@ -112,7 +113,7 @@ def check_comments(repository, name, rules):
 
 def problems(root):
     repository = Repository(root)
-    designs = "".join(map(repository.text, (DESIGN, LEASE_DESIGN, RECOVERY_DESIGN, UPGRADE_DESIGN)))
+    designs = "".join(map(repository.text, (DESIGN, LEASE_DESIGN, FAILSAFE_DESIGN, RECOVERY_DESIGN, UPGRADE_DESIGN)))
     rules = set(re.findall(r"^(?:- \*\*|\| )([A-Z]\d+[a-z]?)(?:\*\*| \|)", designs, re.M))
     for switch in re.findall(r'^\s*\{"(\w+)", &Rules::', repository.text("src/ha/rules.cpp"), re.M):
         if switch.upper() not in rules:

@@ -98,7 +98,7 @@ bool is_routine(const ha::Action& action) {
   return std::holds_alternative<ha::KeepAlive>(body) || std::holds_alternative<ha::ProveLock>(body) || std::holds_alternative<ha::SetDeadline>(body) ||
          std::holds_alternative<ha::ProbePeer>(body) || std::holds_alternative<ha::FetchHistory>(body) || std::holds_alternative<ha::ReadCluster>(body) ||
          std::holds_alternative<ha::SendHeartbeat>(body) || std::holds_alternative<ha::PingLeader>(body) || std::holds_alternative<ha::ProbeLink>(body) ||
-         std::holds_alternative<ha::WriteWal>(body) || only_moves_slots(body);
+         std::holds_alternative<ha::RequestConsent>(body) || std::holds_alternative<ha::WriteWal>(body) || only_moves_slots(body);
 }
 
 bool ActionLog::worth_saying(const std::string& line, BootTime now, int& again) {

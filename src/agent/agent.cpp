@@ -115,6 +115,7 @@ Task<int> Agent::run() {
   dynamic_.replace_defaults();
   ha::Self self = self_of(settings_, run_id_, dynamic_.wanted());
   if (auto record = read_cluster_record(local_.settings().layout)) self.record = std::move(*record);
+  self.failsafe_consent = failsafe_.load();
   core_.emplace(std::move(self));
   upgrade_.begin();
   if (auto serving = co_await serve(); !serving) {
@@ -142,6 +143,7 @@ Task<void> Agent::run_core() {
   render_files();  // the settings may have changed while no agent ran
   net::Job configuring = loop_.start(dynamic_.run(), "dynamic configuration");
   net::Job diagnosing = loop_.start(outage_.run(), "exit reason");
+  net::Job consenting = loop_.start(failsafe_.run(), "failsafe consent");
   net::Job looking = loop_.start(watch_surroundings(), "disks");
   net::Job backing_up = loop_.start(backups_.run(), "backups");
   net::Job checking_access = loop_.start(access_.run([this] { return await_overdue_renewal(); }), "access checks");
@@ -166,6 +168,7 @@ Task<void> Agent::run_core() {
   co_await rotating.stop();
   co_await backing_up.stop();
   co_await looking.stop();
+  co_await consenting.stop();
   co_await diagnosing.stop();
   co_await configuring.stop();
   co_await readings.stop();
@@ -247,6 +250,7 @@ net::HttpServerOptions Agent::server_options() const {
 Task<Result<void>> Agent::serve() {
   net::HttpHandler handler = [this](const net::Request& request, const net::PeerAddress& peer) {
     if (request.method == "POST" && request.target == kHeartbeatPath) return answer_heartbeat(request, peer);
+    if (FailsafeApi::takes(request)) return failsafe_.answer(request, peer);
     if (PoolerRelay::takes(request)) return pooler_relay_.answer(request, peer);
     if (UpgradeApi::takes(request)) return upgrade_api_.answer(request, peer);
     if (ProgramUpdates::takes(request)) return updates_.answer(request, peer);
@@ -415,7 +419,7 @@ void Agent::step() {
   const ha::View view = take_view();
   ha::Decision decision = core_->step(view);
   const bool supported = view.now < core_->status(view.now).supported_until.value_or(BootTime{});
-  tally_.leaders.note(view.cluster, cluster_fresh() || supported, view.now);
+  tally_.leaders.note(view.cluster, cluster_fresh() || supported || core_->status(view.now).failsafe_active, view.now);
   ++tally_.steps;
   tally_.actions += decision.actions.size();
   log_.decided(decision, view.now);

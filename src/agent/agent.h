@@ -17,6 +17,7 @@
 #include "agent/action_log.h"
 #include "agent/backups.h"
 #include "agent/dynamic.h"
+#include "agent/failsafe_api.h"
 #include "agent/hands.h"
 #include "agent/lanes.h"
 #include "agent/leader_tally.h"
@@ -137,6 +138,7 @@ class Agent final : public rest::Node {
   Lanes lanes_;
   std::string run_id_;
   std::optional<ha::Core> core_;  // from the moment at which run() knows the configuration
+  FailsafeApi failsafe_{loop_, *this, local_, core_};
   UpgradeDriver upgrade_;
   UpgradeApi upgrade_api_;
   Backups backups_;

@@ -33,6 +33,7 @@ struct Format {
   Result<std::string> operator()(const model::TermRecord& v) const { return checked(KeyKind::term, v, wire::format_term); }
   Result<std::string> operator()(const model::Released& v) const { return checked(KeyKind::released, v, wire::format_released); }
   Result<std::string> operator()(const model::PrimaryStarts& v) const { return checked(KeyKind::starts, v, wire::format_starts); }
+  Result<std::string> operator()(const model::FailsafeMembers& v) const { return checked(KeyKind::failsafe, v, wire::format_failsafe); }
   Result<std::string> operator()(const model::TimelineRecord& v) const { return checked(KeyKind::timeline, v, wire::format_timeline); }
   Result<std::string> operator()(const model::Promise& v) const { return checked(KeyKind::promise, v, wire::format_promise); }
   Result<std::string> operator()(const model::Suspicion& v) const { return checked(KeyKind::suspect, v, wire::format_suspicion); }

@@ -163,6 +163,11 @@ Task<ha::Completion> AgentHands::probe(ha::Body body) {
     auto granted = co_await it_.peers.send_heartbeat(*heartbeat);
     if (!granted) co_return broken(granted.error(), false);
     completion.succeeded = *granted;
+  } else if (const auto* consent = std::get_if<ha::RequestConsent>(&body)) {
+    const auto position = co_await it_.peers.request_consent(*consent);
+    completion.succeeded = position.has_value();
+    if (position) completion.lsn = *position;
+    else completion.text = position.error().text;
   } else if (const auto* link = std::get_if<ha::ProbeLink>(&body)) {
     completion.succeeded = co_await it_.peers.probe_link(*link);
   } else if (const auto* ping = std::get_if<ha::PingLeader>(&body)) {

@@ -1,8 +1,10 @@
 #include "agent/peers.h"
 
+#include "base/text.h"
 #include "net/http.h"
 #include "net/port.h"
 #include "wire/cluster_json.h"
+#include "wire/failsafe_json.h"
 
 namespace pgdba::agent {
 
@@ -89,6 +91,24 @@ Task<Result<bool>> Peers::send_heartbeat(ha::SendHeartbeat action) {
   auto response = co_await heartbeats_.request(std::move(*url), std::move(request), deadline);
   if (response && (response->status == 401 || response->status == 403)) co_return fail(Errc::invalid, response->body);
   co_return response && response->status == 200;
+}
+
+Task<Result<Lsn>> Peers::request_consent(ha::RequestConsent action) {
+  auto url = net::parse_url(action.api_url);
+  if (!url) co_return fail(Errc::invalid, "the address of its REST API is not known");
+  url->target = "/failsafe";
+  net::Request request;
+  request.method = "POST";
+  request.body = wire::format_consent_request(action.request);
+  if (!authorization_.empty()) request.headers.emplace_back("Authorization", authorization_);
+  auto response = co_await heartbeats_.request(std::move(*url), std::move(request), loop_.after(model::kFailsafeRequestTimeout));
+  if (!response) co_return tl::unexpected(std::move(response.error()));
+  if (response->status != 200 || response->body != wire::kConsentAccepted) {
+    const std::string text = response->body.starts_with('<') ? "" : " " + response->body.substr(0, 200);
+    co_return fail(Errc::denied, "HTTP status " + std::to_string(response->status) + text);
+  }
+  const int64_t position = parse_int(net::find_header(response->headers, "lsn").value_or("")).value_or(0);
+  co_return Lsn{static_cast<uint64_t>(std::max<int64_t>(position, 0))};
 }
 
 Task<bool> Peers::ping(ha::PingLeader action) {

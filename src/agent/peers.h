@@ -32,6 +32,8 @@ class Peers {
   Task<bool> alive(std::string api_url, BootTime deadline);
   // True: the member has granted the replica lease. An error: it refuses this agent's credentials or address.
   Task<Result<bool>> send_heartbeat(ha::SendHeartbeat action);
+  // POST /failsafe. Returns the member's WAL position, which is 0 if unknown. An error: there is no consent.
+  Task<Result<Lsn>> request_consent(ha::RequestConsent action);
   Task<bool> ping(ha::PingLeader action);
   Task<bool> probe_link(ha::ProbeLink action);
 

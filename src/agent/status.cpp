@@ -121,6 +121,7 @@ wire::NodeStatus make_status(const StatusInput& in) {
   }
   status.sync_role = sync_role(in, status.role);
   status.cluster_unlocked = in.cluster == nullptr || !in.cluster->leader || !in.cluster_fresh;
+  status.failsafe_mode_is_active = in.standing.failsafe_active;
   if (in.cluster != nullptr) {
     status.pause = in.cluster->config && in.cluster->config->value.pause;
     const auto age = in.now - in.cluster->as_of;

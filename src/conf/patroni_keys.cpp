@@ -32,7 +32,7 @@ constexpr auto kKeys = std::to_array<PatroniKey>({
     {"synchronous_mode", Cluster, Works, ""},
     {"synchronous_mode_strict", Cluster, Works, ""},
     {"synchronous_node_count", Cluster, Works, ""},
-    {"failsafe_mode", Cluster, None, "use failure_timeout to keep a primary running without etcd"},
+    {"failsafe_mode", Cluster, Works, "see [failsafe mode](etcd.md#failsafe-mode)"},
     {"failure_timeout", Cluster, Works, "pgdba extension: the replicas replace a primary that is silent for this long"},
     {"pause", Cluster, Works, ""},
     {"check_timeline", Cluster, None, "a member on an older timeline is never elected over one on a newer timeline"},

@@ -69,6 +69,7 @@ void Core::Impl::absorb() {
         if (const auto* query = std::get_if<FetchHistory>(&was.body); query != nullptr && query->from == model::kRemotePrimary) {
           remote.queries[query->conn_url] = {false, now, ok ? "" : done.text.empty() ? "no response" : done.text};
         }
+        if (const auto* sent = std::get_if<RequestConsent>(&was.body)) note_consent_reply(*sent, was.at, done);
         if (done.id == own_start.search) own_start.found = done.starts;
         if (std::holds_alternative<ProbeLink>(was.body) && ok && done.succeeded) grantor.link().connected(done.answered_at);
         if (std::holds_alternative<PingLeader>(was.body) && ok && done.succeeded) grantor.leader_responded(done.answered_at);
@@ -116,6 +117,7 @@ void Core::Impl::absorb_txn(const Completion& done, const PendingAction& was) {
   if (!won && !unknown) {
     tenure.support.sync.not_applied(done.id);
     tenure.support.timeout.not_applied(done.id);
+    tenure.failsafe.key.values.not_applied(done.id);
   }
   switch (was.purpose) {
     case TxnFor::acquire:
@@ -135,8 +137,8 @@ void Core::Impl::absorb_txn(const Completion& done, const PendingAction& was) {
     case TxnFor::move_lease:
       if (won) lease.moved(done.revision, b);
       // It could not be taken back (take_back.cpp): somebody else has led, and the fence stops us.
-      // Under the replica lease the next view decides, because a delayed attempt of our own may have been applied first.
-      if (!won && lease.vanished() && done.outcome == Completion::Outcome::done && tenure.support.shortest_timeout() == Duration{}) lease.forget_lock();
+      // Under the replica lease or failsafe mode the next view decides, because a delayed attempt of our own may have been applied first.
+      if (!won && lease.vanished() && done.outcome == Completion::Outcome::done && tenure.support.shortest_timeout() == Duration{} && !leads_by_consent()) lease.forget_lock();
       if (unknown) acquisition.uncertain = true;
       if (!won && !unknown) lease.move_ended();
       break;

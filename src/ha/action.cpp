@@ -74,6 +74,7 @@ template Write::Write(model::Key, model::Intent, model::LeaseId);
 template Write::Write(model::Key, model::Switchover, model::LeaseId);
 template Write::Write(model::Key, model::DataWord, model::LeaseId);
 template Write::Write(model::Key, model::PrimaryStarts, model::LeaseId);
+template Write::Write(model::Key, model::FailsafeMembers, model::LeaseId);
 template Write::Write(model::Key, PutBootstrapConfig, model::LeaseId);
 template Write::Write(model::Key, Value, model::LeaseId);
 Write::Write(const Write& other) = default;
@@ -96,6 +97,7 @@ Lane lane_of(const Body& body) {
           [](const Exit&) { return Lane::memory; },
           [](const ProbePeer&) { return Lane::probe; },
           [](const SendHeartbeat&) { return Lane::probe; },
+          [](const RequestConsent&) { return Lane::probe; },
           [](const PingLeader&) { return Lane::probe; },
           [](const ProbeLink&) { return Lane::probe; },
           [](const FetchHistory&) { return Lane::probe; },
@@ -114,7 +116,7 @@ std::string_view name_of(const Body& body) {
       "apply_config", "start_pg",    "stop_pg",         "promote", "checkpoint",     "measure_wal",    "init_db",             "create_users",
       "ensure_pooler_auth", "clone", "rewind",          "record_timeline", "skip_timelines", "mark_novote", "clear_novote",   "probe_sync",
       "write_wal",   "end_walsender", "sync_slots",     "copy_slots", "set_deadline", "cancel_job", "answer",        "exit",                "probe_peer",
-      "fetch_history", "tend_logical_slots", "keep_record", "attend_pg", "finish_recovery", "send_heartbeat", "ping_leader", "probe_link",
+      "fetch_history", "tend_logical_slots", "keep_record", "attend_pg", "finish_recovery", "send_heartbeat", "request_consent", "ping_leader", "probe_link",
       "find_starts"};
   static_assert(std::size(names) == std::variant_size_v<Body>);
   return names[body.index()];
@@ -131,6 +133,7 @@ std::string describe(const Action& action) {
           [](const Rewind& a) { return "from " + a.from; },
           [](const ProbePeer& a) { return a.name; },
           [](const SendHeartbeat& a) { return a.heartbeat.to; },
+          [](const RequestConsent& a) { return a.request.to; },
           [](const FetchHistory& a) { return a.from; },
           [](const EndWalsender& a) { return fmt::format("pid {} {}", a.pid, a.why); },
           [](const RecordTimeline& a) { return fmt::format("{} {}", a.timeline, a.nonce); },

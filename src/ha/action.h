@@ -17,6 +17,7 @@
 
 #include "base/time.h"
 #include "model/cluster.h"
+#include "model/failsafe.h"
 #include "model/key.h"
 #include "model/local.h"
 #include "model/replica_lease.h"
@@ -44,7 +45,7 @@ inline Compare none_of(model::KeyKind kind) { return {model::Key{kind, {}}, Comp
 using Value = std::variant<std::string /* leader, initialize */, model::SyncState, model::Status, model::Member,
                            std::vector<model::HistoryLine>, model::FailoverRequest, model::TermRecord, model::Released,
                            model::TimelineRecord, model::Promise, model::Suspicion, model::Intent, model::Switchover,
-                           model::Beat, model::DataWord, model::PrimaryStarts>;
+                           model::Beat, model::DataWord, model::PrimaryStarts, model::FailsafeMembers>;
 // config is written verbatim by the shell from the configured bootstrap.dcs (only at bootstrap and when it is missing).
 struct PutBootstrapConfig {};
 // Made from one of the above. All of that is in action.cpp: a variant of so many values costs each file that copies one half a second.
@@ -120,6 +121,7 @@ struct Exit { int code = 0; };
 // ---- probe lane (all at once, each with its own deadline) -----------------------------------------------------------
 struct ProbePeer { std::string name; std::string conn_url; std::string api_url; };  // -> Peer in the next view
 struct SendHeartbeat { std::string api_url; model::Heartbeat heartbeat; };  // -> succeeded: the lease was granted
+struct RequestConsent { std::string api_url; model::ConsentRequest request; };  // POST /failsafe -> succeeded, lsn; or text
 // -> succeeded, as soon as the leader's agent or its PostgreSQL responds. A connection that only the kernel accepts is no response.
 struct PingLeader { std::string name; std::string conn_url; std::string api_url; Duration timeout; };
 struct ProbeLink { std::string name; std::string conn_url; Duration timeout; };  // -> succeeded: a TCP handshake with PostgreSQL
@@ -140,7 +142,7 @@ using Body = std::variant<GrantLease, KeepAlive, ProveLock, Txn, ReadCluster, Wr
                           ApplyConfig, StartPg, StopPg, Promote, Checkpoint, MeasureWal, InitDb, CreateUsers, EnsurePoolerAuth,
                           Clone, Rewind, RecordTimeline, SkipTimelines, MarkNovote, ClearNovote, ProbeSync, WriteWal, EndWalsender, SyncSlots, CopySlots,
                           SetDeadline, CancelJob, Answer, Exit, ProbePeer, FetchHistory, TendLogicalSlots, KeepRecord, AttendPg, FinishRecovery,
-                          SendHeartbeat, PingLeader, ProbeLink, FindStarts>;
+                          SendHeartbeat, RequestConsent, PingLeader, ProbeLink, FindStarts>;
 
 struct Action {
   ActionId id = 0;

@@ -26,6 +26,7 @@ Decision Core::step(const View& view) { return impl_->step(view); }
 void Core::set_self(Self self) {
   self.name = impl_->self.name;
   self.run_id = impl_->self.run_id;
+  self.failsafe_consent = impl_->self.failsafe_consent;
   impl_->self = std::move(self);
 }
 
@@ -40,6 +41,9 @@ Core::Status Core::status(BootTime now) const {
   if (s.leader) s.supported_until = impl_->supported_until(now);
   s.situation = impl_->d.situation;
   s.cannot_reach_leader = impl_->grantor.link().broken(now);
+  const bool consents = now < impl_->consent.until;
+  s.failsafe_active = (consents && impl_->consent.request) || (s.leader && now < impl_->tenure.failsafe.active_until);
+  s.failsafe_consent = consents ? impl_->consent.longest : impl_->self.failsafe_consent;
   s.term = impl_->newest_term;
   s.frozen = impl_->freeze.has_value();
   s.role = impl_->member_key.value.role;
@@ -83,6 +87,7 @@ template ActionId Core::Impl::emit(ProbeSync, std::string, TxnFor);
 template ActionId Core::Impl::emit(Promote, std::string, TxnFor);
 template ActionId Core::Impl::emit(ReadCluster, std::string, TxnFor);
 template ActionId Core::Impl::emit(RecordTimeline, std::string, TxnFor);
+template ActionId Core::Impl::emit(RequestConsent, std::string, TxnFor);
 template ActionId Core::Impl::emit(Rewind, std::string, TxnFor);
 template ActionId Core::Impl::emit(SendHeartbeat, std::string, TxnFor);
 template ActionId Core::Impl::emit(SetDeadline, std::string, TxnFor);
@@ -129,19 +134,17 @@ Decision Core::Impl::step(const View& view) {
     end_archiving_when_needed();
     note_switching();
     follow_replica_lease();
+    lead_in_failsafe_mode();
   }
   if (auto body = lease.next(now, b)) lease.sent(emit(*body, "lease"), *body);
   if (now < retry.local_at) wake(retry.local_at);
   if (fence()) {
     d.situation = Situation::demotes;
   } else if (keep_in_order()) {
-    const Row& situation = find_situation();
-    d.situation = situation.situation;
-    say(situation);
-    (this->*situation.duty)();
-    say_not_allowed_to_lead(situation.situation);
+    act_on_situation();
   }
   if (view.cluster) grantor.grant_from(oldest_term_to_grant());
+  if (view.cluster) prepare_consent_reply();
   arm();
   wake(lease.wake_at(b));
   if (auto until = deadline(); until && writability.may_write) wake(*until - b.stop_budget);
@@ -153,6 +156,7 @@ Decision Core::Impl::step(const View& view) {
 // proof that follows compares MOD and LEASE, so that a lock of another life is never taken for ours (L5).
 void Core::Impl::begin() {
   newest_term = v->guardian_page.term;
+  inherit_consent();
   if (stopped() || !v->guardian_page.guardian_alive) return;
   if (v->guardian_page.deadline || v->guardian_page.leader_mod != 0) {
     writability.may_write = true;
@@ -163,7 +167,7 @@ void Core::Impl::begin() {
     lease.adopt(v->guardian_page);
     tenure.led = true;
     upkeep.led_incarnation = pg().incarnation;
-    upkeep.rewrite_sync = tenure.heartbeats.inherited_writes = true;
+    upkeep.rewrite_sync = tenure.heartbeats.inherited_writes = tenure.failsafe.inherited = true;
     sync.restart(SyncDuty::Postmaster::same);
     tenure.since = now;
   }
@@ -219,6 +223,11 @@ bool Core::Impl::fence() {
     d.state = "demoting: the leader lock is lost";
     return true;
   }
+  if (tenure.failsafe.outage.abandoned_at) {
+    d.state = "demoting self because DCS is not accessible and I was a leader";
+    stop_now("etcd is unreachable, and not all members consent to failsafe mode");
+    return true;
+  }
   if (!lease.owns_lock() || !deadline() || now >= *deadline() - b.stop_budget) {
     stop_now(lease.owns_lock() ? "the leader lock could not be confirmed in time" : "running as a primary without the leader lock");
     d.state = "demoting: the leader lock is not confirmed";
@@ -270,6 +279,7 @@ bool Core::Impl::keep_in_order() {
   mark_panic();
   if (hands_off()) {
     if (owner()) keep_failure_timeout();
+    if (owner()) keep_failsafe_key();
     return true;
   }
   end_leftovers();

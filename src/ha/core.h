@@ -31,6 +31,8 @@ class Core {
 
   // Answers a heartbeat of the leader between two steps. True: the replica lease is granted.
   bool grant(const model::Heartbeat& heartbeat, BootTime now);
+  // Answers POST /failsafe between two steps. Status::failsafe_consent must be on disk before an acceptance is sent (F1).
+  model::ConsentReply consent(const model::ConsentRequest& request, BootTime now);
 
   // What the agent shows in REST; valid after the first step.
   struct Status {
@@ -42,6 +44,8 @@ class Core {
     bool frozen = false;
     Situation situation = Situation::waits_for_etcd;
     bool cannot_reach_leader = false;  // its heartbeats arrive, but connections to its PostgreSQL fail
+    bool failsafe_active = false;      // consent was given or received within ttl
+    Duration failsafe_consent{};       // for Self::failsafe_consent of the next agent
     model::Role role = model::Role::uninitialized;
   };
   [[nodiscard]] Status status(BootTime now) const;

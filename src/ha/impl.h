@@ -8,6 +8,7 @@
 //   freeze.cpp     suspicion, freeze, promise, unfreeze (4.1-4.3, 4.5)
 //   takeover.cpp   the acquisition transactions and their answers (4.4, return, switchover's end, lease race)
 //   replica_lease.cpp  heartbeats, and the short lease that replicas grant (Q1-Q7)
+//   failsafe_leader.cpp, failsafe_member.cpp  failsafe mode (F1-F6)
 //   rebuild.cpp    keys that etcd lacks: an etcd that was replaced while agents ran on (W13)
 //   take_back.cpp  a lock whose key has vanished (L7)
 //   recover.cpp    the same when no agent remembers: what is on the disks decides (D1-D3)
@@ -87,6 +88,7 @@ struct Core::Impl {
   Lease lease;
   SyncDuty sync;
   Grantor grantor;
+  FailsafeConsent consent;
 
   // ---- the step under way ---------------------------------------------------------------------------------------
   const View* v = nullptr;
@@ -220,6 +222,7 @@ struct Core::Impl {
   enum class Rows { whoever_leads, lock_is_ours, lock_is_not_ours };  // in this order
   static std::span<const Row> situations(Rows rows);
   const Row& find_situation();       // the first row that holds
+  void act_on_situation();
   void say(const Row& row);
   void say(Situation situation);     // the sentence of its row
   void say_not_allowed_to_lead(Situation situation);
@@ -241,7 +244,7 @@ struct Core::Impl {
 
   // ---- replica_lease.cpp ------------------------------------------------------------------------------------------
   [[nodiscard]] Duration configured_failure_timeout() const;
-  [[nodiscard]] std::optional<BootTime> deadline() const;  // the later of what etcd's lease and the grants allow
+  [[nodiscard]] std::optional<BootTime> deadline() const;  // the latest that etcd's lease, the grants or failsafe mode allow
   [[nodiscard]] std::optional<BootTime> supported_until(BootTime at) const;  // see Core::Status; needs no view
   void follow_replica_lease();
   void send_heartbeats();
@@ -254,6 +257,30 @@ struct Core::Impl {
   bool leader_is_silent();
   bool leader_is_cut_off();  // its heartbeats arrive, but connections to its PostgreSQL fail
   bool bound_by_lease();  // true: this member must neither freeze nor take over yet
+
+  // ---- failsafe_leader.cpp ----------------------------------------------------------------------------------------
+  [[nodiscard]] model::Revision failsafe_key_revision() const;
+  [[nodiscard]] bool failsafe_key_is_known() const;
+  bool keep_failsafe_key();  // true: it is being written
+  [[nodiscard]] std::optional<model::FailsafeMembers> failsafe_recipients() const;
+  [[nodiscard]] bool serves_in_failsafe_mode() const;
+  void request_consent(const model::FailsafeMembers& recipients);
+  void note_consent_reply(const RequestConsent& sent, BootTime sent_at, const Completion& done);
+  void count_consents(const model::FailsafeMembers& recipients);
+  void note_lock_confirmation(BootTime until);
+  void lead_in_failsafe_mode();
+  [[nodiscard]] bool etcd_is_silent() const;
+  [[nodiscard]] bool leads_by_consent() const;
+
+  // ---- failsafe_member.cpp ----------------------------------------------------------------------------------------
+  void inherit_consent();
+  void prepare_consent_reply();
+  [[nodiscard]] bool bound_by_consent() const;
+  [[nodiscard]] bool missing_from_failsafe_key(const std::string& name) const;
+  std::string failsafe_race_obstacle();
+  bool waits_for_failsafe_leader();
+  bool add_failsafe_conditions(Txn& txn);
+  [[nodiscard]] std::optional<model::ClusterView> cluster_in_failsafe_mode() const;
 
   // ---- takeover.cpp -----------------------------------------------------------------------------------------------
   [[nodiscard]] BootTime last_lease_ended() const;

@@ -66,7 +66,8 @@ bool Core::Impl::i_am_voter() const {
 
 void Core::Impl::probe(const std::string& name, Duration at_most_every) {
   auto member = c().members.find(name);
-  if (member == c().members.end() || name == self.name) return;
+  const bool in_failsafe_key = config().failsafe_mode && c().failsafe && c().failsafe->value.contains(name);
+  if ((member == c().members.end() && !in_failsafe_key) || name == self.name) return;
   for (const auto& [id, p] : given.pending) {
     auto* probing = std::get_if<ProbePeer>(&p.body);
     if (probing && probing->name == name) return;
@@ -76,6 +77,7 @@ void Core::Impl::probe(const std::string& name, Duration at_most_every) {
     wake(known->second.asked_at + at_most_every);
     return;
   }
+  if (member == c().members.end()) return void(emit(ProbePeer{name, {}, c().failsafe->value.at(name)}, "position and ports"));
   emit(ProbePeer{name, member->second.value.conn_url, member->second.value.api_url}, "position and ports");
 }
 

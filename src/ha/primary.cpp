@@ -466,6 +466,7 @@ void Core::Impl::keep_cluster_keys(bool with_history) {
          "the dynamic configuration was missing", TxnFor::upkeep);
     return;
   }
+  if (keep_failsafe_key()) return;
   if (with_history && write_history()) return;
   if (now >= upkeep.status_at + b.publish_every) {
     const model::Status status = slots.planner.status(slots_input(true));

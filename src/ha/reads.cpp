@@ -18,7 +18,7 @@ namespace pgdba::ha {
 
 // The row of serve_reads() holds.
 bool Core::Impl::reads_only() {
-  const bool silent = now >= c().as_of + b.ttl;
+  const bool silent = etcd_is_silent();
   if (tenure.reads_only) {
     if (silent || !stopped() || !local_ready()) return true;
     tenure.reads_only = tenure.crashed = false;  // what follows a crash begins now
@@ -35,7 +35,7 @@ bool Core::Impl::reads_only() {
 
 void Core::Impl::serve_reads() {
   observe(100ms);
-  if (now < c().as_of + b.ttl) {
+  if (!etcd_is_silent()) {
     d.state = "etcd is reachable again: stopping the read-only server";
     if (!stopped()) stop_now(d.state);
     return;

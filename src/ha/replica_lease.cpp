@@ -22,8 +22,9 @@ Duration Core::Impl::configured_failure_timeout() const {
 
 std::optional<BootTime> Core::Impl::deadline() const {
   const std::optional<BootTime> by_etcd = lease.deadline();
-  if (!by_etcd || tenure.support.shortest_timeout() == Duration{}) return by_etcd;
-  return std::max(*by_etcd, tenure.heartbeats.deadline);
+  if (!by_etcd) return by_etcd;
+  const BootTime by_grants = tenure.support.shortest_timeout() == Duration{} ? BootTime{} : tenure.heartbeats.deadline;
+  return std::max({*by_etcd, by_grants, tenure.failsafe.outage.deadline});
 }
 
 std::optional<BootTime> Core::Impl::supported_until(BootTime at) const {
@@ -32,7 +33,8 @@ std::optional<BootTime> Core::Impl::supported_until(BootTime at) const {
   if (timeout == Duration{}) return std::nullopt;
   if (tenure.heartbeats.inherited_writes) return BootTime{};
   const BootTime limit = at + std::min(Support::usable(timeout), waits::kLongestConfirmation);
-  return std::min(limit, tenure.support.until(timeout, lease.deadline().value_or(BootTime{})));
+  const BootTime without_voters = std::max(lease.deadline().value_or(BootTime{}), tenure.failsafe.outage.deadline);
+  return std::min(limit, tenure.support.until(timeout, without_voters));
 }
 
 void Core::Impl::follow_replica_lease() {

@@ -89,6 +89,15 @@ struct ReplicaLeaseRules {
   bool q7_no_race_beside_lease = true;  // an expired key starts no asynchronous election while voters may support the primary
 };
 
+struct FailsafeRules {
+  bool f1_durable_consent = true;      // a consent binds the next agent too
+  bool f2_honor_consent = true;        // a missing leader key starts no election while a consent lasts
+  bool f3_listed_members_only = true;  // a member that is missing from the failsafe key does not race
+  bool f4_every_possible_key = true;   // the leader asks the members of every value that the key may have
+  bool f5_every_member = true;         // a majority is not sufficient
+  bool f6_only_newest_leader = true;   // a member that leads, votes or knows of a later term gives no consent
+};
+
 struct BoundaryRules {
   bool t1_every_start = true;        // starts that were never recorded in etcd are listed too
   bool t2_only_ancestors = true;     // a start is listed only if the primary's WAL contains it
@@ -96,7 +105,7 @@ struct BoundaryRules {
   bool t4_one_postmaster = true;     // each postmaster has a start of its own
 };
 
-struct Rules : ElectionRules, LockRules, WallRules, HandOverRules, SyncRules, RejoinRules, StandbyClusterRules, RecoveryRules, ReplicaLeaseRules, BoundaryRules {};
+struct Rules : ElectionRules, LockRules, WallRules, HandOverRules, SyncRules, RejoinRules, StandbyClusterRules, RecoveryRules, ReplicaLeaseRules, FailsafeRules, BoundaryRules {};
 
 // Every switch by its name ("w1" … ), for the command line of the simulator and its mutation test.
 struct RuleName {

@@ -133,6 +133,27 @@ const Core::Impl::Row& Core::Impl::find_situation() {
                                holds);  // the last one always holds
 }
 
+// In failsafe mode, the duty also sees what the leader would otherwise publish in etcd.
+void Core::Impl::act_on_situation() {
+  const View* observed = v;
+  const std::optional<model::ClusterView> cluster = cluster_in_failsafe_mode();
+  std::unique_ptr<View> completed;
+  if (cluster) {
+    completed = std::make_unique<View>(*observed);
+    completed->cluster = &*cluster;
+    v = completed.get();
+  }
+  const Row& row = find_situation();
+  d.situation = row.situation;
+  say(row);
+  if (row.situation == Situation::leads && leads_by_consent()) {
+    d.state = "continue to run as a leader because failsafe mode is enabled and all members are accessible";
+  }
+  (this->*row.duty)();
+  say_not_allowed_to_lead(row.situation);
+  v = observed;
+}
+
 void Core::Impl::say(const Row& row) {
   d.state = fmt::format(fmt::runtime(row.says), self.name, leader_name());
 }

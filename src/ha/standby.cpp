@@ -26,6 +26,7 @@ void Core::Impl::no_leader() {
     d.state = "another member created the cluster first: waiting for a leader to clone from";
     return;
   }
+  if (waits_for_failsafe_leader()) return;
   if (!sync_wanted() || !sync_active()) {
     if (c().term && c().term->value.leader == self.name && stopped()) return try_return();
     if (restored_older_timeline()) return;

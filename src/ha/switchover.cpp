@@ -32,7 +32,7 @@ std::string Core::Impl::last_standby() const {
 // What a leader does before its agent ends. Whoever stops a service waits for it, and kills it after a while.
 bool Core::Impl::hand_over_to_leave() {
   std::string refusal;
-  if (now >= orders.shutdown->since + waits::kHandOverToLeave) return false;
+  if (now >= orders.shutdown->since + waits::kHandOverToLeave || (leads_by_consent() && now >= c().as_of + b.ttl / 4)) return false;
   if (!dcs_ready() || pg().measured_at < orders.shutdown->since) return true;
   const std::string candidate = pick_candidate("", refusal);
   if (candidate.empty()) {
@@ -415,7 +415,7 @@ void Core::Impl::shut_down() {
   observe(20ms);
   wake(now + 100ms);
   // Whoever waits for etcd here waits for ever. The lease of the lock is over by now, and an agent may die at any time.
-  bool etcd_is_away = now >= orders.shutdown->since + waits::kEtcdReturns && now >= c().as_of + b.ttl;
+  bool etcd_is_away = now >= orders.shutdown->since + waits::kEtcdReturns && now >= c().as_of + (leads_by_consent() || bound_by_consent() ? b.ttl / 4 : b.ttl);
   if (stopped() && etcd_is_away && local_ready()) return leave("PostgreSQL is stopped, and etcd is unreachable");
   bool announced = c().intents.contains(self.name) || orders.shutdown->force;
   Duration fast = orders.shutdown->force ? Duration(0) : b.fast_stop;

@@ -55,6 +55,7 @@ void Core::Impl::take_lock(Txn txn, const std::string& cause, std::optional<uint
     wake(now + 20ms);
     return;
   }
+  if (!add_failsafe_conditions(txn)) return;
   txn.compares.push_back(unchanged(KeyKind::term, c().term));
   txn.compares.push_back(unchanged(KeyKind::config, c().config));
   model::TermRecord term;
@@ -431,7 +432,7 @@ void Core::Impl::race_for_lock() {
       d.state = fmt::format("no leader: {} is still a primary", name);
       return;
     }
-    if (!peer->second.may_lead) continue;
+    if (!peer->second.may_lead || (missing_from_failsafe_key(name) && !missing_from_failsafe_key(self.name))) continue;
     if (peer->second.position && *peer->second.position > pg().answers->flush_lsn && peer->second.timeline >= pg().answers->timeline) {
       d.state = fmt::format("no leader: {} is ahead", name);
       return;

@@ -60,10 +60,13 @@ bool has_stopped_for_rollback(const Upgrade& record, const std::string& name) {
   return member != record.members.end() && member->second.beats > 0;
 }
 
-// Without its lock, a primary is stopped within ttl, unless the cluster is paused or replicas grant it a lease.
+// Without its lock, a primary is stopped within ttl, unless the cluster is paused or replicas extend its deadline.
 bool last_primary_expires(const Upgrade& record, const model::ClusterView& cluster) {
   if (!cluster.config || cluster.config->value.pause) return false;
   const model::TermRecord last = term_record(cluster);
+  const auto refuses_consent = [&](const auto& member) { return has_stopped_for_rollback(record, member.first); };
+  const bool failsafe = cluster.config->value.failsafe_mode && cluster.failsafe;
+  if (failsafe && std::ranges::none_of(cluster.failsafe->value, refuses_consent)) return false;
   if (last.failure_timeout == Duration{} && cluster.config->value.failure_timeout == Duration{}) return true;
   return std::ranges::all_of(record.members, [&](const auto& member) {
     return member.first == last.leader || has_stopped_for_rollback(record, member.first);

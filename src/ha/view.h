@@ -42,6 +42,7 @@ struct Completion {
   Duration ttl{};                // GrantLease, KeepAlive: as answered; 0 = the lease is gone
   EtcdTerm etcd_term;
   std::vector<model::StartRecord> starts{};  // FindStarts: all of them, oldest first
+  Lsn lsn{};                                 // RequestConsent: the member's position, if known
 };
 
 // What another member said over REST and what its ports answered, last time we asked.

@@ -40,7 +40,7 @@ std::string missing_members_warning(const wire::JsonValue& recovery) {
   for (const Holder& holder : read_holders(recovery)) {
     if (!holder.running) missing.push_back(holder.name);
   }
-  if (missing.empty() || recovery["replica_lease"].is_null()) return {};
+  if (missing.empty() || (recovery["replica_lease"].is_null() && recovery["failsafe_mode"].is_null())) return {};
   return fmt::format(" A primary can keep accepting writes without etcd: continue only if PostgreSQL is stopped on {}.",
                      fmt::join(missing, " and "));
 }

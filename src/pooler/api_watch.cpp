@@ -159,6 +159,17 @@ struct ApiWatch::Impl {
     news(last);
   }
 
+  // The leader key has expired if only the leader has lost etcd. The other members then report failsafe mode.
+  Task<bool> in_failsafe_mode(const std::string& endpoint) {
+    auto url = net::parse_url(endpoint + "/patroni");
+    if (last.leader.empty() || !url) co_return false;
+    net::Request request;
+    auto answer = co_await client->request(*url, std::move(request), loop.after(kPatience));
+    if (!answer) co_return false;
+    const auto status = wire::parse_status_answer(answer->body);
+    co_return status && status->failsafe_mode_is_active;
+  }
+
   // Which cluster this is: all its members say the same.
   Task<void> ask_identity(const std::string& endpoint) {
     auto url = net::parse_url(endpoint + "/patroni");
@@ -184,6 +195,14 @@ struct ApiWatch::Impl {
           if (second && !second->leader.empty()) found = std::move(second);
         }
         if (found) first = at;
+      }
+      if (found && found->leader.empty() && found->upgrade_until_us == 0) {
+        const bool failsafe = co_await in_failsafe_mode(options.endpoints[first]);
+        if (failsafe) {
+          co_await ask_leader();
+          co_await loop.sleep_for(kEvery);
+          continue;
+        }
       }
       if (found) {
         trouble.clear();

@@ -85,7 +85,7 @@ struct LeaderWatch::Impl {
   model::Revision config_revision = 0, reported_revision = 0;
 
   std::optional<LeaderQuery> query;
-  // Under the replica lease, the leader keeps serving when its keys expire.
+  // Under the replica lease and in failsafe mode, the leader keeps serving when its keys expire.
   std::optional<ClusterMember> last_leader;
   std::string last_leader_url;
   std::string patroni_leader;
@@ -114,10 +114,29 @@ struct LeaderWatch::Impl {
     return view != nullptr && view->config ? view->config->value.failure_timeout : Duration{};
   }
 
+  // In failsafe mode, the last leader remains the leader without its keys for as long as its own agent confirms it.
+  // Returns false if that does not apply.
+  bool confirm_failsafe_leader(const model::ClusterView& view, ClusterNews& out) {
+    if (!view.config || !view.config->value.failsafe_mode || !last_leader) return false;
+    if (view.leader && (out.leader != last_leader->name || view.members.contains(out.leader))) return false;
+    if (out.number != last.number || (last.own_term && out.term != last.term)) return false;
+    query->follow({last_leader_url, last.term, !last.own_term, ttl(), {}, {}});
+    out.term = last.term;
+    out.own_term = last.own_term;
+    const pool::Moment until = query->confirmation().until(out.term);
+    if (moment() >= until) return true;
+    out.fresh_until_us = until;
+    out.leader = last_leader->name;
+    const auto listed = std::ranges::find(out.members, out.leader, &ClusterMember::name);
+    (listed != out.members.end() ? *listed : out.members.emplace_back(*last_leader)).leader = true;
+    return true;
+  }
+
   // Combines what etcd shows with what the leader's agent has confirmed.
   void confirm_leader(const model::ClusterView& view, ClusterNews& out) {
     const Duration timeout = model::failure_timeout_in_force(view);
     const bool replica_lease = timeout > Duration{};
+    if (!replica_lease && confirm_failsafe_leader(view, out)) return;
     // A lower term comes from an etcd that was restored.
     const bool key_expired = replica_lease && !view.leader && last_leader && out.term == last.term;
     const std::string name = key_expired ? view.term->value.leader : out.leader;

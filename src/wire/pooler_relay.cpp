@@ -23,6 +23,7 @@ std::string config_for_poolers(const model::DynamicConfig& config, std::string_v
   out.set("ttl", std::to_string(to_ms(config.timings.ttl)) + "ms").set("pause", config.pause);
   out.set("failure_timeout", std::to_string(to_ms(config.failure_timeout)) + "ms");
   if (config.site.superseded) out.set("pgdba_site", JsonValue().set("superseded", true));
+  if (config.failsafe_mode) out.set("failsafe_mode", true);
   // The options of these methods contain passwords. Such a rule is invalid for a pooler, with or without them.
   for (const std::string& rule : parse_access_settings(text).pg_hba) {
     const size_t value = rule.find('=', std::min(rule.find("ldap"), rule.find("radius")));

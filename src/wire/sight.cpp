@@ -186,15 +186,17 @@ void add_reported_problems(Sight& sight) {
     sight.problems.push_back(fmt::format("{}: {}", join(names, ", "), problem));
 }
 
-// Under the replica lease, a primary keeps serving although etcd does not confirm its lock.
+// Under the replica lease or in failsafe mode, a primary keeps serving although etcd does not confirm its lock.
 void find_supported_leader(Sight& out, std::map<std::string, MemberSight>& members) {
   for (auto& [name, member] : members) {
     const auto& status = member.status;
-    if (!status || !status->pgdba || status->pgdba->support_ms.value_or(0) <= 0) continue;
+    const bool failsafe = status && status->failsafe_mode_is_active && runs_as_primary(*status);
+    if (!failsafe && (!status || !status->pgdba || status->pgdba->support_ms.value_or(0) <= 0)) continue;
     if (!status->cluster_unlocked || (out.leader && out.leader != name)) continue;
     out.leader = name;
     member.role = "leader";
-    out.problems.push_back(name + " remains the primary under the replica lease, but etcd does not confirm its lock");
+    out.problems.push_back(fmt::format("{} remains the primary {}, but etcd does not confirm its lock", name,
+                                       failsafe ? "in failsafe mode" : "under the replica lease"));
   }
 }
 

@@ -173,7 +173,7 @@ def test_config_set_tells_of_what_changes_nothing(cluster):
     meant = {"synchronous_mod=on": "did you mean synchronous_mode?",
              "postgresql.parameter.work_mem=5MB": "did you mean postgresql.parameters.work_mem?",
              "postgresql.parameters.max_conections=50": "did you mean max_connections?",
-             "failsafe_mode=true": "no effect",
+             "postgresql.listen=localhost:5432": "no effect",
              "postgresql.parameters.max_connections=3": "an integer from 25"}
     said = cluster.run("cluster", "config", "set", *meant, "--name", cluster.name, "--dry-run").err
     for assignment, words in meant.items():

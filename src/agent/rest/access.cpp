@@ -88,7 +88,14 @@ bool address_matches(std::string_view rule, std::string_view ip) {
 std::optional<net::Response> refuse(const net::Request& request, const net::PeerAddress& peer, const conf::RestapiSettings& settings,
                                     const model::ClusterView* members) {
   if (is_of_another_site(request)) return text_response(403, "Access is denied: cross-site request");
-  if ((!settings.allowlist.empty() || settings.allowlist_include_members) && !on_allowlist(peer, settings, members)) {
+  // The sender's member key expires in failsafe mode. Patroni therefore ignores allowlist_include_members for this request.
+  const auto is_peer = [&](const auto& entry) {
+    auto url = net::parse_url(entry.second);
+    return url && address_matches(url->host, peer.ip);
+  };
+  const bool exempt = request.target == "/failsafe" && settings.allowlist_include_members &&
+                      (settings.allowlist.empty() || (members != nullptr && members->failsafe && std::ranges::any_of(members->failsafe->value, is_peer)));
+  if ((!settings.allowlist.empty() || settings.allowlist_include_members) && !exempt && !on_allowlist(peer, settings, members)) {
     return text_response(403, "Access is denied");
   }
   if (peer.tls && settings.verify_client != conf::RestapiSettings::VerifyClient::none && !peer.certificate_verified) {

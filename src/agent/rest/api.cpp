@@ -49,12 +49,12 @@ RestAnswer bad_gateway(std::string why) {
   return answer;
 }
 
+}  // namespace
+
 std::optional<std::string_view> body_of(const net::Request& request) {
   if (request.body.empty() && !net::find_header(request.headers, "Content-Length")) return std::nullopt;
   return std::string_view(request.body);
 }
-
-}  // namespace
 
 // PostgreSQL may not answer, and whoever asks has little time.
 constexpr Duration kReading = 200ms;
@@ -194,7 +194,6 @@ Task<RestAnswer> Api::change(const Call& call, Route route, std::string& json_bo
       if (auto done = node_.reload(); !done) co_return RestAnswer{503, "not reloaded: " + done.error().text, false};
       co_return RestAnswer{202, "reload scheduled", false};
     case Route::recover: co_return co_await rest::recover(node_);
-    case Route::post_failsafe: co_return failsafe(call);
     case Route::sigterm: co_return RestAnswer{202, "", false};
     default: break;
   }

@@ -51,12 +51,12 @@ class Api {
   Task<wire::RestAnswer> restart(const Call& call);
   wire::RestAnswer delete_restart();
   Task<wire::RestAnswer> reinitialize(const Call& call);
-  wire::RestAnswer failsafe(const Call& call) const;
 
   net::Loop& loop_;
   Node& node_;
 };
 
+std::optional<std::string_view> body_of(const net::Request& request);  // nullopt: there is no Content-Length
 net::Response json_response(std::string body, int status = 200);
 net::Response render(const wire::RestAnswer& answer, bool json);
 

@@ -1,4 +1,4 @@
-// POST /restart, /reinitialize and /failsafe: conditions that need only this node's state are checked here with Patroni's
+// POST /restart and /reinitialize: conditions that need only this node's state are checked here with Patroni's
 // texts; whether it may be done is the core's decision.
 #include <fmt/format.h>
 
@@ -49,15 +49,6 @@ Task<RestAnswer> Api::reinitialize(const Call& call) {
   if (!answer) co_return RestAnswer{503, answer.error().text, false};
   if (!answer->ok) co_return RestAnswer{503, answer->text, false};
   co_return RestAnswer{200, "reinitialize started", false};
-}
-
-RestAnswer Api::failsafe(const Call& call) const {
-  auto request = wire::parse_failsafe_request(call.body);
-  if (!request) return request.error();
-  if (node_.believes_leader()) return RestAnswer{500, "Running as a leader", false};
-  if (!node_.dynamic().failsafe_mode) return RestAnswer{502, "Failsafe mode is not enabled", true};
-  // A consent binds this node until t_received + ttl, also after a restart (F1). As long as nothing keeps it, none is given.
-  return RestAnswer{503, "this node does not support failsafe requests yet", true};
 }
 
 }  // namespace pgdba::agent::rest

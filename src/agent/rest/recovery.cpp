@@ -72,6 +72,7 @@ std::string recovery_json(const model::ClusterView& cluster, const model::Dynami
   // The primary may then outlive its leader key. An etcd that has lost its data no longer shows the timeout.
   if (config.failure_timeout > Duration{} || model::failure_timeout_in_force(cluster) > Duration{})
     w.boolean("replica_lease", true);
+  if (config.failsafe_mode) w.boolean("failsafe_mode", true);
   w.key("members").begin_array();
   for (const std::string& name : all_names(cluster)) write_member(w, cluster, name);
   w.end_array().end_object();

@@ -7,6 +7,7 @@
 
 #include "base/time.h"
 #include "ha/action.h"
+#include "ha/state/failsafe.h"
 #include "ha/support.h"
 #include "model/cluster.h"
 #include "model/local.h"
@@ -71,6 +72,7 @@ struct Tenure {
   NotServing not_serving;
   Support support;
   Heartbeats heartbeats;
+  FailsafeLeader failsafe;
 };
 
 // What a primary keeps in order, whichever acquisition it leads by.

@@ -26,7 +26,7 @@ class Link(threading.Thread):
 
     def run(self):
         try:
-            while self.how is None:
+            while self.how is None and not self.proxy.refusing:
                 for source in select.select([self.client, self.server], [], [], 0.02)[0]:
                     data = source.recv(65536)
                     sink, way = (self.server, TO_SERVER) if source is self.client else (self.client, TO_CLIENT)
@@ -77,6 +77,7 @@ class Link(threading.Thread):
 class Proxy:
     def __init__(self, target):
         self.target, self.trap, self.links = target, None, set()
+        self.refusing = False  # closes every connection at once
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port = self.listener.getsockname()[1]
         threading.Thread(target=self.accept, daemon=True).start()

@@ -399,14 +399,5 @@ TEST(Access, networks_match_by_their_bits) {
   EXPECT_FALSE(address_matches("some.host", "10.0.0.1"));
 }
 
-TEST_F(Rest, failsafe_gives_no_consent_that_nobody_keeps) {
-  const std::string body = R"({"name":"b","conn_url":"postgres://b:5432/postgres","api_url":"http://b/patroni","slots":{}})";
-  EXPECT_EQ(call("POST", "/failsafe", body).status, 502);
-  node.config.failsafe_mode = true;
-  EXPECT_EQ(call("POST", "/failsafe", body).status, 503);
-  node.leader = true;
-  EXPECT_EQ(call("POST", "/failsafe", body).body, "Running as a leader");
-}
-
 }  // namespace
 }  // namespace pgdba::agent::rest

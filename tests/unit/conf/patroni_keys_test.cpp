@@ -43,9 +43,7 @@ TEST(PatroniKeys, slips_of_the_keyboard_are_told) {
 }
 
 TEST(PatroniKeys, what_has_no_effect_is_told_unless_it_is_off) {
-  EXPECT_EQ(dynamic_key_without_effect("failsafe_mode", "true"),
-            "no effect: use failure_timeout to keep a primary running without etcd");
-  EXPECT_EQ(dynamic_key_without_effect("failsafe_mode", "false"), "");
+  EXPECT_EQ(dynamic_key_without_effect("failsafe_mode", "true"), "");
   EXPECT_EQ(dynamic_key_without_effect("postgresql.listen", "\"*:5432\""),
             "no effect here: set it in each member's configuration file");
   EXPECT_EQ(dynamic_key_without_effect("postgresql.callbacks.on_start", "\"x\""), "no effect");
