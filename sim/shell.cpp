@@ -396,6 +396,7 @@ void Shell::probe(const ha::Action& action, const ha::ProbePeer& wanted) {
         }
         if (known) peer.position = peer.is_primary ? pg.answers->insert_lsn : pg.answers->flush_lsn;
       }
+      peer.is_primary = peer.is_primary || there.shell->status().leader;  // lock_ms in GET /patroni
     }
     if (peer.pg_port == Port::timeout || peer.api_port == Port::timeout) {
       run(400ms, [finished, peer] { finished(peer); });
