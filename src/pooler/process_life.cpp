@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "net/log.h"
+#include "net/notify.h"
 #include "pooler/process.h"
 
 namespace pgdba::pooler {
@@ -23,11 +24,8 @@ void Process::on_signal(int number) {
   switch (number) {
     case SIGHUP: {
       log::info("pooler", "got SIGHUP, re-reading config");
-      timespec time{};
-      ::clock_gettime(CLOCK_MONOTONIC, &time);
-      notify_systemd(fmt::format("RELOADING=1\nMONOTONIC_USEC={}", int64_t{time.tv_sec} * 1'000'000 + time.tv_nsec / 1000));
+      const net::ReloadNotice notice;
       (void)reload();  // what is wrong is in the log
-      notify_systemd("READY=1");
       return;
     }
     case SIGINT:
