@@ -176,6 +176,10 @@ const std::map<std::string_view, Recipe> kRecipes = {
               plan.readers = 6;
               plan.latency_high = 15ms;
             }}},
+    {"k1", {SyncMode::quorum, {Kind::power_loss, Kind::kill_postmaster, Kind::switchover, Kind::cut_members, Kind::kill_agent}, 2s,
+            [](Plan& plan, Random&) { plan.scripts = true; }}},
+    {"k2", {SyncMode::quorum, {Kind::power_loss, Kind::switchover, Kind::cut_etcd, Kind::pause_cluster, Kind::kill_agent}, 3s,
+            [](Plan& plan, Random&) { plan.watchdog = true; }}},
     {"h1", {SyncMode::quorum, {Kind::kill_postmaster, Kind::crash_backend, Kind::cut_members}, 1500ms,
             [](Plan& plan, Random&) {
               faster_clients(plan);
@@ -225,6 +229,7 @@ const std::vector<Focus>& focuses() {
       {"w1", 20}, {"w2", 20},  {"w3", 20}, {"w4", 20},  {"w5", 60},  {"w6", 20}, {"w7", 20},  {"w8", 60}, {"w9", 20}, {"w11", 20},
       {"w12", 20}, {"w13", 600}, {"w14", 20}, {"l1", 20}, {"l2", 20}, {"l3", 20}, {"l5", 20}, {"l7", 20}, {"l8", 20}, {"g1", 20},  {"g2", 20}, {"g4", 20}, {"g7", 20}, {"g8", 20},
       {"h1", 20}, {"h2", 20},  {"h3", 60}, {"h4", 60},  {"y1", 20}, {"y2", 600}, {"y3", 200}, {"y4", 20}, {"y6", 60}, {"r1", 20}, {"r2", 20},
+      {"k1", 20}, {"k2", 20},
       {"r3", 20, true}, {"r4", 60, true}, {"s1", 20}, {"l6", 20}, {"d1", 20}, {"d2", 20},
       {"c1", 40}, {"c2", 40}, {"c3", 60}, {"c4", 40}, {"c5", 100},
       {"q1", 40}, {"q2", 40}, {"q3", 40}, {"q4", 40}, {"q5", 40}, {"q6", 40}, {"q7", 40},

@@ -223,6 +223,12 @@ void draw_refusals(Plan& plan) {
   for (int i = static_cast<int>(random.between(1, 3)); i > 0; --i) add(plan, random, Kind::refuse_agents, draw(random, 3s, plan.length - 1s));
 }
 
+void draw_hooks(Plan& plan) {
+  Random random(plan.seed * 0x9E3779B97F4A7C15ull + 0x686f6f6b);
+  plan.scripts = random.chance(0.15);
+  plan.watchdog = random.chance(0.1);
+}
+
 // Half of the synchronous clusters use the replica lease, with more partitions, etcd outages and clock drift.
 void draw_replica_lease(Plan& plan) {
   Random random(plan.seed * 0x9E3779B97F4A7C15ull + 0x6c656173);
@@ -300,6 +306,7 @@ Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
     draw_greater_settings(plan);
     draw_hanging_disks(plan);
     draw_failsafe(plan);
+    draw_hooks(plan);
     draw_refusals(plan);
     draw_replica_lease(plan);
   } else if (focus == kRecoveryFocus) {

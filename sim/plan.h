@@ -149,6 +149,8 @@ struct Plan : Weather, Traffic {
   bool fresh = false;      // bootstrap from nothing; else data directories exist and everything is stopped
   int failing_bootstraps = 0;  // of a fresh cluster: so many times initdb or post_bootstrap says no
   int backup_on = -1;          // of a fresh cluster: this member has a restored backup
+  bool scripts = false;    // pre_promote and before_stop are configured
+  bool watchdog = false;   // a watchdog is required
   bool old_minor = false;  // a primary that starts does not wait for synchronous standbys at once (before SYNC_STANDBY_INIT)
   Duration archives_at_stop{};  // a primary that has shut down still has WAL to archive for so long
   Time length = 40s;       // of the safety phase

@@ -60,7 +60,9 @@ void Shell::step() {
   view_.pg.guardian_alive = node_.guardian.alive() && node_.watched;
   view_.completed = std::move(completed_);
   completed_.clear();
+  observe_hooks();
   ha::Decision decision = core_->step(view_);
+  apply_hooks(decision);
   view_.completed.clear();
   if (node_.failsafe_consent > Duration{} && status().failsafe_consent == Duration{}) node_.failsafe_consent = {};
   // In pause a primary serves on whoever owns the lock; it counts from when this agent has read that the pause is over.
@@ -381,7 +383,8 @@ void Shell::probe(const ha::Action& action, const ha::ProbePeer& wanted) {
     if (peer.api_answered && there.shell) {
       const model::LocalPg& pg = there.shell->view().pg;
       peer.running = pg.process == model::PgProcess::running;
-      peer.may_lead = there.tags.may_lead() && (!pg.novote || pg.fresh_copy);
+      peer.watchdog_failed = there.shell->view().hooks.watchdog == ha::WatchdogState::failed;
+      peer.may_lead = there.tags.may_lead() && !peer.watchdog_failed && (!pg.novote || pg.fresh_copy);
       peer.no_data = pg.measured_at != BootTime{} && pg.data != model::DataDir::present;
       if (pg.answers) {
         peer.streams = !pg.answers->streaming_from.empty();

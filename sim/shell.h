@@ -94,6 +94,11 @@ class Shell {
   void apply_watch(size_t target, uint64_t generation);
   void schedule_watch();
   void proved(BootTime sent_at, uint64_t generation, size_t log_size);
+  // shell_hooks.cpp
+  void observe_hooks();
+  void apply_hooks(const ha::Decision& decision);
+  Duration script_duration();
+  void stop_after_script(uint64_t turn, const ha::StopPg& stop);
   // shell_local.cpp
   void local_action(uint64_t turn, const ha::Action& action);
   struct Change {                  // that an action makes, and how long it takes; false: it failed
@@ -136,6 +141,8 @@ class Shell {
   uint64_t observation_ = 0;
   uint64_t started_observation_ = 0;
   uint64_t next_request_ = 1;
+  ha::HookOrders hook_orders_;
+  model::Term approved_term_ = -1;  // in which pre_promote last succeeded
   // our copy of the cluster's keys
   bool have_view_ = false;
   model::ClusterView cluster_;

@@ -146,7 +146,7 @@ void Shell::local_action(uint64_t turn, const ha::Action& action) {
   std::visit(
       Overloaded{
           [&](const ha::StartPg& a) { start_pg(turn, a.as_primary); },
-          [&](const ha::StopPg& a) { stop_pg(turn, a); },
+          [&](const ha::StopPg& a) { stop_after_script(turn, a); },
           [&](const ha::Promote& a) { promote(turn, a, 500); },
           [&](const ha::InitDb&) { init_db(turn); },
           [&](const ha::FinishRecovery&) { finish_recovery(turn); },

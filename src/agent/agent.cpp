@@ -11,6 +11,7 @@
 #include "agent/ui/film_file.h"
 #include "base/version.h"
 #include "net/log.h"
+#include "net/notify.h"
 #include "pg/server/processes.h"
 #include "wire/drain_tag.h"
 
@@ -64,7 +65,7 @@ Agent::Agent(Parts parts)
       peers_(loop_, settings_, std::move(parts.peer_tls)),
       pooler_relay_(loop_, store_, watch_, prefix_, local_.settings()),
       client_access_(loop_, *this, store_, prefix_, parts.settings_file),
-      dynamic_(loop_, local_, client_access_, settings_, [this] { render_files(); }),
+      dynamic_(loop_, local_, client_access_, settings_, [this] { render_files(); hooks_.note_reload(); }),
       hands_({loop_, store_, watch_, local_, peers_, prefix_, dynamic_}),
       lanes_(hands_, [this] { wake_.notify(); }),
       run_id_(std::move(parts.run_id)),
@@ -76,6 +77,7 @@ Agent::Agent(Parts parts)
       outage_(loop_, local_),
       api_(loop_, *this),
       site_(loop_, *this, api_, film_, [this] { return local_.server().local_target("pgdba_page"); }) {
+  local_.before_fast_stop = [this] { return hooks_.before_stop(); };
   hands_.on_exit = [this](int code) { exit_code_ = code; };
   hands_.on_answer = [this](const ha::Answer& answer) {
     std::erase_if(orders_.requests, [&](const ha::Request& request) { return request.id == answer.request; });
@@ -137,6 +139,7 @@ Task<int> Agent::run() {
 }
 
 Task<void> Agent::run_core() {
+  if (local_.page().deadline) hooks_.inherit_primary();
   net::Job upgrading = loop_.start(upgrade_.run(), "upgrade");
   net::Job readings = loop_.start(local_.watch(), "postgres readings");
   co_await await_first_reading();
@@ -164,6 +167,7 @@ Task<void> Agent::run_core() {
     }
   }
   server_->close();
+  co_await hooks_.finish();
   co_await checking_access.stop();
   co_await rotating.stop();
   co_await backing_up.stop();
@@ -195,6 +199,7 @@ Task<void> Agent::await_first_reading() {
       log_.decided(decision, view.now);
       next = steps_.next_at = decision.wake_at;
       lanes_.submit(std::move(decision.actions));
+      hooks_.apply(decision.hooks, false);
     }
     co_await wake_.wait_until(next);
   }
@@ -296,8 +301,10 @@ Task<void> Agent::stop_untended_server() {
   dynamic_.load();
   if (dynamic_.in_force().pause) co_return;
   log::info(kLog, "stopping PostgreSQL left by a previous agent, with no response from etcd");
+  co_await hooks_.before_stop();
   auto stopped = co_await local_.server().stop(pg::Server::StopMode::fast, 30s, loop_.after(60s));
   if (!stopped) log::error(kLog, "{}", stopped.error().text);
+  else co_await hooks_.finish_without_core(local_.page().deadline.has_value());
 }
 
 void Agent::note_cluster() {
@@ -361,6 +368,7 @@ std::optional<Duration> longest_drain(const model::ClusterView* cluster) {
 
 ha::View Agent::take_view() {
   ha::View view;
+  view.hooks = hooks_.status(dynamic_.in_force().timings.ttl);
   view.now = loop_.now();
   view.wall = loop_.wall_now();
   view.cluster = watch_.view();
@@ -429,6 +437,7 @@ void Agent::step() {
   if (planned_) steps_.next_at = std::min(steps_.next_at, loop_.after(500ms));
   local_.observe_every(decision.observe_every);
   lanes_.submit(std::move(decision.actions));
+  hooks_.apply(decision.hooks, rendering_.seen_by(view.pg.measured_at));
   changed_.notify();
 }
 
@@ -469,6 +478,7 @@ void Agent::distribute_settings() {
 
 Result<void> Agent::reload() {
   if (!read_settings_) return {};
+  const net::ReloadNotice notice;
   auto settings = read_settings_();
   if (!settings) {
     log::error(kLog, "could not reload the settings; the previous settings remain in effect: {}", settings.error().text);
@@ -501,6 +511,7 @@ Result<void> Agent::reload() {
   if (server_ && !settings_.restapi.certfile.empty()) {
     if (auto loaded = server_->reload_tls(*server_options().tls); !loaded) log::error(kLog, "the REST certificate was not reloaded: {}", loaded.error().text);
   }
+  hooks_.note_reload();
   log::info(kLog, "settings reloaded");
   wake_.notify();
   return {};

@@ -19,6 +19,7 @@
 #include "agent/dynamic.h"
 #include "agent/failsafe_api.h"
 #include "agent/hands.h"
+#include "agent/hooks/hooks.h"
 #include "agent/lanes.h"
 #include "agent/leader_tally.h"
 #include "agent/local_pg.h"
@@ -128,6 +129,7 @@ class Agent final : public rest::Node {
   std::string prefix_;
   net::Event wake_;
   net::Event changed_;       // for REST requests that wait for an effect
+  Hooks hooks_{loop_, settings_, [this] { wake_.notify(); }};
   LocalPg local_;
   dcs::ClusterWatch watch_;
   Peers peers_;

@@ -47,6 +47,7 @@ wire::NodeStatus Agent::status() const {
   if (out.pgdba && !backups.is_null()) out.pgdba->backup = wire::format_json_value(backups, JsonStyle::compact);
   if (out.pgdba) access_.add_to(*out.pgdba);
   upgrade_.describe(out);
+  out.watchdog_failed = hooks_.watchdog_failed();
   if (planned_) {
     out.scheduled_restart = record_of(*planned_);
     out.scheduled_restart->postmaster_start_time.clear();
@@ -56,6 +57,7 @@ wire::NodeStatus Agent::status() const {
 
 std::vector<std::string> Agent::warnings() const {
   std::vector<std::string> out = steps_.warnings;
+  hooks_.add_warnings(out);
   const pg::Archiver::Standing& archive = local_.unarchived();
   if (archive.waiting > 0 && !archive.problem.empty()) {
     out.push_back(fmt::format("{} WAL files written while it was the primary are not archived yet: {}", archive.waiting,

@@ -394,6 +394,7 @@ Task<Result<bool>> LocalPg::start(ha::StartPg wanted) {
 Task<Result<bool>> LocalPg::stop(ha::StopPg wanted) {
   const bool fast = wanted.mode == ha::StopPg::Mode::fast;
   const auto mode = fast ? pg::Server::StopMode::fast : pg::Server::StopMode::immediate;
+  if (fast && before_fast_stop) co_await before_fast_stop();
   const BootTime deadline = loop_.after(wanted.budget + kArchiving + kDying);
   auto stopped = co_await server_.stop(mode, wanted.budget, deadline, kArchiving);
   // After a planned stop the next question is where the shutdown record ends; without an answer the core asks again.

@@ -58,6 +58,7 @@ class LocalPg {
 
   // Runs before the checkpoint that precedes a handover.
   std::function<Task<void>()> check_before_hand_over;
+  std::function<Task<void>()> before_fast_stop;
 
   Task<void> watch();  // readings; until cancelled
   void observe_every(Duration every);

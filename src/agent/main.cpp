@@ -127,6 +127,7 @@ Task<void> handle_signals(net::Loop& loop, Agent& agent, bool& stopping) {
     if (*signal == SIGHUP) {
       (void)agent.reload();  // it has logged what is wrong
     } else {
+      net::notify_stopping();
       // Right after a restart: with a sight of the cluster it can hand over.
       for (const BootTime until = loop.after(3s); !stopping && agent.has_untended_server() && loop.now() < until;)
         co_await loop.sleep_for(20ms);
@@ -269,6 +270,7 @@ int agent_main(const std::vector<std::string>& arguments) {
   // One arena: the helper threads allocate little, and each arena of their own would cost resident memory.
   mallopt(M_ARENA_MAX, 1);
   enable_agent_restart(environment);
+  net::hide_notify_socket();  // a restart keeps the environment that was recorded above
   for (;;) {
     if (const int code = run(file, reading->settings, environment); code != kBeginAnew) return code;
     if (auto again = read_settings(file, environment); again && again->ok()) reading = std::move(again);

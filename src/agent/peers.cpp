@@ -27,7 +27,8 @@ void note_status(const wire::NodeStatus& status, ha::Peer& peer) {
   peer.running = status.state == model::PgState::running;
   peer.is_primary = (status.primary && status.role == model::Role::primary) || (status.pgdba && status.pgdba->lock_ms.value_or(0) > 0);
   peer.timeline = status.timeline.value_or(0);
-  peer.may_lead = status.tags.may_lead() && !(status.pgdba && status.pgdba->wal_in_doubt);
+  peer.may_lead = status.tags.may_lead() && !status.watchdog_failed && !(status.pgdba && status.pgdba->wal_in_doubt);
+  peer.watchdog_failed = status.watchdog_failed;
   peer.streams = !status.replication_state.empty();
   peer.no_data = status.pgdba && status.pgdba->no_data && !status.pgdba->position;
   if (status.pgdba) {

@@ -16,6 +16,7 @@
 #include "base/line_format.h"
 #include "base/secret.h"
 #include "base/time.h"
+#include "conf/hook_settings.h"
 #include "conf/host_port.h"
 #include "model/cluster.h"
 
@@ -138,6 +139,7 @@ struct PostgresqlSettings {
   bool use_unix_socket = false;
   bool use_unix_socket_repl = false;
   Duration pg_ctl_timeout = 60s;
+  ScriptSettings scripts;
 };
 
 struct LogSettings {
@@ -175,6 +177,7 @@ struct AgentSettings {
   PostgresqlSettings postgresql;
   LogSettings log;
   CtlSettings ctl;
+  WatchdogSettings watchdog;
   model::Tags tags;
 };
 

@@ -391,10 +391,7 @@ SettingsReading read_agent_settings(const std::vector<YamlSource>& sources, cons
     read_log(top, out.settings);
     read_ctl(top, out.settings);
     read_tags(top, out.settings);
-    const YamlNode* watchdog = top.get("watchdog");
-    // Switched off is what it is here.
-    const YamlNode* mode = watchdog ? watchdog->find("mode") : nullptr;
-    if (watchdog && !(mode && lower(mode->text) == "off")) problems.idle.emplace_back("watchdog");
+    out.settings.watchdog = read_watchdog(top);
     top.finish();
   }
   if (!problems.idle.empty()) {

@@ -172,6 +172,7 @@ void read_postgresql(Section& top, AgentSettings& settings) {
   out.remove_data_directory_on_rewind_failure = s.boolean("remove_data_directory_on_rewind_failure").value_or(false);
   out.remove_data_directory_on_diverged_timelines =
       s.boolean("remove_data_directory_on_diverged_timelines").value_or(false);
+  out.scripts = read_scripts(s);
   out.create_tablespace = s.boolean("create_tablespace").value_or(true);
   out.use_unix_socket = s.boolean("use_unix_socket").value_or(false);
   out.use_unix_socket_repl = s.boolean("use_unix_socket_repl").value_or(false);

@@ -49,6 +49,10 @@ void Core::Impl::bootstrap() {
       d.state = "waiting for another member to bootstrap";
       return;
     }
+    if (promotion_barred()) {
+      d.state = why_promotion_barred();
+      return;
+    }
     if (others_may_have_data()) return new_cluster.none_since.reset();
     if (!new_cluster.none_since) new_cluster.none_since = now;
     if (now < *new_cluster.none_since + self.bootstrap_delay) {

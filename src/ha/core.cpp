@@ -146,6 +146,7 @@ Decision Core::Impl::step(const View& view) {
   if (view.cluster) grantor.grant_from(oldest_term_to_grant());
   if (view.cluster) prepare_consent_reply();
   arm();
+  order_hooks();
   wake(lease.wake_at(b));
   if (auto until = deadline(); until && writability.may_write) wake(*until - b.stop_budget);
   if (d.wake_at <= now) d.wake_at = now + 5ms;
@@ -233,7 +234,7 @@ bool Core::Impl::fence() {
     d.state = "demoting: the leader lock is not confirmed";
     return true;
   }
-  return false;
+  return fence_for_watchdog();
 }
 
 // The guardian must know every deadline before PostgreSQL can acknowledge under it, and none on a standby.

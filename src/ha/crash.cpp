@@ -54,24 +54,30 @@ bool Core::Impl::hand_over() {
     };
     std::ranges::stable_sort(candidates, better);
     tenure.handover_tried = true;
-    model::Switchover s;
-    s.state = State::stopped;
-    s.from = self.name;
-    s.to = candidates.front();
-    s.term = newest_term;
-    s.handover = true;
-    s.hold_ms = 1500;
-    s.shutdown_lsn = pg().wal_end->lsn;
-    s.reason = pg().exit_unexpected ? fmt::format("failover: PostgreSQL of {} ended unexpectedly", self.name)
-                                    : fmt::format("failover: {} stopped its PostgreSQL, because etcd or the server did not answer", self.name);
-    emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, lease.lock_mod()},
-              Compare{Key{KeyKind::switchover, {}}, Compare::What::mod, c().switchover ? c().switchover->mod : 0}},
-             {Write{Key{KeyKind::switchover, {}}, s, 0}},
-             {}},
-         fmt::format("PostgreSQL exited at {}; {} has all of its WAL", format_lsn(pg().wal_end->lsn), s.to), TxnFor::switchover);
+    offer_lock(candidates.front(), pg().wal_end->lsn,
+               pg().exit_unexpected ? fmt::format("failover: PostgreSQL of {} ended unexpectedly", self.name)
+                                    : fmt::format("failover: {} stopped its PostgreSQL, because {}", self.name,
+                                                  watchdog_failed() ? "its watchdog failed" : "etcd or the server did not answer"),
+               fmt::format("PostgreSQL exited at {}; {} has all of its WAL", format_lsn(pg().wal_end->lsn), candidates.front()));
     return true;
   }
   return false;
+}
+
+void Core::Impl::offer_lock(const std::string& to, Lsn wal_end, const std::string& history_reason, const std::string& why) {
+  model::Switchover s;
+  s.state = State::stopped;
+  s.from = self.name;
+  s.to = to;
+  s.term = newest_term;
+  s.handover = true;
+  s.hold_ms = 1500;
+  s.shutdown_lsn = wal_end;
+  s.reason = history_reason;
+  emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, lease.lock_mod()}, unchanged(KeyKind::switchover, c().switchover)},
+           {Write{Key{KeyKind::switchover, {}}, s, 0}},
+           {}},
+       why, TxnFor::switchover);
 }
 
 void Core::Impl::handle_crash() {

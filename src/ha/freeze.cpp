@@ -193,7 +193,7 @@ void Core::Impl::freezing() {
   }
   if (freeze->promise_sent) return;
   auto mine = c().promises.find(self.name);
-  Promise promise{Promise::State::active, freeze->term, freeze->leader, *position, self.tags.may_lead(), self.run_id};
+  Promise promise{Promise::State::active, freeze->term, freeze->leader, *position, self.tags.may_lead() && !promotion_barred(), self.run_id};
   freeze->promise_sent = true;
   emit(Txn{{Compare{Key{KeyKind::promise, self.name}, Compare::What::mod, mine == c().promises.end() ? 0 : mine->second.mod},
             Compare{Key{KeyKind::leader, {}}, Compare::What::mod, c().leader ? c().leader->mod : 0}},
@@ -225,6 +225,10 @@ void Core::Impl::promised(const model::Keyed<Promise>& mine) {
     if (now >= freeze->promised_at + b.ttl) return withdraw("no takeover occurred within ttl");
     wake(freeze->promised_at + b.ttl);
     probe(mine.value.leader, 200ms);
+  }
+  if (promotion_barred()) {
+    d.state = why_promotion_barred();
+    return mine.value.may_lead ? withdraw(d.state) : start_frozen();  // other voters must not wait for this one
   }
   if (self.tags.may_lead()) return try_takeover(mine);
   start_frozen();  // somebody who may lead fetches what we are ahead (W8)

@@ -19,6 +19,7 @@
 //   remote_primary.cpp  its source, and data that has diverged from it (C3-C4)
 //   newcomer.cpp   a server or backup that was there before pgdba (G7)
 //   primary.cpp    the owner of the lock: start or promote, lead, keep the sync set (6), the gate
+//   hooks.cpp      pre_promote, the watchdog, the input for callbacks (K1, K2)
 //   history.cpp    the timelines before ours
 //   starts.cpp     transaction ID boundaries (T1-T4)
 //   crash.cpp      the owner whose postgres died (5)
@@ -117,6 +118,7 @@ struct Core::Impl {
   Tenure tenure;
   Upkeep upkeep;
   OwnStart own_start;
+  HookMemory hooks;
   CrashedProcess crashed_process;
   Draining draining;
   std::optional<Freeze> freeze;
@@ -418,6 +420,21 @@ struct Core::Impl {
   [[nodiscard]] bool users_missing() const { return pg().users_missing || (!tenure.users_done && c().term && c().term->value.cause == "bootstrap"); }
   void end_doubles();
 
+  // ---- hooks.cpp --------------------------------------------------------------------------------------------------
+  [[nodiscard]] bool watchdog_failed() const;
+  [[nodiscard]] bool watchdog_expires_soon() const;
+  bool peer_watchdog_failed(const std::string& name);
+  bool fence_for_watchdog();
+  bool await_watchdog();
+  bool await_pre_promote();
+  [[nodiscard]] bool runs_pre_promote() const;
+  [[nodiscard]] bool promotion_barred() const;
+  [[nodiscard]] std::string why_promotion_barred() const;
+  void cancel_promotion(const std::string& why);
+  bool offer_lock_to_standby();
+  [[nodiscard]] ServerReport report_server(bool holds_lock) const;
+  void order_hooks();
+
   // ---- history.cpp ------------------------------------------------------------------------------------------------
   void keep_history_files();
   [[nodiscard]] std::string why_timeline_ended() const;
@@ -444,6 +461,7 @@ struct Core::Impl {
   [[nodiscard]] bool may_take_over(const std::string& name, const model::Member& member) const;
   [[nodiscard]] bool wal_may_be_incomplete() const;
   bool hand_over();
+  void offer_lock(const std::string& to, Lsn wal_end, const std::string& history_reason, const std::string& why);
   void handle_crash();
   void restart_in_place(const std::string& why);
   bool abort_switchover(const std::string& why);  // true when no switchover of ours is open any more

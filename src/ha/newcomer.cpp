@@ -91,8 +91,8 @@ bool Core::Impl::bring_in() {
         "this member has data but cannot be promoted (nofailover): remove the tag until the cluster has been created";
     return true;
   }
-  if (!n.obstacle.empty()) {
-    d.state = n.obstacle;
+  if (!n.obstacle.empty() || promotion_barred()) {
+    d.state = n.obstacle.empty() ? why_promotion_barred() : n.obstacle;
     return true;
   }
   if (!present() || !local_ready() || !dcs_ready()) {

@@ -87,6 +87,7 @@ void Core::Impl::become_primary() {
   if (!c().term || c().term->value.leader != self.name) return;
   const model::TermRecord& term = c().term->value;
   d.state = fmt::format("becoming the primary of term {}", term.term);
+  if (!tenure.checks.failure.empty()) return cancel_promotion(tenure.checks.failure);
   if (tenure.promotion_failed && stopped()) return release_lock("the promotion did not finish");
   if (tenure.promote_given && tenure.promote_incarnation != pg().incarnation) tenure.promote_given = false;
   if (pg().process == PgProcess::starting || pg().process == PgProcess::stopping) return;
@@ -144,7 +145,7 @@ void Core::Impl::become_primary() {
     }
     return;
   }
-  if (!may_become_primary()) return;
+  if (!may_become_primary() || !await_pre_promote()) return;
   promote(want, note);
 }
 
@@ -156,7 +157,7 @@ bool Core::Impl::begins_a_timeline() const {
 }
 
 bool Core::Impl::may_become_primary() {
-  if (lease.deadline() && now < *lease.deadline() - b.stop_budget) return true;
+  if (lease.deadline() && now < *lease.deadline() - b.stop_budget) return await_watchdog();
   d.state += ": waiting for lock confirmation";
   return false;
 }

@@ -34,6 +34,8 @@ const std::vector<RuleName>& rule_names() {
       {"g4", &Rules::g4_gate, "no client before the end of WAL is on n members"},
       {"g8", &Rules::g8_reads_kept, "without etcd nobody reads what the next leader may lack"},
       {"g7", &Rules::g7_only_unclaimed, "an unwatched server goes on only where no cluster has its record"},
+      {"k1", &Rules::k1_pre_promote, "no promotion unless pre_promote has succeeded"},
+      {"k2", &Rules::k2_required_watchdog, "no primary without a required watchdog"},
       {"h1", &Rules::h1_handover_covers_end, "a hand-over covers the leader's end of WAL"},
       {"h2", &Rules::h2_cancel_before_restart, "a hand-over is cancelled before a restart"},
       {"h3", &Rules::h3_agent_restarts, "only the agent restarts postgres"},

@@ -41,6 +41,8 @@ struct WallRules {
   bool g8_reads_kept = true;           // no client of a former primary without etcd before n members have the end of its WAL
   bool g7_only_unclaimed = true;       // an unwatched server goes on only where no cluster has its record
   bool h3_agent_restarts = true;       // restart_after_crash = off
+  bool k1_pre_promote = true;          // no promotion unless pre_promote has succeeded
+  bool k2_required_watchdog = true;    // no primary without a required watchdog
 };
 
 struct HandOverRules {

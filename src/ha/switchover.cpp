@@ -92,6 +92,8 @@ std::string Core::Impl::pick_candidate(const std::string& wanted, std::string& r
       why = "is not synchronous";
     } else if (m.leaving_sync) {
       why = "is about to be stopped or reinitialized";
+    } else if (peer_watchdog_failed(name)) {
+      why = "is not watchdog capable";
     } else if (checks_obstacles && v->switchover_obstacles.contains(name)) {
       why = "could not serve as the primary: " + v->switchover_obstacles.at(name);
     } else if (row == rows.end()) {
@@ -222,6 +224,10 @@ void Core::Impl::refuse_switchover(const std::string& candidate, const std::stri
 }
 
 bool Core::Impl::switchover_duty() {
+  if (tenure.planned_stop && under_way<StopPg>()) {  // before_stop can take long, and the stop cannot be revoked
+    d.state = "stopping for a switchover";
+    return true;
+  }
   if (held_for_restart()) {
     if (orders.shutdown) abort_switchover("the agent is shutting down");
     return orders.shutdown.has_value();

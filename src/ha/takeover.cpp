@@ -311,7 +311,7 @@ void Core::Impl::try_return() {
   say(Situation::returns);
   observe(50ms);
   if (!dcs_ready() || !lane_idle(Lane::local) || paused()) return;
-  const bool unfit = pg().novote || !present() || now < retry.lead_at;
+  const bool unfit = pg().novote || !present() || now < retry.lead_at || promotion_barred();
   if (unfit && c().leader && c().leader->lease == lease.id() && lease.id() != 0 && !writability.may_write) {
     // A lock that landed late, for a member that cannot use it: our own lease would keep it from everybody for ever.
     emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, c().leader->mod}},
@@ -320,6 +320,7 @@ void Core::Impl::try_return() {
          "the leader lock names this member, but this member cannot be promoted", TxnFor::release);
     return;
   }
+  if (promotion_barred()) return start_standby(why_promotion_barred());
   if (now < retry.lead_at) {
     d.state = "could not serve as the primary: temporarily not competing for the leader lock";
     return wake(retry.lead_at);
@@ -357,6 +358,7 @@ void Core::Impl::try_switchover_end() {
   d.state = fmt::format("taking over from {} at {}", s.from, format_lsn(s.shutdown_lsn.value_or(Lsn{})));
   observe(10ms);
   if (!dcs_ready() || !running() || !pg().answers->in_recovery || !self.tags.may_lead() || pg().novote) return;
+  if (s.handover ? promotion_barred() : watchdog_failed()) return;  // the operator can retry pre_promote at once
   if (!s.shutdown_lsn || pg().answers->flush_lsn < *s.shutdown_lsn) {
     if (rules.h1_handover_covers_end) return;
   }
@@ -386,6 +388,7 @@ BootTime Core::Impl::last_lease_ended() const {
 void Core::Impl::race_for_lock() {
   d.state = "no leader: racing for the lock";
   observe(50ms);
+  if (promotion_barred()) return start_standby(why_promotion_barred());
   // A copy that was made and not confirmed yet is as good as any asynchronous standby.
   const bool doubtful = pg().novote && !pg().fresh_copy;
   if (!dcs_ready() || !running() || !pg().answers->in_recovery || !self.tags.may_lead() || doubtful) {

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "ha/action.h"
+#include "ha/hooks.h"
 #include "ha/situation.h"
 #include "model/cluster.h"
 #include "model/local.h"
@@ -60,6 +61,7 @@ struct Peer {
   bool no_data = false;               // its own agent says that its data directory is empty or half-made
   uint32_t timeline = 0;
   bool may_lead = true;               // false: by its tags, or its WAL may be incomplete (H4); nobody waits for it to lead
+  bool watchdog_failed = false;
 };
 
 // The leader's own word, over a replication connection and a query, before we follow it (R1, R3).
@@ -114,6 +116,7 @@ struct View {
   model::LocalPg pg;
   std::optional<model::FreezeRecord> freeze_record;
   GuardianPage guardian_page;
+  HookStatus hooks;
   std::map<std::string, Peer> peers;
   std::optional<UpstreamHistory> upstream;
   std::map<std::string, UpstreamHistory> remote;  // the servers of standby_cluster; the key and `from` are the conn_url
@@ -137,6 +140,7 @@ struct Decision {
   // What a person should know and `status` shows, as long as it lasts: whole sentences that name the next command.
   std::vector<std::string> warnings;
   Situation situation = Situation::waits_for_etcd;
+  HookOrders hooks;
 };
 
 }  // namespace pgdba::ha

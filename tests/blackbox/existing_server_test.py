@@ -80,7 +80,7 @@ class Site:
     def stop(self, name):
         self.run(f"{BIN}/pg_ctl", "-D", self.data(name), "-w", "-m", "fast", "stop")
 
-    def agent(self, name, dcs=None, port=None, bootstrap=None, scope="shop", **postgresql):
+    def agent(self, name, dcs=None, port=None, bootstrap=None, scope="shop", top=None, environment=None, **postgresql):
         """An agent with the settings that the manual shows."""
         self.make(name)
         port = port or self.ports.setdefault(name, ports.free_ports(1)[0])
@@ -88,13 +88,13 @@ class Site:
         account = {"username": "postgres", "password": "a"}
         settings = {
             "scope": scope, "name": name, "restapi": {"listen": f"127.0.0.1:{rest}", "connect_address": f"127.0.0.1:{rest}"},
-            "etcd3": {"hosts": self.etcd.endpoints},
+            "etcd3": {"hosts": self.etcd.endpoints}, **(top or {}),
             "bootstrap": {"dcs": {"ttl": 5, "loop_wait": 1, "retry_timeout": 2, **(dcs or {})}, **(bootstrap or {})},
             "postgresql": {"listen": f"127.0.0.1:{port}", "connect_address": f"127.0.0.1:{port}", "data_dir": self.data(name), "bin_dir": BIN,
                            "pg_hba": TRUST, "parameters": {"fsync": "off"},
                            "authentication": {"superuser": account, "replication": {"username": "replicator", "password": "b"}}, **postgresql}}
         path = self.write(os.path.join(self.folder, name, "patroni.yml"), yaml.safe_dump(settings))
-        agent = Server(name, [PROGRAM, "agent", path], os.path.join(self.folder, f"{name}.log"))
+        agent = Server(name, [PROGRAM, "agent", path], os.path.join(self.folder, f"{name}.log"), environment=environment)
         agent.rest, agent.settings, agent.path = rest, settings, path
         self.agents[name] = agent.start()
         return agent

@@ -8,6 +8,7 @@
 #include "base/time.h"
 #include "ha/action.h"
 #include "ha/state/failsafe.h"
+#include "ha/hooks.h"
 #include "ha/support.h"
 #include "model/cluster.h"
 #include "model/local.h"
@@ -45,6 +46,7 @@ struct Tenure {
   bool promote_given = false;
   BootTime promote_since{};
   uint64_t promote_incarnation = 0;
+  PromotionChecks checks;
   bool gate_shut = false;                      // this agent has closed it, and not opened it since
   std::optional<uint64_t> opened_incarnation;  // the postmaster whose gate is open
   bool promotion_failed = false;               // the lock goes as soon as postgres is stopped

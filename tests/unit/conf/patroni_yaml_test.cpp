@@ -287,7 +287,7 @@ TEST(PatroniYaml, unknown_and_idle_keys_are_named_once) {
   auto r = read_patroni(std::string(kSmall) + R"(  parmeters: {a: b}
   callbacks: {on_start: /x}
   wal_e: {command: x}
-watchdog: {mode: automatic}
+citus: {group: 1}
 ttl: 30
 nam: x
 zzz: 1
@@ -300,7 +300,25 @@ zzz: 1
       "`pgdba cluster config set ttl=…`\n"
       "patroni.yml:17: nam: unknown, ignored; did you mean name?\n"
       "patroni.yml:18: zzz: unknown, ignored\n"
-      "ignoring Patroni settings that are not supported yet: postgresql.callbacks, postgresql.wal_e, watchdog\n");
+      "ignoring Patroni settings that are not supported yet: citus, postgresql.wal_e\n");
+}
+
+TEST(PatroniYaml, the_watchdog_is_off_without_its_section) {
+  using Mode = WatchdogSettings::Mode;
+  const auto mode = [](const char* text) { return read_patroni(std::string(kSmall) + text).settings.watchdog.mode; };
+  EXPECT_EQ(mode(""), Mode::off);
+  EXPECT_EQ(mode("watchdog: {mode: false}\n"), Mode::off);
+  EXPECT_EQ(mode("watchdog: {safety_margin: -1}\n"), Mode::automatic);
+  EXPECT_EQ(mode("watchdog: {mode: Required}\n"), Mode::required);
+}
+
+TEST(PatroniYaml, script_commands_are_split_without_expansion) {
+  const auto read = [](const char* text) { return read_patroni(std::string(kSmall) + "  pre_promote: " + text + "\n"); };
+  const auto quoted = read(R"(/a\ b  '' "c\"\d"e '\$HOME' >f)");
+  const ScriptCommand expected = {"/a b", "", "c\"\\de", "\\$HOME", ">f"};
+  EXPECT_EQ(quoted.settings.postgresql.scripts.pre_promote, expected);
+  EXPECT_FALSE(read("/a 'b").ok());
+  EXPECT_FALSE(read("/a b\\").ok());
 }
 
 TEST(PatroniYaml, a_watchdog_that_is_off_is_no_news) {
