@@ -29,7 +29,8 @@ void note_status(const wire::NodeStatus& status, ha::Peer& peer) {
   peer.timeline = status.timeline.value_or(0);
   peer.may_lead = status.tags.may_lead() && !status.watchdog_failed && !(status.pgdba && status.pgdba->wal_in_doubt);
   peer.watchdog_failed = status.watchdog_failed;
-  peer.streams = !status.replication_state.empty();
+  peer.streams = status.replication_state == "streaming";
+  peer.reported_lsn = status.wal_position();
   peer.no_data = status.pgdba && status.pgdba->no_data && !status.pgdba->position;
   if (status.pgdba) {
     // Our own agents say outright whether they have a position (W4, R1).

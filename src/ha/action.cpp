@@ -67,6 +67,7 @@ template Write::Write(model::Key, std::vector<model::HistoryLine>, model::LeaseI
 template Write::Write(model::Key, model::FailoverRequest, model::LeaseId);
 template Write::Write(model::Key, model::TermRecord, model::LeaseId);
 template Write::Write(model::Key, model::Released, model::LeaseId);
+template Write::Write(model::Key, model::Beat, model::LeaseId);
 template Write::Write(model::Key, model::TimelineRecord, model::LeaseId);
 template Write::Write(model::Key, model::Promise, model::LeaseId);
 template Write::Write(model::Key, model::Suspicion, model::LeaseId);

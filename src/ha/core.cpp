@@ -130,6 +130,7 @@ Decision Core::Impl::step(const View& view) {
   note_crashed_process();
   if (view.cluster) {
     note_cluster();
+    note_patroni();
     keep_record();
     end_archiving_when_needed();
     note_switching();
@@ -273,6 +274,7 @@ bool Core::Impl::keep_in_order() {
   if (lane_idle(Lane::dcs) && c().as_of < given.read_after) emit(ReadCluster{}, "an etcd write failed or received no response");
   if (lease.vanished() && take_back()) return false;
   requests();
+  mark_term_as_ended();
   publish_data_key();
   keep_member_key();
   if (exiting) return false;
@@ -288,6 +290,7 @@ bool Core::Impl::keep_in_order() {
   if (orders.shutdown) return true;
   move_lock_to_new_ttl();
   withdraw_stray_promise();
+  expire_failover_request();
   writability.by_name = writability.by_name && leader_name() == self.name && !owner();
   if (owner()) note_own_postgres();
   if (owner()) keep_failure_timeout();

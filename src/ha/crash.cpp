@@ -28,7 +28,7 @@ bool Core::Impl::hand_over() {
   std::vector<std::string> candidates;
   bool waiting = false;
   for (const auto& [name, member] : c().members) {
-    if (!may_take_over(name, member.value)) continue;
+    if (!may_take_over(name, member.value) || runs_patroni(name)) continue;
     probe(name, 50ms);
     auto peer = v->peers.find(name);
     if (peer == v->peers.end() || peer->second.asked_at < tenure.crashed_at) {

@@ -94,7 +94,7 @@ bool Core::Impl::etcd_doubted() const {
 }
 
 bool Core::Impl::election_wanted(std::string& why) const {
-  if (!sync_wanted() || !sync_active() || paused() || !i_am_voter() || etcd_doubted()) return false;
+  if (!sync_wanted() || !sync_active() || paused() || !i_am_voter() || etcd_doubted() || mixed.termless) return false;
   const model::SyncState& s = c().sync->value;
   if (s.standbys.empty() || (c().leader && s.leader != c().leader->value)) return false;
   if (!c().leader) {
@@ -216,6 +216,7 @@ void Core::Impl::promised(const model::Keyed<Promise>& mine) {
 
   bool newer = c().term && c().term->value.term > mine.value.term;
   if (newer) return withdraw(fmt::format("term {} already has a leader", c().term->value.term));
+  if (mixed.termless) return withdraw("Patroni holds the leader lock or can acquire it");
   if (!sync_wanted()) return withdraw("synchronous mode was disabled");
   if (c().leader && c().leader->value == mine.value.leader) {
     auto peer = v->peers.find(mine.value.leader);

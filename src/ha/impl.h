@@ -7,6 +7,9 @@
 //   member.cpp     what this member knows of its data, asks others and publishes; its configuration
 //   freeze.cpp     suspicion, freeze, promise, unfreeze (4.1-4.3, 4.5)
 //   takeover.cpp   the acquisition transactions and their answers (4.4, return, switchover's end, lease race)
+//   manual_failover.cpp  a requested candidate while there is no leader
+//   mixed_cluster.cpp   members that run Patroni (M1, M3)
+//   mixed_election.cpp  the election in which they take part (M2)
 //   replica_lease.cpp  heartbeats, and the short lease that replicas grant (Q1-Q7)
 //   failsafe_leader.cpp, failsafe_member.cpp  failsafe mode (F1-F6)
 //   rebuild.cpp    keys that etcd lacks: an etcd that was replaced while agents ran on (W13)
@@ -54,6 +57,7 @@
 #include "ha/state/actions.h"
 #include "ha/state/etcd.h"
 #include "ha/state/leader.h"
+#include "ha/state/mixed.h"
 #include "ha/state/orders.h"
 #include "ha/state/remote.h"
 #include "ha/state/server.h"
@@ -114,6 +118,7 @@ struct Core::Impl {
   Writability writability;
   DiskMemory disk;
   NewCluster new_cluster;
+  MixedCluster mixed;
   Orders orders;
   Tenure tenure;
   Upkeep upkeep;
@@ -208,7 +213,7 @@ struct Core::Impl {
   [[nodiscard]] bool has_voters() const { return sync_wanted() && sync_active() && !c().sync->value.standbys.empty(); }
   [[nodiscard]] bool sync_active() const { return c().sync && !c().sync->value.leader.empty(); }
   [[nodiscard]] model::Term current_term() const { return c().term ? c().term->value.term : 0; }  // as etcd has it
-  [[nodiscard]] uint32_t leader_timeline() const { return c().term ? c().term->value.timeline : 0; }
+  [[nodiscard]] uint32_t leader_timeline() const { return c().term && !mixed.termless ? c().term->value.timeline : 0; }
   [[nodiscard]] std::string leader_name() const { return c().leader ? c().leader->value : ""; }
   [[nodiscard]] bool present() const { return pg().data == model::DataDir::present && pg().control.has_value(); }
   [[nodiscard]] bool running() const { return pg().process == model::PgProcess::running && pg().answers.has_value(); }
@@ -301,6 +306,35 @@ struct Core::Impl {
   [[nodiscard]] const Peer* answer_since_stop(const std::string& name) const;
   void try_switchover_end();
   void race_for_lock();
+
+  // ---- manual_failover.cpp ----------------------------------------------------------------------------------------
+  [[nodiscard]] std::string requested_candidate() const;
+  bool defers_to_candidate();
+  void consume_failover_request(Txn& txn) const;
+  void expire_failover_request();
+
+  // ---- mixed_cluster.cpp ------------------------------------------------------------------------------------------
+  [[nodiscard]] bool runs_patroni(const std::string& name) const;
+  [[nodiscard]] bool term_marked_as_ended() const;
+  [[nodiscard]] bool keys_outdate_term() const;
+  void note_patroni();
+  void mark_term_as_ended();
+  void succeed_patroni(Txn& txn, model::TermRecord& term) const;
+  [[nodiscard]] std::string local_mark(uint32_t timeline) const;
+  [[nodiscard]] bool timeline_collides(uint32_t timeline, const UpstreamHistory& leader) const;
+  [[nodiscard]] bool leader_is_ready(const model::Member& leader) const;  // R2
+  void release_to_patroni();
+
+  // ---- mixed_election.cpp -----------------------------------------------------------------------------------------
+  [[nodiscard]] const Peer* answer_without_leader(const std::string& name) const;
+  [[nodiscard]] std::string why_primary_may_run() const;
+  [[nodiscard]] bool named_in_sync(const std::string& name) const;
+  [[nodiscard]] Lsn reported_lsn() const;
+  [[nodiscard]] PositionPoll poll_positions() const;
+  [[nodiscard]] std::string why_not_healthiest(const PositionPoll& poll) const;
+  bool offer_position();
+  bool settle_position(const PositionPoll& poll);
+  void compete_with_patroni();
 
   // ---- standby_term.cpp -------------------------------------------------------------------------------------------
   [[nodiscard]] bool site_superseded() const;
@@ -533,7 +567,7 @@ struct Core::Impl {
   void replace_data(const std::string& why, bool by_clone, const std::string& from, const std::string& conn_url);
   bool rewind_or_clone(const std::string& why, bool rewindable);  // false: the settings allow neither
   [[nodiscard]] BootTime leader_seen_first(model::Term term) const { return etcd.term_seen.first == term ? etcd.term_seen.second : now; }
-  [[nodiscard]] bool copied_from_leader() const { return c().term && rejoining.copied_in == c().term->value.term; }
+  [[nodiscard]] bool copied_from_leader() const { return (c().term || mixed.termless) && rejoining.copied_in == current_term(); }
 
   // ---- returning.cpp ----------------------------------------------------------------------------------------------
   [[nodiscard]] SlotsInput slots_input(bool leads) const;

@@ -15,8 +15,10 @@ std::optional<model::Term> Core::Impl::term_of(uint32_t timeline) const {
   if (!rules.r1_unique_timelines) return static_cast<model::Term>(timeline);
   auto known = c().timelines.find(timeline);
   auto mine = pg().timeline_nonces.find(timeline);
-  if (known == c().timelines.end() || mine == pg().timeline_nonces.end()) return std::nullopt;
-  if (known->second.value.nonce != mine->second) return std::nullopt;
+  if (known == c().timelines.end()) return std::nullopt;
+  // Patroni stores no nonce with the data. Its timelines are identified by where they begin.
+  if (mine == pg().timeline_nonces.end() && (!known->second.value.node.empty() || in_standby_term())) return std::nullopt;
+  if (known->second.value.nonce != local_mark(timeline)) return std::nullopt;
   return known->second.value.term;
 }
 
@@ -65,9 +67,10 @@ bool Core::Impl::i_am_voter() const {
 }
 
 void Core::Impl::probe(const std::string& name, Duration at_most_every) {
-  auto member = c().members.find(name);
+  const auto& members = mixed.termless ? mixed.members : c().members;
+  auto member = members.find(name);
   const bool in_failsafe_key = config().failsafe_mode && c().failsafe && c().failsafe->value.contains(name);
-  if ((member == c().members.end() && !in_failsafe_key) || name == self.name) return;
+  if ((member == members.end() && !in_failsafe_key) || name == self.name) return;
   for (const auto& [id, p] : given.pending) {
     auto* probing = std::get_if<ProbePeer>(&p.body);
     if (probing && probing->name == name) return;
@@ -77,7 +80,7 @@ void Core::Impl::probe(const std::string& name, Duration at_most_every) {
     wake(known->second.asked_at + at_most_every);
     return;
   }
-  if (member == c().members.end()) return void(emit(ProbePeer{name, {}, c().failsafe->value.at(name)}, "position and ports"));
+  if (member == members.end()) return void(emit(ProbePeer{name, {}, c().failsafe->value.at(name)}, "position and ports"));
   emit(ProbePeer{name, member->second.value.conn_url, member->second.value.api_url}, "position and ports");
 }
 
@@ -178,6 +181,10 @@ model::Member Core::Impl::member_record() const {
   m.lacks_wal = !rejoining.missing_wal.gone.empty();
   m.etcd_reset = etcd.reset_at.has_value();
   m.leaving_sync = orders.shutdown || rejoining.leave_sync || !present() || under_way<Clone>() || under_way<Rewind>();
+  if (m.leaving_sync && sync_wanted() && runs_patroni(leader_name())) {  // Patroni reads only the tag
+    m.tags.nosync = true;
+    m.tags.other.erase("nosync");
+  }
   return m;
 }
 

@@ -44,6 +44,7 @@ bool Core::Impl::rewind_or_clone(const std::string& why, bool rewindable) {
 bool Core::Impl::before_fork(const std::string& leader, model::Term term) const {
   auto member = c().members.find(leader);
   if (etcd.reset_at || !c().term || term != newest_term || member == c().members.end()) return false;
+  if (mixed.termless) return false;
   auto record = c().timelines.find(c().term->value.timeline);
   if (record == c().timelines.end() || record->second.value.term != term || record->second.value.node != leader)
     return false;
@@ -112,8 +113,12 @@ Core::Impl::Divergence Core::Impl::find_divergence(std::string& why) {
     timeline = pg().answers->timeline;
     end = pg().answers->flush_lsn;
   }
+  if (mixed.termless && timeline_collides(timeline, *up)) {
+    why = fmt::format("local timeline {} differs from the leader's timeline with that number", timeline);
+    return Divergence::clone;
+  }
   auto recorded = c().timelines.find(timeline);
-  if (rules.r1_unique_timelines && recorded != c().timelines.end() && !term_of(timeline)) {
+  if (rules.r1_unique_timelines && recorded != c().timelines.end() && !term_of(timeline) && !mixed.termless) {
     if (note_streamed_timeline()) {
       why = fmt::format("recording streamed timeline {}", timeline);
       return Divergence::unknown;
@@ -161,6 +166,8 @@ bool Core::Impl::may_replace(bool by_clone, std::string& waiting) {
     return false;
   }
   bool listed = sync_active() && c().sync->value.standbys.contains(self.name);
+  // In strict mode, Patroni keeps listing its last standby even if that one cannot stream.
+  if (mixed.termless && config().synchronous_mode_strict && c().members.size() <= 2) listed = false;
   if (listed && rules.w9_no_clone_of_voter && rules.r2_keep_other_copy) {
     waiting = "waiting until the leader has dropped this member from the sync set";
     return false;
@@ -168,7 +175,7 @@ bool Core::Impl::may_replace(bool by_clone, std::string& waiting) {
   waiting = "waiting for a fresh view of etcd";
   if (!dcs_ready() || c().as_of + 2 * b.ttl < now) return false;
   const model::Term term = current_term();
-  bool leader_ready = member->second.value.ready_term >= term;
+  bool leader_ready = leader_is_ready(member->second.value);
   // Who never is synchronous never confirms to the leader: waiting for it would be for ever.
   long others = std::ranges::count_if(c().members, [&](const auto& m) {
     return m.first != self.name && m.first != leader && !m.second.value.tags.nosync;
@@ -208,7 +215,7 @@ void Core::Impl::rejoin(const std::string& why, bool by_clone) {
   observe(100ms);
   wake(now + 100ms);
   // A healthy voter that is only asked to be made anew confirms the leader's start first.
-  bool leader_ready = member != c().members.end() && member->second.value.ready_term >= (current_term());
+  bool leader_ready = member != c().members.end() && leader_is_ready(member->second.value);
   bool streams_here = running() && pg().answers->streaming_from == leader;
   rejoining.leave_sync = leader_ready || !streams_here || !sync_wanted();
   std::string waiting;

@@ -27,6 +27,7 @@ void Core::Impl::no_leader() {
     return;
   }
   if (waits_for_failsafe_leader()) return;
+  if (mixed.termless) return compete_with_patroni();
   if (!sync_wanted() || !sync_active()) {
     if (c().term && c().term->value.leader == self.name && stopped()) return try_return();
     if (restored_older_timeline()) return;
@@ -86,13 +87,13 @@ void Core::Impl::follow() {
   warn_of_wal();
   if (of_another_cluster()) return leave_other_cluster();
   if (without_data()) return;
-  if (sync_active() && sync_wanted()) {
+  if (sync_active() && sync_wanted() && !mixed.termless) {
     std::string why;
     if (election_wanted(why) && !bound_by_lease() && local_ready() && dcs_ready()) return begin_freeze(why);
     watch_leader();
   }
   if (orders.reinitialize && reinitialize()) return;
-  if (const auto& change = c().switchover; change && change->value.to == self.name) {
+  if (const auto& change = c().switchover; change && change->value.to == self.name && !mixed.termless) {
     using State = model::Switchover::State;
     if (change->value.state == State::stopped && change->value.from == leader && c().term && change->value.term == current_term()) {
       return try_switchover_end();
@@ -158,7 +159,7 @@ bool Core::Impl::reinitialize() {
     return true;
   }
   const auto leader = c().members.find(leader_name());
-  rejoining.leave_sync = !sync_wanted() || (leader != c().members.end() && leader->second.value.ready_term >= current_term());
+  rejoining.leave_sync = !sync_wanted() || (leader != c().members.end() && leader_is_ready(leader->second.value));
   d.state = "reinitialize requested: " + waiting;
   return unreadable() || (stopped() && !dcs_ready());  // stopped for it, and an answer of etcd is under way: no start in between
 }
@@ -241,7 +242,7 @@ void Core::Impl::join_leader(const PgConfig& want) {
       // A leader that is no primary after a while may be waiting for the word of its voters (H4), and a stopped server has
       // no position to tell.
       const BootTime patience = leader_seen_first(term) + waits::kLeaderPromotes;
-      if (!stopped() || (member.role == model::Role::primary && member.term >= term)) return;
+      if (!stopped() || (member.role == model::Role::primary && (member.term >= term || mixed.termless))) return;
       if (now < patience) return wake(patience);
       return start_standby(why);
     }
@@ -274,7 +275,7 @@ void Core::Impl::clone(const std::string& why) {
   observe(100ms);
   if (!leads || !c().config || !c().initialize || c().initialize->value.empty()) return;
   bool listed = sync_active() && c().sync->value.standbys.contains(self.name);
-  if (listed && rules.w9_no_clone_of_voter) {
+  if (listed && rules.w9_no_clone_of_voter && !mixed.termless) {
     d.state = "waiting until the leader has dropped this member from the sync set";
     return;
   }

@@ -26,13 +26,12 @@ bool Core::Impl::of_remote_primary() const {
 }
 
 bool Core::Impl::in_standby_term() const {
+  if (mixed.termless) return false;
   return c().term && c().term->value.cause == kStandbyTerm && (!c().leader || leader_name() == c().term->value.leader);
 }
 
 bool Core::Impl::led_by_standby() const {
-  const auto leader = c().members.find(leader_name());
-  const bool runs_patroni = leader != c().members.end() && !leader->second.value.runs_pgdba();
-  return runs_patroni ? of_remote_primary() : in_standby_term();
+  return runs_patroni(leader_name()) ? of_remote_primary() : in_standby_term();
 }
 
 // Synchronous mode lasts until the standby term deletes `sync` (C1).

@@ -6,6 +6,7 @@
 // poolers hold, S3), shutdown LSN, the candidate takes the lock. The stop of a leader's agent goes the same way, except that
 // nothing calls it off: what is still open after the grace ends with the server.
 #include <algorithm>
+#include <tuple>
 #include <fmt/format.h>
 
 #include "ha/impl.h"
@@ -68,7 +69,7 @@ void Core::Impl::end_archiving_when_needed() {
 
 std::string Core::Impl::pick_candidate(const std::string& wanted, std::string& refusal) {
   std::string best;
-  std::pair<int, uint64_t> best_rank;  // the greater failover_priority first, then the smaller lag
+  std::tuple<int, bool, uint64_t> best_rank;  // the greater failover_priority first, then pgdba before Patroni, then the smaller lag
   if (!wanted.empty() && !c().members.contains(wanted)) {
     refusal = "candidate does not exist";
     return {};
@@ -86,8 +87,6 @@ std::string Core::Impl::pick_candidate(const std::string& wanted, std::string& r
     std::string why;
     if (!m.tags.may_lead()) {
       why = "cannot be promoted (nofailover)";
-    } else if (!m.runs_pgdba()) {
-      why = "runs Patroni";
     } else if (sync_only && wanted.empty() && !c().sync->value.standbys.contains(name)) {
       why = "is not synchronous";
     } else if (m.leaving_sync) {
@@ -102,7 +101,7 @@ std::string Core::Impl::pick_candidate(const std::string& wanted, std::string& r
       draining.behind = true;
       why = fmt::format("is {} bytes behind and has not caught up in {} s: try again when it has caught up, or under a lower write load", lag,
                         std::chrono::round<std::chrono::seconds>(now - draining.to_reach_at).count());
-    } else if (std::pair rank(-m.tags.failover_priority, lag); best.empty() || rank < best_rank) {
+    } else if (std::tuple rank(-m.tags.failover_priority, !m.runs_pgdba(), lag); best.empty() || rank < best_rank) {
       best = name;
       best_rank = rank;
     }
@@ -277,6 +276,10 @@ void Core::Impl::note_switching() {
     d.state = "stopped";
     return;
   }
+  if (config().pause && mixed.termless && requested_candidate() == self.name) {
+    orders.under_way = true;
+    return;
+  }
   if (!config().pause || !c().term) {
     orders.under_way = false;
     return;
@@ -400,6 +403,7 @@ void Core::Impl::pass_lock() {
   if (offered && now < draining.offered_at + waits::kCandidateTakesLock) {
     d.state = fmt::format("stopped; waiting for {} to take the lock", c().switchover->value.to);
     wake(draining.offered_at + waits::kCandidateTakesLock);
+    if (runs_patroni(c().switchover->value.to)) release_to_patroni();
     return;
   }
   if (!abort_switchover("the candidate did not take the lock")) return;
@@ -462,7 +466,9 @@ void Core::Impl::shut_down() {
     return;
   }
   bool listed = sync_active() && c().sync->value.standbys.contains(self.name) && c().leader;
-  if (listed && !orders.shutdown->force && now < orders.shutdown->since + waits::kDroppedFromSync) {
+  // Patroni reads the member keys once per cycle.
+  const Duration dropped_within = runs_patroni(leader_name()) ? 2 * config().timings.loop_wait : waits::kDroppedFromSync;
+  if (listed && !orders.shutdown->force && now < orders.shutdown->since + dropped_within) {
     d.state = "shutting down: leaving the sync set";
     return;
   }

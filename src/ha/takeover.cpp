@@ -71,6 +71,7 @@ void Core::Impl::take_lock(Txn txn, const std::string& cause, std::optional<uint
     term.timeline = acquisition.standby_term.timeline;
     term.demoted_at = acquisition.standby_term.demoted_at;
   }
+  if (mixed.termless) succeed_patroni(txn, term);
   txn.puts.emplace_back(Key{KeyKind::leader, {}}, self.name, lease.id());
   txn.puts.emplace_back(Key{KeyKind::term, {}}, term, 0);
   if (new_timeline) {
@@ -174,6 +175,11 @@ void Core::Impl::try_takeover(const model::Keyed<Promise>& mine) {
     return;
   }
 
+  // A requested candidate fetches the WAL that it lacks from the others.
+  const std::string requested = requested_candidate();
+  const auto is_requested = [&](const auto& voter) { return voter.first == requested; };
+  if (std::ranges::any_of(counted, is_requested) && defers_to_candidate()) return start_frozen();
+
   // Somebody who is ahead and may lead leads. One who may not lead hands us its WAL first (W8).
   int rank = 0;
   std::string ahead;
@@ -181,7 +187,7 @@ void Core::Impl::try_takeover(const model::Keyed<Promise>& mine) {
     if (name == self.name) continue;
     const model::Position& theirs = promise->value.position;
     if (theirs > mine.value.position) {
-      if (promise->value.may_lead) {
+      if (promise->value.may_lead && requested != self.name) {
         d.state += fmt::format("; {} is ahead", name);
         return;
       }
@@ -211,6 +217,7 @@ void Core::Impl::try_takeover(const model::Keyed<Promise>& mine) {
       txn.puts.emplace_back(Key{KeyKind::promise, name}, consumed, 0);
     }
   }
+  consume_failover_request(txn);
   acquisition.last_leader = why_leader_is_gone();
   take_lock(std::move(txn), "failover", next_timeline(), sync_after(s.leader),
             fmt::format("{} of {} required replicas reported their LSN; none is ahead of {}", counted.size(), needed, format_lsn(mine.value.position.lsn)));
@@ -325,6 +332,7 @@ void Core::Impl::try_return() {
     d.state = "could not serve as the primary: temporarily not competing for the leader lock";
     return wake(retry.lead_at);
   }
+  if (mixed.termless) return start_standby("waiting for the lock that Patroni held to expire");  // M1
   bool mine = c().term && (c().term->value.leader == self.name || !rules.w6_takeover_writes_sync) &&
               (!sync_active() || c().sync->value.leader == self.name);
   if (!mine || !present()) return c().leader ? void() : start_standby("no leader yet");
@@ -421,7 +429,9 @@ void Core::Impl::race_for_lock() {
     d.state = "no leader: waiting for the previous lease to expire";
     return;
   }
-  if (c().status && lag_bytes(c().status->value.optime, pg().answers->flush_lsn) > config().maximum_lag_on_failover) {
+  if (defers_to_candidate()) return;
+  const bool requested = requested_candidate() == self.name;
+  if (!requested && c().status && lag_bytes(c().status->value.optime, pg().answers->flush_lsn) > config().maximum_lag_on_failover) {
     d.state = "no leader: this member's replication lag is too high";
     return;
   }
@@ -435,7 +445,7 @@ void Core::Impl::race_for_lock() {
       d.state = fmt::format("no leader: {} is still a primary", name);
       return;
     }
-    if (!peer->second.may_lead || (missing_from_failsafe_key(name) && !missing_from_failsafe_key(self.name))) continue;
+    if (!peer->second.may_lead || requested || (missing_from_failsafe_key(name) && !missing_from_failsafe_key(self.name))) continue;
     if (peer->second.position && *peer->second.position > pg().answers->flush_lsn && peer->second.timeline >= pg().answers->timeline) {
       d.state = fmt::format("no leader: {} is ahead", name);
       return;
@@ -454,6 +464,7 @@ void Core::Impl::race_for_lock() {
   txn.compares.push_back(unchanged(KeyKind::sync, c().sync));
   std::optional<model::SyncState> sync_next;
   if (polled) sync_next = sync_after(c().sync->value.leader);
+  consume_failover_request(txn);
   acquisition.last_leader = why_leader_is_gone();
   take_lock(std::move(txn), "lease", next_timeline(), sync_next, "this is the healthiest reachable member");
 }

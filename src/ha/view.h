@@ -57,6 +57,7 @@ struct Peer {
   bool is_primary = false;            // its PostgreSQL says that it is out of recovery, or its agent says it leads
   bool running = false;
   std::optional<Lsn> position;        // nullopt: it has none (W4)
+  std::optional<Lsn> reported_lsn;    // as Patroni reads it, also on a timeline that etcd has no record of
   bool streams = false;               // it may come to have more
   bool no_data = false;               // its own agent says that its data directory is empty or half-made
   uint32_t timeline = 0;

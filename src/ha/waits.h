@@ -45,6 +45,7 @@ inline constexpr Duration kPoolersPrepare =
 inline constexpr Duration kPoolersHold = 500ms;          // they say so within milliseconds; no drain is shorter
 inline constexpr Duration kSwitchoverBeginsAgain = 5s;   // after its first drain; each one stalls all clients
 inline constexpr Duration kCandidateTakesLock = 3s;      // then the old primary starts again
+inline constexpr Duration kRequestedCandidate = 5s;      // without a leader; then the request is refused
 inline constexpr Duration kOrderedStop = 60s;            // a fast stop that a person has asked for
 inline constexpr Duration kHoldAfterStop = 2s;           // poolers hold for so long beyond the drain and the stop
 inline constexpr Duration kArchiveCommand = 1s;          // then a former primary that writes wait for stops archiving

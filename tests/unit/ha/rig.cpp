@@ -40,6 +40,7 @@ void with_slot(model::ClusterView& etcd, const Key& key, F f) {
     case KeyKind::status: return f(etcd.status);
     case KeyKind::history: return f(etcd.history);
     case KeyKind::failover: return f(etcd.failover);
+    case KeyKind::failsafe: return f(etcd.failsafe);
     case KeyKind::term: return f(etcd.term);
     case KeyKind::beat: return f(etcd.beat);
     case KeyKind::released: return f(etcd.released);
@@ -67,6 +68,8 @@ std::string upstream_of(const PgConfig& config) {
   switch (config.upstream) {
     case PgConfig::Upstream::frozen: return "nothing streams in";
     case PgConfig::Upstream::none: return "no upstream";
+    case PgConfig::Upstream::archive: return "replays the archive";
+    case PgConfig::Upstream::remote:
     case PgConfig::Upstream::member: break;
   }
   return "streams from " + config.upstream_member;
@@ -452,6 +455,8 @@ void Rig::ask(const Body& body) {
     peer.may_lead = !in_doubt.contains(probe->name);
     peer.position = there ? std::optional(ends[probe->name]) : std::nullopt;
     peer.timeline = etcd.term ? etcd.term->value.timeline : 1;
+    peer.reported_lsn = peer.position;
+    if (adjust_peer) adjust_peer(probe->name, peer);
     view.peers[probe->name] = peer;
   }
   const auto* fetch = std::get_if<FetchHistory>(&body);

@@ -70,6 +70,7 @@ struct Rig {
   std::map<std::string_view, int> given;      // how often each kind of action was
   std::map<uint32_t, Lsn> forks;              // where the leader's history leaves a timeline
   std::map<std::string, Event> events;
+  std::function<void(const std::string& member, Peer&)> adjust_peer;  // changes the result of a probe
   std::vector<std::string> decided;
   std::string state;
   std::vector<std::string> warnings;
