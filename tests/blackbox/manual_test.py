@@ -72,7 +72,7 @@ def test_a_month_with_a_cluster_of_up(booted):
         assert "nothing to recover" in said(line)
     said("pgdba cluster config set standby_cluster.host=127.0.0.1 standby_cluster.port=1 --yes")
     wait_until("a standby leader", 60, lambda: "standby_leader" in said("pgdba status -o json; true"), every=0.5)
-    said(manual("pgdba cluster config set standby_cluster=null") + " --yes")
+    said("pgdba cluster config set standby_cluster=null --yes")
     wait_until("a write", 90, lambda: sql("create table if not exists t ()"), every=0.5)
     said(manual("pgdba down --purge") + " --yes")
 
