@@ -46,6 +46,15 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.member }} of {{ $labels.cluster }} is {{ $value | humanize1024 }}B behind the primary"}
+      - alert: PgdbaSiteBehind
+        expr: max by (cluster) (pgdba_site_streaming == 0 or pgdba_site_reachable == 0 or pgdba_site_lag_bytes > 256 * 1024 * 1024)
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "The sites of {{ $labels.cluster }} are disconnected, or the standby site is far behind"}
+      - alert: PgdbaSiteSuperseded
+        expr: max by (cluster) (pgdba_site_role{role="superseded"})
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.cluster }} rejects clients because its other site was promoted"}
       - alert: PgdbaSlotHoldsWal
         expr: (pgdba_slot_wal_bytes > 512 * 1024 * 1024 and pgdba_slot_active == 0) or pgdba_slot_wal_bytes > 10 * 1024 * 1024 * 1024
         for: 1m

@@ -75,6 +75,7 @@ Agent::Agent(Parts parts)
       access_(loop_, *this, local_, PasswordSource(parts.settings_file), [this] { render_files(); }),
       settings_check_(loop_, *this, local_, client_access_),
       outage_(loop_, local_),
+      site_link_(loop_, *this, local_, parts.settings_file, {[this] { wake_.notify(); }, [this] { if (load_passwords()) render_files(); }}),
       api_(loop_, *this),
       site_(loop_, *this, api_, film_, [this] { return local_.server().local_target("pgdba_page"); }) {
   local_.before_fast_stop = [this] { return hooks_.before_stop(); };
@@ -141,6 +142,7 @@ Task<int> Agent::run() {
 Task<void> Agent::run_core() {
   if (local_.page().deadline) hooks_.inherit_primary();
   net::Job upgrading = loop_.start(upgrade_.run(), "upgrade");
+  net::Job polling_site = loop_.start(site_link_.run(), "other site");
   net::Job readings = loop_.start(local_.watch(), "postgres readings");
   co_await await_first_reading();
   render_files();  // the settings may have changed while no agent ran
@@ -176,6 +178,7 @@ Task<void> Agent::run_core() {
   co_await diagnosing.stop();
   co_await configuring.stop();
   co_await readings.stop();
+  co_await polling_site.stop();
   co_await upgrading.stop();
 }
 
@@ -259,6 +262,7 @@ Task<Result<void>> Agent::serve() {
     if (PoolerRelay::takes(request)) return pooler_relay_.answer(request, peer);
     if (UpgradeApi::takes(request)) return upgrade_api_.answer(request, peer);
     if (ProgramUpdates::takes(request)) return updates_.answer(request, peer);
+    if (SiteApi::takes(request)) return site_api_.answer(request, peer);
     if (Backups::takes(request)) return backups_.answer(request, peer);
     if (ClientAccess::takes(request)) return client_access_.answer(request, peer);
     if (RotationFollower::takes(request)) return access_.rotation().answer(request, peer);
@@ -321,6 +325,7 @@ void Agent::note_cluster() {
   }
   site_.note_members(*view);
   dynamic_.take(*view);
+  site_link_.configure(dynamic_.json());
   if (dynamic_.json() != merged_.json && merge_dynamic_settings()) distribute_settings();
   backups_.take(*view, watch_.followed());
   if (!orders_.replaced && is_pending(watch_.followed().value, settings_.name) &&
@@ -378,6 +383,7 @@ ha::View Agent::take_view() {
   view.peers = hands_.peers;
   view.upstream = hands_.upstream;
   view.remote = hands_.remote;
+  view.site = site_link_.standing();
   view.requests = orders_.requests;
   view.drain_timeout = longest_drain(view.cluster);
   view.switchover_obstacles = access_.switchover_obstacles();

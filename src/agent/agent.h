@@ -32,6 +32,7 @@
 #include "agent/rest/api.h"
 #include "agent/rest/node.h"
 #include "agent/settings_check.h"
+#include "agent/sites/site_api.h"
 #include "agent/surroundings.h"
 #include "agent/ui/film.h"
 #include "agent/ui/site.h"
@@ -148,6 +149,8 @@ class Agent final : public rest::Node {
   SettingsCheck settings_check_;
   OutageCause outage_;
   ProgramUpdates updates_{loop_, *this, local_};
+  SiteLink site_link_;
+  SiteApi site_api_{loop_, *this, local_, site_link_, store_, prefix_};
   rest::Api api_;
   ui::Film film_;
   ui::Site site_;

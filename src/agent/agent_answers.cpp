@@ -46,6 +46,7 @@ wire::NodeStatus Agent::status() const {
   settings_check_.describe(*out.pgdba);
   if (out.pgdba && !backups.is_null()) out.pgdba->backup = wire::format_json_value(backups, JsonStyle::compact);
   if (out.pgdba) access_.add_to(*out.pgdba);
+  site_link_.describe(*out.pgdba);
   upgrade_.describe(out);
   out.watchdog_failed = hooks_.watchdog_failed();
   if (planned_) {
@@ -120,7 +121,7 @@ std::vector<wire::OwnMetric> Agent::metrics() const {
     figures.http = server_->counters();
     figures.tls = server_->tls_ends();
   }
-  return own_metrics(figures);
+  return site_link_.with_metrics(own_metrics(figures));
 }
 
 Task<Result<dcs::TxnResult>> Agent::write(dcs::Txn txn, BootTime deadline) {

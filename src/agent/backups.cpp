@@ -72,6 +72,7 @@ Backups::Backups(net::Loop& loop, rest::Node& node, LocalPg& local)
   local_.clone_plan = [this](const ha::Clone& action) {
     pg::ClonePlan out = configured_clone_plan(node_, local_.server(), action);
     if (action.from == model::kRemotePrimary || action.conn_url.empty()) return out;
+    if (node_.dynamic().site.linked && node_.dynamic().standby_cluster) return out;  // its backups may have diverged
     if (os::target_exists(pg::restored_origin(local_.settings().layout))) {
       const JsonValue job = JsonValue().set("job", "clone_origin").set("conn_url", action.conn_url);
       out.methods.insert(out.methods.begin(), pg::CloneMethod{"pgdba restore", jobs_.command(job, JsonValue())});
@@ -220,7 +221,9 @@ Task<void> Backups::undo_archive_overrides() {
 Task<void> Backups::note_behind() {
   const model::LocalPg& pg = local_.reading();
   const bool follows = node_.cluster() != nullptr && node_.cluster()->leader && !node_.believes_leader();
-  if (!follows || (pg.answers && !pg.answers->streaming_from.empty())) behind_.fed_at = loop_.now();
+  // The archive of a site can contain diverged WAL under timeline numbers that the other site has reused.
+  if (!follows || node_.dynamic().site.linked || (pg.answers && !pg.answers->streaming_from.empty()))
+    behind_.fed_at = loop_.now();
   const bool behind = loop_.now() > behind_.fed_at + kUnfed;
   if (behind_.marked == behind) co_return;
   std::function<Result<void>()> note = [behind, path = local_.settings().layout.in_state("backup/behind")] {

@@ -54,6 +54,7 @@ constexpr auto kKeys = std::to_array<PatroniKey>({
      "pgdba extension: a member may clone itself again when no other member has the WAL that it needs"},
     {"pgdba_tuning", Cluster, Works, "pgdba extension: the values that [automatic sizing](tuning.md) computed"},
     {"pgdba_access", Cluster, Works, "pgdba extension: [access rules](security.md#access-rules) and TLS for clients"},
+    {"pgdba_site", Cluster, Works, "pgdba extension: the link to a [second site](second-site.md)"},
     {"pgdba_backup", Cluster, Works, "pgdba extension: `pgdba backup enable` writes it"},
     {"scope", File, Works, ""},
     {"name", File, Works, ""},

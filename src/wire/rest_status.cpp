@@ -80,6 +80,7 @@ void write_pgdba(JsonWriter& w, const PgdbaStatus& p) {
   }
   if (const auto figures = p.backup.empty() ? JsonValue() : parse_json_value(p.backup).value_or(JsonValue()); !figures.is_null())
     write_json_value(w.key("backup"), figures);
+  if (!p.site.empty()) write_json_value(w.key("site"), parse_json_value(p.site).value_or(JsonValue()));
   if (p.agent_login) w.boolean("agent_login", *p.agent_login);
   if (!p.problems.empty()) {
     w.key("problems").begin_array();
@@ -129,6 +130,7 @@ std::optional<PgdbaStatus> pgdba_of(const js::object& parent) {
     p.bad_setting = BadSetting{field("text"), field("name"), field("replacement"), field("source")};
   }
   if (const js::object* figures = object_of(*object, "backup")) p.backup = js::serialize(*figures);
+  if (const js::object* site = object_of(*object, "site")) p.site = js::serialize(*site);
   if (const js::value* login = find(*object, "agent_login"); login && login->is_bool()) p.agent_login = login->get_bool();
   if (const js::array* problems = array_of(*object, "problems")) {
     for (const js::value& problem : *problems) {

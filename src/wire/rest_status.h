@@ -78,6 +78,7 @@ struct PgdbaStatus {
   bool needs_reinit = false;                // that failure is caused by this member's data
   std::optional<BadSetting> bad_setting{};
   std::string backup{};                     // a JSON object with the figures of the cluster's backups; empty: none
+  std::string site{};                       // a JSON object about the two sites; empty: there is no other site
   Lsn demoted_at{};                         // see model::TermRecord
   std::string remote_source{};              // of a standby leader: HOST:PORT or "archive"; empty: it receives no WAL
   bool wal_in_doubt = false;                // its WAL may be incomplete, so it will not lead (H4)

@@ -51,6 +51,28 @@ tests:
           - exp_labels: {cluster: leaderless, severity: critical}
             exp_annotations: {summary: "The standby cluster leaderless receives no WAL"}
 
+  - name: one pair of sites stops streaming and is then superseded, and another one falls behind
+    interval: 1m
+    input_series:
+      - {series: 'pgdba_site_streaming{cluster="prod", member="db1"}', values: "1 0x4"}
+      - {series: 'pgdba_site_lag_bytes{cluster="slow", member="db1"}', values: "0 300000000x4"}
+      - {series: 'pgdba_site_role{cluster="slow", member="db1", role="primary"}', values: "1x5"}
+      - {series: 'pgdba_site_role{cluster="prod", member="db1", role="superseded"}', values: "_x4 1"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: PgdbaSiteBehind, exp_alerts: []}
+      - eval_time: 4m
+        alertname: PgdbaSiteBehind
+        exp_alerts:
+          - exp_labels: {cluster: prod, severity: warning}
+            exp_annotations: {summary: "The sites of prod are disconnected, or the standby site is far behind"}
+          - exp_labels: {cluster: slow, severity: warning}
+            exp_annotations: {summary: "The sites of slow are disconnected, or the standby site is far behind"}
+      - eval_time: 5m
+        alertname: PgdbaSiteSuperseded
+        exp_alerts:
+          - exp_labels: {cluster: prod, severity: critical}
+            exp_annotations: {summary: "prod rejects clients because its other site was promoted"}
+
   - name: transaction ids run out
     interval: 1m
     input_series:

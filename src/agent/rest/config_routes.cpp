@@ -10,6 +10,7 @@
 #include "wire/access_settings.h"
 #include "wire/config_json.h"
 #include "wire/keys.h"
+#include "wire/site_json.h"
 
 namespace pgdba::agent::rest {
 
@@ -34,6 +35,7 @@ std::vector<std::string> new_problems(std::string_view before, std::string_view 
   const std::vector<std::string> old = before.empty() ? std::vector<std::string>{} : config_problems(before);
   std::vector<std::string> problems = config_problems(after);
   std::erase_if(problems, [&](const std::string& p) { return std::find(old.begin(), old.end(), p) != old.end(); });
+  if (std::string problem = wire::site_change_problem(before, after); !problem.empty()) problems.push_back(std::move(problem));
   return problems;
 }
 

@@ -1,6 +1,7 @@
 #include "pg/server/local_login.h"
 
 #include "pg/config/ident.h"
+#include "pg/config/site_trust.h"
 #include "pg/server/server.h"
 
 namespace pgdba::pg {
@@ -55,6 +56,9 @@ bool Server::set_passwords(const Settings& from) {
   take(settings_.replication, from.replication);
   take(settings_.rewind, from.rewind);
   take(settings_.pooler, from.pooler);
+  const auto trusted = std::pair(settings_.replication.options, settings_.rewind.options);
+  use_site_trust(settings_);
+  changed = changed || trusted != std::pair(settings_.replication.options, settings_.rewind.options);
   return changed;
 }
 
