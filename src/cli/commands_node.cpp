@@ -105,11 +105,21 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
   CLI::App* command = nullptr;
   auto create = add(*group, parsed, "create", "Create a cluster with this server as its first node",
                     print_join_command<deploy::node_create>, command);
-  command->add_option("--cluster", create->cluster, "Cluster name")->type_name("NAME")->required();
+  command->add_option("--cluster", create->cluster, "Cluster name; required without --standby-of")->type_name("NAME");
   command
       ->add_option("--data-dir", create->data_dir,
                    "Data directory of a stopped PostgreSQL server to adopt as the first node, with its data")
       ->type_name("DIR");
+  command
+      ->add_option("--standby-of", create->token,
+                   "Create a second site with a token from `node token --standby`; - reads it from standard input")
+      ->type_name("TOKEN")
+      ->check([](const std::string& text) { return text.empty() ? "the token is empty" : ""; })
+      ->excludes("--data-dir");
+  command
+      ->add_flag("--allow-collation-mismatch", create->allow_collation_mismatch,
+                 "Continue even if libc or ICU collation versions differ from the first site's")
+      ->needs("--standby-of");
   command->add_flag("--require-tls", create->require_tls,
                     "Require TLS for all roles on connections from other machines");
   add_self(*command, *create, parsed);
@@ -131,6 +141,8 @@ void add_node_commands(CLI::App& app, Parsed& parsed) {
       ->check(CLI::Range(1, 20))
       ->type_name("N");
   add_role(*command, *token);
+  command->add_flag("--standby", token->standby, "Print the command that creates a second site instead")
+      ->excludes("--role", "--servers");
   add_cluster(*command, *token);
   auto list = add(*group, parsed, "list",
                   "List all servers: PostgreSQL and etcd state, token issuers, certificate expiry", node_list, command);

@@ -19,7 +19,7 @@ struct NodeOptions {
   std::string address;  // that the others reach; empty: found out
   std::string pg_bin_dir;
   std::string data_dir;  // create: of a PostgreSQL that is there; empty: a new one is made
-  std::string token;     // join
+  std::string token;     // join; create: of the first site
   std::string server;    // leave, replace: another one, which is gone
   int servers = 1;       // token: so many may join with it
   double timeout_s = 90;
@@ -27,6 +27,7 @@ struct NodeOptions {
   bool delete_data = false;               // reset
   bool require_tls = false;               // create
   std::string role = "data";              // join, token
+  bool standby = false;                   // token: for a second site
 };
 Done node_join(Context& context, const NodeOptions& options);
 Done node_start(Context& context, const NodeOptions& options);

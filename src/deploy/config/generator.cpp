@@ -30,6 +30,7 @@ JsonValue login_section(const PatroniConfig::Login& login, const std::optional<C
 }
 
 JsonValue bootstrap_section(const BootstrapConfig& config) {
+  if (!config.dcs.is_null()) return yaml_map({{"dcs", config.dcs}, {"delay", config.delay}});
   JsonValue parameters, dcs, initdb;
   parameters.set("wal_level", "replica").set("wal_log_hints", "on").set("hot_standby", "on");
   parameters.set("password_encryption", "scram-sha-256");

@@ -35,6 +35,7 @@ struct BootstrapConfig {
   wire::JsonValue synchronous_mode = "quorum";
   wire::JsonValue::Object parameters;  // stored in etcd; they override the common ones
   wire::JsonValue tuning;              // a tuning_patch(), or null
+  wire::JsonValue dcs;                 // unless null, it replaces all of the above
   std::optional<int64_t> delay;
   std::string post_bootstrap;
 };

@@ -53,6 +53,8 @@ tl::unexpected<Error> refusal(const std::string& address, const net::Response& a
                                         said ? said->text("error", answer.body) : answer.body));
 }
 
+}  // namespace
+
 Result<Requirements> parse_requirements(std::string_view text) {
   const auto value = wire::parse_json_value(text);
   if (!value) return tl::unexpected(value.error());
@@ -70,8 +72,6 @@ Result<Requirements> parse_requirements(std::string_view text) {
   }
   return out;
 }
-
-}  // namespace
 
 std::string format_request(const JoinRequest& request) {
   JsonValue out;

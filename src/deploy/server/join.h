@@ -7,6 +7,7 @@
 //   its key
 //   GET  /roles       200 if the keeper supports witnesses and pooler hosts
 //   POST /pooler/…    see pooler_hosts.h
+//   POST /site        see sites/site_offer.h
 #pragma once
 
 #include <string>
@@ -55,6 +56,7 @@ struct Admission {
 std::string format_request(const JoinRequest& request);
 Result<JoinRequest> parse_request(std::string_view text);
 std::string format_requirements(const Requirements& requirements);
+Result<Requirements> parse_requirements(std::string_view text);
 std::string format_admission(const Admission& admission);
 Result<Admission> parse_admission(std::string_view text);
 

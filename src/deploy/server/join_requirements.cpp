@@ -97,8 +97,9 @@ Task<Result<void>> check_servers_support_roles(net::Loop& loop, const NodeFile& 
   co_return Result<void>();
 }
 
-Task<Result<Requirements>> collect_requirements(net::Loop& loop, const NodeFile& node, const JoinRequest& request) {
-  if (auto valid = validate_token(node, request, loop.wall_now()); !valid) co_return tl::unexpected(valid.error());
+}  // namespace
+
+Task<Result<Requirements>> requirements_for(net::Loop& loop, const NodeFile& node, const JoinRequest& request) {
   if (auto same = check_major_version(node, request); !same) co_return tl::unexpected(same.error());
   Requirements out;
   size_t etcd_members = 0;
@@ -124,7 +125,16 @@ Task<Result<Requirements>> collect_requirements(net::Loop& loop, const NodeFile&
   co_return out;
 }
 
-}  // namespace
+Result<void> consume_token(const NodeFile& node, const JoinRequest& request, WallTime now) {
+  auto lock = os::FileLock::take(node.tokens() + ".lock", 0s);
+  if (!lock) return fail(Errc::unavailable, "another command is creating a token; try again");
+  auto text = os::read_file(node.tokens());
+  auto tokens = text ? parse_issued(*text) : Result<std::vector<IssuedToken>>{};
+  if (!tokens) return tl::unexpected(tokens.error());
+  if (auto good = use_token(*tokens, request.secret, request.name, request.address, now, request.role); !good)
+    return good;
+  return os::write_atomic(node.tokens(), format_issued(*tokens));
+}
 
 Result<void> validate_token(const NodeFile& node, const JoinRequest& request, WallTime now) {
   auto unsaved = parse_issued(os::read_file(node.tokens()).value_or("[]"));
@@ -134,7 +144,8 @@ Result<void> validate_token(const NodeFile& node, const JoinRequest& request, Wa
 
 Task<net::Response> answer_requirements(net::Loop& loop, NodeFile node, std::string body, std::string peer_address) {
   const JoinRequest request = parse_request(body).value_or(JoinRequest());
-  const auto requirements = co_await collect_requirements(loop, node, request);
+  auto requirements = validate_token(node, request, loop.wall_now()).map([] { return Requirements(); });
+  if (requirements) requirements = co_await requirements_for(loop, node, request);
   net::Response out;
   out.headers = {{"Content-Type", "application/json"}};
   out.status = requirements ? 200 : 403;

@@ -22,6 +22,7 @@
 #include "deploy/server/servers.h"
 #include "deploy/server/service_updates.h"
 #include "deploy/server/setup.h"
+#include "deploy/server/sites/site_offer.h"
 #include "net/http_server.h"
 #include "net/log.h"
 #include "net/notify.h"
@@ -55,7 +56,6 @@ class Keeper {
 
  private:
   Task<Result<Admission>> admit(JoinRequest request);
-  Result<void> note_token(const JoinRequest& request) const;
   Task<Result<std::vector<Server>>> enlist(Server& server, const JoinRequest& request);
   [[nodiscard]] Result<std::string> renew(const net::Request& request, const net::PeerAddress& peer) const;
   Task<void> check_removed();
@@ -71,18 +71,6 @@ class Keeper {
   PasswordSync passwords_{loop_, node_};
   bool busy_ = false;  // one joins at a time, so that each gets its own place
 };
-
-Result<void> Keeper::note_token(const JoinRequest& request) const {
-  auto lock = os::FileLock::take(node_.tokens() + ".lock", 0s);
-  if (!lock) return fail(Errc::unavailable, "another command is creating a token; try again");
-  auto text = os::read_file(node_.tokens());
-  auto tokens = text ? parse_issued(*text) : Result<std::vector<IssuedToken>>{};
-  if (!tokens) return tl::unexpected(tokens.error());
-  if (auto good = use_token(*tokens, request.secret, request.name, request.address, loop_.wall_now(), request.role);
-      !good)
-    return good;
-  return os::write_atomic(node_.tokens(), format_issued(*tokens));
-}
 
 // Decides what the server gets beside PostgreSQL, and puts it among the others.
 Task<Result<std::vector<Server>>> Keeper::enlist(Server& server, const JoinRequest& request) {
@@ -108,7 +96,7 @@ Task<Result<std::vector<Server>>> Keeper::enlist(Server& server, const JoinReque
               "{} is the address of {}: if that server no longer exists, run pgdba node leave {} on another server",
               other.address, other.name, other.name));
   }
-  if (auto used = note_token(request); !used) co_return tl::unexpected(used.error());
+  if (auto used = consume_token(node_, request, loop_.wall_now()); !used) co_return tl::unexpected(used.error());
   if (server.role == Role::pooler) {
     std::erase_if(poolers->hosts, [&](const Server& other) { return other.name == server.name; });
     poolers->hosts.push_back(server);
@@ -189,6 +177,8 @@ Task<net::Response> Keeper::answer(const net::Request& request, const net::PeerA
   if (request.path() == wire::kProgramsPath) co_return co_await answer_programs(loop_, node_, request, peer);
   if (request.method == "POST" && request.path() == "/requirements")
     co_return co_await answer_requirements(loop_, node_, request.body, peer.ip);
+  if (request.method == "POST" && request.path() == kSiteOfferPath)
+    co_return co_await answer_second_site(loop_, node_, request.body, peer.ip);
   if (request.method == "POST" && request.path() == "/etcd-data" && peer.certificate_verified) {
     wire::JsonValue state;
     state.set("servers", json_of(node_.servers));

@@ -290,7 +290,8 @@ Outcome<std::string> join_line(const Context& context, const node::NodeFile& nod
   if (auto done = os::write_atomic(node.tokens(), node::format_issued(tokens)); !done)
     return tl::unexpected(as_failure(done.error()));
   const std::string flag = role == node::Role::data ? "" : fmt::format("--role {} ", node::role_name(role));
-  return "sudo pgdba node join " + flag + node::format_token({node.cluster, node.self.address, ends, *print, *secret});
+  const std::string command = role == node::Role::site ? "create --standby-of " : "join " + flag;
+  return "sudo pgdba node " + command + node::format_token({node.cluster, node.self.address, ends, *print, *secret});
 }
 
 void print_connection(const Context& context, const node::NodeFile& node) {

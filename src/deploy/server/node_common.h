@@ -10,6 +10,7 @@
 #include "deploy/server/node_file.h"
 #include "deploy/server/servers.h"
 #include "deploy/server/setup.h"
+#include "deploy/server/token.h"
 #include "os/identity.h"
 
 namespace pgdba::deploy {
@@ -73,6 +74,7 @@ Done leave_as_pooler_host(Context& context, const node::NodeFile& node, const os
                           const NodeOptions& options);
 Done remove_pooler_host(Context& context, dcs::Store& store, const node::NodeFile& node, const std::string& name);
 
+Outcome<node::Token> read_token(const Context& context, const std::string& text);  // "-": from standard input
 // A new token of this server, and the line to type elsewhere; as the cluster's user.
 Outcome<std::string> join_line(const Context& context, const node::NodeFile& node, int servers,
                                node::Role role = node::Role::data);

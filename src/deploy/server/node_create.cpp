@@ -5,6 +5,7 @@
 #include "base/text.h"
 #include "deploy/server/adopt.h"
 #include "deploy/server/node_common.h"
+#include "deploy/server/sites/standby_site.h"
 #include "deploy/server/sizing.h"
 #include "os/files.h"
 #include "wire/access_settings.h"
@@ -52,10 +53,8 @@ void print_plan(const Context& context, const NodeFile& node, const os::Identity
   context.progress.plan(out);
 }
 
-Result<void> write_files(const NodeFile& node) {
+Result<void> write_files(NodeFile& node, StandbySite* site) {
   if (auto done = mark_half_made(node, true); !done) return done;
-  auto secrets = node::ensure_secrets(node);
-  if (!secrets) return tl::unexpected(secrets.error());
   auto authority = node::read_authority(node);
   if (!authority && authority.error().code == Errc::not_found) {
     authority = net::make_authority(node.cluster);
@@ -64,6 +63,9 @@ Result<void> write_files(const NodeFile& node) {
     if (auto done = os::write_atomic(node.authority_key(), authority->key.reveal()); !done) return done;
   }
   if (!authority) return tl::unexpected(authority.error());
+  if (auto linked = site != nullptr ? site->link(node) : Result<void>(); !linked) return linked;
+  auto secrets = node::ensure_secrets(node);
+  if (!secrets) return tl::unexpected(secrets.error());
   auto pair = net::make_key_pair();
   if (!pair) return tl::unexpected(pair.error());
   auto certificate = net::sign_server(*authority, pair->public_key, node.self.name, node.self.address);
@@ -108,9 +110,11 @@ Outcome<void> finish(Context& context, NodeFile& node, bool require_tls, BootTim
   node.servers = {node.self};
   if (auto listed = enlist_self(context, node, deadline); !listed) return listed;
   context.progress.phase("etcd is reachable");
-  if (auto wrote = wait_write(context, node, deadline); !wrote) return wrote;
-  if (auto stored = store_tls_requirement(context, node, require_tls, deadline); !stored) return stored;
-  context.progress.phase("a write through the pooler was acknowledged");
+  if (auto wrote = wait_write(context, node, deadline, "a write through the pooler was acknowledged"); !wrote)
+    return wrote;
+  if (require_tls || node.initial_config.is_null()) {  // a second site inherits the requirement
+    if (auto stored = store_tls_requirement(context, node, require_tls, deadline); !stored) return stored;
+  }
   create_statements_extension(context, node);
   if (!node.data_dir.empty())
     context.progress.say("The adopted server keeps its settings. To review them: sudo pgdba cluster config tune");
@@ -118,13 +122,31 @@ Outcome<void> finish(Context& context, NodeFile& node, bool require_tls, BootTim
   // From now on no server makes a database anew.
   auto done = secrets ? node::write_settings(node, *secrets, false) : Result<void>(tl::unexpected(secrets.error()));
   if (done) done = mark_half_made(node, false);
+  if (done) done = os::remove_tree(StandbySite::offer_file(node));
   if (!done) return tl::unexpected(as_failure(done.error()));
   return {};
 }
 
-}  // namespace
+// Checks this server against the source of its data, and determines its initial settings.
+Outcome<void> plan_data(Context& context, const NodeOptions& options, NodeFile& node, const os::Identity& identity,
+                        StandbySite* site) {
+  if (os::exists(node.yaml()) && os::exists(StandbySite::offer_file(node)) != (site != nullptr)) {
+    return give_up(
+        Exit::refused, fmt::format("the creation of {} was started with other options", node.cluster),
+        site != nullptr ? "the same command without --standby-of" : "the same command with --standby-of TOKEN");
+  }
+  if (site != nullptr) return site->check(node, identity, options);
+  if (node.data_dir.empty()) {
+    node.tuning = initial_tuning(context.progress, node);
+    return {};
+  }
+  auto settings = node::settings_of_data(node);
+  if (!settings) return tl::unexpected(as_failure(settings.error()));
+  node.adopted = std::move(*settings);
+  return {};
+}
 
-Outcome<std::string> node_create(Context& context, const NodeOptions& options) {
+Outcome<std::string> create_first_server(Context& context, const NodeOptions& options, StandbySite* site) {
   if (auto problem = local::problem_with_name(options.cluster))
     return give_up(Exit::usage, fmt::format("--cluster {} {}", options.cluster, *problem),
                    "sudo pgdba node create --cluster prod");
@@ -141,12 +163,12 @@ Outcome<std::string> node_create(Context& context, const NodeOptions& options) {
   }
   auto identity = os::choose_identity(node->data());  // its owner, if it is there
   if (!identity) return tl::unexpected(as_failure(identity.error()));
-  if (!node->data_dir.empty()) {
-    auto settings = node::settings_of_data(*node);
-    if (!settings) return tl::unexpected(as_failure(settings.error()));
-    node->adopted = std::move(*settings);
-  } else {
-    node->tuning = initial_tuning(context.progress, *node);
+  if (auto planned = plan_data(context, options, *node, *identity, site); !planned)
+    return tl::unexpected(planned.error());
+  if (context.progress.dry_run() && site != nullptr) {
+    context.progress.plan(fmt::format("would create cluster {} with this server, {} at {}, as a standby site of {}\n",
+                                      node->cluster, node->self.name, node->self.address, site->token().address));
+    return std::string();
   }
   if (context.progress.dry_run()) {
     print_plan(context, *node, *identity);
@@ -159,11 +181,11 @@ Outcome<std::string> node_create(Context& context, const NodeOptions& options) {
     if (!sure) return tl::unexpected(sure.error());
   }
   const auto patience = from_seconds(options.timeout_s);
-  const BootTime deadline = context.loop.after(patience);
+  BootTime deadline = context.loop.after(patience);
   if (auto made = node::make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
   {
     const os::ActAs act(*identity);
-    if (auto done = write_files(*node); !done) return tl::unexpected(as_failure(done.error()));
+    if (auto done = write_files(*node, site); !done) return tl::unexpected(as_failure(done.error()));
   }
   context.progress.phase(fmt::format("{}: files in {}, data in {}", node->cluster, node->folder(), node->state()));
   if (!node->data_dir.empty() && !node::problem_with_data(node->data_dir)) {
@@ -172,12 +194,32 @@ Outcome<std::string> node_create(Context& context, const NodeOptions& options) {
   if (auto done = node::start_services(*node, node::kAllServices, *identity); !done)
     return tl::unexpected(as_failure(done.error()));
   const os::ActAs act(*identity);
+  if (site != nullptr) {
+    if (auto done = site->wait_until_streaming(*node, patience); !done) return tl::unexpected(done.error());
+    deadline = context.loop.after(patience);
+  }
   if (auto done = finish(context, *node, options.require_tls, deadline); !done) return tl::unexpected(done.error());
   auto line = join_line(context, *node, 2);
   if (!line) return tl::unexpected(line.error());
   print_connection(context, *node);
   context.progress.say("On each of two more servers, within an hour:");
   return line;
+}
+
+}  // namespace
+
+Outcome<std::string> node_create(Context& context, const NodeOptions& options) {
+  if (options.token.empty() && options.cluster.empty())
+    return give_up(Exit::usage, "--cluster is required", "sudo pgdba node create --cluster prod");
+  if (options.token.empty()) return create_first_server(context, options, nullptr);
+  if (auto root = need_root("create --standby-of TOKEN"); !root) return tl::unexpected(root.error());
+  const auto token = read_token(context, options.token);
+  if (!token)
+    return give_up(token.error().exit, token.error().text, "sudo pgdba node token --standby   on the first site");
+  NodeOptions named = options;
+  if (named.cluster.empty()) named.cluster = token->cluster;
+  StandbySite site(context, *token);
+  return create_first_server(context, named, &site);
 }
 
 Outcome<std::string> node_token(Context& context, const NodeOptions& options) {
@@ -195,6 +237,7 @@ Outcome<std::string> node_token(Context& context, const NodeOptions& options) {
   auto identity = os::choose_identity(node->state());
   if (!identity) return tl::unexpected(as_failure(identity.error()));
   const os::ActAs act(*identity);
+  if (options.standby) return standby_site_line(context, *node);
   auto line = join_line(context, *node, options.servers, node::parse_role(options.role).value_or(node::Role::data));
   if (!line) return tl::unexpected(line.error());
   context.progress.say(fmt::format("On {}, within an hour:", options.servers == 1

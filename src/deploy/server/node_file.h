@@ -52,6 +52,7 @@ struct NodeFile {
   wire::JsonValue tuning = {};                 // the initial settings; known only while the cluster is created
   std::vector<Server> poolers = {};            // pooler hosts, which are not in `servers`
   bool retry_transactions = false;             // the default of transaction_recovery, fixed when the cluster is created
+  wire::JsonValue initial_config = {};         // of a second site; known only while it is created
   bool operator==(const NodeFile&) const = default;
 
   [[nodiscard]] std::string folder() const;  // /etc/pgdba/CLUSTER

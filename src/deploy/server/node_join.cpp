@@ -17,6 +17,7 @@
 #include "deploy/server/locales.h"
 #include "deploy/server/node_common.h"
 #include "deploy/server/sizing.h"
+#include "deploy/server/temporary_file.h"
 #include "os/files.h"
 
 namespace pgdba::deploy {
@@ -25,40 +26,6 @@ namespace {
 
 using node::EtcdStep;
 using node::NodeFile;
-
-Outcome<node::Token> read_token(const Context& context, const std::string& text) {
-  std::string line = text;
-  if (text == "-") std::getline(std::cin, line);  // not for everybody to see in the list of processes
-  auto token = node::parse_token(line);
-  if (!token)
-    return give_up(Exit::usage, token.error().text,
-                   "sudo pgdba node token   on a server of the cluster creates a new token");
-  // Else the server that made it decides, by its own clock, and has the attempt in its log.
-  if (context.progress.dry_run() && context.loop.wall_now() >= token->ends)
-    return give_up(Exit::refused, fmt::format("the token expired at {}", format_utc(token->ends)),
-                   fmt::format("sudo pgdba node token   on {}", token->address));
-  if (auto problem = local::problem_with_name(token->cluster))
-    return give_up(Exit::usage, "the token's cluster " + *problem);
-  return *token;
-}
-
-// A file for as long as this lives: TLS wants the authority's certificate in one, and this server has no folder yet.
-class Temporary {
- public:
-  explicit Temporary(const std::string& text) {
-    const os::Fd fd(::mkstemp(path_.data()));
-    good_ = fd && ::write(fd.get(), text.data(), text.size()) == static_cast<ssize_t>(text.size());
-  }
-  ~Temporary() { ::unlink(path_.c_str()); }
-  Temporary(const Temporary&) = delete;
-  Temporary& operator=(const Temporary&) = delete;
-  [[nodiscard]] bool good() const { return good_; }
-  [[nodiscard]] const std::string& path() const { return path_; }
-
- private:
-  std::string path_ = "/tmp/pgdba-authority-XXXXXX";
-  bool good_ = false;
-};
 
 struct Admitted {
   std::string authority;
@@ -216,6 +183,22 @@ Result<os::Identity> create_service_user(const NodeFile& node) {
 }
 
 }  // namespace
+
+Outcome<node::Token> read_token(const Context& context, const std::string& text) {
+  std::string line = text;
+  if (text == "-") std::getline(std::cin, line);  // not for everybody to see in the list of processes
+  auto token = node::parse_token(line);
+  if (!token)
+    return give_up(Exit::usage, token.error().text,
+                   "sudo pgdba node token   on a server of the cluster creates a new token");
+  // Else the server that made it decides, by its own clock, and has the attempt in its log.
+  if (context.progress.dry_run() && context.loop.wall_now() >= token->ends)
+    return give_up(Exit::refused, fmt::format("the token expired at {}", format_utc(token->ends)),
+                   fmt::format("sudo pgdba node token   on {}", token->address));
+  if (auto problem = local::problem_with_name(token->cluster))
+    return give_up(Exit::usage, "the token's cluster " + *problem);
+  return *token;
+}
 
 Done node_join(Context& context, const NodeOptions& options) {
   if (auto root = need_root("join TOKEN"); !root) return tl::unexpected(root.error());

@@ -9,6 +9,7 @@
 #include "deploy/server/etcd_files.h"
 #include "deploy/server/membership.h"
 #include "deploy/server/node_common.h"
+#include "wire/site_status.h"
 
 namespace pgdba::deploy {
 
@@ -66,14 +67,20 @@ Outcome<void> wait_for_own_etcd(Context& context, node::NodeFile& node, BootTime
 Outcome<void> wait_for_own_postgres(Context& context, const node::NodeFile& node, BootTime deadline) {
   const Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
-  return wait_until(context, node, deadline, "PostgreSQL on this server", [&]() -> Result<void> {
+  bool superseded = false;
+  auto ready = wait_until(context, node, deadline, "PostgreSQL on this server", [&]() -> Result<void> {
     const Sight sight = client::observe(rest, target, 1s);
     const MemberSight* self = sight.find(node.self.name);
     if (self == nullptr || !self->status) return fail(Errc::unavailable, "its agent is not responding");
+    superseded = wire::site_status_of(sight).text("role") == "superseded";
+    if (superseded) return {};
     if (sight.leader == self->name ? sight.leader_answers : self->state == "streaming" || self->kept_back()) return {};
     if (!sight.leader) return fail(Errc::unavailable, "the cluster has no leader");
     return fail(Errc::unavailable, self->state == "running" ? "it is not streaming" : "its state is " + self->state);
   });
+  if (!superseded) return ready;
+  return give_up(Exit::partly, "the services are running, but reject clients because the other site was promoted",
+                 "sudo pgdba cluster demote");
 }
 
 }  // namespace

@@ -10,10 +10,12 @@ enum class Role {
   data,     // PostgreSQL, the agent, a pooler, and etcd on the first five servers
   witness,  // etcd
   pooler,   // a pooler that follows the cluster through the agents
+  site,     // only of a token, which creates a second site; parse_role() rejects it, so no host can join with it
 };
 
 inline const char* role_name(Role role) {
   if (role == Role::data) return "data";
+  if (role == Role::site) return "site";
   return role == Role::witness ? "witness" : "pooler";
 }
 

@@ -30,6 +30,7 @@ deploy::BootstrapConfig bootstrap_config(const NodeFile& node) {
   out.delay = 0;
   out.replica_lease = true;
   out.tuning = node.tuning;
+  out.dcs = node.initial_config;
   out.parameters = {{"max_connections", limit("max_connections", kMaxConnections)},
                     {"max_wal_senders", limit("max_wal_senders", 16)},
                     {"max_replication_slots", 16},

@@ -103,6 +103,9 @@ Result<void> use_token(std::vector<IssuedToken>& tokens, const Secret& secret, c
   // A witness controls etcd, so it is trusted like a data server. An application's host must not see such a token.
   if (found == tokens.end() && role == Role::witness) found = issued_for(Role::data);
   if (found == tokens.end()) {
+    if (issued_for(Role::site) != tokens.end())
+      return fail(Errc::denied, "the token was issued for a second site: use it with pgdba node create --standby-of");
+    if (role == Role::site) return fail(Errc::denied, "the token was not issued by this server with --standby");
     for (const Role other : {Role::data, Role::witness, Role::pooler}) {
       if (issued_for(other) != tokens.end())
         return fail(Errc::denied, fmt::format("the token was issued for --role {}, not for --role {}", role_name(other),
