@@ -214,6 +214,7 @@ void add_cluster_commands(CLI::App& app, Parsed& parsed) {
   for (const MembersText& text : kMembers) add_members(*group, parsed, text);
   add_upgrade_command(*group, parsed);
   add_recover(*group, parsed);
+  add_site_commands(*group, parsed);
   add_pause(*group, parsed, true);
   add_pause(*group, parsed, false);
   add_config(*group, parsed);

@@ -9,6 +9,7 @@
 #include "cli/updates_view.h"
 #include "wire/backup_plan.h"
 #include "wire/etcd_json.h"
+#include "wire/site_status.h"
 
 namespace pgdba::cli {
 
@@ -115,6 +116,7 @@ JsonValue status_json(const Deployment& deployment, const deploy::FullSight& ful
   if (full.programs) out.set("updates", updates_json(*full.programs));
   if (full.quorum) out.set("etcd_quorum", etcd_quorum_json(*full.quorum));
   if (JsonValue figures = backups_of(sight); !figures.is_null()) out.set("backup", std::move(figures));
+  if (JsonValue site = wire::site_status_of(sight); !site.is_null()) out.set("site", std::move(site));
   if (sight.scheduled_switchover) {
     JsonValue scheduled;
     const auto& wanted = *sight.scheduled_switchover;
@@ -253,6 +255,7 @@ std::string status_text(const Terminal& terminal, const Deployment& deployment, 
     }
   }
   if (full.quorum) out += etcd_summary(*full.quorum) + "\n";
+  if (const JsonValue site = wire::site_status_of(sight); !site.is_null()) out += wire::site_status_line(site) + "\n";
   out += backups_line(backups_of(sight));
   if (full.programs) out += terminal.qualify(updates_text(*full.programs, target.flag()));
   if (!full.machine_unknown.empty()) out += fmt::format("could not inspect the containers: {}\n", full.machine_unknown);

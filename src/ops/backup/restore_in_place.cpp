@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "ops/backup/restore_parts.h"
+#include "ops/sites/cluster_role.h"
 #include "ops/standby_cluster.h"
 #include "ops/upgrade/upgrade.h"
 
@@ -14,6 +15,8 @@ namespace {
 
 Outcome<void> check_movable(const BackupSite& site, const Origin& origin, const backup::RestoreOrder& order) {
   if (auto allowed = refuse_during_upgrade(site.action->before); !allowed) return allowed;
+  if (auto alone = refuse_with_second_site(site.action->before, "a restore would discard data on both"); !alone)
+    return alone;
   if (site.action->before.pause)
     return give_up(Exit::refused, site.name() + " is paused", "pgdba cluster resume" + site.flag());
   const auto chosen = std::ranges::find(origin.catalog.stanza.backups, order.label, &backup::Backup::label);

@@ -7,6 +7,7 @@
 #include "net/certificates.h"
 #include "net/password.h"
 #include "ops/passwords/rotation_checks.h"
+#include "ops/sites/cluster_role.h"
 #include "ops/standby_cluster.h"
 #include "ops/upgrade/upgrade.h"
 #include "wire/stored_password.h"
@@ -217,8 +218,11 @@ Outcome<RotatedPasswords> rotate_passwords(Context& context, const RotatePasswor
   const auto begun = ClusterAction::begin(context, options.target);
   if (!begun) return tl::unexpected(begun.error());
   ClusterAction& action = **begun;
-  if (auto primary = require_primary(action, "rotate passwords"); !primary)
-    return tl::unexpected(primary.error());
+  const auto alone = refuse_with_second_site(
+      action.before, "the other site would not receive the new passwords",
+      "\\password ROLE   in psql, then on each server of both sites: sudo pgdba cluster set-password ROLE");
+  if (!alone) return tl::unexpected(alone.error());
+  if (auto primary = require_primary(action, "rotate passwords"); !primary) return tl::unexpected(primary.error());
   const auto hosts = action.deployment->password_hosts();
   if (!hosts) return tl::unexpected(hosts.error());
   const auto store = action.deployment->password_store();

@@ -4,6 +4,7 @@
 
 #include <thread>
 
+#include "ops/sites/cluster_role.h"
 #include "ops/upgrade/upgrade_session.h"
 #include "os/files.h"
 
@@ -143,6 +144,8 @@ Outcome<void> upgrade_to_version(UpgradeSession& session) {
 Outcome<UpgradeSummary> upgrade(Context& context, const UpgradeOptions& options) {
   auto site = BackupSite::find(context, options.target);
   if (!site) return tl::unexpected(site.error());
+  const auto alone = refuse_with_second_site(site->action->before, "both must run the same major version");
+  if (!alone && !options.finish) return tl::unexpected(alone.error());
   site->service = {wire::kUpgradePath, "upgrade"};
   UpgradeSession session{options, std::move(*site)};
   auto done = session.request(session.site.any_member().name, "state");
