@@ -3,8 +3,6 @@
 The servers are namespaces on a bridge of their own (tests/blackbox/harness/lan.py). What a server sends passes two taps, and between them
 wirefilter holds it back. The clients run on a server that is not hurt. Root.
 """
-import contextlib
-import ctypes
 import importlib
 import json
 import os
@@ -19,21 +17,6 @@ systems = importlib.import_module("systems")  # has no types, and brings the tes
 lan, nodes, tree = (importlib.import_module(f"harness.{name}") for name in ("lan", "nodes", "tree"))
 Endpoints = importlib.import_module("harness.journal").Endpoints
 wait_until = systems.wait_until
-
-
-@contextlib.contextmanager
-def network_of(server: typing.Any) -> typing.Iterator[None]:
-    """This thread, and those that it starts, have the server's network."""
-    def enter(namespace: typing.IO[str]) -> None:
-        if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0) != 0:
-            raise OSError(ctypes.get_errno(), "setns")
-
-    with open("/proc/thread-self/ns/net") as ours, open(f"/proc/{server.first}/ns/net") as theirs:
-        enter(theirs)
-        try:
-            yield
-        finally:
-            enter(ours)
 
 
 class Servers:
@@ -64,7 +47,7 @@ class Servers:
     def round_trip(self) -> float:
         """In milliseconds, as it is measured: the median of some TCP handshakes."""
         times = []
-        with network_of(self.servers["db1"]):
+        with lan.network_of(self.servers["db1"]):
             for _ in range(9):
                 began = time.monotonic()
                 socket.create_connection((self.servers["db2"].address, 5432), 5).close()
@@ -79,7 +62,7 @@ class Servers:
         return [name for name in self.servers if name != leader]
 
     def beside_clients(self, leader: str) -> typing.ContextManager[None]:
-        return network_of(self.servers[self.others(leader)[-1]])
+        return lan.network_of(self.servers[self.others(leader)[-1]])
 
     def kill_postmaster(self, name: str) -> None:
         self.servers[name].command("sh", "-c", f"kill -9 $(head -n 1 {self.data}/postmaster.pid)")

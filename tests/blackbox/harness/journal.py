@@ -91,6 +91,7 @@ class Write:
 
 class Journal:
     insert = INSERT
+    reconnect_pause = 0.01
 
     def __init__(self, endpoints, writers=3, pause=0.004, patience=0.5, write_patience=None, most_slack=10.0, read_write=True):
         """`pause` between two writes of a thread; `patience` for connecting; `write_patience` for one write (default: the same);
@@ -156,7 +157,7 @@ class Journal:
                     slack.failed(time.monotonic() - began >= patience)
                     self.refusals += 1
                     ports.append(ports.pop(0))  # whichever was asked first may be frozen
-                    self._stop.wait(0.01)
+                    self._stop.wait(self.reconnect_pause)
                     continue
             with self._lock:
                 value = next(self._ids)

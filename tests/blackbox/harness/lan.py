@@ -1,11 +1,29 @@
 """Several servers on this machine: each with its own network, processes, host name, /etc, /var/lib and /run, on one bridge. The bridge has a
 namespace, too, so nothing of it is seen on the machine's own network, and everything ends with these processes. Root."""
+import contextlib
+import ctypes
 import os
 import pathlib
 import re
 import subprocess
+import typing
 
 from .apart import Apart
+
+
+@contextlib.contextmanager
+def network_of(server: typing.Any) -> typing.Iterator[None]:
+    """This thread, and those that it starts, have the server's network."""
+    def enter(namespace: typing.IO[str]) -> None:
+        if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0) != 0:
+            raise OSError(ctypes.get_errno(), "setns")
+
+    with open("/proc/thread-self/ns/net") as ours, open(f"/proc/{server.first}/ns/net") as theirs:
+        enter(theirs)
+        try:
+            yield
+        finally:
+            enter(ours)
 
 
 class Switch(Apart):
@@ -24,10 +42,10 @@ class Switch(Apart):
 class Server(Apart):
     memory_mb = 3072  # pgdba sizes PostgreSQL by this, and many servers share the real memory
 
-    def __init__(self, switch, number, subnet="10.77.0"):
+    def __init__(self, switch, number, subnet="10.77.0", offset=0):
         self.switch = switch
         self.name = f"db{number}"
-        self.address = f"{subnet}.{number}"
+        self.address = f"{subnet}.{offset + number}"
         super().__init__()
         os.chmod(self.home, 0o700)  # as /root is
 
