@@ -73,6 +73,12 @@ bool parse_sync(std::string_view text, SyncNames& out) {
 // Nobody confirms in priority mode: Patroni writes the name alone, without a count.
 SyncNames bare_placeholder() { return {SyncNames::Kind::first, 1, {std::string(model::kSyncPlaceholder)}}; }
 
+bool is_bare_standby_name(std::string_view name) {
+  const std::string word = lower(name);
+  return !word.empty() && word.find_first_not_of("abcdefghijklmnopqrstuvwxyz_0123456789$") == std::string::npos &&
+         word.find_first_of("0123456789$") != 0 && word != "any" && word != "first";
+}
+
 }  // namespace
 
 std::string format_ha_config(const PgConfig& config) {
@@ -125,10 +131,9 @@ std::optional<PgConfig> parse_ha_config(std::string_view text) {
 
 std::string format_sync_names(const SyncNames& names) {
   if (names.kind == SyncNames::Kind::none || names.names.empty()) return {};
-  if (names == bare_placeholder()) return std::string(model::kSyncPlaceholder);
   std::vector<std::string> quoted;
   for (const std::string& name : names.names) {
-    if (name == model::kSyncPlaceholder) {  // as Patroni spells it, for those who look for it
+    if (is_bare_standby_name(name)) {
       quoted.push_back(name);
       continue;
     }
@@ -139,8 +144,9 @@ std::string format_sync_names(const SyncNames& names) {
     }
     quoted.push_back(one + "\"");
   }
-  return fmt::format("{} {} ({})", names.kind == SyncNames::Kind::any ? "ANY" : "FIRST", names.count,
-                     join(quoted, ","));
+  // As Patroni spells it, for scripts that read the setting.
+  if (names.kind == SyncNames::Kind::first && names.count == 1 && quoted.size() == 1) return quoted.front();
+  return fmt::format("{}{} ({})", names.kind == SyncNames::Kind::any ? "ANY " : "", names.count, join(quoted, ","));
 }
 
 std::optional<SyncNames> parse_sync_names(std::string_view text) {

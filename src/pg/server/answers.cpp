@@ -214,10 +214,8 @@ std::optional<PgConfig> loaded_config(const RawAnswers& raw) {
     config->upstream = raw.conninfo.empty() ? PgConfig::Upstream::none : PgConfig::Upstream::member;
     config->gate_closed = false;
   }
-  if (auto names = parse_sync_names(raw.sync_names); !names) {
-    config->sync_names = {};
-  } else if (format_sync_names(*names) != format_sync_names(config->sync_names)) {
-    config->sync_names = *names;
+  if (raw.sync_names != format_sync_names(config->sync_names)) {
+    config->sync_names = parse_sync_names(raw.sync_names).value_or(model::SyncNames{});
   }
   config->term = parse_int(raw.term).value_or(0);
   config->starts = raw.starts;

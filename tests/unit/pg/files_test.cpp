@@ -52,15 +52,16 @@ TEST(SyncNamesText, RoundTrip) {
   };
   const Row rows[] = {
       {{}, ""},
-      {{SyncNames::Kind::any, 2, {"b", "c-1"}}, "ANY 2 (\"b\",\"c-1\")"},
+      {{SyncNames::Kind::any, 2, {"b", "c-1"}}, "ANY 2 (b,\"c-1\")"},
       {{SyncNames::Kind::any, 1, {std::string(model::kSyncPlaceholder)}}, "ANY 1 (__patroni_strict_sync_replica_placeholder__)"},
       {{SyncNames::Kind::first, 1, {std::string(model::kSyncPlaceholder)}}, "__patroni_strict_sync_replica_placeholder__"},
-      {{SyncNames::Kind::first, 1, {"we\"ird, name)"}}, "FIRST 1 (\"we\"\"ird, name)\")"},
+      {{SyncNames::Kind::first, 2, {"1a", "any", "we\"ird, name)"}}, "2 (\"1a\",\"any\",\"we\"\"ird, name)\")"},
   };
   for (const Row& row : rows) {
     EXPECT_EQ(format_sync_names(row.names), row.text);
     EXPECT_EQ(parse_sync_names(row.text), row.names) << row.text;
   }
+  EXPECT_EQ(format_sync_names({SyncNames::Kind::first, 1, {"node-2"}}), "\"node-2\"");
   EXPECT_EQ(parse_sync_names("2 (a, B)"), (SyncNames{SyncNames::Kind::first, 2, {"a", "b"}}));
   for (const char* bad : {"ANY (a)", "ANY x (a)", "*", "a, b", "ANY 1 (a", "ANY 1 (\"a)", "ANY 1 (a b", "SOME 1 (a)"})
     EXPECT_FALSE(parse_sync_names(bad)) << bad;
