@@ -242,6 +242,9 @@ Done config_set(Context& context, const ConfigOptions& options) {
   if (!problems.empty()) return give_up(Exit::refused, join(problems, "; "), "pgdba cluster config show");
   auto changes = wire::diff_config(*current, patched->json);
   if (!changes) return give_up(Exit::failed, changes.error().text);
+  for (const wire::ConfigChange& change : *changes) {  // the PATCH would declare the slot instead of removing it
+    if (change.after == "null") return give_up(Exit::refused, change.path + " is not declared, so it cannot be removed", "pgdba cluster config show");
+  }
   for (const std::string& idle : idle_changes(action.before, *current, patched->json, *changes)) progress.warn(idle);
   warn_of_lost_durability(progress, *changes);
   const auto role_change = check_role_change(action, *current, patched->json, options.force);

@@ -51,7 +51,7 @@ bool merge(js::object& config, const js::object& patch) {
     js::value* current = config.if_contains(item.key());
     if (value.is_null()) {
       if (!current) continue;
-      changed |= !current->is_null();
+      changed = true;
       some_go = true;
     } else if (current && current->is_object() && value.is_object()) {
       changed |= merge(current->get_object(), value.get_object());
@@ -59,7 +59,9 @@ bool merge(js::object& config, const js::object& patch) {
                python_text(*current) != python_text(value)) {
       js::value& target = config[item.key()];
       target = value;
-      drop_nulls(target);
+      // A slot without a value is a physical slot.
+      const auto key = item.key();
+      if (key != "slots" && key != "permanent_slots" && key != "permanent_replication_slots") drop_nulls(target);
       changed = true;
     }
   }
