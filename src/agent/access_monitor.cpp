@@ -191,7 +191,7 @@ Task<void> AccessMonitor::check_before_switchover() {
   if (node_.cluster() == nullptr) co_return;
   std::vector<Task<void>> questions;
   for (const auto& [name, member] : node_.cluster()->members) {
-    if (name == local_.settings().name || member.value.replication_state.empty()) continue;
+    if (name == local_.settings().name || member.value.replication_state != "streaming") continue;
     // Roles are replicated, so the candidate would refuse its agent as well.
     std::string why = logins_.agent_refusal();
     if (why.empty()) why = logins_.replication_refusal(name);

@@ -55,6 +55,7 @@ std::string summarize_txn(const ha::Txn& txn) {
 std::string summarize_config(const model::PgConfig& config) {
   std::string out = "configuring PostgreSQL to ";
   if (config.upstream == model::PgConfig::Upstream::frozen) return out + "stop receiving WAL";
+  if (config.upstream == model::PgConfig::Upstream::archive) out += "replay the WAL archive and ";
   if (!config.upstream_member.empty()) out += "follow " + config.upstream_member + " and ";
   return out + (config.gate_closed ? "block" : "accept") + " client connections";
 }

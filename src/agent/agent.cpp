@@ -440,6 +440,7 @@ void Agent::step() {
   outage_.note(view.completed, decision.actions);
   steps_.next_at = decision.wake_at;
   steps_.warnings = decision.warnings;
+  steps_.problems = decision.problems;
   if (planned_) steps_.next_at = std::min(steps_.next_at, loop_.after(500ms));
   local_.observe_every(decision.observe_every);
   lanes_.submit(std::move(decision.actions));

@@ -160,6 +160,7 @@ class Agent final : public rest::Node {
   struct Steps {
     BootTime next_at{};
     std::vector<std::string> warnings;  // of the last decision
+    std::vector<std::string> problems;
     BootTime burst_since{};
     int burst = 0;
   } steps_;

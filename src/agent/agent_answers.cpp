@@ -33,6 +33,7 @@ wire::NodeStatus Agent::status() const {
   in.name = settings_.name;
   in.tags = settings_.tags;
   in.warnings = warnings();
+  in.problems = steps_.problems;
   in.situation = log_.state();
   in.config_revision = config_shown_;
   const wire::JsonValue backups = backups_.standing();

@@ -7,6 +7,7 @@
 
 #include "conf/effective.h"
 #include "conf/patroni_keys.h"
+#include "ha/topology.h"
 #include "net/log.h"
 #include "os/durable.h"
 #include "pg/config/config_files.h"
@@ -100,6 +101,7 @@ pg::FileInputs Dynamic::current_inputs(std::vector<std::string>& warnings) {
   } else if (const auto& before = local_.server().inputs().standby_cluster.recovery; before.contains("restore_command")) {
     inputs.standby_cluster.recovery["restore_command"] = before.at("restore_command");  // a promotion first replays the archive
   }
+  if (relays_feedback_) inputs.parameters["hot_standby_feedback"] = "on";
   wire::enforce_archive_settings(json_, local_.install().version, inputs.parameters);
   for (auto& role : inputs.roles) wire::enforce_archive_settings(json_, local_.install().version, role.second.parameters);
   access_problems_ = access_.apply(json_, inputs);
@@ -136,6 +138,9 @@ void Dynamic::replace_defaults() {
 void Dynamic::take(const model::ClusterView& view) {
   if (access_.update_members(view)) changed_.notify();
   if (!view.config) return;  // gone: what was in force stays, the leader writes it again
+  const bool logical = std::ranges::any_of(view.config->value.slots, [](const auto& slot) { return slot.second.logical; });
+  const bool relays = logical && ha::relays_to_candidate(view, local_.settings().name);
+  if (std::exchange(relays_feedback_, relays) != relays) changed_.notify();
   const bool patroni = std::any_of(view.members.begin(), view.members.end(), [](const auto& m) { return !m.second.value.runs_pgdba(); });
   if (view.config_json == json_ && patroni == patroni_members_) {
     // Another value may have been there in between.

@@ -71,6 +71,7 @@ class Dynamic {
   model::Revision computed_ = 0;
   std::string copied_;       // what patroni.dynamic.json holds
   bool patroni_members_ = false;
+  bool relays_feedback_ = false;  // for the logical slots of a member that streams through this one
   std::string adjusted_;     // the timings that the log has told of
   std::optional<pg::FileInputs> inputs_before_check_;
   std::vector<std::string> warned_, refused_, ineffective_, access_problems_;

@@ -454,7 +454,7 @@ Task<Result<bool>> LocalPg::perform(ha::Body body) {
   }
   if (const auto* a = std::get_if<ha::Clone>(&body)) {
     pg::ClonePlan plan;
-    if (clone_plan && (!methods_tried_ || a->conn_url.empty())) plan = clone_plan(*a);
+    if (clone_plan && !a->basebackup_only && (!methods_tried_ || a->conn_url.empty())) plan = clone_plan(*a);
     auto cloned = co_await pg::clone(server_, a->conn_url, &progress_, loop_.after(kJob), &plan);
     methods_tried_ = methods_tried_ || cloned.has_value();
     co_return as_bool(std::move(cloned));

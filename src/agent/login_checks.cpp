@@ -126,7 +126,7 @@ std::set<LoginChecks::Test> LoginChecks::wanted_tests() const {
   const bool rewinds = node_.settings().postgresql.use_pg_rewind.value_or(node_.dynamic().postgresql.use_pg_rewind);
   for (const auto& [name, entry] : cluster->members) {
     const model::Member& member = entry.value;
-    const bool successor = serves && member.tags.may_lead() && !member.replication_state.empty();
+    const bool successor = serves && member.tags.may_lead() && member.replication_state == "streaming";
     if (name == self || member.state != model::PgState::running) continue;
     if (leads ? !successor : name != cluster->leader->value) continue;
     add(RolePurpose::replication, name);

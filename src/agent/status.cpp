@@ -4,6 +4,7 @@
 #include <chrono>
 
 #include "base/text.h"
+#include "model/replication_state.h"
 
 namespace pgdba::agent {
 
@@ -37,7 +38,6 @@ void describe_running(const model::PgAnswers& answers, wire::NodeStatus& status)
     xlog.replayed_timestamp = answers.replay_timestamp;
     xlog.paused = answers.replay_paused;
     status.replica = xlog;
-    if (!answers.streaming_from.empty()) status.replication_state = "streaming";
   }
   for (const model::ReplicationRow& row : answers.replication) {
     status.replication.push_back({row.usename, row.application_name, row.client_addr, row.state, row.sync_state, row.sync_priority});
@@ -58,7 +58,6 @@ void describe_remote_source(const StatusInput& in, wire::NodeStatus& status) {
   } else if (in.cluster != nullptr && in.cluster->config) {
     const auto& standby = in.cluster->config->value.standby_cluster;
     if (!standby || !standby->recovery.contains("restore_command")) return;
-    status.replication_state = "in archive recovery";
     status.pgdba->remote_source = "archive";
   }
 }
@@ -118,6 +117,7 @@ wire::NodeStatus make_status(const StatusInput& in) {
     const model::Role standby = status.role == model::Role::standby_leader ? status.role : model::Role::replica;
     status.role = pg.answers->in_recovery ? standby : model::Role::primary;
     describe_running(*pg.answers, status);
+    status.replication_state = model::replication_state(pg);
   }
   status.sync_role = sync_role(in, status.role);
   status.cluster_unlocked = in.cluster == nullptr || !in.cluster->leader || !in.cluster_fresh;
@@ -146,6 +146,7 @@ wire::NodeStatus make_status(const StatusInput& in) {
   own.no_data = pg.measured_at != BootTime{} && pg.data != model::DataDir::present;
   own.wal_in_doubt = pg.novote && !pg.fresh_copy;
   own.warnings = in.warnings;
+  own.problems = in.problems;
   own.situation = in.situation;
   own.situation_name = name_of(in.standing.situation);
   own.cannot_reach_leader = in.standing.cannot_reach_leader;

@@ -27,6 +27,7 @@ struct StatusInput {
   std::string name;
   model::Tags tags;  // as configured
   std::vector<std::string> warnings;
+  std::vector<std::string> problems;
   std::string situation;
   model::Revision config_revision = 0;
 };

@@ -130,6 +130,7 @@ void add_members(CLI::App& group, Parsed& parsed, const MembersText& text) {
   if (name == "restart")
     command->add_flag("--pending", options->pending, "Apply pending settings and installed updates of PostgreSQL and pgdba");
   if (name == "reinit") command->add_flag("--force", options->force, "Proceed even if another job is running on the member, or if it is a standby leader");
+  if (name == "reinit") command->add_flag("--from-leader", options->from_leader, "Take a base backup from the leader, ignoring clonefrom");
   command->add_option("--timeout", options->timeout_s, "Seconds to wait for each member (default: 120)")
       ->check(CLI::Range(0.0, 1e6))->type_name("S");
   add_consent(*command, parsed);

@@ -30,7 +30,8 @@ std::string shown(const std::optional<T>& value) {
 
 Tint tint_of(const MemberSight& member, bool leader) {
   if (leader && member.status) return Tint::good;
-  if (member.state == "streaming") return Tint::good;
+  if (member.replicates()) return Tint::good;
+  if (member.state == "in archive recovery") return Tint::warn;
   return member.state == "running" || member.state == "starting" || member.state == "creating replica" ? Tint::warn
                                                                                                        : Tint::bad;
 }

@@ -56,7 +56,8 @@ void Core::Impl::absorb() {
           if (rejoining.failed_rewinds.term != rejoining.copying_in || ok) rejoining.failed_rewinds = {rejoining.copying_in, 0, {}};
           if (!ok) rejoining.failed_rewinds = {rejoining.copying_in, rejoining.failed_rewinds.count + 1, now};
         }
-        if (std::holds_alternative<Clone>(was.body) && orders.reinitialize) {
+        // A failed copy of a replica is repeated from the leader.
+        if (const auto* copy = std::get_if<Clone>(&was.body); copy != nullptr && orders.reinitialize && (ok || copy->from.empty() || copy->from != sources.cloned_replica)) {
           emit(Answer{*orders.reinitialize, ok, ok ? "reinitialized" : "reinitialize failed: " + done.text}, "clone finished");
           orders.reinitialized = orders.reinitialize;
           orders.reinitialize.reset();

@@ -91,7 +91,7 @@ struct AttendPg {};               // a guardian begins to watch a server that so
 struct FinishRecovery {};         // job; PostgreSQL finishes the recovery of a restored backup and is shut down again
 struct CreateUsers {};                            // after the first start: roles, pooler auth, post_bootstrap
 struct EnsurePoolerAuth {};
-struct Clone { std::string from; std::string conn_url; };   // job; wipes first; leaves novote set; interrupted = unusable
+struct Clone { std::string from; std::string conn_url; bool basebackup_only = false; };   // job; wipes first; leaves novote set; interrupted = unusable
 struct Rewind { std::string from; std::string conn_url; };  // job; interrupted = unusable
 struct RecordTimeline { uint32_t timeline; std::string nonce; };  // durable, in the data directory
 // Stubs of .history files for those of these numbers that have none.

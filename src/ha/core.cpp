@@ -391,6 +391,7 @@ void Core::Impl::requests() {
       case Request::Kind::recover:
         order_recovery(r);
         break;
+      case Request::Kind::reinitialize_from_leader:
       case Request::Kind::reinitialize:
         if (orders.reinitialize == r.id || orders.reinitialized == r.id) break;
         if ((owner() || leader_name() == self.name) && !(r.force && in_standby_term())) {
@@ -401,6 +402,7 @@ void Core::Impl::requests() {
           emit(Answer{r.id, false, "reinitialize already in progress"}, "another request is in progress");
         } else {
           orders.reinitialize = r.id;
+          orders.from_leader = r.kind == Request::Kind::reinitialize_from_leader;
         }
         break;
     }

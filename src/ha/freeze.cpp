@@ -28,7 +28,7 @@ void Core::Impl::watch_leader() {
     leader_check = LeaderCheck{};
     leader_check.term = term;
   }
-  if (streams_now || leader.empty()) {
+  if (streams_now || leader.empty() || !sources.relay.empty() || follows_archive()) {
     leader_check.failed = 0;
   } else if (present() && pg().control) {
     observe(100ms);

@@ -47,7 +47,7 @@ bool Core::Impl::restart_held() {
     wake(until);
     return true;
   }
-  if (local_ready()) emit(StopPg{StopPg::Mode::fast, waits::kOrderedStop}, "restart requested");
+  if (local_ready()) emit(StopPg{StopPg::Mode::fast, primary_stop_budget(waits::kOrderedStop)}, "restart requested");
   return true;
 }
 

@@ -29,6 +29,8 @@
 //   serving.cpp    the owner whose postgres or disk is of no use to anybody
 //   switchover.cpp planned change and shutdown (7)
 //   standby.cpp    follow, clone (8)
+//   sources.cpp    cascades, archive recovery and the source of a clone (R5, G9)
+//   eligibility.cpp  settings that restrict synchronous standbys and candidates
 //   rejoin.cpp     divergence, rewind (8)
 //   held_restart.cpp      the restart of a primary, ordered by a person
 //   failed_bootstrap.cpp  a new cluster that could not be made
@@ -131,6 +133,8 @@ struct Core::Impl {
   LeaderCheck leader_check;
   RemoteServers remote;
   Rejoining rejoining;
+  Sources sources;
+  RaceBackoff race_backoff;
   SlotUpkeep slots;
 
   // ---- actions ----------------------------------------------------------------------------------------------------
@@ -551,6 +555,24 @@ struct Core::Impl {
   void clone_without_leader();  // leaderless_clone.cpp
   bool restored_older_timeline();
   void start_standby(const std::string& why);
+
+  // ---- sources.cpp ------------------------------------------------------------------------------------------------
+  [[nodiscard]] bool in_sync_set() const;
+  Duration stalled_for(const std::string& source, uint64_t tolerated);
+  bool relay_has_failed(bool from_archive);
+  void select_relay();
+  [[nodiscard]] bool follows_archive() const;
+  void warn_of_archive();
+  void follow_archive();
+  void clone_member(const std::string& why);
+  [[nodiscard]] std::string copy_source() const;  // of the clone or rewind in progress
+
+  // ---- eligibility.cpp --------------------------------------------------------------------------------------------
+  [[nodiscard]] bool expected_to_cascade(const std::string& name) const;
+  void rank_sync_candidates(std::vector<std::string>& names) const;
+  bool on_outdated_timeline();
+  bool postpones_election();
+  [[nodiscard]] Duration primary_stop_budget(Duration usual) const;
 
   // ---- rejoin.cpp -------------------------------------------------------------------------------------------------
   // Whether our WAL is an ancestor of the leader's, and what mends it if not.

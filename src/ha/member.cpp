@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "ha/impl.h"
+#include "model/replication_state.h"
 
 namespace pgdba::ha {
 
@@ -160,13 +161,11 @@ model::Member Core::Impl::member_record() const {
         m.receive_lsn = pg().answers->flush_lsn;
       }
       m.replay_lsn = pg().answers->replay_lsn;
-      if (!pg().answers->streaming_from.empty()) m.replication_state = "streaming";
+      m.replication_state = model::replication_state(pg());
     }
   }
   if (in_standby_term() && leader_name() == self.name) {
     m.role = model::Role::standby_leader;
-    const bool restores = config().standby_cluster && config().standby_cluster->recovery.contains("restore_command") && !site_superseded();
-    if (restores && running() && m.replication_state.empty()) m.replication_state = "in archive recovery";
     if (pg().loaded && !pg().loaded->gate_closed) m.ready_term = newest_term;
   } else if (leader_name() == self.name && m.role == model::Role::replica && c().term && c().term->value.cause == "promotion" && !tenure.led) {
     m.role = model::Role::standby_leader;
@@ -194,7 +193,7 @@ bool Core::Impl::primary_changes(const model::Member& me) const {
   const auto leader = c().members.find(leader_name());
   if (leader == c().members.end() || !leader->second.value.runs_pgdba()) return false;
   if (owner()) return me.ready_term < me.term;
-  return leader->second.value.ready_term < me.term || (running() && me.replication_state.empty());
+  return leader->second.value.ready_term < me.term || (running() && me.replication_state != "streaming" && !follows_archive());
 }
 
 // Each write to etcd holds up the next one, and all who watch. So while the primary changes, the steps that only people read

@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 
 #include "ha/impl.h"
+#include "ha/topology.h"
 #include "model/tags.h"
 
 namespace pgdba::ha {
@@ -201,6 +202,7 @@ void Core::Impl::lead() {
   warn_of_wal();
   warn_of_missing_standbys();
   warn_of_strict_mode();
+  if (std::string obstacle = failover_obstacle(c(), sync_wanted()); !obstacle.empty()) d.problems.push_back(std::move(obstacle));
   if (!pg().loaded) {
     observe(50ms);
     return;
@@ -284,16 +286,11 @@ std::vector<std::string> Core::Impl::active_members() {
     if (member == c().members.end() || name == self.name) continue;
     const model::Member& m = member->second.value;
     if (m.leaving_sync) gone.push_back(name);  // its data is about to be other data, which has to catch up first (W9)
-    if (m.tags.nosync || m.leaving_sync || now > stream.last_streaming + b.reconnect_grace || !stream.caught_up) continue;
+    if (!model::may_be_synchronous(m.tags) || m.leaving_sync || now > stream.last_streaming + b.reconnect_grace || !stream.caught_up) continue;
     if (recorded({name})) active.push_back(name);  // D2
   }
   for (const std::string& name : gone) tenure.streams.erase(name);
-  if (config().synchronous_mode == model::SyncMode::priority) {
-    std::ranges::stable_sort(active, std::greater(), [&](const std::string& name) {
-      const bool listed = sync_active() && c().sync->value.standbys.contains(name);
-      return std::pair(model::sync_priority(c().members.at(name).value.tags), listed);
-    });
-  }
+  rank_sync_candidates(active);
   if (tenure.active_streamed_at == BootTime{}) tenure.active_streamed_at = now;  // nobody could stream while the server started
   for (const std::string& name : active) tenure.active_streamed_at = std::max(tenure.active_streamed_at, tenure.streams.at(name).last_streaming);
   if (active.empty() && !tenure.active_empty) tenure.active_since_empty = now;

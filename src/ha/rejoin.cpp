@@ -7,6 +7,7 @@
 #include <algorithm>
 
 #include "ha/impl.h"
+#include "model/tags.h"
 
 namespace pgdba::ha {
 
@@ -178,7 +179,7 @@ bool Core::Impl::may_replace(bool by_clone, std::string& waiting) {
   bool leader_ready = leader_is_ready(member->second.value);
   // Who never is synchronous never confirms to the leader: waiting for it would be for ever.
   long others = std::ranges::count_if(c().members, [&](const auto& m) {
-    return m.first != self.name && m.first != leader && !m.second.value.tags.nosync;
+    return m.first != self.name && m.first != leader && model::may_be_synchronous(m.second.value.tags);
   });
   bool others_exist = others >= sync_node_count();
   // When etcd says "leader only" and every other member waits likewise, the first by name goes first. Who lacks WAL can
@@ -187,7 +188,8 @@ bool Core::Impl::may_replace(bool by_clone, std::string& waiting) {
   const bool lacks = !rejoining.missing_wal.gone.empty() && rejoining.missing_wal.term == term;
   const bool alone = sync_active() && c().sync->value.leader == leader && c().sync->value.standbys.empty();
   bool my_turn = alone && by_clone == lacks && std::ranges::none_of(c().members, [&](const auto& m) {
-                   if (m.first == self.name || m.first == leader || (lacks && m.second.value.tags.nosync)) return false;
+                   if (m.first == self.name || m.first == leader) return false;
+                   if (lacks && !model::may_be_synchronous(m.second.value.tags)) return false;
                    return lacks ? !m.second.value.lacks_wal || m.first < self.name
                                 : m.first < self.name && m.second.value.leaving_sync && !m.second.value.lacks_wal;
                  });
@@ -237,7 +239,7 @@ void Core::Impl::rejoin(const std::string& why, bool by_clone) {
     return ask_history(leader, member->second.value, term);
   }
   if (!local_ready()) {
-    d.state = under_way<Clone>() ? fmt::format("cloning from {}", leader)
+    d.state = under_way<Clone>() ? fmt::format("cloning from {}", copy_source())
                                  : fmt::format("{}: {}", why, by_clone ? "cloning" : "rewinding");
     return;
   }
@@ -258,7 +260,9 @@ void Core::Impl::replace_data(const std::string& why, bool by_clone, const std::
     return;
   }
   rejoining.copying_in = current_term();
-  if (by_clone) {
+  if (by_clone && from == leader_name()) {
+    clone_member(why);
+  } else if (by_clone) {
     emit(Clone{from, conn_url}, why);
   } else {
     emit(Rewind{from, conn_url}, why);

@@ -39,6 +39,7 @@ struct WallRules {
   bool g2_standby_signal_at_rest = true;
   bool g4_gate = true;                 // no client before the end of WAL is on n members
   bool g8_reads_kept = true;           // no client of a former primary without etcd before n members have the end of its WAL
+  bool g9_archive_checked = true;      // a nostream member unblocks clients only if its WAL is in the leader's history
   bool g7_only_unclaimed = true;       // an unwatched server goes on only where no cluster has its record
   bool h3_agent_restarts = true;       // restart_after_crash = off
   bool k1_pre_promote = true;          // no promotion unless pre_promote has succeeded
@@ -65,6 +66,7 @@ struct RejoinRules {
   bool r2_keep_other_copy = true;      // no rewind or wipe before n other voters flushed the promotion LSN
   bool r3_rewind_past_fork = true;     // any WAL on disk past the fork means rewind
   bool r4_history_files = true;        // a primary has a history file for each timeline before its own
+  bool r5_relay_must_deliver = true;   // a member follows the leader if its relay cannot deliver WAL
 };
 
 struct StandbyClusterRules {

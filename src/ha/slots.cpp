@@ -5,6 +5,8 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "ha/topology.h"
+#include "model/tags.h"
 
 namespace pgdba::ha {
 
@@ -15,15 +17,17 @@ namespace {
 constexpr uint64_t kSegment = 16ULL << 20;  // WAL is removed in such pieces (as initdb makes them): less is no gain
 constexpr uint64_t kMuch = 1ULL << 30;      // max_wal_size by default: what a server keeps anyway
 
-// Patroni's tags, as JSON texts.
-bool has_tag(const model::Tags& tags, const char* name) {
-  auto tag = tags.other.find(name);
-  return tag != tags.other.end() && tag->second == "true";
+// A synchronous standby streams until it has left the sync set.
+bool needs_no_slot(const model::ClusterView& cluster, const std::string& name, const model::Member& member) {
+  return model::is_nostream(member.tags) && !(cluster.sync && cluster.sync->value.standbys.contains(name));
 }
-std::string replicates_from(const model::Tags& tags) {
-  auto tag = tags.other.find("replicatefrom");
-  if (tag == tags.other.end() || tag->second.size() < 2 || tag->second.front() != '"') return {};
-  return tag->second.substr(1, tag->second.size() - 2);
+
+// A running member that does not stream may be falling back from its relay to the leader.
+bool streams_from_here(const SlotsInput& in, const std::string& name, const model::Member& member) {
+  const RelayChain chain = relay_chain(*in.cluster, name, member.tags);
+  if (!in.leads) return !chain.relays.empty() && chain.relays.front() == in.self;
+  return usable_relay(*in.cluster, *in.config, name, member.tags).empty() ||
+         (member.state == model::PgState::running && member.replication_state != "streaming");
 }
 
 bool ignored(const Slot& slot, const model::DynamicConfig& config) {
@@ -58,7 +62,10 @@ void Slots::note_members(const SlotsInput& in, BootTime now, BootTime tenure) {
   }
   // What is declared goes with its declaration, though it passed for a member's while there was no configuration.
   for (const auto& [name, kind] : in.config->slots) last_seen_.erase(name);
-  for (const auto& [name, member] : in.cluster->members) last_seen_[model::slot_name(name)] = now;
+  for (const auto& [name, member] : in.cluster->members) {
+    last_seen_[model::slot_name(name)] = now;
+    if (needs_no_slot(*in.cluster, name, member.value)) last_seen_.erase(model::slot_name(name));
+  }
   std::erase_if(expired_, [&](const std::string& name) { return !find(*in.pg, name); });
   for (auto it = last_seen_.begin(); it != last_seen_.end();) {
     const bool over = now >= it->second + in.config->member_slots_ttl && it->second != now;
@@ -72,20 +79,9 @@ std::map<std::string, Slots::Wanted> Slots::wanted(const SlotsInput& in) const {
   std::map<std::string, Wanted> out;
   if (!in.config->postgresql.use_slots) return out;
   const bool candidate = in.leads || in.may_lead;
-  const bool everywhere = in.config->member_slots_ttl > Duration{};
+  const bool may_vote = in.config->synchronous_mode != model::SyncMode::off;
+  const bool everywhere = in.config->member_slots_ttl > Duration{} && (candidate || may_vote);
   const model::Status* status = in.cluster->status && !in.leads ? &in.cluster->status->value : nullptr;
-  for (const auto& [name, member] : in.cluster->members) {
-    const model::Member& m = member.value;
-    const std::string upstream = replicates_from(m.tags);
-    const bool from_here = upstream == in.self;
-    if (name == in.self || has_tag(m.tags, "nostream") || (!from_here && !in.leads && !everywhere)) continue;
-    Wanted& it = out[model::slot_name(name)];
-    it.member = true;
-    it.reads_here = in.leads || from_here;
-    // Who streams from another one than the leader tells nobody here how far it is, except in its member key.
-    if (in.leads && !upstream.empty() && !from_here && in.cluster->members.contains(upstream))
-      it.position = m.receive_lsn;
-  }
   if (everywhere) {
     if (in.leads) {
       for (const auto& [name, seen] : last_seen_) out[name].member = true;
@@ -93,13 +89,32 @@ std::map<std::string, Slots::Wanted> Slots::wanted(const SlotsInput& in) const {
       for (const std::string& name : status->retain_slots) out[name].member = true;
     }
   }
+  bool from_archive = false;  // no hot standby feedback reaches the primary, so a logical slot would become invalid
+  for (const auto& [name, member] : in.cluster->members) {
+    const model::Member& m = member.value;
+    if (name == in.self) from_archive = relay_chain(*in.cluster, name, m.tags).from_archive;
+    const bool reads_here = streams_from_here(in, name, m);
+    if (needs_no_slot(*in.cluster, name, m) || (!reads_here && !everywhere)) {
+      out.erase(model::slot_name(name));
+      continue;
+    }
+    Wanted& it = out[model::slot_name(name)];
+    it.member = true;
+    it.reads_here = reads_here;
+    // Only its member key shows the position of a member that streams from a relay.
+    if (!reads_here && m.replication_state == "streaming" && !model::replicates_from(m.tags).empty())
+      it.position = m.xlog_location;
+  }
   if (candidate) {
-    for (const auto& [name, kind] : in.config->slots) out[name].kind = kind;
+    for (const auto& [name, kind] : in.config->slots) {
+      if (!kind.logical || !from_archive) out[name].kind = kind;
+    }
   }
   out.erase(model::slot_name(in.self));
   if (!status) return out;
   for (auto& [name, it] : out) {
-    if (auto known = status->slots.find(name); known != status->slots.end()) it.position = known->second;
+    if (auto known = status->slots.find(name); known != status->slots.end())
+      it.position = std::max(it.position.value_or(Lsn{}), known->second);
   }
   return out;
 }
@@ -125,9 +140,11 @@ SlotsPlan Slots::plan(const SlotsInput& in) const {
     const bool useless = slot.lost && (!slot.kind.logical || pg.in_recovery);
     // No standby reads from here: what held rows for one while this node led would hold them for ever, by our own
     // feedback.
-    const bool holds_back =
-        pg.in_recovery && !wish->second.reads_here && !in.leads && !slot.kind.logical && slot.holds_rows;
-    if (useless || holds_back) out.drop.push_back(slot.name);
+    const bool reads_elsewhere =
+        in.leads ? wish->second.position.has_value() : pg.in_recovery && !wish->second.reads_here;
+    const bool holds_back = reads_elsewhere && !slot.kind.logical && slot.holds_rows;
+    const bool unreserved = !slot.kind.logical && slot.restart == Lsn{} && in.config->slots.contains(slot.name);
+    if (useless || holds_back || unreserved) out.drop.push_back(slot.name);
   }
   for (const auto& [name, wish] : wishes) {
     const Slot* slot = find(pg, name);
@@ -136,10 +153,13 @@ SlotsPlan Slots::plan(const SlotsInput& in) const {
     if (!wish.kind.logical) {
       if (gone || (wish.member && !slot->made)) out.make.insert(name);
       if (gone || slot->active || !wish.position) continue;
-      // Not beyond what this server keeps for itself: that would free nothing, and who has to be rewound after this
-      // node's promotion goes on from the last checkpoint before the fork.
-      const Lsn to = std::min(*wish.position, pg.redo_lsn);
-      if (slot->restart.bytes != 0 && to.bytes / kSegment > slot->restart.bytes / kSegment) out.advance[name] = to;
+      // After this node's promotion, a rewound member replays from the last checkpoint before the fork. The leader's
+      // slot retains that WAL.
+      const bool for_rewind = !in.config->slots.contains(name) &&
+                              (!in.cluster->leader || name == model::slot_name(in.cluster->leader->value));
+      const Lsn to = std::min(*wish.position, for_rewind ? pg.redo_lsn : end_of_wal(pg));
+      const uint64_t step = for_rewind ? kSegment : 1;
+      if (slot->restart.bytes != 0 && to.bytes / step > slot->restart.bytes / step) out.advance[name] = to;
       continue;
     }
     if (!pg.in_recovery) {
@@ -168,6 +188,7 @@ model::Status Slots::status(const SlotsInput& in) const {
   }
   out.slots[own] = out.optime;
   if (!in.config->slots.contains(own)) out.retain_slots.push_back(own);
+  if (in.config->member_slots_ttl == Duration{}) out.retain_slots.clear();
   std::ranges::sort(out.retain_slots);
   return out;
 }

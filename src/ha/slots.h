@@ -4,8 +4,9 @@
 // members and the configuration need.
 //
 // Invariant: WAL that a member may still need (it is there, or was so within member_slots_ttl) is kept on every node,
-// from where that member stands: also on one that may not lead, since the next primary may fetch from it what nobody
-// else has (W8). What somebody has declared to need (`slots`) is kept on every node that may become the primary.
+// from where that member stands: in synchronous mode also on one that may not lead, since the next primary may fetch
+// from it what nobody else has (W8).
+// What somebody has declared to need (`slots`) is kept on every node that may become the primary.
 // Whatever else pgdba has made is dropped. A slot that is no member's, not declared and not made by pgdba is never
 // touched, nor is one of ignore_slots.
 //

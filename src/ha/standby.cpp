@@ -26,7 +26,7 @@ void Core::Impl::no_leader() {
     d.state = "another member created the cluster first: waiting for a leader to clone from";
     return;
   }
-  if (waits_for_failsafe_leader()) return;
+  if (waits_for_failsafe_leader() || postpones_election()) return;
   if (mixed.termless) return compete_with_patroni();
   if (!sync_wanted() || !sync_active()) {
     if (c().term && c().term->value.leader == self.name && stopped()) return try_return();
@@ -80,7 +80,7 @@ void Core::Impl::follow() {
   rejoining.leave_sync = false;
   const std::string leader = leader_name();
   if (under_way<Rewind>() || under_way<Clone>()) {
-    d.state = fmt::format("{} from {}", under_way<Rewind>() ? "rewinding" : "cloning", leader);
+    d.state = fmt::format("{} from {}", under_way<Rewind>() ? "rewinding" : "cloning", copy_source());
   } else if (pg().process != PgProcess::running || under_way<StopPg>()) {
     d.state = fmt::format("preparing to follow {}", leader);
   }
@@ -110,13 +110,16 @@ void Core::Impl::follow() {
     if (stopped()) start_standby("the leader's address is not known yet");
     return;
   }
+  select_relay();
+  warn_of_archive();
   if (!local_ready() || pg().process == PgProcess::starting || pg().process == PgProcess::stopping) {
     observe(50ms);
     return;
   }
   if (stopped() && !pg().all_dead && rules.g1_all_dead) return;
   const PgConfig want = follower_config();
-  if (on_replaced_timeline() || !keep_streaming(want)) join_leader(want);
+  if (follows_archive() && !rules.g9_archive_checked) return follow_archive();
+  if (follows_archive() || on_replaced_timeline() || !keep_streaming(want)) join_leader(want);
 }
 
 // Our initdb lost the race: its lease ended, and another member has made the cluster since. Other data is never given up for that.
@@ -138,7 +141,7 @@ bool Core::Impl::without_data() {
                           pg().unusable_why, self.name);
     observe(100ms);
   } else if (under_way<Rewind>() || under_way<Clone>()) {  // the mark of a half-made directory is that of this very job
-    d.state = fmt::format("{} from {}", under_way<Rewind>() ? "rewinding" : "cloning", leader_name());
+    d.state = fmt::format("{} from {}", under_way<Rewind>() ? "rewinding" : "cloning", copy_source());
     observe(100ms);
   } else if (pg().data == model::DataDir::unusable && pg().measured_at < given.local_done_at) {  // or of one that has ended since
     observe(20ms);
@@ -168,12 +171,12 @@ PgConfig Core::Impl::follower_config() const {
   const std::string leader = leader_name();
   const model::Member& member = c().members.at(leader).value;
   PgConfig want = standby_config(PgConfig::Upstream::member);
-  want.upstream_member = leader;
-  want.upstream_conn_url = member.conn_url;
+  want.upstream_member = sources.relay.empty() ? leader : sources.relay;
+  want.upstream_conn_url = c().members.at(want.upstream_member).value.conn_url;
   // What a former primary shows is on the new leader when it streams from there; that no later election loses it needs n others
   // as well, which the leader says by its own gate (G4).
   const bool kept = (!sync_wanted() && !of_remote_primary()) || member.ready_term >= current_term() || !member.runs_pgdba();
-  const bool streams_here = running() && pg().answers->streaming_from == leader;
+  const bool streams_here = running() && pg().answers->streaming_from == want.upstream_member;
   if (streams_here && kept && pg().answers->streaming_timeline >= leader_timeline()) want.gate_closed = site_superseded();
   want.awaits_timeline = !kept && (pg().on_disk.awaits_timeline || (running() && pg().answers->timeline < leader_timeline()));
   return want;
@@ -198,13 +201,15 @@ bool Core::Impl::keep_streaming(const PgConfig& want) {
   if (record != c().timelines.end() && known->second != record->second.value.nonce) return false;
   rejoining.copied_in = -1;
   rejoining.missing_wal = {};
+  sources.cloned_replica.clear();
   if (!configured(want, "streaming on the leader's timeline")) return true;
   if (!switchover_open() && !want.awaits_timeline) keep_slots(false);
   if (!pg().novote) return true;
-  const bool listed = sync_active() && c().sync->value.standbys.contains(self.name);
+  const bool listed = in_sync_set();
+  const bool may_stay_unlisted = !sources.relay.empty() || config().synchronous_mode == model::SyncMode::priority;
   if (!sync_wanted() || (self.tags.nosync && !listed)) {
     emit(ClearNovote{}, "this member is not a voter");
-  } else if (caught_up() && listed) {
+  } else if (caught_up() && (listed || may_stay_unlisted)) {
     emit(ClearNovote{}, "confirmed by the leader");
   }
   return true;
@@ -229,8 +234,9 @@ void Core::Impl::join_leader(const PgConfig& want) {
   const std::string leader = leader_name();
   const model::Member& member = c().members.at(leader).value;
   const model::Term term = current_term();
-  observe(50ms);
-  if (!rejoining.missing_wal.gone.empty() && rejoining.missing_wal.term == term) return begin_anew_without_wal();
+  if (!follows_archive() || !running()) observe(50ms);
+  if (running() && !sources.cloned_replica.empty()) rejoining.copied_in = -1;  // that replica may have diverged
+  if (!rejoining.missing_wal.gone.empty() && rejoining.missing_wal.term == term && !follows_archive()) return begin_anew_without_wal();
   if (self.has_replica_methods && running() && pg().answers->starved) rejoining.copied_in = -1;  // a backup may have diverged
   if (waits_until_leader_is_open(leader, member)) return;
   if (stopped() && !pg().wal_end && !copied_from_leader()) return measure("checking whether local WAL has diverged from the leader");
@@ -261,9 +267,10 @@ void Core::Impl::join_leader(const PgConfig& want) {
       return;
     }
   }
-  if (!configured(want, fmt::format("following {} of term {}", leader, term))) return;
-  if (running() && lacks_wal(leader, member, term)) return;
-  if (stopped() && may_start()) emit(StartPg{false}, fmt::format("following {}", leader));
+  if (follows_archive()) return follow_archive();
+  if (!configured(want, fmt::format("following {} of term {}", want.upstream_member, term))) return;
+  if (running() && sources.relay.empty() && lacks_wal(leader, member, term)) return;
+  if (stopped() && may_start()) emit(StartPg{false}, fmt::format("following {}", want.upstream_member));
 }
 
 void Core::Impl::clone(const std::string& why) {
@@ -281,9 +288,8 @@ void Core::Impl::clone(const std::string& why) {
   }
   if (!local_ready() || !dcs_ready()) return;
   if (now < retry.clone_at) return wake(retry.clone_at);
-  d.state = fmt::format("cloning from {}", leader_name());
   rejoining.copying_in = current_term();
-  emit(Clone{leader_name(), member->second.value.conn_url}, why);
+  clone_member(why);
 }
 
 }  // namespace pgdba::ha

@@ -100,7 +100,7 @@ void Core::Impl::demote_cluster() {
     if (!local_ready() || pg().process == PgProcess::stopping) return;
     tenure.demoting = true;
     draining.checkpointed = false;
-    emit(StopPg{StopPg::Mode::fast, waits::kOrderedStop}, d.state);
+    emit(StopPg{StopPg::Mode::fast, primary_stop_budget(waits::kOrderedStop)}, d.state);
     return;
   }
   if (!local_ready() || !present() || (stopped() && !pg().all_dead)) return;

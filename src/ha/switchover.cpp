@@ -10,6 +10,8 @@
 #include <fmt/format.h>
 
 #include "ha/impl.h"
+#include "ha/topology.h"
+#include "model/tags.h"
 
 namespace pgdba::ha {
 
@@ -58,7 +60,7 @@ void Core::Impl::end_archiving_when_needed() {
   if (!c().leader) return stop_now("no leader; aborting WAL archiving to join the election");
   const std::string leader = leader_name();
   const long others = std::ranges::count_if(c().members, [&](const auto& m) {
-    return m.first != self.name && m.first != leader && m.second.value.state == model::PgState::running && !m.second.value.tags.nosync;
+    return m.first != self.name && m.first != leader && m.second.value.state == model::PgState::running && model::may_be_synchronous(m.second.value.tags);
   });
   if (!sync_wanted() || others >= sync_node_count()) return;
   // A command that is cut off may leave half a file in the archive.
@@ -97,6 +99,7 @@ std::string Core::Impl::pick_candidate(const std::string& wanted, std::string& r
       why = "could not serve as the primary: " + v->switchover_obstacles.at(name);
     } else if (row == rows.end()) {
       why = "does not stream from the leader";
+      if (!relay_chain(c(), name, m.tags).relays.empty() && needs_direct_stream(c(), config(), name, m.tags)) draining.behind = true;
     } else if (uint64_t lag = lag_bytes(pg().answers->insert_lsn, row->flush); lag > config().maximum_lag_on_failover && row->flush < draining.to_reach) {
       draining.behind = true;
       why = fmt::format("is {} bytes behind and has not caught up in {} s: try again when it has caught up, or under a lower write load", lag,
@@ -166,7 +169,7 @@ bool Core::Impl::drain() {
   if (!local_ready()) return true;
   tenure.planned_stop = true;
   draining.offered_at = {};
-  emit(StopPg{StopPg::Mode::fast, b.fast_stop}, fmt::format("switchover to {}", s.to));
+  emit(StopPg{StopPg::Mode::fast, primary_stop_budget(b.fast_stop)}, fmt::format("switchover to {}", s.to));
   return true;
 }
 
@@ -300,6 +303,8 @@ void Core::Impl::note_switching() {
     part = part || t.leader == self.name || c().failover->value.candidate == self.name;
   }
   if (orders.restart.request && c().leader) part = true;
+  const bool requested = c().leader && c().failover && c().failover->value.candidate == self.name && !c().failover->value.scheduled_at;
+  if (requested && !relay_chain(c(), self.name, self.tags).relays.empty()) part = true;  // it must leave its cascade first
   if (orders.reinitialize && c().leader && c().leader->value != self.name) part = true;
   if (part) {
     orders.under_way = true;
@@ -309,9 +314,9 @@ void Core::Impl::note_switching() {
   // Nobody leads any more, and nothing of the order is left to do: the pause holds.
   if (!c().leader && pg().answers->in_recovery && !v->freeze_record && !freeze) orders.under_way = false;
   const bool leads = owner() && (!pg().answers->in_recovery || in_standby_term());
-  const bool follows = c().leader && c().leader->value != self.name && pg().answers->streaming_from == c().leader->value &&
+  const bool follows = c().leader && c().leader->value != self.name && pg().answers->streaming_from == (sources.relay.empty() ? c().leader->value : sources.relay) &&
                        pg().answers->streaming_timeline >= t.timeline && !v->freeze_record && !freeze;
-  if (leads || follows) orders.under_way = false;
+  if (leads || follows || pg().loaded->upstream == model::PgConfig::Upstream::archive) orders.under_way = false;
 }
 
 void Core::Impl::begin_switchover(const std::string& candidate, bool by_failover_key) {
@@ -456,7 +461,7 @@ void Core::Impl::shut_down() {
       tenure.planned_stop = true;
       draining.offered_at = {};
       active_members();
-      emit(StopPg{StopPg::Mode::fast, fast}, "the agent is shutting down");
+      emit(StopPg{StopPg::Mode::fast, primary_stop_budget(fast)}, "the agent is shutting down");
     }
     return;
   }

@@ -431,6 +431,7 @@ void Core::Impl::race_for_lock() {
   }
   if (defers_to_candidate()) return;
   const bool requested = requested_candidate() == self.name;
+  if (!requested && on_outdated_timeline()) return;
   if (!requested && c().status && lag_bytes(c().status->value.optime, pg().answers->flush_lsn) > config().maximum_lag_on_failover) {
     d.state = "no leader: this member's replication lag is too high";
     return;

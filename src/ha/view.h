@@ -94,6 +94,7 @@ struct Request {
   enum class Kind {
     restart,
     reinitialize,
+    reinitialize_from_leader,  // with pg_basebackup, ignoring clonefrom and the replica methods
     shutdown,
     recover,  // lead with the data that is here, whatever other members may have
   };
@@ -142,6 +143,7 @@ struct Decision {
   std::vector<std::string> warnings;
   Situation situation = Situation::waits_for_etcd;
   HookOrders hooks;
+  std::vector<std::string> problems{};  // like warnings, but the cluster is not healthy
 };
 
 }  // namespace pgdba::ha

@@ -68,6 +68,10 @@ inline constexpr Duration kNextWal = 5s;         // nobody had it; then the lead
 inline constexpr Duration kNextWalFromArchive =
     30s;  // an archive may be away for a moment, and a clone of a big database costs hours
 
+inline constexpr Duration kRelayDelivers = 5s;    // a first connection, or pending WAL; then the leader is followed
+inline constexpr Duration kRelayReconnects = 2s;  // the same after a connection has closed
+inline constexpr Duration kRelayRetry = 30s;      // then a relay that delivered nothing is tried again
+
 inline constexpr Duration kStandbyStreams =
     1s;                                        // then its primary sees to it that it has what PostgreSQL wants for that
 inline constexpr Duration kDataReturns = 10s;  // then a member with an empty directory claims no data any more

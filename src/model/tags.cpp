@@ -95,6 +95,19 @@ int sync_priority(const Tags& tags) {
   return priority(tags.other, "sync_priority").value_or(1);
 }
 
+std::string replicates_from(const Tags& tags) {
+  auto found = tags.other.find("replicatefrom");
+  return found == tags.other.end() || found->second == "null" ? "" : std::string(unquoted(found->second));
+}
+
+bool is_nostream(const Tags& tags) {
+  return flag(tags.other, "nostream");
+}
+
+bool may_be_synchronous(const Tags& tags) {
+  return !tags.nosync && !is_nostream(tags);
+}
+
 TagEntries published_tags(const Tags& tags) {
   Tags from_texts;
   interpret(tags.other, from_texts);

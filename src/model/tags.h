@@ -21,6 +21,10 @@ Tags make_tags(const TagEntries& entries);
 // In priority mode, the members with the highest values are synchronous. The default is 1.
 int sync_priority(const Tags& tags);
 
+std::string replicates_from(const Tags& tags);  // empty without the tag replicatefrom
+bool is_nostream(const Tags& tags);
+bool may_be_synchronous(const Tags& tags);  // neither nosync nor nostream
+
 // Sorted by name. Of the booleans false ones are left out, nofailover and nosync only without the matching priority.
 TagEntries published_tags(const Tags& tags);
 

@@ -43,6 +43,7 @@ struct MembersOptions {  // restart, reload, reinit
   std::string role;                  // only those: primary, replica
   bool pending = false;              // restart: only those that wait for one
   bool force = false;                // reinit: also when a job runs there
+  bool from_leader = false;          // reinit: ignore clonefrom and the replica methods
   double timeout_s = 120;
 };
 Done restart(Context& context, const MembersOptions& options);

@@ -106,6 +106,7 @@ Outcome<void> reinit_one(ClusterAction& action, const MembersOptions& options, c
   BootTime deadline = action.context.loop.after(from_seconds(options.timeout_s));
   wire::ReinitializeRequest request;
   request.force = options.force;
+  request.from_leader = options.from_leader;
   auto answer = action.send(*endpoint, "POST", "/reinitialize", wire::format_reinitialize_request(request),
                             from_seconds(std::min(options.timeout_s, 30.0)));
   if (!answer) return tl::unexpected(answer.error());
@@ -116,7 +117,7 @@ Outcome<void> reinit_one(ClusterAction& action, const MembersOptions& options, c
   auto after = action.wait_until(
       [&](const Sight& sight) {
         const MemberSight* member = sight.find(name);
-        if (member != nullptr && member->state != "streaming" && std::exchange(told, member->state) != member->state) {
+        if (member != nullptr && !member->replicates() && std::exchange(told, member->state) != member->state) {
           action.context.progress.phase(fmt::format("{} is {}", name, told));
         }
         return back_in(sight, name) && member->status->postmaster_start_time &&

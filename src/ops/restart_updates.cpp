@@ -28,7 +28,7 @@ void mark_outdated_members(const deploy::ProgramSurvey& survey, Sight& sight) {
 bool back_in(const Sight& sight, const std::string& name) {
   const MemberSight* member = sight.find(name);
   if (!member || !member->status) return false;
-  return sight.leader == name ? sight.leader_answers : member->state == "streaming";
+  return sight.leader == name ? sight.leader_answers : member->replicates();
 }
 
 void mark_outdated_postgres(ClusterAction& action) {

@@ -27,6 +27,7 @@ bool sync_mode(const Sight& sight) {
 std::string objection(const Sight& sight, const MemberSight& candidate) {
   if (!candidate.status) return fmt::format("{} is {}", candidate.name, candidate.state);
   if (candidate.status->tags.nofailover) return fmt::format("{} has the tag nofailover", candidate.name);
+  if (!candidate.status->tags.may_lead()) return fmt::format("{} has a failover_priority below 1", candidate.name);
   if (!candidate.status->replica) return fmt::format("PostgreSQL on {} is {}", candidate.name, candidate.state);
   // Who streams comes to the leader's timeline, and gets the rest when writes stop; the leader judges whether it would in time.
   const MemberSight* leader = sight.leader_sight();
@@ -231,7 +232,7 @@ Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& op
     auto follows = action.wait_until(
         [&](const Sight& sight) {
           const MemberSight* member = sight.find(from);
-          return member != nullptr && member->state == "streaming" && sight.leader == after->leader;
+          return member != nullptr && member->replicates() && sight.leader == after->leader;
         },
         std::max(deadline, context.loop.after(10s)));
     if (!follows) return give_up(Exit::partly, fmt::format("{} is the leader, but {} is not following it yet", *after->leader, from), action.status_command());

@@ -138,7 +138,7 @@ Outcome<void> Action::watch_return(const std::vector<std::string>& names) {
     std::erase_if(waiting, [&](const std::string& name) {
       const MemberSight* member = full.sight.find(name);
       bool leads = full.sight.leader == name && full.sight.leader_answers;
-      bool follows = member && full.sight.leader && member->state == "streaming" && !full.sight.soon_in_sync(*member);
+      bool follows = member && full.sight.leader && member->replicates() && !full.sight.soon_in_sync(*member);
       if (leads || follows)
         tell(fmt::format("{} has rejoined: {}", name, leads ? "it is the leader" : "it streams from " + *full.sight.leader));
       const bool kept = member && member->kept_back();

@@ -43,7 +43,7 @@ ClusterNews ApiFollower::follow(const std::string& body, pool::Moment now) {
     one.name = member.name;
     one.host = member.host;
     one.port = member.port.value_or(5432);
-    one.running = member.state == "running" || member.state == "streaming" || (member.is_leader() && member.state == "in archive recovery");
+    one.running = member.state == "running" || member.state == "streaming" || member.state == "in archive recovery";
     one.role = member.role;
     one.state = member.state;
     one.timeline = member.timeline.value_or(0);

@@ -228,6 +228,7 @@ ConfigReading read_object(const js::object& object, const DynamicConfig& base) {
            "a non-negative integer");
   f.seconds({"primary_start_timeout", "master_start_timeout"}, c.primary_start_timeout, base.primary_start_timeout, 0s);
   f.seconds({"primary_stop_timeout", "master_stop_timeout"}, c.primary_stop_timeout, base.primary_stop_timeout, 0s);
+  f.seconds({"primary_race_backoff"}, c.primary_race_backoff, base.primary_race_backoff, 0s);
   f.sync_mode("synchronous_mode", c.synchronous_mode, base.synchronous_mode);
   f.boolean("synchronous_mode_strict", c.synchronous_mode_strict, base.synchronous_mode_strict);
   f.number("synchronous_node_count", c.synchronous_node_count, base.synchronous_node_count, 0, 1000,

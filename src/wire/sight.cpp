@@ -6,6 +6,7 @@
 #include <map>
 
 #include "base/text.h"
+#include "model/tags.h"
 
 namespace pgdba::wire {
 
@@ -126,10 +127,13 @@ void find_setting_problems(Sight& sight) {
 }
 
 void find_standby_leader_problems(Sight& sight, const MemberSight& leader) {
+  // The member's own restore_command does not read the remote primary's archive.
+  const bool own_archive = leader.status && leader.status->pgdba && leader.status->pgdba->remote_source.empty();
+  const bool restores = leader.state == "in archive recovery" && !own_archive;
   if (!sight.leader_answers) {
     sight.problems.push_back(
         fmt::format("the standby leader {} does not accept clients{}", leader.name, outage_details(leader)));
-  } else if (leader.state != "streaming" && leader.state != "in archive recovery") {
+  } else if (leader.state != "streaming" && !restores) {
     sight.problems.push_back(fmt::format("the standby leader {} receives no WAL from the remote primary", leader.name));
   }
 }
@@ -152,14 +156,15 @@ void find_problems(Sight& sight) {
   for (const MemberSight& member : sight.members) {
     if (member.status && runs_as_primary(*member.status)) primaries.push_back(member.name);
     if (sight.leader && member.name == *sight.leader) continue;
-    bool streams = member.state == "streaming" || (member.state == "running" && !member.status);
+    const bool runs = member.state == "running" || member.state == "in archive recovery";
+    bool streams = member.replicates() || (runs && !member.status);
     if (member.status && runs_as_primary(*member.status)) {
       sight.problems.push_back(fmt::format("{} runs as primary without the leader lock", member.name));
-    } else if (member.status && member.state == "running") {
+    } else if (runs && !streams) {
       sight.problems.push_back(fmt::format("{} is running but not streaming", member.name));
     } else if (!streams) {
       sight.problems.push_back(fmt::format("{} is {}{}", member.name, member.state, outage_details(member)));
-    } else if (timeline && member.timeline && *member.timeline != *timeline) {
+    } else if (timeline && member.timeline && *member.timeline != *timeline && member.state != "in archive recovery") {
       sight.problems.push_back(
           fmt::format("{} is on timeline {}, the leader on {}", member.name, *member.timeline, *timeline));
     }
@@ -245,6 +250,10 @@ const ClusterReport* best_report(const std::vector<MemberAnswers>& answers) {
   return best;
 }
 
+bool MemberSight::replicates() const {
+  return state == "streaming" || (state == "in archive recovery" && status && model::is_nostream(status->tags));
+}
+
 const MemberSight* Sight::find(std::string_view name) const {
   auto found = std::ranges::find(members, name, [](const MemberSight& m) { return std::string_view(m.name); });
   return found == members.end() ? nullptr : &*found;
@@ -266,8 +275,14 @@ std::vector<std::string> Sight::names() const {
   return out;
 }
 
+bool Sight::may_be_synchronous(const MemberSight& member) const {
+  if (!member.status || !model::may_be_synchronous(member.status->tags)) return false;
+  const MemberSight* relay = find(model::replicates_from(member.status->tags));
+  return relay == nullptr || relay->name == leader || relay->name == member.name || !relay->replicates();
+}
+
 bool Sight::soon_in_sync(const MemberSight& member) const {
-  if (member.in_sync() || member.state != "streaming" || !member.status || member.status->tags.nosync) return false;
+  if (member.in_sync() || member.state != "streaming" || !may_be_synchronous(member)) return false;
   return std::ranges::any_of(members, [](const MemberSight& other) { return other.role == "quorum_standby"; });
 }
 

@@ -45,6 +45,7 @@ struct MemberSight {
   bool expected = true;
   // The leader counts on it: every acknowledged write is on enough such members.
   [[nodiscard]] bool in_sync() const { return role == "quorum_standby" || role == "sync_standby"; }
+  [[nodiscard]] bool replicates() const;  // streams, or replays the archive because of the nostream tag
   [[nodiscard]] bool kept_back() const { return status && status->pgdba && status->pgdba->situation_name == kKeptBack; }
 };
 
@@ -69,6 +70,7 @@ struct Sight {
   [[nodiscard]] bool standby_cluster() const;       // the leader is a standby leader
   [[nodiscard]] std::string remote_source() const;  // see PgdbaStatus; empty also under Patroni
   [[nodiscard]] std::vector<std::string> names() const;
+  [[nodiscard]] bool may_be_synchronous(const MemberSight& member) const;  // by its tags; not in a cascade
   // Quorum mode, and a replica that streams but is not counted on yet: it soon will be.
   [[nodiscard]] bool soon_in_sync(const MemberSight& member) const;
 };

@@ -43,7 +43,8 @@ Task<RestAnswer> Api::reinitialize(const Call& call) {
   if (node_.believes_leader() && !clones_remote) co_return RestAnswer{503, "I am the leader, can not reinitialize", false};
   const model::ClusterView* view = node_.cluster();
   if (view == nullptr || !view->leader) co_return RestAnswer{503, "Cluster has no leader, can not reinitialize", false};
-  auto answer = co_await node_.operate(ha::Request::Kind::reinitialize, request->force, node_.now() + 2s);
+  const auto kind = request->from_leader ? ha::Request::Kind::reinitialize_from_leader : ha::Request::Kind::reinitialize;
+  auto answer = co_await node_.operate(kind, request->force, node_.now() + 2s);
   // A refusal comes at once. Otherwise the node leaves the synchronous set first, and goes on after this answer.
   if (!answer && answer.error().code == Errc::timeout) co_return RestAnswer{200, "reinitialize started", false};
   if (!answer) co_return RestAnswer{503, answer.error().text, false};

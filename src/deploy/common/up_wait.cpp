@@ -145,7 +145,7 @@ Outcome<void> Waiting::replicas() {
     const Sight& sight = full_.sight;
     return sight.leader_answers && sight.members.size() >= cluster().nodes.size() &&
            std::ranges::all_of(sight.members, [&](const MemberSight& member) {
-             return sight.leader == member.name || member.state == "streaming" || member.kept_back();
+             return sight.leader == member.name || member.replicates() || member.kept_back();
            });
   });
 }

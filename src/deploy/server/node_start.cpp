@@ -74,7 +74,7 @@ Outcome<void> wait_for_own_postgres(Context& context, const node::NodeFile& node
     if (self == nullptr || !self->status) return fail(Errc::unavailable, "its agent is not responding");
     superseded = wire::site_status_of(sight).text("role") == "superseded";
     if (superseded) return {};
-    if (sight.leader == self->name ? sight.leader_answers : self->state == "streaming" || self->kept_back()) return {};
+    if (sight.leader == self->name ? sight.leader_answers : self->replicates() || self->kept_back()) return {};
     if (!sight.leader) return fail(Errc::unavailable, "the cluster has no leader");
     return fail(Errc::unavailable, self->state == "running" ? "it is not streaming" : "its state is " + self->state);
   });

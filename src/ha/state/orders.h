@@ -27,6 +27,7 @@ struct Orders {
   std::optional<Shutdown> shutdown;  // of this agent
   Restart restart;
   std::optional<uint64_t> reinitialize;
+  bool from_leader = false;               // of that request
   std::optional<uint64_t> reinitialized;  // the view of the step that answers it still shows this request
   Recovery recovery;
   bool under_way = false;  // in pause: this member has a part in a switchover, restart or re-making that is not over

@@ -54,6 +54,22 @@ struct Rejoining {
   MissingWal missing_wal;
 };
 
+// Sources other than the leader.
+struct Sources {
+  std::string relay;                        // the member to stream from; empty: the leader
+  BootTime usable_at{};                     // when etcd last showed it as usable
+  BootTime connect_by{};                    // it has failed if nothing streams by then
+  std::pair<std::string, BootTime> failed;  // a relay that is avoided, and until when
+  std::pair<Lsn, BootTime> progress;        // the end of local WAL, and since when more has been available
+  std::string cloned_replica;               // the source of the last clone, until that copy replicates
+};
+
+struct RaceBackoff {
+  BootTime since{};  // when the leader key was first missing
+  BootTime advanced_at{};
+  Lsn position;
+};
+
 struct SlotUpkeep {
   Slots planner;
   BootTime given_at{};                                       // the last SyncSlots

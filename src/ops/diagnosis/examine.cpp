@@ -50,7 +50,7 @@ void close_doors(Examination& seen) {
 // For any other member, `pgdba status` already reports a problem.
 bool should_accept_connections(const Sight& sight, const MemberSight& member) {
   if (sight.leader == member.name) return sight.leader_answers;
-  return member.state == "streaming" && (!member.status->pgdba || member.status->pgdba->gate_open);
+  return member.replicates() && (!member.status->pgdba || member.status->pgdba->gate_open);
 }
 
 void ask_members(Context& context, Examination& seen, const Commands& commands, bool has_password, Duration patience) {

@@ -69,7 +69,7 @@ Outcome<void> PasswordRotator::check_cluster(const Secret& rest_password) {
     for (const MemberSight& member : checks_.status().members) {
       if (!member.status) continue;
       if (const auto step = checks_.agent_step(member, rest_password); !step) return tl::unexpected(step.error());
-      if (checks_.status().leader != member.name && member.state != "streaming")
+      if (checks_.status().leader != member.name && !member.replicates())
         return fail(Errc::unavailable, member.name + " is not streaming; wait for it, or stop it");
     }
     return {};

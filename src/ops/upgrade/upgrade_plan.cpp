@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "model/tags.h"
 #include "ops/standby_cluster.h"
 #include "ops/upgrade/upgrade_session.h"
 #include "os/files.h"
@@ -40,7 +41,8 @@ Outcome<std::string> choose_kept_member(const UpgradeSession& session) {
   if (sight.members.size() < 3) return std::string();
   const auto importance = [&](const MemberSight& member) {
     const model::Tags tags = member.status ? member.status->tags : model::Tags();
-    return std::tuple(member.name == sight.leader, !tags.nosync, tags.may_lead(), tags.failover_priority);
+    return std::tuple(member.name == sight.leader, model::may_be_synchronous(tags), tags.may_lead(),
+                      tags.failover_priority);
   };
   return std::ranges::min_element(sight.members.rbegin(), sight.members.rend(), {}, importance)->name;
 }
@@ -100,7 +102,7 @@ Outcome<void> plan_upgrade(UpgradeSession& session) {
     }
     session.add_warnings(*checked);
     record.to = static_cast<int>(checked->integer("to"));
-    record.members[member.name] = {checked->text("bin_dir"), !member.status->tags.nosync};
+    record.members[member.name] = {checked->text("bin_dir"), model::may_be_synchronous(member.status->tags)};
   }
   std::string text;
   for (const auto& [message, names] : failures) text += fmt::format("\n  {}: {}", join(names, ", "), message);

@@ -17,7 +17,7 @@ std::string awaited_member(const Sight& sight, int major, const std::vector<std:
     const bool leads = member.name == sight.leader;
     if (!leads && std::ranges::count(names, member.name) == 0) continue;
     const bool runs = member.status && member.status->server_version.value_or(0) / 10000 == major;
-    if (runs && (leads || (member.state == "streaming" && !sight.soon_in_sync(member)))) continue;
+    if (runs && (leads || (member.replicates() && !sight.soon_in_sync(member)))) continue;
     const std::string cause = member.status && member.status->pgdba ? member.status->pgdba->failure : "";
     return fmt::format("waiting for {} ({})", member.name, cause.empty() ? member.state : cause);
   }
@@ -28,8 +28,8 @@ std::string awaited_member(const Sight& sight, int major, const std::vector<std:
 bool awaits_synchronous_standby(const Sight& sight, const wire::JsonValue& config) {
   const auto reading = wire::parse_dynamic_config(wire::format_json_value(config));
   if (!reading || reading->config.synchronous_mode == model::SyncMode::off) return false;
-  const auto eligible = [](const MemberSight& member) {
-    return member.state == "streaming" && member.status && !member.status->tags.nosync;
+  const auto eligible = [&](const MemberSight& member) {
+    return member.state == "streaming" && sight.may_be_synchronous(member);
   };
   return std::ranges::any_of(sight.members, eligible) && std::ranges::none_of(sight.members, &MemberSight::in_sync);
 }

@@ -140,7 +140,7 @@ std::string ha_conf(const Settings& settings, const FileInputs& inputs, const Pg
   // A new timeline needs a new WAL file on each member, and clients would wait while 16 MB of zeros are written into it.
   if (config.awaits_timeline || (config.term != 0 && config.gate_closed)) set(out, "wal_init_zero", "off");
   // Only while it follows somebody: a promotion takes its number after all that an archive knows, too (R1).
-  if (config.upstream == PgConfig::Upstream::member) {
+  if (config.upstream == PgConfig::Upstream::member || config.upstream == PgConfig::Upstream::archive) {
     for (const auto& [name, value] : inputs.recovery) set(out, name, value);
   }
   if (config.upstream == PgConfig::Upstream::remote) {

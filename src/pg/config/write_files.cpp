@@ -129,7 +129,7 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   if (out.access_changed && serves && !settings.create_tablespace) {
     log::info("pg", "CREATE TABLESPACE is disabled (pg_tblspc: Permission denied): all nodes on this host would write to the same directory");
   }
-  if (config.upstream == PgConfig::Upstream::member || config.upstream == PgConfig::Upstream::remote) {
+  if (config.upstream != PgConfig::Upstream::none && config.upstream != PgConfig::Upstream::frozen) {
     if (auto removed = remove_history_stubs(layout); !removed) return tl::unexpected(removed.error());
   }
   return out;

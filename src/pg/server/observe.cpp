@@ -321,6 +321,7 @@ Task<void> Observer::Impl::conclude_standby(RawAnswers& raw, const std::optional
   }
   if (raw.receiver_streams && answers.streaming_timeline != 0) learned.received_timeline = answers.streaming_timeline;
 
+  const bool restored = answers.has_archive && !raw.receiver_streams && answers.replay_lsn > raw.receive_lsn;  // perhaps on a later timeline
   answers.wal_exhausted = learned.exhausted;
   answers.starved = learned.drained && *learned.drained == at;
   if (learned.drained && *learned.drained == at) {
@@ -328,7 +329,7 @@ Task<void> Observer::Impl::conclude_standby(RawAnswers& raw, const std::optional
     answers.flush_lsn = answers.replay_lsn;
     auto timeline = co_await replayed_timeline(at, deadline);
     answers.timeline = timeline.value_or(0);
-  } else if (learned.received_timeline != 0) {
+  } else if (learned.received_timeline != 0 && !restored) {
     answers.timeline = timeline_at(last_files->histories->all, learned.received_timeline, answers.flush_lsn);
   } else if (learned.exhausted && raw.receive_lsn <= answers.replay_lsn) {
     auto timeline = co_await replayed_timeline(at, deadline);

@@ -142,6 +142,35 @@ TEST(Slots, of_a_former_primary_hold_no_rows_back) {
 }
 
 // An inactive physical slot that was no member's was dropped within a minute.
+TEST(Slots, of_a_cascaded_member_follow_its_key_and_hold_no_rows_on_the_leader) {
+  Server a;
+  a.cluster.leader = {"a", 1, 1, 0};
+  for (auto& [name, member] : a.cluster.members) {
+    member.value.state = model::PgState::running;
+    member.value.role = model::Role::replica;
+    member.value.replication_state = "streaming";
+    member.value.timeline = 1;
+    member.value.xlog_location = Lsn{500 * kMb + 8};
+  }
+  a.cluster.members["c"].value.tags.other["replicatefrom"] = R"("b")";
+  a.step();
+  EXPECT_EQ(a.step().advance, (std::map<std::string, Lsn>{{"c", Lsn{500 * kMb + 8}}}));
+  a.slot("b").holds_rows = a.slot("c").holds_rows = true;
+  EXPECT_EQ(a.step().drop, std::vector<std::string>{"c"});
+}
+
+TEST(Slots, that_are_logical_are_not_copied_behind_a_nostream_member) {
+  Server a;
+  a.standby();
+  a.config.slots["app"] = {true, "shop", "pgoutput", false};
+  a.cluster.status = {model::Status{Lsn{}, {{"app", Lsn{900 * kMb}}}, {"a", "b", "c"}}, 1, 1, 0};
+  a.cluster.members["a"].value.tags.other["replicatefrom"] = R"("b")";
+  EXPECT_TRUE(a.step().copy.contains("app"));
+  a.cluster.members["b"].value.tags.other["nostream"] = "true";
+  EXPECT_TRUE(a.step().copy.empty());
+  EXPECT_EQ(a.names(), "c");
+}
+
 TEST(Slots, of_others_are_left_alone) {
   Server a;
   a.slot("barman");
