@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "model/tags.h"
 #include "world.h"
 
 namespace pgdba::sim {
@@ -162,7 +163,7 @@ void Checkers::on_replace(int member, int source) {
   if (world_.remote_site) world_.remote_site->on_replace(member, source);
   const auto& sync = world_.etcd.state().sync;
   // "Leader only" is one copy by its meaning; two members cannot keep two others.
-  const auto able = std::ranges::count_if(world_.plan.tags, [](const model::Tags& tags) { return !tags.nosync; });
+  const auto able = std::ranges::count_if(world_.plan.tags, model::may_be_synchronous);
   if (!counts_copies() || able < 3 || !sync || sync->value.standbys.empty()) return;
   const Wal& wal = world_.node(member).pg.dir.wal;
   auto newest = std::find_if(wal.rbegin(), wal.rend(), [this](RecordId id) { return world_.records[id].acknowledged; });

@@ -170,6 +170,12 @@ const std::map<std::string_view, Recipe> kRecipes = {
               calm(plan, random);
               plan.readers = 6;
             }}},
+    {"g9", {SyncMode::quorum, {Kind::isolate_member, Kind::power_loss}, 4s,
+            [](Plan& plan, Random& random) {
+              calm(plan, random);
+              plan.readers = 6;
+            }}},
+    {"r5", {SyncMode::quorum, {Kind::switchover, Kind::power_loss}, 6s, calm}},
     {"g4", {SyncMode::quorum, {Kind::kill_postmaster, Kind::crash_backend, Kind::cut_members, Kind::stop_outside, Kind::isolate_member, Kind::power_loss}, 1500ms,
             [](Plan& plan, Random&) {
               faster_clients(plan);
@@ -234,6 +240,7 @@ const std::vector<Focus>& focuses() {
       {"c1", 40}, {"c2", 40}, {"c3", 60}, {"c4", 40}, {"c5", 100},
       {"q1", 40}, {"q2", 40}, {"q3", 40}, {"q4", 40}, {"q5", 40}, {"q6", 40}, {"q7", 40},
       {"f1", 20}, {"f2", 20}, {"f3", 20}, {"f4", 20}, {"f5", 20}, {"f6", 20},
+      {"g9", 40}, {"r5", 40, true},
       {"t1", 60}, {"t2", 60}, {"t3", 20}, {"t4", 20},
   };
   return all;

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "base/text.h"
+#include "cascades.h"
 #include "etcd_keys.h"
 #include "failsafe.h"
 #include "sim/upgrade/run.h"
@@ -29,7 +30,7 @@ constexpr const char* kUsage =
     "  --seed S        replay one seed with its trace\n"
     "  --jobs J        threads (default: one per processor)\n"
     "  --mutate RULE   switch one rule of ha/rules.h or pool/rules.h off\n"
-    "  --focus RULE    the directed schedule for RULE (of ha/rules.h, \"pool\", \"failsafe\" or \"recovery\")\n"
+    "  --focus RULE    the directed schedule for RULE (of ha/rules.h, \"cascades\", \"pool\", \"failsafe\" or \"recovery\")\n"
     "  --minimise      with --seed: leave out the faults that the violation does not need\n"
     "  --safety-only   judge A and B only, not C and D\n"
     "  --poolers       most seeds also have clients that go through real poolers (src/pool)\n"
@@ -121,7 +122,7 @@ bool parse(int argc, char** argv, Arguments& arguments) {
         arguments.options.pool_rules.*(*pool) = false;
         continue;
       }
-      if ((rule == pgdba::sim::kStandbyFocus || rule == pgdba::sim::kFailsafeFocus || rule == pgdba::sim::kPoolFocus || rule == pgdba::sim::kRecoveryFocus) && word == "--focus") {
+      if ((rule == pgdba::sim::kCascadeFocus || rule == pgdba::sim::kStandbyFocus || rule == pgdba::sim::kFailsafeFocus || rule == pgdba::sim::kPoolFocus || rule == pgdba::sim::kRecoveryFocus) && word == "--focus") {
         arguments.options.focus = rule;
         continue;
       }

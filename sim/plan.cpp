@@ -1,5 +1,6 @@
 #include "plan.h"
 
+#include "cascades.h"
 #include "failsafe.h"
 #include "focus.h"
 #include "remote_site.h"
@@ -282,6 +283,13 @@ static void focus_on_recovery(Plan& plan, Random& random) {
 }
 
 Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
+  if (focus == kCascadeFocus) {
+    Plan ordinary = draw_plan(seed, "", poolers);
+    ordinary.focus = focus;
+    draw_cascades(ordinary);
+    ordinary.focus.clear();
+    return ordinary;
+  }
   if (focus == kStandbyFocus) {
     Plan ordinary = draw_plan(seed, "", false);
     ordinary.focus = focus;
@@ -318,6 +326,7 @@ Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
   } else {
     apply_focus(plan, random);
   }
+  draw_cascades(plan);
   draw_remote_site(plan);
   std::stable_sort(plan.faults.begin(), plan.faults.end(), [](const Fault& a, const Fault& b) { return a.at < b.at; });
   return plan;
@@ -333,6 +342,7 @@ std::string describe(const Plan& plan) {
   if (plan.backup_on >= 0) text += fmt::format(", {} has a restored backup", static_cast<char>('a' + plan.backup_on));
   for (size_t i = 0; i < plan.tags.size(); ++i) {
     if (plan.tags[i].nofailover) text += fmt::format(", {} nofailover", static_cast<char>('a' + i));
+    for (const auto& [tag, value] : plan.tags[i].other) text += fmt::format(", {} {} {}", static_cast<char>('a' + i), tag, value);
     if (plan.tags[i].nosync) text += fmt::format(", {} nosync", static_cast<char>('a' + i));
   }
   return text;

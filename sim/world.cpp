@@ -3,7 +3,9 @@
 #include <algorithm>
 
 #include "beginning.h"
+#include "cascades.h"
 #include "loss.h"
+#include "model/tags.h"
 
 namespace pgdba::sim {
 
@@ -229,11 +231,11 @@ bool World::settled(std::string* missing) {
     }
     if (each->index == owner) continue;
     if (pg.dir.kind != model::DataDir::present) return no(fmt::format("{}: data directory: {}", each->name, pg.dir.why));
-    if (!pg.streams_from(owner)) return no(fmt::format("{} does not stream from {}", each->name, name(owner)));
+    if (std::string why = misplaced_standby(*this, each->index); !why.empty()) return no(std::move(why));
     if (common_prefix(pg.dir.wal, primary.dir.wal) < pg.dir.wal.size()) return no(each->name + " has other records than the primary");
-    if (pg.dir.wal.size() + 200 < primary.dir.wal.size()) return no(each->name + " lags");
+    if (pg.dir.wal.size() + 200 < primary.dir.wal.size() && !model::is_nostream(each->tags)) return no(each->name + " lags");
     if (!pg.takes_clients()) return no(fmt::format("the gate of {} is closed", each->name));
-    if (!each->tags.nosync) eligible.insert(each->name);
+    if (model::may_be_synchronous(each->tags) && pg.streams_from(owner)) eligible.insert(each->name);
   }
   const auto& config = state.config;
   if (!config) return no("the config key is missing");
