@@ -11,6 +11,7 @@ import sys
 
 DESIGN = "docs/design/failover.md"
 LEASE_DESIGN = "docs/design/replica-lease.md"
+STANDBY_DESIGN = "docs/design/standby-cluster.md"
 FAILSAFE_DESIGN = "docs/design/failsafe.md"
 RECOVERY_DESIGN = "docs/design/transaction-recovery.md"
 UPGRADE_DESIGN = "docs/design/upgrade.md"
@@ -113,7 +114,7 @@ def check_comments(repository, name, rules):
 
 def problems(root):
     repository = Repository(root)
-    designs = "".join(map(repository.text, (DESIGN, LEASE_DESIGN, FAILSAFE_DESIGN, RECOVERY_DESIGN, UPGRADE_DESIGN)))
+    designs = "".join(map(repository.text, (DESIGN, LEASE_DESIGN, STANDBY_DESIGN, FAILSAFE_DESIGN, RECOVERY_DESIGN, UPGRADE_DESIGN)))
     rules = set(re.findall(r"^(?:- \*\*|\| )([A-Z]\d+[a-z]?)(?:\*\*| \|)", designs, re.M))
     for switch in re.findall(r'^\s*\{"(\w+)", &Rules::', repository.text("src/ha/rules.cpp"), re.M):
         if switch.upper() not in rules:
