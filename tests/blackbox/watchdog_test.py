@@ -8,6 +8,7 @@ import pytest
 
 from callbacks_test import servers, site  # noqa: F401
 from harness.hooks import Member, members, signal_etcd
+from harness.servers import http
 from harness.waiting import stays, wait_until
 
 pytestmark = pytest.mark.timeout(500)
@@ -89,11 +90,21 @@ def test_only_a_failed_agent_lets_the_watchdog_expire(servers):  # noqa: F811
     received(one, "Ctimeout=15\n1+")
 
 
+def test_keepalives_continue_in_failsafe_mode(servers):  # noqa: F811
+    one, _ = members(servers, 2, watchdog={"mode": "required"}, failsafe_mode=True)
+    wait_until("the failsafe key", 60, lambda: "m2" in http(f"http://127.0.0.1:{one.agent.rest}/failsafe")[1])
+    serves_without_etcd(one)
+
+
 def test_keepalives_continue_under_the_replica_lease(servers):  # noqa: F811
     one, _ = members(servers, 2, watchdog={"mode": "required"}, synchronous_mode="quorum", failure_timeout=4)
     servers.said("m1", "a silent leader is now replaced", 60)
     wait_until("the replica lease", 60, lambda: servers.status("m1")["pgdba"]["support_ms"])
-    signal_etcd(servers, signal.SIGSTOP)
+    serves_without_etcd(one)
+
+
+def serves_without_etcd(one):
+    signal_etcd(one.site, signal.SIGSTOP)
     stays("the watchdog is armed", 15, lambda: "V" not in one.device.read_text())
     received(one, re.escape(one.device.read_text()) + "[^V]*1")
     one.sql("create table t ()")
