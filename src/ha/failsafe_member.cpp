@@ -60,7 +60,7 @@ bool Core::Impl::missing_from_failsafe_key(const std::string& name) const {
   return config().failsafe_mode && c().failsafe && !c().failsafe->value.empty() && !c().failsafe->value.contains(name);
 }
 
-// Why this member must not compete for the lock in asynchronous mode; empty if it can.
+// Why this member must not compete in an election without frozen voters; empty if it can.
 std::string Core::Impl::failsafe_race_obstacle() {
   if (!config().failsafe_mode || !c().failsafe) return {};
   const bool unlisted = missing_from_failsafe_key(self.name) && rules.f3_listed_members_only;
@@ -85,7 +85,7 @@ bool Core::Impl::waits_for_failsafe_leader() {
   if (bound_by_consent()) {
     obstacle = "no leader: waiting for this member's failsafe consent to expire";
     wake(consent.until);
-  } else if (!sync_wanted() || !sync_active()) {
+  } else if (!sync_wanted() || !sync_active() || mixed.termless) {
     obstacle = failsafe_race_obstacle();
   }
   if (!obstacle.empty()) start_standby(obstacle);

@@ -102,14 +102,11 @@ class FailsafeCluster(MixedCluster):
         """The consumers of both declared slots proceed on the primary, and the replica's copies follow."""
         self.sql("a", "create table if not exists filler as select 1")
         target = self.sql("a", "select pg_current_wal_lsn()")[0]
-        for _ in range(4):  # physical slots advance in steps of 16 MB
-            self.sql("a", "select pg_switch_wal()")
-            self.sql("a", "checkpoint")
+        self.sql("a", "select pg_switch_wal()")
         for slot in SLOTS:
             self.sql("a", f"select pg_replication_slot_advance('{slot}', pg_current_wal_flush_lsn())")
 
         def advanced():
-            self.sql(replica, "checkpoint")
             return self.sql(replica, f"select count(*) from pg_replication_slots where slot_name in {tuple(SLOTS)} "
                                      f"and coalesce(confirmed_flush_lsn, restart_lsn) >= '{target}'")[0] == "2"
         wait_until("the slots advance", 60, advanced, every=0.5)
@@ -118,12 +115,13 @@ class FailsafeCluster(MixedCluster):
 @pytest.fixture
 def start(program, folder):
     with contextlib.ExitStack() as stack:
-        def started(names, release=None, patroni="", ttl=TTL, **dynamic):
+        def started(names, release=None, patroni="", ttl=TTL, slots=None, **dynamic):
             agents = {name: "patroni" if name in patroni else "pgdba" for name in names}
             cluster = stack.enter_context(FailsafeCluster(folder, release, agents, ttl=ttl, **dynamic))
             stack.callback(lambda: print(*(f"--- {name}\n{agent.tail(40)}" for name, agent in cluster.agents.items())))
             cluster.wait_listed(names)
-            if "slots" in dynamic:
+            if slots:  # a replica cannot copy a logical slot that is older than its base backup
+                cluster.configure({"slots": slots})
                 copied = f"select count(*) from pg_replication_slots where slot_name in {tuple(SLOTS)}"
                 wait_until("b has the slots", 90, lambda: cluster.sql("b", copied)[0] == "2", every=0.5)
                 cluster.wait_ready()
@@ -153,7 +151,7 @@ def test_a_synchronous_cluster_serves_without_etcd(start, names, failure_timeout
 
 
 def test_a_replica_restarts_while_only_the_leader_lacks_etcd(start):
-    cluster = start("ab", ttl=12, retry_timeout=4, loop_wait=4, synchronous_mode=True)
+    cluster = start("ab", ttl=20, loop_wait=14, synchronous_mode=True)
     with cluster.pooled_writes("cluster_api") as journal, cluster.outage("disconnect_leader"):
         code, text = http(cluster.url("b") + "/recovery", "POST", "", seconds=30)
         assert code == 409 and "failsafe mode" in text

@@ -31,8 +31,9 @@ class MixedCluster(PatroniCluster):
         self.replication_auth = replication_auth
         self.folder, self.scope, self.kinds, self.names = str(folder), scope, dict(agents), list(agents)
         self._own("")
-        root = subprocess.run([tree.TOOL, "path", release], capture_output=True, text=True, check=True).stdout.strip()
-        shutil.copytree(f"{root}/usr/lib/python3/dist-packages/patroni", f"{self._own('python')}/patroni")
+        if release:  # None: all members run pgdba
+            root = subprocess.run([tree.TOOL, "path", release], capture_output=True, text=True, check=True).stdout.strip()
+            shutil.copytree(f"{root}/usr/lib/python3/dist-packages/patroni", f"{self._own('python')}/patroni")
         self.environment = {**os.environ, "PYTHONPATH": f"{self.folder}/python", "HOME": self.folder}
         self.program = shutil.copy(PROGRAM, self.folder)
         self.etcd = Etcd(self._own("etcd"), members=1, user=self.USER)
