@@ -1,4 +1,5 @@
 """docs/migrate.md with real Patroni 4: the move and its reversal under load, and the loss of the leader at each stage."""
+import json
 import time
 
 import pytest
@@ -7,6 +8,7 @@ from harness.journal import Journal, same_everywhere
 from harness.manual import DOCS
 from harness.mixed import SLOTS, MixedCluster
 from harness.promises import promise
+from harness.servers import http
 from harness.timing import record_time
 from harness.waiting import stays, wait_until
 
@@ -143,6 +145,20 @@ def test_loss_of_the_leader_at_each_stage(folder, tree13, mode):
         if mode:
             verdict.check(at_least=100)
         wait_until("all members have the same rows", 60, lambda: same_everywhere(cluster.endpoints))
+
+
+@pytest.mark.parametrize("mode", [False, True], ids=["async", "priority"])
+def test_manual_failover_to_a_lagging_member_without_a_leader(folder, tree13, mode):
+    with MixedCluster(folder, tree13, {"db1": "pgdba", "db2": "pgdba"}, ttl=10, maximum_lag_on_failover=1, synchronous_mode=mode) as cluster:
+        cluster.agents["db2"].stop(60)
+        cluster.sql("db1", "create table missed as select generate_series(1, 1000)")
+        stays("the leader has time to publish its position", 10, lambda: cluster.leader() == "db1", every=1)
+        cluster.kill_node("db1")
+        cluster.start_agent("db2")
+        reason = "only db1 can become the leader" if mode else "replication lag is too high"
+        wait_until(reason, 90, lambda: reason in cluster.status("db2")["pgdba"]["situation"], every=0.5)
+        status, text = http(cluster.url("db2") + "/failover", "POST", json.dumps({"candidate": "db2"}), seconds=60)
+        assert (status, cluster.leader()) == ((412, None) if mode else (200, "db2")), text
 
 
 @pytest.mark.parametrize("source_kind, standby_kind", [("patroni", "pgdba"), ("pgdba", "patroni")])
