@@ -78,8 +78,11 @@ Result<std::shared_ptr<const Histories>> KnownHistories::read(const Layout& layo
   const bool same = std::ranges::equal(
       *files, before->files, [](const auto& x, const auto& y) { return x.second.history == y.second.history; });
   std::shared_ptr<const Histories> histories = same ? before->histories : gather(*files);
+  // pg_rewind creates a file long before it writes the contents, which does not change the directory.
+  const bool complete = std::ranges::all_of(
+      *files, [](const auto& file) { return file.second.stamp && !file.second.history->ends.empty(); });
   lock.lock();
-  last_ = std::make_shared<const Reading>(Reading{folder, std::move(*files), histories});
+  last_ = std::make_shared<const Reading>(Reading{complete ? folder : std::nullopt, std::move(*files), histories});
   return histories;
 }
 

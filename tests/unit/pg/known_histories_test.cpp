@@ -38,6 +38,15 @@ TEST_F(Remembered, NoChangeIsMissedHoweverSoonItComes) {
   EXPECT_EQ(read()->all.back().timeline, 58U);
 }
 
+// A rewound member saw its new timeline begin at position 0, and refused to stream.
+TEST_F(Remembered, AFileThatIsFilledLaterIsReadAgain) {
+  ASSERT_TRUE(os::write_durably(history_path(layout, 2), ""));
+  std::this_thread::sleep_for(100ms);
+  EXPECT_EQ(read()->starts.at(2), Lsn{});
+  write(2, "0/10");
+  EXPECT_EQ(read()->starts.at(2), Lsn{0x10});
+}
+
 TEST_F(Remembered, FilesThatSayTheSameAreNotGatheredAgain) {
   write(2, "0/10");
   const auto first = read();
