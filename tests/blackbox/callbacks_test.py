@@ -103,6 +103,14 @@ def test_another_member_leads_when_pre_promote_fails(servers, mode):
     assert "pre_promote exited with code 1" in str(servers.status(first.name)["pgdba"]["warnings"])
 
 
+def test_a_switchover_that_pre_promote_cancels_is_not_reported_as_successful(servers):
+    one, two = members(servers, 2, synchronous_mode="quorum")
+    two.flag("pre_promote.fails")
+    assert one.rest("switchover", "POST", leader="m1", candidate="m2") == 503
+    assert "pre_promote" in two.calls()
+    one.wait_role("primary")
+
+
 def test_a_slow_pre_promote_keeps_the_lock_and_ends_with_it(servers):
     one, two = members(servers, 2, synchronous_mode="quorum", ttl=8)
     flag = two.flag("pre_promote.hangs")

@@ -38,6 +38,14 @@ bool in_progress(const model::ClusterView& view) {
          view.leader->value == view.switchover->value.from;
 }
 
+// pre_promote or a required watchdog can still cancel the promotion of a new lock holder.
+bool awaits_promotion(const model::ClusterView& view, const std::string& leader_before) {
+  if (!view.leader || view.leader->value == leader_before || !view.term) return false;
+  const auto member = view.members.find(view.leader->value);
+  if (member == view.members.end() || !member->second.value.runs_pgdba()) return false;
+  return member->second.value.role != model::Role::primary && member->second.value.role != model::Role::standby_leader;
+}
+
 }  // namespace
 
 Task<RestAnswer> Api::switchover(const Call& call, bool is_switchover) {
@@ -97,7 +105,7 @@ Task<RestAnswer> Api::switchover(const Call& call, bool is_switchover) {
   while (node_.now() < started + patience) {
     view = node_.cluster();
     // A view from before our own write would say that the request has been dropped.
-    if (view->revision >= ordered_at) {
+    if (view->revision >= ordered_at && !awaits_promotion(*view, leader_before)) {
       if (auto verdict = wire::judge_progress(*request, leader_before, *view)) co_return with_reason(*verdict, *view, ordered_at);
     }
     co_await node_.changed(std::min(started + patience, node_.now() + 500ms));
