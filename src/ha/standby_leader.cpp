@@ -107,7 +107,8 @@ bool Core::Impl::resolve_divergence(const UpstreamHistory& source, WalRelation r
     d.state = why + ": " + obstacle;
     return false;
   }
-  return rewind_or_clone(why, relation == WalRelation::diverged);
+  if (relation == WalRelation::diverged) return rewind_or_clone(why, true);
+  return rewind_or_clone(why + ", which has a different timeline with the same number", false);
 }
 
 // Returns true if the data is being replaced because the source no longer has the next WAL segment.
