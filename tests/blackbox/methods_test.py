@@ -176,6 +176,25 @@ def test_point_in_time_recovery_survives_a_killed_agent(members):
     assert members.content("b2") == ["1", "2", "4"]
 
 
+def test_a_bootstrap_pauses_at_its_target_although_the_wal_raises_max_connections(members):
+    members.lead("a1", members.archiving)
+    members.write("a1")
+    backup = os.path.join(members.site.folder, "backup")
+    members.site.run(*members.basebackup("a1", backup).split(), "--wal-method=none")
+    members.configure("a1", postgresql={"parameters": {"max_connections": 130}})
+    wait_until("a restart is pending", 60, lambda: members.site.status("a1").get("pending_restart"))
+    members.send("a1", "POST", "restart", {"role": "primary"})
+    members.wait_role("primary", "a1")
+    members.write_around_restore_point()
+    recovery = {**members.restore, "recovery_target_name": "good", "recovery_target_action": "pause"}
+    method = {"command": members.script("restore", f'cp -a {backup}/. "$datadir"'), "recovery_conf": recovery}
+    members.launch("b1", members.archiving, {"method": "restore", "restore": method})
+    resume, = wait_until("recovery pauses", 90, lambda: re.findall("continue the bootstrap, run: (.*)", members.log("b1")))
+    members.site.run("sh", "-c", resume)
+    members.wait_role("primary", "b1")
+    assert members.content("b1") == ["1", "2"]
+
+
 def test_a_failed_bootstrap_leaves_no_cluster(members):
     copy = {"command": f"cp -a {members.archived_source()} {members.site.data('b1')}", "no_params": True}
     target = {**members.restore, "recovery_target_name": "good"}

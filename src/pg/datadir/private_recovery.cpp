@@ -101,12 +101,17 @@ class PrivateRecovery {
 
   // Returns true when the server has become a primary, and false when it has exited.
   Task<Result<bool>> run(RecoverySettings recovery, BootTime deadline) {
-    if (auto started = co_await start(std::move(recovery), deadline); !started)
-      co_return tl::unexpected(started.error());
+    if (auto started = co_await start(recovery, deadline); !started) co_return tl::unexpected(started.error());
     while (server_.loop().now() < deadline) {
       const auto exited = co_await process_->wait(server_.loop().after(100ms));
       read_log();
       if (exited) co_return false;
+      if (std::exchange(needs_higher_limits_, false)) {  // the next start takes them from pg_control
+        (void)process_->signal(SIGINT);
+        if (auto stopped = co_await process_->wait(deadline); !stopped) co_return tl::unexpected(stopped.error());
+        if (auto started = co_await start(recovery, deadline); !started) co_return tl::unexpected(started.error());
+        continue;
+      }
       // The pg_control of a backup shows a primary until recovery has begun.
       const auto pid_file = read_postmaster_pid(layout_);
       if (!pid_file || pid_file->status != "ready") continue;
@@ -157,6 +162,7 @@ class PrivateRecovery {
     log_offset_ = size;
     consistent_ = consistent_ || text.find("consistent recovery state reached") != std::string::npos;
     if (std::string line = first_fatal_line(text); !line.empty()) fatal_ = std::move(line);
+    needs_higher_limits_ = text.find("hot standby is not possible because of insufficient") != std::string::npos;
     if (text.find("pausing at the end of recovery") == std::string::npos) return;
     log::warning("pg",
                  "recovery is paused at its target; to continue the bootstrap, run: "
@@ -169,6 +175,7 @@ class PrivateRecovery {
   std::unique_ptr<net::Process> process_;
   int64_t log_offset_ = 0;
   bool consistent_ = false;
+  bool needs_higher_limits_ = false;
   std::string fatal_;
 };
 
