@@ -15,8 +15,7 @@ namespace pgdba::conf {
 namespace {
 
 constexpr auto File = PatroniKey::Place::file, Cluster = PatroniKey::Place::cluster, Both = PatroniKey::Place::both;
-constexpr auto Works = PatroniKey::Effect::works, None = PatroniKey::Effect::none,
-               Refused = PatroniKey::Effect::refused;
+constexpr auto Works = PatroniKey::Effect::works, None = PatroniKey::Effect::none;
 
 constexpr auto kKeys = std::to_array<PatroniKey>({
     {"ttl", Cluster, Works, "also below 20 s, down to 2 s, while no member runs Patroni"},

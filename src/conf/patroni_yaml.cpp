@@ -396,7 +396,7 @@ SettingsReading read_agent_settings(const std::vector<YamlSource>& sources, cons
   }
   if (!problems.idle.empty()) {
     std::ranges::sort(problems.idle);
-    problems.warnings.push_back(fmt::format("ignoring Patroni settings that are not supported yet: {}", join(problems.idle, ", ")));
+    problems.warnings.push_back(fmt::format("ignoring Patroni settings that have no effect: {}", join(problems.idle, ", ")));
   }
   out.errors = std::move(problems.errors);
   out.warnings = std::move(problems.warnings);

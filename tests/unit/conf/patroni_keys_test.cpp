@@ -66,7 +66,7 @@ TEST(PatroniKeys, the_table_is_true_of_the_file) {
       for (const std::string& line : list) said += line + "\n";
     }
     EXPECT_EQ(said.find(": unknown"), std::string::npos) << said;
-    const std::string idle = fmt::format("ignoring Patroni settings that are not supported yet: {}\n", key.path);
+    const std::string idle = fmt::format("ignoring Patroni settings that have no effect: {}\n", key.path);
     const bool has_none = key.in_file() && key.effect == PatroniKey::Effect::none && key.path != "bootstrap.users";
     EXPECT_EQ(said.find(idle) != std::string::npos, has_none) << key.path << "\n" << said;
     EXPECT_TRUE(key.in_file() || said.find("no effect here") != std::string::npos) << key.path << "\n" << said;

@@ -169,7 +169,7 @@ tags: {nofailover: true, failover_priority: 0, clonefrom: false, zone: a, rack: 
   EXPECT_EQ(all(r.warnings),
             "patroni.yml:30: bootstrap.dcs: postgresql.parameters.ratio: PostgreSQL has no setting of this name\n"
             "patroni.yml:30: bootstrap.dcs: postgresql.parameters.note: PostgreSQL has no setting of this name\n"
-            "ignoring Patroni settings that are not supported yet: log.loggers\n");
+            "ignoring Patroni settings that have no effect: log.loggers\n");
   EXPECT_EQ(r.settings.postgresql.config_dir, "/conf");
   const AgentSettings& s = r.settings;
   EXPECT_EQ(s.name_space, "/db/");
@@ -300,7 +300,7 @@ zzz: 1
       "`pgdba cluster config set ttl=…`\n"
       "patroni.yml:17: nam: unknown, ignored; did you mean name?\n"
       "patroni.yml:18: zzz: unknown, ignored\n"
-      "ignoring Patroni settings that are not supported yet: citus, postgresql.wal_e\n");
+      "ignoring Patroni settings that have no effect: citus, postgresql.wal_e\n");
 }
 
 TEST(PatroniYaml, the_watchdog_is_off_without_its_section) {
@@ -486,7 +486,7 @@ TEST(PatroniYaml, environment_wins_over_the_file) {
   EXPECT_EQ(r.settings.log.mode, 0600);
   EXPECT_EQ(all(r.warnings),
             "PATRONI_POSTGRESQL_DATADIR: unknown, ignored; did you mean PATRONI_POSTGRESQL_DATA_DIR?\n"
-            "ignoring Patroni settings that are not supported yet: PATRONI_KUBERNETES_NAMESPACE\n");
+            "ignoring Patroni settings that have no effect: PATRONI_KUBERNETES_NAMESPACE\n");
   auto bad = read_patroni(kSmall, {{"PATRONI_POSTGRESQL_LISTEN", "nowhere:x"}, {"PATRONI_RESTAPI_ALLOWLIST", "[a"}});
   EXPECT_EQ(bad.errors.size(), 1u);  // a variable that is no YAML is told first
   EXPECT_TRUE(bad.errors[0].starts_with("PATRONI_RESTAPI_ALLOWLIST")) << bad.errors[0];
