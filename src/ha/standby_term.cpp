@@ -93,7 +93,7 @@ void Core::Impl::demote_cluster() {
   observe(20ms);
   stop_if_hung();
   if (!stopped() && writability.may_write) {
-    if (running() && !draining.checkpointed && !site_superseded()) {
+    if (running() && !draining.checkpointed && !tenure.demoting && !site_superseded()) {
       if (!under_way<Checkpoint>()) emit(Checkpoint{}, "before the demotion, while clients are still served");
       return;
     }
