@@ -196,6 +196,7 @@ void Core::Impl::note_newest_term() {
   for (const auto& [name, promise] : c().promises) newest_term = std::max(newest_term, promise.value.term);
   newest_term = std::max(newest_term, pg().on_disk.term);
   if (!rules.w13_etcd_reset || pg().timeline_nonces.empty()) return;
+  if (self.custom_bootstrap && pg().data != model::DataDir::present) return;  // these may be the timelines of the backup's cluster
   // A data directory that knows later timelines than etcd does: each was begun in a term of its own that etcd has lost. The count
   // begins at the newest one whose term is on record, because data that was brought in has more timelines than terms.
   uint32_t known = c().timelines.empty() ? 0 : c().timelines.rbegin()->first;
