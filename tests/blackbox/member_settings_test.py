@@ -80,7 +80,8 @@ def test_role_settings_in_a_generated_cluster(make_cluster):
     cluster.up()
     cluster.wait_healthy()
     for setting, reason in [("parameters_replica.work_mem=much", "work_mem"), ("rewind=5", "expected a list"),
-                            ("parameters_primary.shared_preload_libraries=missing", "missing"), ('pg_hba_replica=["hots all"]', "hots")]:
+                            ("parameters_primary.shared_preload_libraries=no_such_library", "no_such_library"),
+                            ('pg_hba_replica=["hots all"]', "role replica: postgresql.pg_hba: rule 1")]:
         refused = cluster.run("cluster", "config", "set", "--yes", f"postgresql.{setting}", code=None)
         assert refused.code != 0 and reason in refused.err, refused
     cluster.run("cluster", "config", "set", "--yes", 'postgresql.pg_hba_primary=["host all alice 127.0.0.1/32 scram-sha-256"]')
