@@ -308,6 +308,11 @@ SyncStep SyncDuty::by_a_detour(const SyncInput& in, const SyncState& target, con
     if (fewer.kind == SyncNames::Kind::first) fewer.count = static_cast<int>(staying.size());
     return {What::set_names, fewer, {}, fmt::format("synchronous_standby_names: {} -> {} on the way to {}", text(in.loaded), text(fewer), text(names))};
   }
+  // A standby was added to the list and left before it became a voter. The placeholder mixes safely with both lists.
+  const auto available = std::ranges::count_if(in.active, [&](const std::string& name) { return in.loaded.names.contains(name); });
+  if (!only_placeholder(in.loaded) && available < in.loaded.count && sync_invariant(sync, names)) {
+    return {What::set_names, placeholder(in.mode), {}, fmt::format("too few standbys remain for {}", text(in.loaded))};
+  }
   if (!confirmed_) return {What::write_wal, {}, {}, fmt::format("{} waits for confirmation at {}", text(in.loaded), format_lsn(confirm_at_))};
   return {What::wait, {}, {}, "no safe change of sync is possible now"};
 }
