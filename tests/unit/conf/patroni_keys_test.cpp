@@ -46,7 +46,7 @@ TEST(PatroniKeys, what_has_no_effect_is_told_unless_it_is_off) {
   EXPECT_EQ(dynamic_key_without_effect("failsafe_mode", "true"), "");
   EXPECT_EQ(dynamic_key_without_effect("postgresql.listen", "\"*:5432\""),
             "no effect here: set it in each member's configuration file");
-  EXPECT_EQ(dynamic_key_without_effect("citus.database", "\"x\""), "no effect");
+  EXPECT_EQ(dynamic_key_without_effect("citus.database", "\"x\""), "no effect: Citus is not supported");
   EXPECT_EQ(dynamic_key_slip("postgresql.parameters.port"), "no effect: the agent sets it");
   for (const char* fine : {"ttl", "slots.a.type", "postgresql.parameters.Work_Mem",
                            "postgresql.parameters.pg_stat_statements.max", "postgresql.pg_hba"}) {

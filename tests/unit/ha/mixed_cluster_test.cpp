@@ -11,6 +11,7 @@ struct MixedRig : Rig {
     put(etcd.config, config);
     if (mode == model::SyncMode::off) etcd.sync.reset();
     for (const std::string& member : patroni) etcd.members[member].value.pgdba_version.clear();
+    if (!patroni.empty()) lease_ttl = 20s;
     if (patroni.contains("a")) {
       etcd.term.reset();
       etcd.timelines.clear();

@@ -350,7 +350,7 @@ Completion Rig::carry_out(const Action& action) {
   Completion done;
   done.id = action.id;
   done.sent_at = done.answered_at = view.now;
-  done.ttl = 3s;
+  done.ttl = lease_ttl;
   done.lease = 9;
   done.etcd_term = {etcd.cluster_id, etcd.raft_term};
   if (failing.contains(std::string(name_of(action.body)))) {
