@@ -108,7 +108,8 @@ std::vector<std::string> ClientAccess::apply(std::string_view config_json, pg::F
   std::vector<std::string> problems = {settings.problem, rules.problem};
   // A role's list replaces the operator's rules, never those that replication and the poolers need.
   for (auto& [name, role] : inputs.roles) {
-    wire::JsonValue config = wire::parse_json_value(config_json).value_or(wire::JsonValue()), postgresql = config["postgresql"];
+    wire::JsonValue config = wire::parse_json_value(config_json).value_or(wire::JsonValue()),
+                    postgresql = config["postgresql"];
     if (role.pg_hba != inputs.pg_hba) {
       postgresql.set("pg_hba", wire::JsonValue::List(role.pg_hba.begin(), role.pg_hba.end()));
       config.set(wire::kAccessKey, wire::JsonValue(config[wire::kAccessKey]).set("pg_hba", true));

@@ -20,9 +20,7 @@ class LeaderTally {
   void note(const model::ClusterView* cluster, bool fresh, BootTime now);
 
   [[nodiscard]] bool writable() const { return writable_; }
-  [[nodiscard]] Duration unwritable(BootTime now) const {
-    return outage_ ? before_ + (now - since_) : before_;
-  }
+  [[nodiscard]] Duration unwritable(BootTime now) const { return outage_ ? before_ + (now - since_) : before_; }
   [[nodiscard]] const std::map<std::string, uint64_t>& changes() const { return changes_; }
 
  private:
@@ -35,8 +33,8 @@ class LeaderTally {
   int64_t beat_ = 0;
   model::Term term_ = 0;
   // Each that there can be has a value from the start: who looks at a counter's growth must have seen it at 0.
-  std::map<std::string, uint64_t> changes_ = {
-      {"failover", 0}, {"switchover", 0}, {"handover", 0}, {"return", 0}, {"recovery", 0}, {"standby", 0}, {"promotion", 0}};
+  std::map<std::string, uint64_t> changes_ = {{"failover", 0}, {"switchover", 0}, {"handover", 0}, {"return", 0},
+                                              {"recovery", 0}, {"standby", 0},    {"promotion", 0}};
 };
 
 // A member leads, its PostgreSQL lets clients in, and no switchover holds them.

@@ -106,7 +106,8 @@ void SettingsCheck::check_access(const model::DynamicConfig& proposed, const std
                                  wire::JsonValue& warnings) const {
   const auto problems_of = [&](const model::DynamicConfig& config, const std::string& text) {
     std::vector<std::string> ignored;
-    pg::FileInputs inputs = file_inputs(with_dynamic_settings(node_.settings(), text).settings, config, local_.install().version, ignored);
+    pg::FileInputs inputs =
+        file_inputs(with_dynamic_settings(node_.settings(), text).settings, config, local_.install().version, ignored);
     std::vector<std::string> problems =
         access_.generated()
             ? access_.apply(text, inputs)
@@ -115,7 +116,8 @@ void SettingsCheck::check_access(const model::DynamicConfig& proposed, const std
     for (const auto& [name, role] : inputs.roles) {
       if (role.pg_ident != inputs.pg_ident) problems.push_back(conf::ident_syntax_problem(role.pg_ident));
       if (role.pg_hba == inputs.pg_hba) continue;
-      std::ranges::copy(pg::render_hba(local_.settings(), role.pg_hba, false, "", local_.install().major()).warnings, std::back_inserter(problems));
+      std::ranges::copy(pg::render_hba(local_.settings(), role.pg_hba, false, "", local_.install().major()).warnings,
+                        std::back_inserter(problems));
     }
     std::ranges::copy(with_dynamic_settings(node_.settings(), text).errors, std::back_inserter(problems));
     return problems;

@@ -231,7 +231,8 @@ Task<void> survey(Self calls) {
   for (bool complete = false;;) {
     if (!complete && !calls->options.srv_domain.empty()) {
       const std::string problem = co_await add_srv_endpoints(calls);
-      if (std::exchange(srv_problem, problem) != problem && !problem.empty()) log::warning("dcs", "could not discover etcd: {}", problem);
+      if (std::exchange(srv_problem, problem) != problem && !problem.empty())
+        log::warning("dcs", "could not discover etcd: {}", problem);
     }
     if (calls->endpoints.size() > 0) complete = co_await survey.round();
     // A full etcd is looked at more often: somebody is making room, and waits for the word that it helped.

@@ -19,12 +19,13 @@ void Core::Impl::keep_history_files() {
   const uint32_t timeline = pg().answers->timeline;
   const auto& rows = pg().answers->replication;
   // The position of a standby cluster is not known here.
-  const bool unserved = config().site.linked || std::ranges::any_of(c().members, [&](const auto& m) {
-    const model::Member& member = m.second.value;
-    const bool up = member.state == model::PgState::running || member.state == model::PgState::starting;
-    return m.first != self.name && up && member.timeline < timeline &&
-           std::ranges::find(rows, m.first, &model::ReplicationRow::application_name) == rows.end();
-  });
+  const bool unserved =
+      config().site.linked || std::ranges::any_of(c().members, [&](const auto& m) {
+        const model::Member& member = m.second.value;
+        const bool up = member.state == model::PgState::running || member.state == model::PgState::starting;
+        return m.first != self.name && up && member.timeline < timeline &&
+               std::ranges::find(rows, m.first, &model::ReplicationRow::application_name) == rows.end();
+      });
   if (!unserved) upkeep.unserved_since = {};
   if (unserved && upkeep.unserved_since == BootTime{}) upkeep.unserved_since = now;
   if (!unserved || now < upkeep.unserved_since + waits::kStandbyStreams) return;

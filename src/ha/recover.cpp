@@ -298,7 +298,8 @@ void Core::Impl::order_recovery(const Request& request) {
   if (!c().leader && now < grantor.granted_until())
     refusal = "the primary is still running: this member receives its heartbeats";
   if (!c().leader && consent.request && bound_by_consent())
-    refusal = fmt::format("{} may still be the primary in failsafe mode: stop it, wait for ttl, and try again", consent.request->leader);
+    refusal = fmt::format("{} may still be the primary in failsafe mode: stop it, wait for ttl, and try again",
+                          consent.request->leader);
   if (!present()) refusal = "this member has no data";
   if (not_ours()) refusal = kNotAlone;
   if (present() && !no_cluster() && of_another_cluster()) {

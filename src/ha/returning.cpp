@@ -96,8 +96,8 @@ bool Core::Impl::lacks_wal(const std::string& leader, const model::Member& membe
     return false;
   }
   const auto& up = v->upstream;
-  const bool answered =
-      up && up->from == leader && (!up->in_recovery || led_by_standby()) && up->next == missing.at && up->asked_at >= patient;
+  const bool answered = up && up->from == leader && (!up->in_recovery || led_by_standby()) && up->next == missing.at &&
+                        up->asked_at >= patient;
   if (!answered || now >= up->asked_at + waits::kNextWal) {
     if (!under_way<FetchHistory>() && now >= rejoining.history_asked + waits::kRetry) {
       rejoining.history_asked = now;

@@ -56,7 +56,8 @@ void Core::Impl::note_service() {
   });
   NotServing& not_serving = tenure.not_serving;
   const bool leads_standby = in_standby_term() && (running() || under_way<Clone>() || under_way<Rewind>());
-  if ((running() && !pg().answers->in_recovery) || leads_standby || serves_unobserved() || runs_pre_promote() || stops) {
+  if ((running() && !pg().answers->in_recovery) || leads_standby || serves_unobserved() || runs_pre_promote() ||
+      stops) {
     not_serving = {};
     return;
   }

@@ -14,8 +14,8 @@ namespace pgdba::upgrade {
 namespace {
 
 Result<std::string> new_system_identifier(Job& job) {
-  const auto control =
-      job.runner.run({pg::program_path(job.order.text("bin_dir"), "pg_controldata"), Workspace(job.layout).new_data()}, 1min);
+  const auto control = job.runner.run(
+      {pg::program_path(job.order.text("bin_dir"), "pg_controldata"), Workspace(job.layout).new_data()}, 1min);
   return control.and_then(pg::parse_controldata).map([](const pg::ControlData& data) {
     return std::to_string(data.file.system_id);
   });

@@ -58,7 +58,8 @@ void fill_from_itself(MemberSight& sight, const NodeStatus& status) {
   if (!sight.role) sight.role = status.role == model::Role::primary ? "primary" : "replica";
   // The report follows the configuration, which is ahead of the server during a promotion or demotion.
   if (sight.role == "leader" && status.role == model::Role::standby_leader) sight.role = "standby_leader";
-  if (sight.role == "standby_leader" && (status.pgdba ? status.role != model::Role::standby_leader : runs_as_primary(status)))
+  if (sight.role == "standby_leader" &&
+      (status.pgdba ? status.role != model::Role::standby_leader : runs_as_primary(status)))
     sight.role = "leader";
   if (status.sync_role == SyncRole::quorum_standby) sight.role = "quorum_standby";
   if (status.sync_role == SyncRole::sync_standby) sight.role = "sync_standby";

@@ -7,8 +7,8 @@
 
 #include "base/time.h"
 #include "ha/action.h"
-#include "ha/state/failsafe.h"
 #include "ha/hooks.h"
+#include "ha/state/failsafe.h"
 #include "ha/support.h"
 #include "model/cluster.h"
 #include "model/local.h"

@@ -168,8 +168,7 @@ Done restart_for_archiving(Context& context, const deploy::TargetOptions& target
 Done backup_enable(Context& context, const BackupOptions& options) {
   const auto site = BackupSite::find(context, options.target);
   if (!site) return tl::unexpected(site.error());
-  if (auto primary = require_primary(*site->action, "enable backups"); !primary)
-    return tl::unexpected(primary.error());
+  if (auto primary = require_primary(*site->action, "enable backups"); !primary) return tl::unexpected(primary.error());
   auto setup = plan_setup(context, options, *site);
   if (!setup) return tl::unexpected(setup.error());
   auto good = check_setup(*site, *setup);

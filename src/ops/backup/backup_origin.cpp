@@ -78,8 +78,8 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
     return tl::unexpected(style.error());
   const bool its_own =
       own && own->plan.repo == out.repository.plan.repo && own->plan.stanza == out.repository.plan.stanza;
-  out.grows = its_own && own->plan.enabled && site.action->before.leader_answers &&
-              !site.action->before.standby_cluster();
+  out.grows =
+      its_own && own->plan.enabled && site.action->before.leader_answers && !site.action->before.standby_cluster();
   if (flush && out.grows && !progress.dry_run()) {
     const auto archived = site.run_on_leader(job("flush"));
     if (!archived) progress.warn("the newest writes may not be archived: " + archived.error().text);

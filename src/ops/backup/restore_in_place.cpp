@@ -56,8 +56,8 @@ Outcome<void> wait_replaced(BackupSite& site, const std::string& id, Duration pa
     return late("no leader is running with the restored data");
   action.context.progress.phase(fmt::format("{} is the leader with the restored data", *action.before.leader));
   const auto whole = [&](const Sight& sight) {
-    return std::ranges::count_if(
-               sight.members, [&](const MemberSight& m) { return m.replicates() && !sight.soon_in_sync(m); }) +
+    return std::ranges::count_if(sight.members,
+                                 [&](const MemberSight& m) { return m.replicates() && !sight.soon_in_sync(m); }) +
                1 >=
            present;
   };

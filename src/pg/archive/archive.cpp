@@ -48,7 +48,8 @@ Task<std::optional<std::string>> ask_setting(Server& server, std::string name) {
   // A former primary archives its remaining WAL with the primary's command, although its files are now a replica's.
   if (name.starts_with("archive_") && !server.inputs().roles.empty()) {
     auto primary = inputs_for_role(server.inputs(), "primary").parameters;
-    if (primary.contains(name) && primary[name] != inputs_for_role(server.inputs(), "replica").parameters[name]) co_return primary[name];
+    if (primary.contains(name) && primary[name] != inputs_for_role(server.inputs(), "replica").parameters[name])
+      co_return primary[name];
   }
   const Layout& layout = server.settings().layout;
   if (data_dir_major(layout.data_dir) != 0 && os::target_exists(layout.ha_conf())) {

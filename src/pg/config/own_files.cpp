@@ -152,7 +152,8 @@ OwnFiles find_own_files(const Layout& layout, const std::string& config_dir) {
 }
 
 std::string own_socket_folders(const Layout& layout, const std::string& custom_conf) {
-  auto base = custom_conf.empty() ? os::read_data_file(layout.base_conf()) : with_includes(fs::path(layout.data_dir) / custom_conf);
+  auto base = custom_conf.empty() ? os::read_data_file(layout.base_conf())
+                                  : with_includes(fs::path(layout.data_dir) / custom_conf);
   std::vector<std::string> usable;
   for (const std::string& folder : split(base ? setting_in(*base, "unix_socket_directories").value_or("") : "", ',')) {
     const std::string path(trim(folder));

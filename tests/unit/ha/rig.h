@@ -64,7 +64,7 @@ struct Rig {
   std::set<std::string> lost;                 // members that nobody reaches
   std::set<std::string> in_doubt;             // members that say that their WAL may be incomplete
   std::set<std::string> followers{"b", "c"};  // who streams from this member when it is a primary
-  Duration lease_ttl = 3s;  // as etcd reports it
+  Duration lease_ttl = 3s;                    // as etcd reports it
   std::set<std::string> failing;              // actions that fail, by name
   std::set<std::string> endless;              // those that go on for the rest of the story
   bool panics = false;                        // when its PostgreSQL is stopped
