@@ -17,14 +17,22 @@ TEST(Accident, an_agent_that_restarts_before_its_promotion_goes_on_with_it) {
   story.on("agent is killed when elected",
            when_elected([](World& world, int member) { world.node(member).kill_agent(200ms); }));
   expect_story(story, R"(
-    c: agent is killed when elected
+    b: agent is killed when elected
     a: postmaster killed
     until settled
-    > a: writes switchover: PostgreSQL exited at LSN; c has all of its WAL
-    > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > a: start_pg as standby: waiting for c to become the primary of term 4
-    > c: writes leader, sync: the former leader is resuming with its own data, term 5
-    > c: promote: leader of term 5
+    > a: writes switchover: PostgreSQL exited at LSN; b has all of its WAL
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
+    > c: write_freeze_record: no member owns the leader lock
+    > a: write_freeze_record: no member owns the leader lock
+    > a: writes promise: streaming stopped at LSN on timeline 3
+    > b: writes leader, sync: the former leader is resuming with its own data, term 5
+    > c: clear_freeze_record: an election is no longer needed
+    > b: promote: leader of term 5
+    > a: writes promise: term 5 already has a leader
+    > a: clear_freeze_record: the LSN report was withdrawn
+    > b: writes sync: commits wait for 1 of (a,c) -> 1 of (c)
+    > a: start_pg as standby: following b
+    > b: writes sync: commits wait for 1 of (c) -> 1 of (a,c)
   )");
 }
 
@@ -33,25 +41,25 @@ TEST(Accident, a_member_that_was_elected_and_never_promoted_is_replaced) {
   story.on("loses its power when elected",
            when_elected([](World& world, int member) { world.node(member).power_off(); }));
   expect_story(story, R"(
-    c: loses its power when elected
+    b: loses its power when elected
     a: postmaster killed
     wait 20s
-    > a: writes switchover: PostgreSQL exited at LSN; c has all of its WAL
-    > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > a: write_freeze_record: a quorum of replicas cannot reach c
+    > a: writes switchover: PostgreSQL exited at LSN; b has all of its WAL
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
+    > a: write_freeze_record: a quorum of replicas cannot reach b
+    > c: write_freeze_record: a quorum of replicas cannot reach b
     > a: writes promise: streaming stopped at LSN on timeline 3
-    > b: write_freeze_record: a quorum of replicas cannot reach c
-    > b: writes promise: streaming stopped at LSN on timeline 3
+    > c: writes promise: streaming stopped at LSN on timeline 3
     > a: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 5
     > a: clear_freeze_record: this member is now the leader
-    > b: clear_freeze_record: the election has finished
     > a: start_pg as standby: preparing for promotion
+    > c: clear_freeze_record: the election has finished
     > a: promote: leader of term 5
-    > a: writes sync: commits wait for 1 of (b,c) -> 1 of (b)
-    c: power back
+    > a: writes sync: commits wait for 1 of (b,c) -> 1 of (c)
+    b: power back
     until settled
-    > c: start_pg as standby: following a
-    > a: writes sync: commits wait for 1 of (b) -> 1 of (b,c)
+    > b: start_pg as standby: following a
+    > a: writes sync: commits wait for 1 of (c) -> 1 of (b,c)
   )");
 }
 
@@ -65,15 +73,14 @@ TEST(Accident, no_data_is_given_up_for_a_leader_that_has_lost_its_disk) {
     until settled
     > b: write_freeze_record: no member owns the leader lock
     > c: write_freeze_record: no member owns the leader lock
-    > b: writes promise: streaming stopped at LSN on timeline 3
     > c: writes promise: streaming stopped at LSN on timeline 3
+    > b: writes promise: streaming stopped at LSN on timeline 3
     > b: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 4
     > b: clear_freeze_record: this member is now the leader
-    > c: clear_freeze_record: the election has finished
     > b: promote: leader of term 4
-    > b: writes sync: commits wait for 1 of (a,c) -> 1 of (c)
-    > a: clone from b: the data directory is empty
+    > c: clear_freeze_record: the election has finished
     > b: writes sync: no standby is streaming: no other member can take over from now on
+    > a: clone from b: the data directory is empty
     > c: stop_pg fast: reinitialize requested
     > c: mark_novote: reinitialize requested
     > c: clone from b: reinitialize requested
@@ -113,6 +120,7 @@ TEST(Accident, the_only_voter_of_a_strict_cluster_loses_its_disk) {
     > b: clone from a: the data directory is empty
     > b: start_pg as standby: following a
     > a: writes sync: commits wait for no standby -> 1 of (b)
+    > b: clear_novote: confirmed by the leader
   )");
 }
 
@@ -142,14 +150,13 @@ TEST(Accident, all_standbys_of_a_strict_cluster_need_a_clone) {
     > b: mark_novote: local timeline 3 does not match the record in etcd
     > b: clone from a: local timeline 3 does not match the record in etcd
     > b: start_pg as standby: following a
-    > a: writes switchover: the restart has finished
     > c: mark_novote: local timeline 3 does not match the record in etcd
     > c: clone from a: local timeline 3 does not match the record in etcd
+    > a: writes switchover: the restart has finished
     > a: writes sync: commits wait for no standby -> 1 of (b)
     > b: clear_novote: confirmed by the leader
     > c: start_pg as standby: following a
     > a: writes sync: commits wait for 1 of (b) -> 1 of (b,c)
-    > c: clear_novote: confirmed by the leader
   )");
 }
 
@@ -177,15 +184,19 @@ TEST(Accident, a_former_leader_with_nosync_has_a_vote) {
     b: loses its power when elected
     a: postmaster killed
     wait 20s
-    > a: writes switchover: PostgreSQL exited at LSN; b has all of its WAL
-    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
+    > c: write_freeze_record: a quorum of replicas cannot reach a
+    > b: write_freeze_record: a quorum of replicas cannot reach a
+    > c: writes promise: streaming stopped at LSN on timeline 3
+    > b: writes promise: streaming stopped at LSN on timeline 3
+    > b: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 4
+    > c: clear_freeze_record: the election has finished
     > c: write_freeze_record: a quorum of replicas cannot reach b
     > a: write_freeze_record: a quorum of replicas cannot reach b
     > a: writes promise: streaming stopped at LSN on timeline 3
     > c: writes promise: streaming stopped at LSN on timeline 3
     > a: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 5
-    > a: clear_freeze_record: this member is now the leader
     > c: clear_freeze_record: the election has finished
+    > a: clear_freeze_record: this member is now the leader
     > a: start_pg as standby: preparing for promotion
     > a: promote: leader of term 5
     > a: writes sync: commits wait for 1 of (b,c) -> 1 of (c)

@@ -70,9 +70,9 @@ TEST(RecoveryStory, a_demoted_primary_becomes_the_standby_leader) {
   expect_story(story, R"(
     cluster: has a remote primary
     wait 10s
-    > a: stop_pg fast: the configuration names a remote primary
-    > a: writes no leader: the configuration names a remote primary
-    > a: start_pg as standby: members of a standby cluster are not promoted
+    > a: stop_pg fast: demoting to a standby cluster
+    > a: writes leader, no sync: the cluster is now a standby cluster, term 4
+    > a: start_pg as standby: leading the standby cluster
   )");
 }
 

@@ -9,12 +9,12 @@ TEST(Story, the_leaders_postgres_dies) {
   expect_story(story, R"(
     a: postmaster killed
     until settled
-    > a: writes switchover: PostgreSQL exited at LSN; c has all of its WAL
-    > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > c: promote: leader of term 4
-    > a: start_pg as standby: following c
-    > c: writes sync: commits wait for 1 of (a,b) -> 1 of (b)
-    > c: writes sync: commits wait for 1 of (b) -> 1 of (a,b)
+    > a: writes switchover: PostgreSQL exited at LSN; b has all of its WAL
+    > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
+    > b: promote: leader of term 4
+    > b: writes sync: commits wait for 1 of (a,c) -> 1 of (c)
+    > a: start_pg as standby: following b
+    > b: writes sync: commits wait for 1 of (c) -> 1 of (a,c)
   )");
 }
 
