@@ -62,7 +62,8 @@ class Servers:
         return [name for name in self.servers if name != leader]
 
     def beside_clients(self, leader: str) -> typing.ContextManager[None]:
-        return lan.network_of(self.servers[self.others(leader)[-1]])
+        network: typing.ContextManager[None] = lan.network_of(self.servers[self.others(leader)[-1]])
+        return network
 
     def kill_postmaster(self, name: str) -> None:
         self.servers[name].command("sh", "-c", f"kill -9 $(head -n 1 {self.data}/postmaster.pid)")
