@@ -86,14 +86,14 @@ def test_primary_race_backoff_waits_while_wal_arrives(fresh):
 
 
 def test_primary_stop_timeout_ends_a_shutdown_that_hangs(fresh):
-    """Without it, the shutdown would complete normally after wal_sender_timeout."""
-    patch(fresh, {"primary_stop_timeout": 1})
+    """Without it, the restart would wait for 60 s."""
+    patch(fresh, {"primary_stop_timeout": 1, "postgresql": {"parameters": {"wal_sender_timeout": "90s"}}})
     primary = fresh.primary()
+    wait_until("the new timeout", 30, lambda: "90s" in str(primary.sql("show wal_sender_timeout")))
     receiver = wal_receiver(fresh.replicas()[0])
     receiver.send(signal.SIGSTOP)  # a fast shutdown waits for every standby
     try:
-        assert primary.rest("/restart", "POST", {}, seconds=90)[0] == 200
+        assert primary.rest("/restart", "POST", {}, seconds=30)[0] == 200
     finally:
         receiver.send(signal.SIGCONT)
-    wait_until("crash recovery", 30, lambda: "not properly shut down" in log(fresh, primary.name), every=0.5)
     fresh.wait_healthy()

@@ -233,7 +233,7 @@ def test_the_loser_of_two_bootstraps_from_one_backup_is_cloned(members):
 
 def test_pgbackrest_bootstrap_and_delta_restore(members):
     directory = members.site.make("pgbackrest")
-    config = members.site.write(f"{directory}/conf", f"[global]\nrepo1-path={directory}\nlock-path={directory}\nspool-path={directory}\n"
+    config = members.site.write(f"{directory}/conf", f"[global]\nrepo1-path={directory}\nlock-path={directory}\nspool-path={directory}/spool\n"
                                                      "log-level-file=off\ncompress-type=lz4\nstart-fast=y\n")
     pgbackrest = f"pgbackrest --config={config} --stanza=main"
     dcs = {"postgresql": {"parameters": {"archive_mode": "on", "archive_command": f'{pgbackrest} --pg1-path="$PWD" archive-push %p'}}}
