@@ -117,6 +117,7 @@ struct ApiWatch::Impl {
   size_t first = 0;  // the endpoint that answered last
   ApiFollower follower;
   ClusterNews last;
+  ClusterNews last_with_leader;  // a member that restarts in failsafe mode briefly reports neither that mode nor a leader
   uint64_t system_identifier = 0;
   std::string trouble;
 
@@ -144,16 +145,17 @@ struct ApiWatch::Impl {
   }
 
   // Patroni answers nothing about the cluster while its etcd is away. Its leader may go on (failsafe mode) and says so.
-  Task<void> ask_leader() {
-    auto url = net::parse_url(last.leader_url);
-    if (last.leader.empty() || !url) co_return;
-    url->target = last.standby ? "/standby-leader" : "/primary";
+  Task<void> ask_leader(const ClusterNews& known) {
+    auto url = net::parse_url(known.leader_url);
+    if (known.leader.empty() || !url) co_return;
+    url->target = known.standby ? "/standby-leader" : "/primary";
     const BootTime sent = loop.now();
     net::Request request;
     auto answer = co_await client->request(*url, std::move(request), loop.after(kPatience));
     if (!answer || answer->status != 200) co_return;
     const auto until = std::chrono::duration_cast<std::chrono::microseconds>((sent + kLeads).time_since_epoch()).count();
-    if (until <= last.fresh_until_us) co_return;
+    if (last.leader.empty()) last = known;
+    else if (until <= last.fresh_until_us) co_return;
     last.fresh_until_us = until;
     last.trouble = trouble;
     news(last);
@@ -162,7 +164,7 @@ struct ApiWatch::Impl {
   // The leader key has expired if only the leader has lost etcd. The other members then report failsafe mode.
   Task<bool> in_failsafe_mode(const std::string& endpoint) {
     auto url = net::parse_url(endpoint + "/patroni");
-    if (last.leader.empty() || !url) co_return false;
+    if (last_with_leader.leader.empty() || !url) co_return false;
     net::Request request;
     auto answer = co_await client->request(*url, std::move(request), loop.after(kPatience));
     if (!answer) co_return false;
@@ -188,7 +190,7 @@ struct ApiWatch::Impl {
       for (size_t i = 0; i < options.endpoints.size() && !found; ++i) {
         const size_t at = (first + i) % options.endpoints.size();
         found = co_await ask(options.endpoints[at]);
-        if (!found) co_await ask_leader();
+        if (!found) co_await ask_leader(last);
         // A member that is cut off may know nothing of a leader while another one does.
         if (found && found->leader.empty() && i + 1 < options.endpoints.size()) {
           auto second = co_await ask(options.endpoints[(at + 1) % options.endpoints.size()]);
@@ -196,10 +198,10 @@ struct ApiWatch::Impl {
         }
         if (found) first = at;
       }
-      if (found && found->leader.empty() && found->upgrade_until_us == 0) {
+      if (found && found->leader.empty() && found->upgrade_until_us == 0 && !found->superseded) {
         const bool failsafe = co_await in_failsafe_mode(options.endpoints[first]);
         if (failsafe) {
-          co_await ask_leader();
+          co_await ask_leader(last_with_leader);
           co_await loop.sleep_for(kEvery);
           continue;
         }
@@ -207,6 +209,7 @@ struct ApiWatch::Impl {
       if (found) {
         trouble.clear();
         last = *found;
+        if (!last.leader.empty()) last_with_leader = last;
         news(last);
       }
       if (trouble != said && !trouble.empty()) log::warning("pooler", "cluster_api is not responding: {}", trouble);
