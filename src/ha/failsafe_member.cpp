@@ -53,7 +53,7 @@ bool Core::Impl::bound_by_consent() const {
   if (now >= consent.until || !rules.f2_honor_consent) return false;
   const model::Term term = consent.request ? consent.request->term : 0;
   if (term == 0 || !c().term || term > current_term()) return true;
-  return term == current_term() && !(c().released && c().released->mod > c().term->mod);
+  return term == current_term() && (!c().released || c().released->mod <= c().term->mod);
 }
 
 bool Core::Impl::missing_from_failsafe_key(const std::string& name) const {

@@ -230,8 +230,9 @@ struct Core::Impl {
     void (Impl::*duty)();
     std::string_view says;           // {0} is this member, {1} the leader; the duty may say more. Empty: it says all itself
   };
-  enum class Rows { whoever_leads, lock_is_ours, lock_is_not_ours };  // in this order
-  static std::span<const Row> situations(Rows rows);
+  static std::span<const Row> common_situations();  // checked first
+  static std::span<const Row> owner_situations();   // of the member that owns the leader lock
+  static std::span<const Row> other_situations();
   const Row& find_situation();       // the first row that holds
   void act_on_situation();
   void say(const Row& row);

@@ -10,7 +10,7 @@
 
 namespace pgdba::ha {
 
-std::span<const Core::Impl::Row> Core::Impl::situations(Rows rows) {
+std::span<const Core::Impl::Row> Core::Impl::common_situations() {
   using S = Situation;
   static constexpr Row kAnybody[] = {
       {S::bootstrap_failed, [](Impl& m) { return !m.pg().bootstrap_failed.empty(); }, &Impl::give_up_bootstrap,
@@ -24,6 +24,11 @@ std::span<const Core::Impl::Row> Core::Impl::situations(Rows rows) {
       {S::serves_reads, [](Impl& m) { return m.reads_only(); }, &Impl::serve_reads,
        "etcd is unreachable: serving reads only"},
   };
+  return kAnybody;
+}
+
+std::span<const Core::Impl::Row> Core::Impl::owner_situations() {
+  using S = Situation;
   static constexpr Row kOwner[] = {
       {S::leaves_freeze, [](Impl& m) { return m.v->freeze_record.has_value(); }, &Impl::leave_freeze,
        "took the leader lock"},
@@ -54,6 +59,11 @@ std::span<const Core::Impl::Row> Core::Impl::situations(Rows rows) {
        "starting as a primary"},
       {S::becomes_primary, [](Impl&) { return true; }, &Impl::become_primary, "becoming the primary"},
   };
+  return kOwner;
+}
+
+std::span<const Core::Impl::Row> Core::Impl::other_situations() {
+  using S = Situation;
   static constexpr Row kOthers[] = {
       {S::superseded,
        [](Impl& m) {
@@ -80,11 +90,6 @@ std::span<const Core::Impl::Row> Core::Impl::situations(Rows rows) {
       {S::follows, [](Impl&) { return true; }, &Impl::follow,
        "no action. I am ({0}), a secondary, and following a leader ({1})"},
   };
-  switch (rows) {
-    case Rows::whoever_leads: return kAnybody;
-    case Rows::lock_is_ours: return kOwner;
-    case Rows::lock_is_not_ours: break;
-  }
   return kOthers;
 }
 
@@ -127,9 +132,9 @@ std::string_view name_of(Situation situation) {
 
 const Core::Impl::Row& Core::Impl::find_situation() {
   const auto holds = [this](const Row& row) { return row.holds(*this); };
-  const std::span<const Row> anybody = situations(Rows::whoever_leads);
+  const std::span<const Row> anybody = common_situations();
   if (const auto row = std::ranges::find_if(anybody, holds); row != anybody.end()) return *row;
-  return *std::ranges::find_if(situations(owner() ? Rows::lock_is_ours : Rows::lock_is_not_ours),
+  return *std::ranges::find_if(owner() ? owner_situations() : other_situations(),
                                holds);  // the last one always holds
 }
 
@@ -159,8 +164,7 @@ void Core::Impl::say(const Row& row) {
 }
 
 void Core::Impl::say(Situation situation) {
-  for (const Rows rows : {Rows::whoever_leads, Rows::lock_is_ours, Rows::lock_is_not_ours}) {
-    const std::span<const Row> table = situations(rows);
+  for (const std::span<const Row> table : {common_situations(), owner_situations(), other_situations()}) {
     if (const auto row = std::ranges::find(table, situation, &Row::situation); row != table.end()) say(*row);
   }
 }
