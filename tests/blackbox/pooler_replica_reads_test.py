@@ -31,6 +31,17 @@ def wait_both_replicas_are_used(cluster):
     wait_until("both replicas serve reads", 30, lambda: ports() == expected)
 
 
+def reader_of(cluster, node):
+    """The pooler selects the replica of a new client, based on positions that the members publish with a delay."""
+    def attempt():
+        client = connect(cluster)
+        if value(client, "select inet_server_port()") == node.port:
+            return client
+        client.close()
+        return None
+    return wait_until(f"a client reads from {node.name}", 30, attempt)
+
+
 @contextlib.contextmanager
 def replay_paused(node):
     node.sql("select pg_wal_replay_pause()")
@@ -52,10 +63,12 @@ def test_reads_never_go_back_in_time(cluster):
     """Open transactions of other clients occupy a varying number of server connections, which pushes the readers to other ones."""
     create_counter(cluster)
     behind, current = cluster.replicas()
-    with replay_paused(behind), contextlib.ExitStack() as stack:
+    with contextlib.ExitStack() as stack:
+        readers = [stack.enter_context(reader_of(cluster, node)) for node in (behind, current) * 2]
+        others = [stack.enter_context(connect(cluster)) for _ in range(4)]
+        stack.enter_context(replay_paused(behind))
         cluster.primary().sql("update counter set n = 2")
         wait_replayed([current], "table counter", "2")
-        readers, others = ([stack.enter_context(connect(cluster)) for _ in range(4)] for _ in range(2))
         seen = [[] for _ in readers]
         for turn in range(10):
             for other in others[: turn % 5]:
@@ -64,7 +77,7 @@ def test_reads_never_go_back_in_time(cluster):
                 values.append(value(reader, "table counter"))
             for other in others[: turn % 5]:
                 other.execute("commit")
-    assert any(2 in values for values in seen), "no client read from the current replica, so the test proves nothing"
+    assert seen[1] == seen[3] == [2] * 10, "a client of the current replica moved to the one that is behind"
     assert seen == [sorted(values) for values in seen]
 
 
