@@ -32,6 +32,10 @@ constexpr std::string_view kHeader =
 // backup is not timed (only streaming is); pg_basebackup's own stream answers as a standby does. The receiver's side alike.
 constexpr std::array<std::pair<std::string_view, std::string_view>, 2> kDefaults = {{{"wal_sender_timeout", "20s"}, {"wal_receiver_timeout", "20s"}}};
 
+// A WAL sender that is terminated because its slot is too far behind ignores wal_sender_timeout while it sends the error. If its
+// peer is unreachable, the checkpointer waits for it until TCP gives up, and no WAL is removed meanwhile.
+constexpr const char* kWalSenderOptions = "-c tcp_user_timeout=30s";
+
 std::string quote(std::string_view value) {
   std::string out = "'";
   for (char c : value) {
@@ -222,6 +226,7 @@ RenderedFiles render(const Settings& settings, const FileInputs& inputs, const P
       // By the database the standby copies the primary's failover slots (sync_replication_slots); streaming does not need it.
       std::vector<std::pair<std::string, std::string>> more;
       if (install.major() >= 17) more.emplace_back("dbname", settings.database);
+      if (!remote || !inputs.standby_cluster.primary_slot_name.empty()) more.emplace_back("options", kWalSenderOptions);
       const std::string& remote_name = inputs.standby_cluster.application_name;
       conninfo = conninfo_for(*at, settings.replication, passfile, remote && !remote_name.empty() ? remote_name : settings.name, more);
       out.passfile = passfile_line(*at, settings.replication);
