@@ -8,6 +8,7 @@
 #include "base/text.h"
 #include "os/durable.h"
 #include "pg/archive/archive.h"
+#include "pg/config/own_files.h"
 #include "pg/config/own_settings.h"
 #include "pg/config/trial_start.h"
 #include "pg/datadir/elsewhere.h"
@@ -122,11 +123,11 @@ Result<void> check_new_server(Job& job, const pg::Install& install) {
   if (!statements) return tl::unexpected(statements.error());
   // Single-user mode ends a statement at a line break, even inside a name.
   for (std::string& statement : *statements) std::ranges::replace(statement, '\n', ' ');
-  std::string settings = setting_line("include_if_exists", job.layout.base_conf());
+  std::string settings = pg::setting_line("include_if_exists", job.layout.base_conf());
   for (const auto& [name, value] : *job.order["new_parameters"].as_object()) {
-    if (value.as_text() != nullptr && !pg::is_own_setting(name)) settings += setting_line(name, *value.as_text());
+    if (value.as_text() != nullptr && !pg::is_own_setting(name)) settings += pg::setting_line(name, *value.as_text());
   }
-  settings += setting_line("include_if_exists", job.layout.auto_conf());
+  settings += pg::setting_line("include_if_exists", job.layout.auto_conf());
   const std::set<std::string> unique(statements->begin(), statements->end());
   auto written = os::write_atomic(work.file("trial.conf"), settings, 0600, false);
   if (written)

@@ -8,6 +8,7 @@
 #include <thread>
 
 #include "base/text.h"
+#include "pg/config/own_files.h"
 #include "upgrade/workspace.h"
 
 namespace pgdba::upgrade {
@@ -53,9 +54,9 @@ std::vector<std::string> initdb_options(const wire::JsonValue& facts, int major)
 
 // With an empty archive command, WAL stays marked for archiving in case the old version resumes.
 Result<void> write_old_server_settings(const Job& job, const Workspace& work) {
-  std::string text = setting_line("include", job.layout.postgresql_conf()) + kUpgradeSettings;
-  text += setting_line("hba_file", work.file("pg_hba.conf")) + setting_line("archive_command", "");
-  if (job.member.integer("postgres") >= 15) text += setting_line("archive_library", "");
+  std::string text = pg::setting_line("include", job.layout.postgresql_conf()) + kUpgradeSettings;
+  text += pg::setting_line("hba_file", work.file("pg_hba.conf")) + pg::setting_line("archive_command", "");
+  if (job.member.integer("postgres") >= 15) text += pg::setting_line("archive_library", "");
   return os::write_atomic(work.file("pg_hba.conf"), "local all all trust\n", 0600, false).and_then([&] {
     return os::write_atomic(work.file("old.conf"), text, 0600, false);
   });
@@ -100,15 +101,6 @@ std::string failure_text(const std::string& output, const Workspace& work) {
 
 }  // namespace
 
-std::string setting_line(std::string_view name, std::string_view value) {
-  std::string quoted;
-  for (const char c : value) {
-    if (c == '\'' || c == '\\') quoted += c;
-    quoted += c == '\n' ? ' ' : c;
-  }
-  return fmt::format("{} = '{}'\n", name, quoted);
-}
-
 Result<void> create_new_cluster(Job& job, const pg::Install& install) {
   const Workspace work(job.layout);
   const auto facts = job.ask(job.socket(), kInitdbFacts).and_then([](const net::Rows& rows) {
@@ -126,7 +118,7 @@ Result<void> create_new_cluster(Job& job, const pg::Install& install) {
   }
   std::string text;
   for (const auto& [name, value] : *settings.as_object()) {
-    if (value.as_text() != nullptr) text += setting_line(name, *value.as_text());
+    if (value.as_text() != nullptr) text += pg::setting_line(name, *value.as_text());
   }
   return os::write_atomic(work.new_data() + "/postgresql.conf", text + kUpgradeSettings).and_then([&] {
     return os::write_atomic(work.file("user"), facts->text("user"));

@@ -12,6 +12,4 @@ Result<void> create_new_cluster(Job& job, const pg::Install& install);
 enum class Mode { check, link };  // a check runs against the running server
 Result<void> run_pg_upgrade(Job& job, const std::string& bin_dir, Mode mode);
 
-std::string setting_line(std::string_view name, std::string_view value);  // for a configuration file
-
 }  // namespace pgdba::upgrade
