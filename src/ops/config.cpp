@@ -91,6 +91,21 @@ std::string qualify_parameters(const std::string& patch, const std::string& curr
   return wire::format_json_value(out, JsonStyle::compact);
 }
 
+// On the command line, null always removes a slot. In a PATCH that creates the section, it would declare the slot.
+std::string omit_absent_slots(std::string patch, const std::string& current) {
+  wire::JsonValue given = wire::parse_json_value(patch).value_or(wire::JsonValue());
+  const wire::JsonValue stored = wire::parse_json_value(current).value_or(wire::JsonValue());
+  for (const char* section : {"slots", "permanent_slots", "permanent_replication_slots"}) {
+    if (given[section].as_object() == nullptr || stored[section].as_object() != nullptr) continue;
+    wire::JsonValue declared = wire::JsonValue::object();
+    for (const auto& [name, value] : *given[section].as_object()) {
+      if (!value.is_null()) declared.set(name, value);
+    }
+    patch = wire::format_json_value(given.set(section, std::move(declared)), JsonStyle::compact);
+  }
+  return patch;
+}
+
 bool changes_parameters(const std::vector<wire::ConfigChange>& changes) {
   return std::ranges::any_of(changes, [](const wire::ConfigChange& change) { return change.path.starts_with("postgresql.parameters"); });
 }
@@ -219,7 +234,7 @@ Done config_set(Context& context, const ConfigOptions& options) {
   Progress& progress = context.progress;
   auto current = action.fetch_config();
   if (!current) return tl::unexpected(current.error());
-  *patch = qualify_parameters(*patch, *current);
+  *patch = omit_absent_slots(qualify_parameters(*patch, *current), *current);
   const bool access = affects_access(*current, *patch);
   if (access) patch = prepare_access_patch(action, *current, *patch);
   if (!patch) return tl::unexpected(patch.error());
@@ -242,9 +257,6 @@ Done config_set(Context& context, const ConfigOptions& options) {
   if (!problems.empty()) return give_up(Exit::refused, join(problems, "; "), "pgdba cluster config show");
   auto changes = wire::diff_config(*current, patched->json);
   if (!changes) return give_up(Exit::failed, changes.error().text);
-  for (const wire::ConfigChange& change : *changes) {  // the PATCH would declare the slot instead of removing it
-    if (change.after == "null") return give_up(Exit::refused, change.path + " is not declared, so it cannot be removed", "pgdba cluster config show");
-  }
   for (const std::string& idle : idle_changes(action.before, *current, patched->json, *changes)) progress.warn(idle);
   warn_of_lost_durability(progress, *changes);
   const auto role_change = check_role_change(action, *current, patched->json, options.force);

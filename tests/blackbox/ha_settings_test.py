@@ -23,8 +23,9 @@ def wal_receiver(node):
 
 def test_a_null_value_in_new_slots_declares_a_physical_slot(fresh):
     primary = fresh.primary()
-    refused = fresh.run("cluster", "config", "set", "slots.backup=null", "--name", fresh.name, "--yes", code=None)
-    assert refused.code != 0 and "is not declared" in refused.err
+    fresh.run("cluster", "config", "set", "slots.backup=null", "--name", fresh.name, "--yes")
+    assert json.loads(primary.rest("/config")[1])["slots"] == {}
+    patch(fresh, {"slots": None})
     primary.sql("select pg_create_physical_replication_slot('backup')")  # it reserves no WAL yet
     assert patch(fresh, {"slots": {"backup": None}})["slots"] == {"backup": None}
     wait_until("it reserves WAL on every node", 60, lambda: all(slots(node).get("backup") for node in fresh.nodes.values()))
