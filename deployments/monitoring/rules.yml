@@ -37,7 +37,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.cluster }} has no synchronous standby"}
       - alert: PgdbaReplicaNotStreaming
-        expr: patroni_replica == 1 and patroni_postgres_streaming == 0
+        expr: patroni_replica == 1 and patroni_postgres_streaming == 0 unless on (cluster, member) (pgdba_nostream == 1 and on (cluster, member) patroni_postgres_in_archive_recovery == 1)
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.member }} of {{ $labels.cluster }} is not streaming from the primary"}

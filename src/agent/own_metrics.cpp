@@ -48,6 +48,7 @@ void add_cluster(const OwnFigures& in, OwnList& out) {
   out.flag(own_metric("pgdba_writable"), in.leaders.writable());
   out.flag(own_metric("pgdba_standby_cluster"),
            in.cluster != nullptr && in.cluster->config && in.cluster->config->value.standby_cluster);
+  out.flag(own_metric("pgdba_nostream"), in.pg.on_disk.upstream == model::PgConfig::Upstream::archive);
   out.seconds(own_metric("pgdba_unwritable_seconds_total"), in.leaders.unwritable(in.now));
   for (const auto& [cause, count] : in.leaders.changes())
     out.add(own_metric("pgdba_leader_changes_total"), count, cause);

@@ -25,6 +25,7 @@ inline constexpr Metric kAgentMetrics[] = {
     {"pgdba_view_age_seconds", "gauge", "", "Age of the cluster state read from etcd"},
     {"pgdba_writable", "gauge", "", "1 if a primary accepts writes, according to this member's etcd state"},
     {"pgdba_standby_cluster", "gauge", "", "1 if the cluster is configured as a standby cluster"},
+    {"pgdba_nostream", "gauge", "", "1 if this replica does not stream because of the nostream tag"},
     {"pgdba_unwritable_seconds_total", "counter", "", "Time without a writable primary since this agent started"},
     {"pgdba_leader_changes_total", "counter", "cause", "Primary changes observed by this agent, by cause"},
     {"pgdba_sync_standbys", "gauge", "", "Standbys allowed to acknowledge commits; absent in asynchronous mode"},

@@ -157,7 +157,8 @@ def test_nostream_replays_the_archive(fresh, slots_ttl):
     config(fresh, f"postgresql.parameters.restore_command=cp {directory}/%f %p")
     replicates(primary, member, through_archive=True)
     wait_until("the member key has the state", 30, lambda: members(primary)[member.name]["state"] == "in archive recovery")
-    assert [line[-1] for line in member.rest("/metrics")[1].splitlines() if line.startswith("patroni_postgres_in_archive_recovery")] == ["1"]
+    metrics = member.rest("/metrics")[1].splitlines()
+    assert [line[-1] for line in metrics if line.startswith(("patroni_postgres_in_archive_recovery", "pgdba_nostream"))] == ["1", "1"]
     wait_until("it has no slot", 60, lambda: not any(slot_of(member) in slots(node) for node in (primary, other)))
     wait_synchronous(fresh, other.name)
     wait_problems(fresh)

@@ -18,6 +18,24 @@ tests:
             exp_annotations: {summary: "2 members of prod are primaries"}
       - {eval_time: 110s, alertname: PgdbaTwoPrimaries, exp_alerts: []}
 
+  - name: only a nostream member may replay the archive instead of streaming
+    interval: 1m
+    input_series:
+      - {series: 'patroni_replica{cluster="prod", member="db2"}', values: "1x4"}
+      - {series: 'patroni_postgres_streaming{cluster="prod", member="db2"}', values: "0x4"}
+      - {series: 'patroni_postgres_in_archive_recovery{cluster="prod", member="db2"}', values: "1x4"}
+      - {series: 'pgdba_nostream{cluster="prod", member="db2"}', values: "1x4"}
+      - {series: 'patroni_replica{cluster="prod", member="db3"}', values: "1x4"}
+      - {series: 'patroni_postgres_streaming{cluster="prod", member="db3"}', values: "0x4"}
+      - {series: 'patroni_postgres_in_archive_recovery{cluster="prod", member="db3"}', values: "1x4"}
+      - {series: 'pgdba_nostream{cluster="prod", member="db3"}', values: "0x4"}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: PgdbaReplicaNotStreaming
+        exp_alerts:
+          - exp_labels: {cluster: prod, member: db3, severity: warning}
+            exp_annotations: {summary: "db3 of prod is not streaming from the primary"}
+
   - name: a standby cluster needs WAL instead of a primary
     interval: 1m
     input_series:
