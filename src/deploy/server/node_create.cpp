@@ -180,8 +180,8 @@ Outcome<std::string> create_first_server(Context& context, const NodeOptions& op
                     node->data_dir));
     if (!sure) return tl::unexpected(sure.error());
   }
-  const auto patience = from_seconds(options.timeout_s);
-  BootTime deadline = context.loop.after(patience);
+  const auto timeout = from_seconds(options.timeout_s);
+  BootTime deadline = context.loop.after(timeout);
   if (auto made = node::make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
   {
     const os::ActAs act(*identity);
@@ -195,8 +195,8 @@ Outcome<std::string> create_first_server(Context& context, const NodeOptions& op
     return tl::unexpected(as_failure(done.error()));
   const os::ActAs act(*identity);
   if (site != nullptr) {
-    if (auto done = site->wait_until_streaming(*node, patience); !done) return tl::unexpected(done.error());
-    deadline = context.loop.after(patience);
+    if (auto done = site->wait_until_streaming(*node, timeout); !done) return tl::unexpected(done.error());
+    deadline = context.loop.after(timeout);
   }
   if (auto done = finish(context, *node, options.require_tls, deadline); !done) return tl::unexpected(done.error());
   auto line = join_line(context, *node, 2);
