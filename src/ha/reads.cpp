@@ -52,7 +52,10 @@ void Core::Impl::serve_reads() {
 
 // Whether every leader that may come has all of our WAL.
 bool Core::Impl::kept_by_elections() const {
-  if (!rules.g8_reads_kept || (!sync_wanted() && !sync_active())) return true;
+  if (!rules.g8_reads_kept) return true;
+  // A successor that demotes the cluster deletes `sync`.
+  const bool replaced = c().term && c().term->value.leader != self.name;
+  if (!sync_wanted() && !sync_active()) return !replaced || config().synchronous_mode == model::SyncMode::off;
   const bool certain = !upkeep.rewrite_sync && c().revision >= given.seen_at_least && !etcd.reset_at;
   if (!sync_active() || !certain || c().sync->value.leader != self.name || !pg().answers->wal_exhausted) return false;
   const model::SyncState& sync_set = c().sync->value;
