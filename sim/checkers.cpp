@@ -27,6 +27,11 @@ void Checkers::on_primary(int member) {
     violate("A", fmt::format("{} is primary on data that is marked as never written to: it may be thrown away unasked", world_.name(member)));
     return;
   }
+  if (world_.plan.patroni_members.contains(member)) {  // it has no term
+    ++primaries_;
+    newest_ = member;
+    return check_all(member);
+  }
   model::Term term = world_.node(member).pg.loaded().term;
   if (term == newest_term_ && newest_ != member && newest_ >= 0 && term > 0) {
     violate("B", fmt::format("{} and {} are both primary in term {}", world_.name(newest_), world_.name(member), term));
@@ -45,6 +50,11 @@ void Checkers::on_primary(int member) {
   newest_ = member;
   check_former_primaries();
   check_all(member);
+}
+
+bool Checkers::has_acknowledged_writes(int member) const {
+  const auto held = [&](RecordId id) { return holds(world_.records, world_.node(member).pg.dir.wal, id); };
+  return world_.plan.mode == model::SyncMode::off || std::ranges::all_of(acknowledged_, held);
 }
 
 void Checkers::check_all(int member) {

@@ -69,6 +69,7 @@ class Checkers {
   [[nodiscard]] int primaries() const { return primaries_; }
   [[nodiscard]] Time last_acknowledged() const { return last_acknowledged_; }
   [[nodiscard]] bool counts_copies() const;
+  [[nodiscard]] bool has_acknowledged_writes(int member) const;  // always true in asynchronous mode
 
  private:
   void check_former_primaries();

@@ -1,7 +1,10 @@
 #include "focus.h"
 
+#include <array>
 #include <map>
 #include <string>
+
+#include "patroni.h"
 
 namespace pgdba::sim {
 
@@ -60,7 +63,30 @@ void with_open_transactions(Plan& plan, Random& random) {
   plan.long_statement = 0.3;
 }
 
+void with_patroni(Plan& plan, Random& random) {
+  calm(plan, random);
+  plan.think = 40ms;
+  plan.latency_high = 15ms;
+  plan.slow_exhaust = plan.slow_obey = 0.2;
+  if (plan.focus != kPatroniFocus) return;
+  plan.members = static_cast<int>(random.between(3, 5));
+  plan.mode = std::array{SyncMode::quorum, SyncMode::quorum, SyncMode::priority, SyncMode::off}[random.below(4)];
+  plan.watch_lag = draw(random, 20ms, 300ms);
+  plan.lost_request = plan.lost_answer = plan.late_request = random.chance(0.5) ? 0.02 : 0;
+}
+
+const Recipe kMixedCluster{SyncMode::quorum,
+                           {Kind::switchover, Kind::switchover, Kind::power_loss, Kind::kill_everything, Kind::kill_postmaster, Kind::kill_agent,
+                            Kind::stop_agent, Kind::cut_members, Kind::isolate_member, Kind::cut_etcd, Kind::crash_after_promotion, Kind::slow_watch,
+                            Kind::scene, Kind::scene},
+                           2s, with_patroni};
+
 const std::map<std::string_view, Recipe> kRecipes = {
+    {kPatroniFocus, kMixedCluster},
+    {"m1", kMixedCluster},
+    {"m2", kMixedCluster},
+    {"m3", {SyncMode::quorum, {Kind::switchover, Kind::cut_members}, 700ms, with_patroni}},
+    {"w15", {SyncMode::priority, {Kind::scene}, 4s, calm}},
     {"q1", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
     {"q2", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
     {"q3", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
@@ -240,6 +266,7 @@ const std::vector<Focus>& focuses() {
       {"c1", 40}, {"c2", 40}, {"c3", 60}, {"c4", 40}, {"c5", 100},
       {"q1", 40}, {"q2", 40}, {"q3", 40}, {"q4", 40}, {"q5", 40}, {"q6", 40}, {"q7", 40},
       {"f1", 20}, {"f2", 20}, {"f3", 20}, {"f4", 20}, {"f5", 20}, {"f6", 20},
+      {"m1", 200}, {"m2", 200}, {"m3", 60}, {"w15", 20},
       {"g9", 40}, {"r5", 40, true},
       {"t1", 60}, {"t2", 60}, {"t3", 20}, {"t4", 20},
   };

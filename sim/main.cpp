@@ -30,7 +30,7 @@ constexpr const char* kUsage =
     "  --seed S        replay one seed with its trace\n"
     "  --jobs J        threads (default: one per processor)\n"
     "  --mutate RULE   switch one rule of ha/rules.h or pool/rules.h off\n"
-    "  --focus RULE    the directed schedule for RULE (of ha/rules.h, \"cascades\", \"pool\", \"failsafe\" or \"recovery\")\n"
+    "  --focus RULE    the directed schedule for RULE (of ha/rules.h, or cascades, failsafe, patroni, pool, recovery, standby)\n"
     "  --minimise      with --seed: leave out the faults that the violation does not need\n"
     "  --safety-only   judge A and B only, not C and D\n"
     "  --poolers       most seeds also have clients that go through real poolers (src/pool)\n"
@@ -122,7 +122,7 @@ bool parse(int argc, char** argv, Arguments& arguments) {
         arguments.options.pool_rules.*(*pool) = false;
         continue;
       }
-      if ((rule == pgdba::sim::kCascadeFocus || rule == pgdba::sim::kStandbyFocus || rule == pgdba::sim::kFailsafeFocus || rule == pgdba::sim::kPoolFocus || rule == pgdba::sim::kRecoveryFocus) && word == "--focus") {
+      if (word == "--focus" && pgdba::sim::is_general_focus(rule)) {
         arguments.options.focus = rule;
         continue;
       }

@@ -149,6 +149,7 @@ void Session::first_packet() {
     }
     wire::append_backend_key_data(out_, {static_cast<uint32_t>(world_.next_pid()), "key!"});
     stage_ = Stage::ready;
+    began_on_standby_ = pg_.phase() != Phase::primary;
     return ready();
   }
   flush();
@@ -312,7 +313,9 @@ bool Session::execute(const std::string& sql, std::string_view parameter, bool d
   }
   if (verb == "INSERT ") {
     if (!assign_xid()) return false;
-    if (pg_.loaded().gate_closed) world_.checkers.violate("bytes", fmt::format("{} was sent INSERT {} behind its closed gate", world_.name(member_), tag));
+    const model::TermRecord* term = world_.etcd.term_record(pg_.loaded().term);
+    const bool of_standby_leader = began_on_standby_ && term != nullptr && term->cause == "promotion";  // see G5
+    if (pg_.loaded().gate_closed && !of_standby_leader) world_.checkers.violate("bytes", fmt::format("{} was sent INSERT {} behind its closed gate", world_.name(member_), tag));
     writes_.emplace_back(tag);
   }
   if (describe) wire::append_row_description(out_, std::array<wire::Column, 1>{});

@@ -90,6 +90,7 @@ class Session : public std::enable_shared_from_this<Session> {
   std::vector<std::pair<std::string, std::string>> reads_;              // tags and values of the open transaction's volatile reads
   Xid xid_ = 0;
   bool read_only_ = false;
+  bool began_on_standby_ = false;
   bool stalled_ = false, silent_ = false;  // after a MessageFault, it reads nothing or sends nothing
   std::string application_name_;
 };

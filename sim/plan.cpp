@@ -3,6 +3,7 @@
 #include "cascades.h"
 #include "failsafe.h"
 #include "focus.h"
+#include "patroni.h"
 #include "remote_site.h"
 
 #include <fmt/format.h>
@@ -282,6 +283,10 @@ static void focus_on_recovery(Plan& plan, Random& random) {
   draw_replica_lease(plan);
 }
 
+bool is_general_focus(std::string_view focus) {
+  return std::set{kCascadeFocus, kFailsafeFocus, kPatroniFocus, kPoolFocus, kRecoveryFocus, kStandbyFocus}.contains(focus);
+}
+
 Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
   if (focus == kCascadeFocus) {
     Plan ordinary = draw_plan(seed, "", poolers);
@@ -291,7 +296,7 @@ Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
     return ordinary;
   }
   if (focus == kStandbyFocus) {
-    Plan ordinary = draw_plan(seed, "", false);
+    Plan ordinary = draw_plan(seed, "", poolers);
     ordinary.focus = focus;
     draw_remote_site(ordinary);
     return ordinary;
@@ -327,6 +332,7 @@ Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {
     apply_focus(plan, random);
   }
   draw_cascades(plan);
+  draw_patroni(plan);
   draw_remote_site(plan);
   std::stable_sort(plan.faults.begin(), plan.faults.end(), [](const Fault& a, const Fault& b) { return a.at < b.at; });
   return plan;
@@ -337,6 +343,7 @@ std::string describe(const Plan& plan) {
   std::string text = fmt::format("seed {}: {} members, {}{}, n = {}, ttl {} s, {}", plan.seed, plan.members, modes, plan.strict ? " strict" : "",
                                  plan.node_count, plan.ttl.count() / 1000000000, plan.fresh ? "from nothing" : "from a cold start");
   if (plan.failure_timeout > Duration{}) text += fmt::format(", failure_timeout {} ms", to_ms(plan.failure_timeout));
+  for (const int member : plan.patroni_members) text += fmt::format(", Patroni on {}", static_cast<char>('a' + member));
   if (plan.failsafe) text += ", failsafe_mode";
   if (plan.failing_bootstraps > 0) text += fmt::format(", failing bootstraps: {}", plan.failing_bootstraps);
   if (plan.backup_on >= 0) text += fmt::format(", {} has a restored backup", static_cast<char>('a' + plan.backup_on));

@@ -5,6 +5,7 @@
 #pragma once
 
 #include <cstdint>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -146,6 +147,7 @@ struct Plan : Weather, Traffic {
   bool failsafe = false;
   std::vector<model::Tags> tags;
   bool remote_site = false;  // see remote_site.h
+  std::set<int> patroni_members;  // see patroni.h
   bool fresh = false;      // bootstrap from nothing; else data directories exist and everything is stopped
   int failing_bootstraps = 0;  // of a fresh cluster: so many times initdb or post_bootstrap says no
   int backup_on = -1;          // of a fresh cluster: this member has a restored backup
@@ -166,7 +168,9 @@ inline constexpr std::string_view kPoolFocus = "pool";
 // Poolers with transaction recovery.
 inline constexpr std::string_view kRecoveryFocus = "recovery";
 
-// `focus`: empty, the name of a rule of ha/rules.h, kPoolFocus or kRecoveryFocus.
+// Whether `focus` names a kind of plan instead of a rule.
+bool is_general_focus(std::string_view focus);
+// `focus`: empty, a general focus, or the name of a rule of ha/rules.h.
 Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers = true);
 std::string describe(const Plan& plan);
 

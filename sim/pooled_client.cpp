@@ -332,7 +332,9 @@ void PooledClient::error(std::string_view body) {
   const bool lost = fields->sqlstate == "40001" && world_.plan.recovery != pool::RecoveryMode::off;  // it can also fail a commit
   if (wants_.empty() || (wants_.front().type == 'Z' && !lost)) return bad(fmt::format("hears error {} {} and has asked for nothing", fields->sqlstate, fields->message));
   Unit& unit = *wants_.front().unit;
-  const bool due = unit.failed ? fields->sqlstate == "25P02" : unit.divides && fields->sqlstate == "22012";
+  const bool read_only = world_.remote_site && fields->sqlstate == "25006";
+  if (read_only && world_.remote_site->is_primary()) served_ = world_.events.now();
+  const bool due = unit.failed ? fields->sqlstate == "25P02" : read_only || (unit.divides && fields->sqlstate == "22012");
   if (!due && !lost && !(parse_skipped_ && fields->sqlstate == "26000")) return bad(fmt::format("hears error {} {}", fields->sqlstate, fields->message));
   unit.failed = true;
   unit.why = fmt::format("{} {}", fields->sqlstate, fields->message);

@@ -152,7 +152,7 @@ void PoolerFollow::tell() {
     leader = {view_.leader->value, view_.leader->create};
     owner = view_.leader->value;
   }
-  if (view_.term) term = {static_cast<uint64_t>(view_.term->value.term), view_.term->value.leader, view_.term->mod};
+  if (view_.term) term = {static_cast<uint64_t>(view_.term->value.term), view_.term->value.leader, view_.term->mod, view_.term->value.cause == "standby"};
   if (view_.switchover) {
     using State = model::Switchover::State;
     const model::Switchover& value = view_.switchover->value;
@@ -177,6 +177,8 @@ void PoolerFollow::tell() {
     if (name != leads_.leader && member.value.state == model::PgState::running) running_.push_back(name);
   }
   state_.known = true;
+  state_.standby = leads_.standby;
+  state_.superseded = view_.config && view_.config->value.site.superseded;
   state_.leader_reachable = !leads_.leader.empty() && (confirmed || view_.members.contains(leads_.leader));
   state_.any_member = !view_.members.empty();
   state_.switching = holding();

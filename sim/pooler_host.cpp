@@ -306,8 +306,13 @@ std::string SimPooler::verify_query(const pool::Pool&) {
 }
 
 std::string SimPooler::judge(const pool::Server& server, const std::vector<std::optional<std::string>>& row) {
-  return pool::judge_server(server, row, {.system_identifier = follow_.system_identifier(), .number = follow_.state().number,
-                                          .term = follow_.leads().term, .own_term = follow_.leads().own_term}, settings_.rules);
+  const pool::Leadership& leads = follow_.leads();
+  std::string refusal = pool::judge_server(server, row, {.system_identifier = follow_.system_identifier(), .number = follow_.state().number,
+                                                         .term = leads.term, .own_term = leads.own_term, .standby = leads.standby}, settings_.rules);
+  if (refusal.empty() && server.pool->database == &primary_ && leads.standby && row[0] == "f") {
+    world_.checkers.violate("B", fmt::format("{} accepts the primary {} without knowing its term (G5)", name_, server.member));
+  }
+  return refusal;
 }
 
 pool::Ledger::Verdict SimPooler::take_server(const pool::Pool& pool, int limit) {

@@ -60,6 +60,7 @@ void RemoteSite::enter(Phase phase, Duration longest_pause) {
                                                 "unsaved",       "remote primary", "draining", "promoting"};
   world_.note("sites: {}", kNames[static_cast<size_t>(phase)]);
   phase_ = phase;
+  if (phase == Phase::promoting) hide_promotion_from_pooler();
   resumes_at_ = world_.events.now() + draw(dice_, longest_pause / 4, longest_pause);
   model::DynamicConfig config = world_.etcd.state().config->value;
   configure(config);
@@ -126,6 +127,14 @@ void RemoteSite::replace_leader_by_lagging_member() {
     }
   };
   world_.when(role_changed, lose_others, 12s);
+}
+
+// The pooler opens new connections while it still knows the new primary as a standby leader (G5).
+void RemoteSite::hide_promotion_from_pooler() {
+  if (!world_.pooled || world_.healing() || world_.leader() < 0 || !dice_.chance(0.5)) return;
+  isolate(world_.network.etcd(), world_.network.pooler(0), world_.ttl_now());
+  Postgres& pg = world_.node(world_.leader()).pg;
+  world_.when([&pg] { return pg.is_primary(); }, [&pg] { pg.sessions.end(SessionEnd::killed); }, world_.ttl_now());
 }
 
 void RemoteSite::hand_over() {

@@ -52,6 +52,7 @@ class RemoteSite {
   void advance_forced_promotion();
   void enter(Phase phase, Duration longest_pause);
   void promote(const DataDirectory& from, size_t lost_records);
+  void hide_promotion_from_pooler();
   void hand_over();
   void fail_over();
   void isolate(int place, int from_member, Duration length);

@@ -3,6 +3,7 @@
 #include <map>
 
 #include "loss.h"
+#include "patroni.h"
 #include "world.h"
 
 namespace pgdba::sim {
@@ -436,6 +437,23 @@ class Scene {
     });
   }
 
+  // The only voter returns without its data while L is down.
+  void w15() {
+    if (!w.may_destroy_data()) return;
+    const int voter = w.find(*w.etcd.state().sync->value.standbys.begin());
+    power_off(l, ttl + 8s);
+    power_off(voter, 1s);
+    w.data_destroyed();
+    w.node(voter).pg.dir = {};
+  }
+
+  // B moves from Patroni to pgdba, or back.
+  void migrate() {
+    w.note("{} changes its agent", w.name(b));
+    power_off(b, draw(dice, 100ms, ttl * 2));
+    if (w.plan.patroni_members.erase(b) == 0) w.plan.patroni_members.insert(b);
+  }
+
   World& w;
   Random dice;
   int l = 0;
@@ -453,7 +471,7 @@ void play_scene(World& world, std::string_view rule, uint64_t dice) {
       {"l3", &Scene::l3}, {"l5", &Scene::l5}, {"h2", &Scene::h2}, {"s1", &Scene::s1}, {"y1", &Scene::y1}, {"y4", &Scene::y4}, {"r2", &Scene::r2},
       {"w14", &Scene::w14}, {"l7", &Scene::l7}, {"l8", &Scene::l8}, {"d1", &Scene::d1}, {"d2", &Scene::d2}, {"g7", &Scene::g7}, {"g8", &Scene::g8},
       {"q1", &Scene::q1}, {"q2", &Scene::q2}, {"q3", &Scene::q3}, {"q4", &Scene::q4}, {"q5", &Scene::q5}, {"q6", &Scene::q6}, {"q7", &Scene::q7},
-      {"t1", &Scene::t1}, {"t2", &Scene::t2},
+      {"t1", &Scene::t1}, {"t2", &Scene::t2}, {"w15", &Scene::w15}, {kPatroniFocus, &Scene::migrate},
   };
   auto found = scenes.find(rule);
   if (found == scenes.end() || world.leader() < 0 || !world.settled()) return;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "beginning.h"
+#include "patroni.h"
 #include "world.h"
 
 namespace pgdba::sim {
@@ -25,7 +26,7 @@ Shell::Shell(World& world, Node& node) : world_(world), node_(node), life_(node.
   self.has_replica_methods = self.has_no_leader_method = world.plan.seed % 2 == 0;
   self.remove_data_on_rewind_failure = true;
   self.remove_data_on_diverged_timelines = true;
-  core_ = world.options.make_core(self, world.options.rules);
+  core_ = world.plan.patroni_members.contains(node.index) ? make_patroni(node, self) : world.options.make_core(self, world.options.rules);
 }
 
 void Shell::start() {
@@ -391,6 +392,7 @@ void Shell::probe(const ha::Action& action, const ha::ProbePeer& wanted) {
         peer.is_primary = !pg.answers->in_recovery;
         peer.timeline = pg.answers->timeline;
         bool known = peer.is_primary || pg.answers->wal_exhausted || !world_.options.rules.w4_position_after_freeze;
+        if (known) peer.reported_lsn = pg.answers->flush_lsn;
         const auto& term = world_.etcd.state().term;
         if (term && term->value.cause == "standby") {  // an agent reports no position on a timeline that etcd does not know
           const auto record = world_.etcd.state().timelines.find(peer.timeline);

@@ -323,6 +323,7 @@ struct Core::Impl {
   [[nodiscard]] bool term_marked_as_ended() const;
   [[nodiscard]] bool keys_outdate_term() const;
   void note_patroni();
+  void note_patroni_timeline(bool patroni_leads);
   void mark_term_as_ended();
   void succeed_patroni(Txn& txn, model::TermRecord& term) const;
   [[nodiscard]] std::string local_mark(uint32_t timeline) const;

@@ -1,6 +1,6 @@
 // Creates a replica from a backup while the cluster has no leader (a replica method with no_leader).
 //
-// Invariant (W9): a backup never takes the place of data that an election relies on. Members of the sync set and the
+// Invariant (W15): a backup never replaces data that an election relies on. Members of the sync set and the
 // last leader therefore wait for a leader. The cluster must exist in etcd, so a backup never begins one this way (D1).
 #include "ha/impl.h"
 
@@ -11,7 +11,7 @@ void Core::Impl::clone_without_leader() {
   if (!self.has_no_leader_method || unreadable() || etcd_doubted()) return;
   const bool listed = c().sync && (c().sync->value.leader == self.name || c().sync->value.standbys.contains(self.name));
   const bool led_last = c().term && c().term->value.leader == self.name;
-  if ((listed || led_last) && rules.w9_no_clone_of_voter) {
+  if ((listed || led_last) && rules.w15_no_backup_as_voter) {
     d.state += ": a backup could lack writes that this member has acknowledged";
     return;
   }

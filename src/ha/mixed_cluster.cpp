@@ -46,6 +46,7 @@ void Core::Impl::note_patroni() {
   const bool patroni_leads = runs_patroni(leader_name()) && c().leader->mod != term_revision;
   if (!no_cluster() && (c().leader ? patroni_leads : has_patroni)) mixed.ended_term = term_revision;
   mixed.termless = !lease.owns_lock() && (mixed.ended_term || keys_outdate_term());
+  if (!rules.m1_term_ends && !patroni_leads) mixed.termless = false;
   if (mixed.termless && !etcd.reset_at) etcd.last_known.term.reset();  // W13 must not restore it
 
   if (c().leader && mixed.termless && c().leader->create != mixed.leader_created) {
@@ -54,6 +55,7 @@ void Core::Impl::note_patroni() {
     rejoining = {};
   }
   if (c().leader) {
+    note_patroni_timeline(patroni_leads);
     mixed.leader = leader_name();
     mixed.leader_created = c().leader->create;
     mixed.hidden_until = {};
@@ -62,6 +64,13 @@ void Core::Impl::note_patroni() {
   if (c().leader) mixed.members.clear();
   if (!has_patroni && !mixed.termless) return;
   for (const auto& [name, member] : c().members) mixed.members.insert_or_assign(name, member);
+}
+
+void Core::Impl::note_patroni_timeline(bool patroni_leads) {
+  if (!patroni_leads || of_remote_primary()) return mixed.patroni_timeline.reset();
+  if (!mixed.patroni_timeline || c().leader->create != mixed.leader_created) mixed.patroni_timeline = 0;
+  const model::Member& leader = c().members.at(leader_name()).value;
+  if (leader.role == model::Role::primary) mixed.patroni_timeline = std::max(*mixed.patroni_timeline, leader.timeline);
 }
 
 void Core::Impl::mark_term_as_ended() {
@@ -108,7 +117,7 @@ void Core::Impl::release_to_patroni() {
   probe(offer.to, 50ms);
   const auto peer = v->peers.find(offer.to);
   if (peer == v->peers.end() || peer->second.asked_at < draining.offered_at) return;
-  if (!peer->second.may_lead || peer->second.reported_lsn < offer.shutdown_lsn) return;
+  if (!peer->second.may_lead || (peer->second.reported_lsn < offer.shutdown_lsn && rules.m3_shutdown_record)) return;
   // Patroni accepts a candidate outside the sync set only in a manual failover, which names no leader.
   const bool listed = !sync_active() || c().sync->value.standbys.contains(offer.to);
   const model::FailoverRequest request{listed ? self.name : "", offer.to, std::nullopt};

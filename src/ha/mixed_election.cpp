@@ -152,7 +152,7 @@ void Core::Impl::compete_with_patroni() {
   }
   const bool synchronous = sync_wanted() && sync_active();
   if (!synchronous && restored_older_timeline()) return;
-  if (synchronous && poll.votes <= c().sync->value.quorum) {
+  if (synchronous && poll.votes <= c().sync->value.quorum && rules.m2_quorum_of_polls) {
     d.state = fmt::format("no leader: {} of {} required members have stopped streaming and are not ahead", poll.votes,
                           c().sync->value.quorum + 1);
     return;

@@ -179,7 +179,9 @@ bool Core::Impl::may_replace(bool by_clone, std::string& waiting) {
   bool leader_ready = leader_is_ready(member->second.value);
   // Who never is synchronous never confirms to the leader: waiting for it would be for ever.
   long others = std::ranges::count_if(c().members, [&](const auto& m) {
-    return m.first != self.name && m.first != leader && model::may_be_synchronous(m.second.value.tags);
+    const bool temporary_tag = m.second.value.leaving_sync && runs_patroni(leader);  // see member_record()
+    return m.first != self.name && m.first != leader &&
+           (temporary_tag || model::may_be_synchronous(m.second.value.tags));
   });
   bool others_exist = others >= sync_node_count();
   // When etcd says "leader only" and every other member waits likewise, the first by name goes first. Who lacks WAL can

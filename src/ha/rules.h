@@ -22,6 +22,7 @@ struct ElectionRules {
   bool w12_suspect_before_freeze = true;  // q + 1 suspicions, one freeze per term and ttl
   bool w13_etcd_reset = true;          // etcd wiped or restored: withdraw; no take-over before the lease path wrote
   bool w14_deadline_from_keepalive = true;  // an acquisition does not move the deadline
+  bool w15_no_backup_as_voter = true;  // without a leader, a backup does not replace the data of a voter or the last leader
 };
 
 struct LockRules {
@@ -102,6 +103,12 @@ struct FailsafeRules {
   bool f6_only_newest_leader = true;   // a member that leads, votes or knows of a later term gives no consent
 };
 
+struct MixedClusterRules {
+  bool m1_term_ends = true;        // a term entitles its leader to nothing once Patroni could have led
+  bool m2_quorum_of_polls = true;  // a candidate needs quorum + 1 members that are not ahead of it
+  bool m3_shutdown_record = true;  // the lock is released only to a Patroni candidate that has all WAL
+};
+
 struct BoundaryRules {
   bool t1_every_start = true;        // starts that were never recorded in etcd are listed too
   bool t2_only_ancestors = true;     // a start is listed only if the primary's WAL contains it
@@ -109,7 +116,8 @@ struct BoundaryRules {
   bool t4_one_postmaster = true;     // each postmaster has a start of its own
 };
 
-struct Rules : ElectionRules, LockRules, WallRules, HandOverRules, SyncRules, RejoinRules, StandbyClusterRules, RecoveryRules, ReplicaLeaseRules, FailsafeRules, BoundaryRules {};
+struct Rules : ElectionRules, LockRules, WallRules, HandOverRules, SyncRules, RejoinRules, StandbyClusterRules, RecoveryRules, ReplicaLeaseRules, FailsafeRules,
+               MixedClusterRules, BoundaryRules {};
 
 // Every switch by its name ("w1" … ), for the command line of the simulator and its mutation test.
 struct RuleName {

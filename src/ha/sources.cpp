@@ -133,6 +133,7 @@ void Core::Impl::clone_member(const std::string& why) {
 }
 
 std::string Core::Impl::copy_source() const {
+  if (under_way<Rewind>() && led_by_standby()) return model::kRemotePrimary;
   return sources.cloned_replica.empty() || under_way<Rewind>() ? leader_name() : sources.cloned_replica;
 }
 

@@ -262,6 +262,8 @@ void Core::Impl::join_leader(const PgConfig& want) {
   for (const auto& [timeline, record] : c().timelines) {
     bool in_history = v->upstream && (timeline == v->upstream->timeline || v->upstream->ends.contains(timeline));
     auto known = pg().timeline_nonces.find(timeline);
+    // The marks in a copy of a replica are the only evidence of a timeline collision, which is checked after the start (R1, C2).
+    if (known != pg().timeline_nonces.end() && copied_from_leader() && !sources.cloned_replica.empty()) continue;
     if (in_history && (known == pg().timeline_nonces.end() || known->second != record.value.nonce)) {
       emit(RecordTimeline{timeline, record.value.nonce}, fmt::format("following {} of term {}", leader, term));
       return;

@@ -27,6 +27,8 @@ uint32_t Core::Impl::next_timeline() const {
   if (pg().control) newest = std::max(newest, pg().control->timeline);
   if (!pg().timeline_starts.empty()) newest = std::max(newest, pg().timeline_starts.rbegin()->first);
   if (rules.r1_unique_timelines && !c().timelines.empty()) newest = std::max(newest, c().timelines.rbegin()->first);
+  // A Patroni leader may have been promoted without publishing its timeline.
+  if (mixed.patroni_timeline) newest = *mixed.patroni_timeline == 0 ? newest + 1 : std::max(newest, *mixed.patroni_timeline);
   return newest + 1;
 }
 

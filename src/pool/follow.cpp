@@ -6,13 +6,14 @@
 namespace pgdba::pool {
 
 std::span<const RuleName> rule_names() {
-  static constexpr std::array<RuleName, 15> names{{{"newest_term_only", &Rules::newest_term_only},
+  static constexpr std::array<RuleName, 16> names{{{"newest_term_only", &Rules::newest_term_only},
                                                    {"fresh_view_only", &Rules::fresh_view_only},
                                                    {"supported_leader_only", &Rules::supported_leader_only},
                                                    {"hold_in_switchover", &Rules::hold_in_switchover},
                                                    {"owes_nothing", &Rules::owes_nothing},
                                                    {"verify_first", &Rules::verify_first},
                                                    {"waits_for_gate", &Rules::waits_for_gate},
+                                                   {"standby_in_recovery", &Rules::standby_in_recovery},
                                                    {"verify_after_promotion", &Rules::verify_after_promotion},
                                                    {"doubt_is_said", &Rules::doubt_is_said},
                                                    {"own_parameters", &Rules::own_parameters},
@@ -126,7 +127,7 @@ std::string judge_server(const Server& server, const std::vector<std::optional<s
   if (row.size() < 4 || !row[0] || !row[1]) return "the server did not report its role";
   if (expected.system_identifier != 0 && *row[1] != std::to_string(expected.system_identifier)) return "the server belongs to another cluster";
   if (server.pool->database->route != Route::primary) return {};
-  if (expected.standby && *row[0] != "t") return "the server is not the standby leader";
+  if (expected.standby && *row[0] != "t" && rules.standby_in_recovery) return "the server is not the standby leader";
   if (!expected.standby && *row[0] != "f") return std::string(kNotYetPrimary);
   if (server.term != expected.number) return "the primary has moved";
   // Its own word for which term it serves; written before it was promoted (G5).

@@ -5,8 +5,8 @@
 // term say together; leaderships are numbered in the order in which they followed each other; "drained" is said only while
 // nothing is in flight, in a key written after the switchover that it answers; lending begins again when the switchover is
 // over, or when the time to hold is. Each pooler holds when the notice is over, however early it is ready: its clients would only wait
-// for the others. In a standby cluster the route to the primary leads to the standby leader, and only while its server is in recovery:
-// a writable server is never assigned without its term (G5).
+// for the others. In a standby cluster the route to the primary leads to the standby leader, and a new connection is used only
+// if its server is in recovery (G5).
 #pragma once
 
 #include <cstdint>

@@ -17,6 +17,7 @@ struct Rules {
   bool verify_first = true;       // what a new server says of itself, and answers, is looked at before it is lent
   bool waits_for_gate = true;     // a connection that is older than the promotion is not lent while the gate is closed
   bool verify_after_promotion = true;  // what a connection to the candidate has answered before it led counts for nothing
+  bool standby_in_recovery = true;  // in a standby term, a server that has left recovery is not assigned
   bool doubt_is_said = true;      // a lost COMMIT is 08007, not 08006
   bool own_parameters = true;     // a server gets its client's parameters before the client's requests
   bool whole_messages = true;     // nothing of ours is said in the middle of a server's message

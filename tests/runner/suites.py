@@ -73,6 +73,8 @@ def long_sim(session: Session) -> None:
         simulate(session, "12,500 more simulator seeds", "release", "--first", "2501", "--seeds", "12500")
         simulate(session, "5,000 simulator seeds with a remote site", "release", "--focus", "standby", "--seeds", "5000")
         simulate(session, "5,000 simulator seeds with failsafe mode", "release", "--focus", "failsafe", "--seeds", "5000")
+        simulate(session, "2,000 simulator seeds with a remote site and poolers", "release", "--focus", "standby", "--poolers", "--seeds", "2000")
+        simulate(session, "2,000 simulator seeds with Patroni members", "release", "--focus", "patroni", "--seeds", "2000")
         simulate(session, "10,000 simulator seeds with transaction recovery", "release", "--focus", "recovery", "--seeds", "10000")
         simulate(session, "100,000 simulator seeds of major upgrades", "release", "--upgrade", "--seeds", "100000")
 

@@ -15,6 +15,7 @@ struct MixedCluster {
   std::optional<model::Revision> ended_term;  // the revision of pgdba/term that is known to be outdated
   std::string leader;                         // the last lock holder that this agent has seen
   model::Revision leader_created = 0;
+  std::optional<uint32_t> patroni_timeline;  // of that leader, if it runs Patroni; 0 until it has published a promotion
   std::map<std::string, model::Keyed<model::Member>> members;  // including those whose keys expired with the lock
   model::Revision members_revision = 0;
   BootTime hidden_until{};  // PostgreSQL stays stopped, so that Patroni does not defer to its position

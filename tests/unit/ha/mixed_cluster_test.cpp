@@ -13,6 +13,7 @@ struct MixedRig : Rig {
     for (const std::string& member : patroni) etcd.members[member].value.pgdba_version.clear();
     if (!patroni.empty()) lease_ttl = 20s;
     if (patroni.contains("a")) {
+      etcd.members["a"].value.timeline = 1;
       etcd.term.reset();
       etcd.timelines.clear();
       view.pg.timeline_nonces.clear();
@@ -123,6 +124,19 @@ TEST(MixedCluster, a_promise_is_withdrawn_when_patroni_acquires_the_lock) {
   EXPECT_EQ(b.etcd.beat->value, model::Beat{});
 }
 
+// Both members began timeline 2 at the same position, and one of them never streamed again.
+TEST(MixedCluster, the_timeline_that_a_lost_patroni_leader_may_have_begun_is_skipped) {
+  MixedRig b("b", model::SyncMode::off, {"c"});
+  b.run("a: lost");
+  b.etcd.leader.reset();
+  b.put(b.etcd.leader, std::string("c"), b.etcd.members.at("c").lease);
+  b.run("wait 1s\nc: lost");
+  b.release();
+  b.run("wait 30s");
+  ASSERT_EQ(b.leader(), "b") << b.state;
+  EXPECT_EQ(b.etcd.term->value.timeline, 3U);
+}
+
 TEST(MixedCluster, an_outdated_term_does_not_let_its_leader_return) {
   for (const std::string trace : {"none", "beat", "history"}) {
     MixedRig a("a", model::SyncMode::quorum, {});
@@ -144,6 +158,24 @@ TEST(MixedCluster, an_outdated_standby_term_does_not_bypass_the_quorum) {
   b.lose("a");
   b.run("wait 60s");
   EXPECT_EQ(b.leader(), "");
+}
+
+// Each took the other's temporary nosync tag for a permanent one, so both were rewound at once (R2).
+TEST(MixedCluster, two_diverged_members_wait_until_patroni_has_updated_sync) {
+  MixedRig b("b", model::SyncMode::quorum, {"a"});
+  b.put(b.etcd.sync, model::SyncState{"c", 0, {"a"}});
+  b.etcd.members["c"].value.leaving_sync = b.etcd.members["c"].value.tags.nosync = true;
+  model::DynamicConfig config = b.etcd.config->value;
+  config.postgresql.use_pg_rewind = true;
+  b.put(b.etcd.config, config);
+  b.endless.insert("rewind");
+  b.postgres_ends(false);
+  b.view.upstream = UpstreamHistory{"a", b.view.now, 0, 0, 2, Lsn{0x9000}, {{1, Lsn{0x800}}}, {}, false, {}, false};
+  b.run("wait 1s");
+  EXPECT_EQ(b.given["rewind"], 0) << b.state;
+  b.put(b.etcd.sync, model::SyncState{"a", 0, {}});
+  b.run("wait 1s");
+  EXPECT_GE(b.given["rewind"], 1) << b.state;
 }
 
 TEST(MixedCluster, a_diverged_member_does_not_block_patroni) {
