@@ -41,7 +41,11 @@ void Core::Impl::leave_lock() { release_lock(d.state); }
 
 // Only a postmaster that has led in this tenure is started again as it was: what a voter was asked for before it took
 // the lock must not make it write on its old timeline (R1).
-void Core::Impl::restart_as_asked() { start_as_primary("restart requested"); }
+void Core::Impl::restart_as_asked() {
+  // The previous agent may have exited before the promotion (R1).
+  if (begins_a_timeline() && (!pg().control || pg().control->timeline != leader_timeline())) return become_primary();
+  start_as_primary("restart requested");
+}
 
 void Core::Impl::serve() {
   if (!tenure.led) {  // it was promoted, or came up as a primary (return, bootstrap)
