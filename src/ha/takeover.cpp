@@ -304,7 +304,9 @@ bool Core::Impl::own_wal_is_whole() {
                                         : position_on(pg().answers->timeline, pg().answers->flush_lsn);
   // What it was chosen with is still here, whatever a person has left to others.
   const auto begun = c().timelines.find(term.timeline);
-  if (chosen && begun != c().timelines.end() && begun->second.value.parent == end.timeline && end.lsn >= begun->second.value.begins) return true;
+  // The same holds for a pending promotion without voters, as of a standby cluster: no election could replace this member.
+  const bool awaits_promotion = sync_active() && begins_a_timeline() && !pg().timeline_starts.contains(term.timeline) && !has_voters();
+  if ((chosen || awaits_promotion) && begun != c().timelines.end() && begun->second.value.parent == end.timeline && end.lsn >= begun->second.value.begins) return true;
   // Elected and never promoted: nothing was written in our term, and here is still all that was promised. Whoever has
   // more had it from before, and the voters did without it.
   auto mine = c().promises.find(self.name);
