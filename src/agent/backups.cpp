@@ -222,7 +222,11 @@ Task<void> Backups::note_behind() {
   const model::LocalPg& pg = local_.reading();
   const bool follows = node_.cluster() != nullptr && node_.cluster()->leader && !node_.believes_leader();
   // The archive of a site can contain diverged WAL under timeline numbers that the other site has reused.
-  if (!follows || node_.dynamic().site.linked || (pg.answers && !pg.answers->streaming_from.empty()))
+  // A nostream member of the primary site has no other source.
+  const bool needs_archive =
+      pg.on_disk.upstream == model::PgConfig::Upstream::archive && !node_.dynamic().standby_cluster;
+  if (!follows || (node_.dynamic().site.linked && !needs_archive) ||
+      (pg.answers && !pg.answers->streaming_from.empty()))
     behind_.fed_at = loop_.now();
   const bool behind = loop_.now() > behind_.fed_at + kUnfed;
   if (behind_.marked == behind) co_return;

@@ -91,9 +91,11 @@ void Core::Impl::warn_of_archive() {
         "enable");
   } else if (stalled_for(leader_name(), kUnarchived) >= waits::kNextWalFromArchive && pg().answers->starved) {
     d.warnings.push_back(
-        fmt::format("the archive does not deliver the WAL at {}: check archive_command and restore_command, "
-                    "or run: pgdba cluster reinit {}",
-                    format_lsn(pg().answers->flush_lsn), self.name));
+        config().site.linked && of_remote_primary()
+            ? "a standby site archives no WAL: remove the nostream tag, then run: pgdba cluster reload"
+            : fmt::format("the archive does not deliver the WAL at {}: check archive_command and restore_command, "
+                          "or run: pgdba cluster reinit {}",
+                          format_lsn(pg().answers->flush_lsn), self.name));
   }
 }
 
