@@ -90,6 +90,7 @@ void RemoteSite::promote(const DataDirectory& from, size_t lost_records) {
   }
   pg.log_replaced();
   pg.begin_timeline();
+  for (uint32_t timeline = 1; timeline < pg.timeline(); ++timeline) pg.dir.known_timelines.insert(timeline);  // R4
   pg.dir.nonces[pg.timeline()] = "remote/" + std::to_string(world_.next_pid());
   pg.start();
 }

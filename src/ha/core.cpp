@@ -288,6 +288,7 @@ bool Core::Impl::keep_in_order() {
   end_leftovers();
   disconnect_superseded_clients();
   if (orders.shutdown) return true;
+  mark_ambiguous_timelines();
   move_lock_to_new_ttl();
   withdraw_stray_promise();
   expire_failover_request();

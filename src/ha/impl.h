@@ -384,6 +384,7 @@ struct Core::Impl {
   [[nodiscard]] bool written_here(uint32_t timeline) const;  // by a primary of this cluster
   [[nodiscard]] bool may_be_deposed(const UpstreamHistory& source) const;
   [[nodiscard]] bool on_replaced_timeline() const;
+  void mark_ambiguous_timelines();
   [[nodiscard]] bool has_unsaved_wal() const;
   void copy_remote_primary(const std::string& why, bool by_clone);
 
@@ -585,6 +586,7 @@ struct Core::Impl {
   void ask_history(const std::string& leader, const model::Member& member, model::Term term);
   // Has all that the leader had when it was asked, after our last start.
   bool caught_up();
+  bool mark_leader_timelines();
   // Whether this data directory may be destroyed now, as far as the others are concerned; `waiting` says what for.
   bool may_replace(bool by_clone, std::string& waiting);
   void rejoin(const std::string& why, bool by_clone);

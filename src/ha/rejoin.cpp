@@ -154,6 +154,27 @@ Core::Impl::Divergence Core::Impl::find_divergence(std::string& why) {
   return Divergence::none;
 }
 
+// Marks the timelines of the leader's history before they are streamed (R1). Returns true if a mark is being written.
+bool Core::Impl::mark_leader_timelines() {
+  if (!v->upstream) return false;
+  const UpstreamHistory& leader = *v->upstream;
+  // A replica or a standby leader can have another timeline than the one that etcd records under that number (C2).
+  const bool may_collide = led_by_standby() || (copied_from_leader() && !sources.cloned_replica.empty());
+  for (const auto& [timeline, record] : c().timelines) {
+    if (timeline != leader.timeline && !leader.ends.contains(timeline)) continue;
+    const bool reported = led_by_standby() && leader.marks.contains(timeline);
+    const std::string& mark = reported ? leader.marks.at(timeline) : record.value.nonce;
+    if (const auto local = pg().timeline_nonces.find(timeline); local != pg().timeline_nonces.end()) {
+      const bool identifies_wal = timeline > 1 && pg().timeline_starts.contains(timeline) &&
+                                  !is_derived_mark(local->second) && !is_derived_mark(mark);
+      if (local->second == mark || (may_collide && identifies_wal)) continue;
+    }
+    emit(RecordTimeline{timeline, mark}, fmt::format("following {} of term {}", leader_name(), current_term()));
+    return true;
+  }
+  return false;
+}
+
 bool Core::Impl::may_replace(bool by_clone, std::string& waiting) {
   const std::string leader = leader_name();
   auto member = c().members.find(leader);

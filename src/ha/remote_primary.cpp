@@ -158,6 +158,19 @@ bool Core::Impl::on_replaced_timeline() const {
          !term_of(timeline);
 }
 
+// WAL can arrive before its timeline is marked. If etcd's record has been replaced since, it is unknown which timeline
+// that WAL belongs to, so it gets a mark that matches no other (C2).
+void Core::Impl::mark_ambiguous_timelines() {
+  if (!present() || !local_ready() || !in_standby_term() || !rules.c2_remote_marks) return;
+  for (const auto& [timeline, start] : pg().timeline_starts) {
+    const auto record = c().timelines.find(timeline);
+    if (timeline == 1 || record == c().timelines.end() || pg().timeline_nonces.contains(timeline)) continue;
+    const auto& key = record->second;
+    if (key.mod == key.create || !key.value.node.empty() || is_derived_mark(key.value.nonce)) continue;
+    emit(RecordTimeline{timeline, "ambiguous"}, "two timelines have had this number");
+  }
+}
+
 // find_divergence() for a member that follows a standby leader. It can be ahead of that leader without having diverged.
 Core::Impl::Divergence Core::Impl::divergence_in_standby_cluster(std::string& why) {
   if (!end_of_local_wal()) {

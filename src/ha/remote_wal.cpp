@@ -26,7 +26,7 @@ bool timelines_collide(const model::LocalPg& local, const UpstreamHistory& sourc
     const auto theirs = source.marks.find(timeline);
     // The system identifier already identifies timeline 1.
     if (timeline == 1 || ours == local.timeline_nonces.end() || theirs == source.marks.end()) continue;
-    const bool derived = ours->second.starts_with(kDerivedMarkPrefix) || theirs->second.starts_with(kDerivedMarkPrefix);
+    const bool derived = is_derived_mark(ours->second) || is_derived_mark(theirs->second);
     if (!derived && ours->second != theirs->second) return true;
   }
   return false;
@@ -50,6 +50,10 @@ std::map<uint32_t, std::string> marks_of(const UpstreamHistory& source) {
     if (marks.size() > kMarkedTimelines) marks.erase(marks.begin());
   }
   return marks;
+}
+
+bool is_derived_mark(const std::string& mark) {
+  return mark.starts_with(kDerivedMarkPrefix);
 }
 
 std::string derived_mark(Lsn begin) {

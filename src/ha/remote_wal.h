@@ -27,5 +27,6 @@ std::map<uint32_t, std::string> marks_of(const UpstreamHistory& source);
 
 // The mark of a timeline that pgdba did not begin. Every member derives the same one.
 std::string derived_mark(Lsn begin);
+bool is_derived_mark(const std::string& mark);
 
 }  // namespace pgdba::ha

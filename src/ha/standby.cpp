@@ -259,16 +259,7 @@ void Core::Impl::join_leader(const PgConfig& want) {
     case Divergence::none:
       break;
   }
-  for (const auto& [timeline, record] : c().timelines) {
-    bool in_history = v->upstream && (timeline == v->upstream->timeline || v->upstream->ends.contains(timeline));
-    auto known = pg().timeline_nonces.find(timeline);
-    // The marks in a copy of a replica are the only evidence of a timeline collision, which is checked after the start (R1, C2).
-    if (known != pg().timeline_nonces.end() && copied_from_leader() && !sources.cloned_replica.empty()) continue;
-    if (in_history && (known == pg().timeline_nonces.end() || known->second != record.value.nonce)) {
-      emit(RecordTimeline{timeline, record.value.nonce}, fmt::format("following {} of term {}", leader, term));
-      return;
-    }
-  }
+  if (mark_leader_timelines()) return;
   if (follows_archive()) return follow_archive();
   if (!configured(want, fmt::format("following {} of term {}", want.upstream_member, term))) return;
   if (running() && sources.relay.empty() && lacks_wal(leader, member, term)) return;
