@@ -150,7 +150,7 @@ Task<Result<void>> Stream::connect(std::string host, uint16_t port, BootTime dea
     // A silent address leaves the later ones their share of the time.
     BootTime limit = now + (deadline - now) / static_cast<int64_t>(addresses->size() - i);
     co_await impl->loop.run_until(Impl::connect(impl, endpoint, out), limit);
-    last = out.ec;
+    last = out.ec == asio::error::operation_aborted ? asio::error::timed_out : out.ec;
     if (!last) {
       guard.keep = true;
       co_return Result<void>();
