@@ -6,6 +6,7 @@
 
 #include "base/human.h"
 #include "base/text.h"
+#include "model/tags.h"
 #include "ops/move.h"
 #include "wire/patroni_rest.h"
 
@@ -78,6 +79,8 @@ Outcome<void> check_safe(const ClusterAction& action, const MoveOptions& options
     if (options.failover && !why.empty() && options.allow_data_loss && (*candidate)->status) why.clear();
     if (!why.empty())
       return give_up(Exit::refused, fmt::format("{} to {}: {}", verb, options.candidate, why), action.status_command());
+    // A cascaded candidate connects to the leader and receives all WAL before it takes over.
+    if (!options.failover && !model::replicates_from((*candidate)->status->tags).empty()) return {};
     bool outside = sync_mode(before) && !(*candidate)->in_sync();
     if (outside && !options.failover) {
       return give_up(

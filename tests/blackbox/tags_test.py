@@ -97,8 +97,8 @@ def test_switchover_and_failover_with_a_cascade(fresh):
     primary, relay, leaf = cascade(fresh)
     pgdba(fresh, "cluster", "reinit", leaf.name, "--yes")
     wait_source(leaf, relay)
-    switch_over(primary, leaf)
-    fresh.wait_healthy()
+    pgdba(fresh, "cluster", "switchover", "--candidate", leaf.name, "--yes")
+    assert fresh.wait_healthy() is leaf
     switch_over(leaf, primary)
     wait_source(leaf, relay)
     patch(fresh, {"pause": True})
