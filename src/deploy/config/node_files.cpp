@@ -9,6 +9,7 @@
 
 #include "base/text.h"
 #include "deploy/common/etcd_tls.h"
+#include "deploy/config/member_tags.h"
 #include "deploy/config/monitoring.h"
 #include "deploy/config/pooler_files.h"
 #include "os/files.h"
@@ -144,7 +145,7 @@ Result<void> write_patroni_files(const ClusterFile& cluster) {
     return !std::filesystem::is_empty(cluster.data_dir(node.name), problem) && !problem;
   });
   for (const auto& node : cluster.nodes) {
-    const std::string text = patroni_yaml(cluster, node, *secrets, new_cluster);
+    const std::string text = deploy::keep_member_tags(cluster.yaml(node.name), patroni_yaml(cluster, node, *secrets, new_cluster));
     if (auto done = os::write_atomic(cluster.yaml(node.name), text); !done) return done;
   }
   return {};

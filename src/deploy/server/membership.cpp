@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <csignal>
 
+#include "deploy/config/member_tags.h"
 #include "deploy/server/etcd_files.h"
 #include "deploy/server/setup.h"
 #include "net/log.h"
@@ -54,7 +55,7 @@ Result<Membership> query_membership(net::Loop& loop, const NodeFile& node) {
 
 Result<void> exclude_removed_member(const NodeFile& node) {
   if (!node.self.has_data()) return {};
-  const std::string tags = "tags: {nosync: true, nofailover: true, noloadbalance: true}\n";
+  const std::string tags(deploy::kRemovedMemberTags);
   const auto text = os::read_file(node.yaml());
   if (!text) return tl::unexpected(text.error());
   if (text->ends_with(tags)) return {};

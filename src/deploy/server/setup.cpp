@@ -12,6 +12,7 @@
 #include "base/text.h"
 #include "deploy/common/cluster_file.h"
 #include "deploy/common/programs.h"
+#include "deploy/config/member_tags.h"
 #include "deploy/config/pooler_files.h"
 #include "deploy/server/monitoring/state.h"
 #include "deploy/supervisor/supervised.h"
@@ -171,7 +172,8 @@ Result<void> write_settings(const NodeFile& node, const local::Secrets& secrets,
     if (auto done = os::write_atomic(node.pooler_ini(), pooler_ini); !done) return done;
     return write_node_file(node);
   }
-  for (const auto& [path, text] : {std::pair{node.yaml(), agent_text(node, secrets, first)},
+  const std::string yaml = deploy::keep_member_tags(node.yaml(), agent_text(node, secrets, first));
+  for (const auto& [path, text] : {std::pair{node.yaml(), yaml},
                                    {node.pooler_ini(), pooler_ini},
                                    {node.in_folder("userlist.txt"), local::userlist_text(secrets)},
                                    {node.passfile(), passfile_text(secrets)}}) {
