@@ -62,6 +62,18 @@ Outcome<void> require_primary(const ClusterAction& action, std::string_view what
                  "the same command on the primary cluster, or first: pgdba cluster promote" + action.target.flag());
 }
 
+void warn_of_dropped_slots(const ClusterAction& action, const std::string& config) {
+  const auto reading = wire::parse_dynamic_config(config);
+  if (!reading) return;
+  for (const auto& [name, kind] : reading->config.slots) {
+    if (!kind.logical) continue;
+    action.progress().warn(
+        fmt::format("the demotion drops logical slot {}: its consumer misses all changes that it has not read yet, and "
+                    "those until the slot is created again",
+                    name));
+  }
+}
+
 Outcome<RoleChange> check_role_change(const ClusterAction& action, const std::string& before, const std::string& after,
                                       bool force) {
   const auto section = [](const std::string& json) -> wire::JsonValue {
@@ -87,6 +99,7 @@ Outcome<RoleChange> check_role_change(const ClusterAction& action, const std::st
                                    "primary does not have can be discarded"
                                  : "this promotes the cluster: it stops replicating and accepts writes; stop or demote "
                                    "the remote primary first");
+  if (standby) warn_of_dropped_slots(action, before);
   if (!wanted->config.pause) return standby ? RoleChange::demotion : RoleChange::promotion;
   action.progress().warn("the cluster is paused; to complete the change, run: pgdba cluster resume" +
                          action.target.flag());

@@ -11,6 +11,9 @@ namespace pgdba::ops {
 // Fails in a standby cluster. `what` completes "cannot ...".
 Outcome<void> require_primary(const ClusterAction& action, std::string_view what);
 
+// Before a demotion. `config`: the current dynamic configuration.
+void warn_of_dropped_slots(const ClusterAction& action, const std::string& config);
+
 enum class RoleChange { none, demotion, promotion };
 
 // Compares two dynamic configurations, validates the new `standby_cluster`, and warns of a demotion or promotion.

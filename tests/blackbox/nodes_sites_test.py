@@ -2,7 +2,9 @@
 import json
 import os
 import pathlib
+import shutil
 import socket
+import tempfile
 import time
 
 import pytest
@@ -10,7 +12,7 @@ import pytest
 from harness.cluster import PROGRAM
 from harness.journal import Journal
 from harness.lan import network_of
-from harness.nodes import FOLDER, install, sign, write
+from harness.nodes import FOLDER, install, join, sign, write
 from harness.sites import DEADLINE, Poolers, Sites, direct, swap
 from harness.waiting import stays, wait_until
 
@@ -150,6 +152,30 @@ def test_a_cluster_without_a_site_is_demoted_and_promoted(unlinked):
     assert "read-only" in direct(site.db1, "insert into t values (1)", code=1).err
     assert [site.cluster("promote", "-o", "json").json()["changed"] for _ in range(2)] == [True, False]
     direct(site.db1, "insert into t values (1)")
+
+
+def test_tags_backups_and_slots_of_the_first_site(program):
+    """A join erased the tags of the other servers, the link stopped a nostream member, and demote dropped logical slots silently."""
+    with Sites() as sites:
+        sites.create_first(3)
+        first, (db1, db2, db3) = sites.first, sites.first.servers
+        join(db2, sites.join_token)
+        db2.command("sh", "-c", f"echo 'tags: {{nostream: true}}' >> {FOLDER}/patroni.yml")
+        join(db3, sites.join_token)
+        wait_until("the file is regenerated", DEADLINE, lambda: db3.address in db2.command("cat", f"{FOLDER}/patroni.yml").out)
+        sites.second.db1.pgdba("node", "create", "--standby-of", sites.token, seconds=2 * DEADLINE)
+        repository = sites.enter_context(tempfile.TemporaryDirectory(dir=os.path.dirname(db1.base)))
+        shutil.chown(repository, "postgres")
+        db1.pgdba("backup", "enable", "--repo", repository, "--yes", seconds=DEADLINE)
+        first.cluster("reload")
+        first.wait("archive recovery", lambda status: status["members"][1]["state"] == "in archive recovery")
+        db1.psql("insert into t values (90)")
+        db1.psql("select pg_switch_wal()")
+        first.wait_for(rows(90), "90")
+        assert "one of two sites" in db1.pgdba("restore", "--to", "latest", "--in-place", "--confirm", "prod", code=REFUSED).err
+
+        first.cluster("config", "set", 'slots={"app": {"database": "postgres", "plugin": "pgoutput"}}', "wal_level=logical")
+        assert "drops logical slot app" in first.cluster("demote", "--dry-run").err
 
 
 class TestThreeServersEach:

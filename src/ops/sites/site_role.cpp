@@ -6,6 +6,7 @@
 #include "base/human.h"
 #include "ops/action.h"
 #include "ops/sites/cluster_role.h"
+#include "ops/standby_cluster.h"
 #include "wire/site_json.h"
 
 namespace pgdba::ops {
@@ -177,6 +178,11 @@ Outcome<ClusterRoleChange> SiteRoleChanger::run() {
 }  // namespace
 
 Outcome<ClusterRoleChange> change_site_role(ClusterAction& action, const ClusterRoleOptions& options) {
+  if (options.action == "demote") {
+    const auto config = action.fetch_config();
+    if (!config) return tl::unexpected(config.error());
+    warn_of_dropped_slots(action, *config);
+  }
   return SiteRoleChanger(action, options).run();
 }
 
