@@ -159,14 +159,14 @@ def test_tags_backups_and_slots_of_the_first_site(program):
     with Sites() as sites:
         sites.create_first(3)
         first, (db1, db2, db3) = sites.first, sites.first.servers
+        repository = sites.enter_context(tempfile.TemporaryDirectory(dir=os.path.dirname(db1.base)))
+        shutil.chown(repository, "postgres")
+        db1.pgdba("backup", "enable", "--repo", repository, "--yes", seconds=DEADLINE)
         join(db2, sites.join_token)
         db2.command("sh", "-c", f"echo 'tags: {{nostream: true}}' >> {FOLDER}/patroni.yml")
         join(db3, sites.join_token)
         wait_until("the file is regenerated", DEADLINE, lambda: db3.address in db2.command("cat", f"{FOLDER}/patroni.yml").out)
         sites.second.db1.pgdba("node", "create", "--standby-of", sites.token, seconds=2 * DEADLINE)
-        repository = sites.enter_context(tempfile.TemporaryDirectory(dir=os.path.dirname(db1.base)))
-        shutil.chown(repository, "postgres")
-        db1.pgdba("backup", "enable", "--repo", repository, "--yes", seconds=DEADLINE)
         first.cluster("reload")
         first.wait("archive recovery", lambda status: status["members"][1]["state"] == "in archive recovery")
         db1.psql("insert into t values (90)")
