@@ -304,9 +304,8 @@ bool Core::Impl::own_wal_is_whole() {
                                         : position_on(pg().answers->timeline, pg().answers->flush_lsn);
   // What it was chosen with is still here, whatever a person has left to others.
   const auto begun = c().timelines.find(term.timeline);
-  // The same holds for a pending promotion without voters, as of a standby cluster: no election could replace this member.
-  const bool awaits_promotion = sync_active() && begins_a_timeline() && !pg().timeline_starts.contains(term.timeline) && !has_voters();
-  if ((chosen || awaits_promotion) && begun != c().timelines.end() && begun->second.value.parent == end.timeline && end.lsn >= begun->second.value.begins) return true;
+  const bool has_fork = begun != c().timelines.end() && begun->second.value.parent == end.timeline && end.lsn >= begun->second.value.begins;
+  if (chosen && has_fork) return true;
   // Elected and never promoted: nothing was written in our term, and here is still all that was promised. Whoever has
   // more had it from before, and the voters did without it.
   auto mine = c().promises.find(self.name);
@@ -314,7 +313,9 @@ bool Core::Impl::own_wal_is_whole() {
       !pg().timeline_starts.contains(c().term->value.timeline) && end >= mine->second.value.position) {
     return true;
   }
-  return voters_have_no_more(end, chosen);
+  // It still has the WAL with which it acquired the lock, so only WAL of its own timeline would show a loss.
+  const bool awaits_promotion = sync_active() && has_fork && begins_a_timeline() && !pg().timeline_starts.contains(term.timeline);
+  return voters_have_no_more(awaits_promotion ? model::Position{term.term, term.timeline, Lsn{}} : end, chosen);
 }
 
 // The former leader with its own data. Nobody can have led since: term and sync name it, and the transaction compares both.
