@@ -44,10 +44,13 @@ def test_status_names_the_segment_that_the_primary_cannot_archive(archiving, arc
     def said():
         return [text for text in archiving.status(code=None)["warnings"] if "archive_command fails for" in text]
     leader = archiving.primary()
+    # The switchover in turn_on() queues files, and the archiver would fail on those first.
+    pending = "select count(*) from pg_ls_archive_statusdir() where name like '%.ready'"
+    wait_until("the earlier files are archived", 30, lambda: leader.sql(pending)[0] == "0")
     (archive / "closed").touch()
     try:
         first = fill_segments(leader, 1)
-        wait_until("status says so", 30, lambda: first in " ".join(said()))
+        assert first in " ".join(wait_until("status says so", 30, said))
     finally:
         (archive / "closed").unlink()
     fill_segments(leader, 1)
