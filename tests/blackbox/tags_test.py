@@ -113,6 +113,21 @@ def test_switchover_and_failover_with_a_cascade(fresh):
     assert fresh.wait_healthy() is relay
 
 
+def test_up_keeps_the_tags(fresh):
+    """These are also the tags of a removed server, which are not kept. `up` waited for the nosync member to become synchronous."""
+    member, relay = fresh.replicas()
+    path = pathlib.Path(member.folder, "patroni.yml")
+    fresh.down()
+    path.write_text(path.read_text() + "# edited\ntags: {nosync: true, nofailover: true, noloadbalance: true}\n")
+    fresh.up()
+    assert "# edited" not in path.read_text()
+    assert yaml.safe_load(path.read_text()).get("tags") == {"nosync": True, "nofailover": True, "noloadbalance": True}
+    fresh.down()
+    path.write_text(yaml.safe_dump({**yaml.safe_load(path.read_text()), "tags": {"replicatefrom": relay.name}}))
+    fresh.up()
+    wait_source(member, relay)
+
+
 def test_a_cycle_and_an_impossible_failover_are_reported(fresh):
     primary, relay, leaf = cascade(fresh)
     tag(relay, nofailover=True, failover_priority=1)

@@ -165,7 +165,10 @@ Outcome<void> Waiting::synchronous() {
     auto in_set = std::ranges::count_if(sight.members, [](const MemberSight& member) {
       return member.sync_state == "quorum" || member.sync_state == "sync";
     });
-    auto others = static_cast<std::ptrdiff_t>(sight.members.size()) - 1 - std::ranges::count_if(sight.members, &MemberSight::kept_back);
+    const auto is_exempt = [&](const MemberSight& member) {
+      return member.kept_back() || (sight.leader != member.name && member.status && !sight.may_be_synchronous(member));
+    };
+    auto others = static_cast<std::ptrdiff_t>(sight.members.size()) - 1 - std::ranges::count_if(sight.members, is_exempt);
     return others <= 0 || *mode == model::SyncMode::off || (*mode == model::SyncMode::quorum ? in_set == others : in_set > 0);
   });
 }
