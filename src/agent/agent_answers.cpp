@@ -128,7 +128,7 @@ std::vector<wire::OwnMetric> Agent::metrics() const {
 Task<Result<dcs::TxnResult>> Agent::write(dcs::Txn txn, BootTime deadline) {
   for (dcs::Compare& compare : txn.compares) compare.key = prefix_ + compare.key;
   for (dcs::Op& op : txn.then_ops) op.key = prefix_ + op.key;
-  const BootTime sent = loop_.now();
+  const auto sent = watch_.sending();
   auto answer = co_await store_.txn(std::move(txn), deadline);
   if (!answer) co_return answer;
   watch_.wrote(sent, answer->header.revision);

@@ -97,7 +97,7 @@ Task<void> AgentHands::perform(ha::Action action, std::shared_ptr<std::optional<
 }
 
 Task<ha::Completion> AgentHands::write(dcs::Txn txn, BootTime deadline) {
-  const BootTime sent = it_.loop.now();
+  const auto sent = it_.watch.sending();
   auto answer = co_await it_.store.txn(std::move(txn), deadline);
   if (!answer) {
     // A full etcd refuses at once, and the core would ask again at once.
@@ -105,7 +105,7 @@ Task<ha::Completion> AgentHands::write(dcs::Txn txn, BootTime deadline) {
     co_return broken(answer.error(), true);
   }
   ha::Completion completion;
-  completion.sent_at = sent;
+  completion.sent_at = sent.at;
   completion.answered_at = it_.loop.now();
   completion.succeeded = answer->succeeded;
   completion.revision = answer->header.revision;
@@ -134,13 +134,14 @@ Task<ha::Completion> AgentHands::lease_or_dcs(ha::Body body) {
     completion.ttl = kept->ttl;
     completion.etcd_term = {kept->header.cluster_id, kept->header.raft_term};
   } else if (const auto* prove = std::get_if<ha::ProveLock>(&body)) {
+    const auto sent = it_.watch.sending();
     auto proof = co_await prove_lock(it_.store, it_.prefix, *prove, renewal_deadline);
     if (!proof) co_return broken(proof.error(), true);
     completion.succeeded = proof->succeeded;
     completion.key_absent = proof->key_absent;
     completion.revision = proof->header.revision;
     completion.etcd_term = {proof->header.cluster_id, proof->header.raft_term};
-    if (proof->wrote) it_.watch.wrote(now, proof->header.revision);
+    if (proof->wrote) it_.watch.wrote(sent, proof->header.revision);
   } else if (const auto* txn = std::get_if<ha::Txn>(&body)) {
     auto encoded = encode(*txn, it_.prefix, it_.dynamic.json());
     if (!encoded) co_return broken(encoded.error(), false);

@@ -73,7 +73,7 @@ Task<Calls::Outcome> Calls::exchange(Self self, size_t endpoint, Connection conn
     return Outcome{fail(code, fmt::format("{}: {}", origin, text)), answered, used_token};
   };
   BootTime sent_at = self->loop.now();
-  const uint64_t term_before = self->endpoints.raft_term();
+  const Progress before = self->endpoints.progress();
   auto response = co_await connection->request(std::move(request), limit);
   if (!response) {
     Errc code = response.error().code == Errc::unavailable ? Errc::unavailable : Errc::timeout;
@@ -93,7 +93,7 @@ Task<Calls::Outcome> Calls::exchange(Self self, size_t endpoint, Connection conn
     Errc code = header.error().code == Errc::invalid ? Errc::timeout : header.error().code;
     co_return failed(code, header.error().text, code != Errc::timeout);
   }
-  if (auto ok = self->endpoints.check(endpoint, *header, backing, term_before, nobody_better); !ok) {
+  if (auto ok = self->endpoints.check(endpoint, *header, backing, before, nobody_better); !ok) {
     co_return Outcome{tl::unexpected(ok.error()), false, used_token};
   }
   self->endpoints.succeeded(endpoint, self->loop.now(), backing != Backing::memory);

@@ -18,7 +18,7 @@ constexpr size_t kMostProofs = 64;
 }  // namespace
 
 ClusterWatch::ClusterWatch(net::Loop& loop, Store& store, std::string prefix, std::function<void()> changed)
-    : loop_(loop), store_(store), prefix_(std::move(prefix)), changed_(std::move(changed)), first_(loop) {}
+    : loop_(loop), store_(store), prefix_(std::move(prefix)), changed_(std::move(changed)), first_(loop), became_obsolete_(loop) {}
 
 Task<void> ClusterWatch::run() {
   for (;;) {
@@ -75,8 +75,8 @@ Task<void> ClusterWatch::stay_fresh() {
   while (!have_) co_await first_.wait_for(1s);
   for (;;) {
     const BootTime due = view_.as_of + freshness_;
-    if (loop_.now() < due) {
-      co_await loop_.sleep_until(due);
+    if (loop_.now() < due && !obsolete_) {
+      co_await became_obsolete_.wait_until(due);
       continue;  // a write of our own may have proved it meanwhile
     }
     Result<void> answered = co_await read(loop_.after(std::max<Duration>(freshness_, 500ms)));
@@ -86,11 +86,11 @@ Task<void> ClusterWatch::stay_fresh() {
 
 Task<Result<void>> ClusterWatch::read(BootTime deadline) {
   for (int attempt = 0;; ++attempt) {
-    const BootTime sent = loop_.now();
-    const model::Revision before = view_.revision;
+    const Sent sent = sending();
     Result<Range> range = co_await store_.range_prefix(prefix_, Read::linearizable, deadline);
+    if (range && sent.epoch != epoch_) continue;  // its revision cannot be compared with that of the replaced view
     if (range) {
-      take(std::move(*range), sent, before);
+      take(std::move(*range), sent);
       co_return Result<void>();
     }
     if (range.error().code == Errc::conflict && attempt == 0) {
@@ -105,16 +105,17 @@ Task<Result<void>> ClusterWatch::read(BootTime deadline) {
   }
 }
 
-void ClusterWatch::take(wire::etcd::Range range, BootTime sent, model::Revision revision_when_sent) {
+void ClusterWatch::take(wire::etcd::Range range, const Sent& sent) {
   heard();
   const wire::etcd::Header& header = range.header;
   const bool same_etcd = have_ && header.cluster_id == view_.cluster_id;
   // Older than what the view already had when we asked: this etcd went back in time. Older than the view only now:
   // the watch has overtaken the reading.
   const uint64_t raft_term = store_.raft_term();
-  const bool overtaken = same_etcd && header.revision < view_.revision && header.revision >= revision_when_sent;
-  if (overtaken || (same_etcd && header.revision == view_.revision && raft_term == view_.raft_term)) {
-    view_.as_of = std::max(view_.as_of, sent);
+  const bool overtaken = same_etcd && header.revision < view_.revision && header.revision >= sent.revision;
+  const bool unchanged = same_etcd && header.revision == view_.revision && raft_term == view_.raft_term;
+  if (!obsolete_ && (overtaken || unchanged)) {
+    view_.as_of = std::max(view_.as_of, sent.at);
     view_.raft_term = std::max(view_.raft_term, raft_term);
     return;
   }
@@ -122,8 +123,9 @@ void ClusterWatch::take(wire::etcd::Range range, BootTime sent, model::Revision 
   about.revision = header.revision;
   about.cluster_id = header.cluster_id;
   about.raft_term = raft_term;
-  about.as_of = same_etcd ? std::max(view_.as_of, sent) : sent;
-  if (!same_etcd || header.revision < view_.revision) {
+  about.as_of = same_etcd ? std::max(view_.as_of, sent.at) : sent.at;
+  if (obsolete_ || !same_etcd || header.revision < view_.revision) {
+    obsolete_ = false;
     proofs_.clear();
     ++epoch_;
   }
@@ -138,9 +140,16 @@ void ClusterWatch::take(wire::etcd::Range range, BootTime sent, model::Revision 
   changed_();
 }
 
-void ClusterWatch::wrote(BootTime sent, model::Revision revision) {
+void ClusterWatch::wrote(const Sent& sent, model::Revision revision) {
+  if (obsolete_ || sent.epoch != epoch_) return;
+  if (revision < sent.revision) {
+    obsolete_ = true;
+    proofs_.clear();
+    became_obsolete_.notify();
+    return;
+  }
   if (proofs_.size() >= kMostProofs) proofs_.erase(proofs_.begin());
-  proofs_.push_back({sent, revision});
+  proofs_.push_back({sent.at, revision});
   settle_proofs();
 }
 

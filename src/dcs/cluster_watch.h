@@ -4,6 +4,8 @@
 // Invariant: everything that etcd had committed before view()->as_of is in view(). So `as_of` moves only
 // - to the time at which a linearizable reading was sent, once it was answered, and
 // - to the time at which a write of our own was sent, once the watch has shown the revision that etcd gave to it.
+// An etcd that was wiped or restored answers a write with a revision that the view had already passed. From then on only a
+// reading moves `as_of`, and it replaces the view.
 // That a watch is alive proves nothing: a member that is cut off from its quorum answers, too.
 #pragma once
 
@@ -40,8 +42,16 @@ class ClusterWatch {
   // A linearizable reading now; after success as_of >= the time of the call.
   Task<Result<void>> read(BootTime deadline);
 
-  // A write of our own below the prefix was sent at `sent` and answered with `revision`.
-  void wrote(BootTime sent, model::Revision revision);
+  // The state of the view when a request is sent.
+  struct Sent {
+    BootTime at;
+    model::Revision revision = 0;
+    uint64_t epoch = 0;
+  };
+  [[nodiscard]] Sent sending() const { return {loop_.now(), view_.revision, epoch_}; }
+
+  // A write of our own below the prefix was answered with `revision`.
+  void wrote(const Sent& sent, model::Revision revision);
 
   // How old as_of may grow before somebody asks etcd again. ttl / 5 notices a silent etcd in time for the lease.
   void want_fresh(Duration age) { freshness_ = age; }
@@ -53,7 +63,7 @@ class ClusterWatch {
   [[nodiscard]] const std::string& trouble() const { return trouble_; }
 
  private:
-  void take(wire::etcd::Range range, BootTime sent, model::Revision revision_when_sent);
+  void take(wire::etcd::Range range, const Sent& sent);
   void settle_proofs();
   void heard();
   void failed(const Error& error, const char* doing);
@@ -74,6 +84,8 @@ class ClusterWatch {
   bool have_ = false;
   uint64_t epoch_ = 0;
   net::Event first_;             // view_ has been filled
+  bool obsolete_ = false;        // view_ describes etcd before a reset
+  net::Event became_obsolete_;
   std::vector<Proof> proofs_;    // answered writes whose revision the watch has not shown yet
   std::string trouble_;
 };

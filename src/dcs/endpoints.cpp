@@ -59,30 +59,38 @@ std::vector<size_t> Endpoints::order() const {
   return out;
 }
 
-Result<void> Endpoints::check(size_t i, const wire::etcd::Header& header, Backing backing, uint64_t term_before, bool nobody_better) {
+Result<void> Endpoints::check(size_t i, const wire::etcd::Header& header, Backing backing, Progress before, bool nobody_better) {
   Endpoint& endpoint = list_[i];
   if (cluster_ == 0) cluster_ = header.cluster_id;
   if (header.cluster_id != cluster_) return stranger(endpoint, header.cluster_id);
   endpoint.foreign_cluster = 0;
   endpoint.member = header.member_id;
-  if (backing == Backing::log_entry) {
-    endpoint.older_writes = header.raft_term < term_before ? endpoint.older_writes + 1 : 0;
-    if (endpoint.older_writes >= 2) {
-      // No quorum goes back to an older term. Emptied or restored on all members, etcd begins anew; its cluster id, a hash of
-      // the configured addresses, is the same. What that means for the cluster is for ha/ to say (W13).
-      log::warning("dcs", "etcd was reset: its raft term decreased endpoint={} term={} before={}", endpoint.url.origin(),
-                   header.raft_term, term_before);
-      endpoint.older_writes = 0;
-      raft_term_ = header.raft_term;
-    }
-  }
-  const bool may_be_cut_off = backing == Backing::memory || backing == Backing::lease;
-  if (header.raft_term < raft_term_ && may_be_cut_off && !nobody_better) {
+  if (backing == Backing::quorum || backing == Backing::log_entry) {
+    detect_reset(endpoint, header, backing, before);
+    progress_.revision = std::max(progress_.revision, header.revision);
+  } else if (header.raft_term < progress_.raft_term && !nobody_better) {
     return fail(Errc::unavailable, fmt::format("{} is behind: its raft term is {}, but term {} was already seen", endpoint.url.origin(),
-                                               header.raft_term, raft_term_));
+                                               header.raft_term, progress_.raft_term));
   }
-  raft_term_ = std::max(raft_term_, header.raft_term);
+  progress_.raft_term = std::max(progress_.raft_term, header.raft_term);
   return {};
+}
+
+// An etcd that was emptied or restored on all members keeps its cluster ID, which is a hash of the configured addresses.
+// The HA core decides what a reset means for the cluster (W13).
+void Endpoints::detect_reset(Endpoint& endpoint, const wire::etcd::Header& header, Backing backing, Progress before) {
+  if (backing == Backing::log_entry) endpoint.older_writes = header.raft_term < before.raft_term ? endpoint.older_writes + 1 : 0;
+  if (header.revision < std::min(before.revision, progress_.revision)) {
+    log::warning("dcs", "etcd was reset: its revision decreased endpoint={} revision={} before={}", endpoint.url.origin(),
+                 header.revision, before.revision);
+  } else if (endpoint.older_writes >= 2) {
+    log::warning("dcs", "etcd was reset: its raft term decreased endpoint={} term={} before={}", endpoint.url.origin(),
+                 header.raft_term, before.raft_term);
+  } else {
+    return;
+  }
+  endpoint.older_writes = 0;
+  progress_ = {header.raft_term, header.revision};
 }
 
 Result<void> Endpoints::stranger(Endpoint& endpoint, uint64_t cluster) {
@@ -138,7 +146,7 @@ bool Endpoints::all_foreign() const {
 
 void Endpoints::accept_cluster(uint64_t id) {
   cluster_ = id;
-  raft_term_ = 0;
+  progress_ = {};
   foreign_ = 0;
   for (Endpoint& endpoint : list_) {
     endpoint.foreign_cluster = 0;

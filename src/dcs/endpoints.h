@@ -43,6 +43,12 @@ struct Endpoint {
   std::vector<std::unique_ptr<net::HttpConnection>> idle;
 };
 
+// The highest Raft term and revision that etcd has reported.
+struct Progress {
+  uint64_t raft_term = 0;
+  int64_t revision = 0;  // only from answers that required a quorum
+};
+
 class Endpoints {
  public:
   explicit Endpoints(std::vector<net::Url> urls);
@@ -58,31 +64,34 @@ class Endpoints {
   std::vector<size_t> order() const;
 
   // The guards. An error (conflict: another cluster; unavailable: an older term) means: do not use this answer.
-  // `term_before`: the term that had been seen when it was asked for. `nobody_better`: all others were tried in vain; then
+  // `before`: progress() when the request was sent. `nobody_better`: all others were tried in vain; then
   // a member that is behind does.
   //
   // A member that has installed a snapshot says an older term, or 0, until it applies the next entry of the log. So a
   // term that goes back means nothing in the answer to a reading. In two answers to writes it means that etcd has begun
-  // anew (two, since etcd answers the first one a moment before it notes the term).
-  Result<void> check(size_t i, const wire::etcd::Header& header, Backing backing, uint64_t term_before, bool nobody_better = false);
+  // anew (two, since etcd answers the first one a moment before it notes the term). A lower revision from a quorum means
+  // the same. The term then decreases with that answer, so that callers observe one reset instead of two.
+  Result<void> check(size_t i, const wire::etcd::Header& header, Backing backing, Progress before, bool nobody_better = false);
   void succeeded(size_t i, BootTime now, bool quorum);
   void failed(size_t i, BootTime now, const Error& why);
 
   uint64_t cluster() const { return cluster_; }
-  uint64_t raft_term() const { return raft_term_; }
+  uint64_t raft_term() const { return progress_.raft_term; }
+  [[nodiscard]] Progress progress() const { return progress_; }
   uint64_t foreign_cluster() const { return foreign_; }
   bool all_foreign() const;  // every configured endpoint that answers says so, and no other one answers
   void accept_cluster(uint64_t id);
 
  private:
   Result<void> stranger(Endpoint& endpoint, uint64_t cluster);
+  void detect_reset(Endpoint& endpoint, const wire::etcd::Header& header, Backing backing, Progress before);
 
   std::deque<Endpoint> list_;  // grows while others hold references
   size_t preferred_ = 0;
   bool announced_ = false;
   uint64_t cluster_ = 0;    // 0: not known yet
   uint64_t foreign_ = 0;
-  uint64_t raft_term_ = 0;  // the newest seen in cluster_
+  Progress progress_;  // of cluster_
 };
 
 }  // namespace pgdba::dcs

@@ -83,7 +83,7 @@ class Stream {
     auto parsed = etcd::parse_watch_message(text);
     if (!parsed) return tl::unexpected(parsed.error());
     etcd::WatchMessage& news = *parsed;
-    if (auto ok = state_->calls->endpoints.check(endpoint_, news.header, Backing::memory, 0, nobody_better_); !ok) return ok;
+    if (auto ok = state_->calls->endpoints.check(endpoint_, news.header, Backing::memory, {}, nobody_better_); !ok) return ok;
     BootTime now = state_->calls->loop.now();
     state_->last_heard = now;
     state_->calls->endpoints.succeeded(endpoint_, now, false);

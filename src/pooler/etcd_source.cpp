@@ -57,7 +57,7 @@ class EtcdSource final : public ClusterSource {
   Task<Result<Write>> write(std::string value, model::Revision expected) override {
     dcs::Txn txn({expected == 0 ? dcs::Compare::absent(key_) : dcs::Compare::mod_is(key_, expected)},
                  {dcs::Op::put(key_, std::move(value), lease_)}, {dcs::Op::range(key_)});
-    const BootTime sent = loop_.now();
+    const auto sent = watch_.sending();
     const auto result = co_await store_->txn(std::move(txn), loop_.after(kEtcdTimeout));
     if (!result) co_return tl::unexpected(result.error());
     if (result->succeeded) {

@@ -145,7 +145,7 @@ TEST_F(ClusterWatchTest, a_write_of_our_own_proves_its_sending_time_once_the_wat
   auto steps = [](ClusterWatchTest& t) -> Task<void> {
     WAIT_UNTIL(t.watch.view() != nullptr);
     const BootTime read_at = t.watch.view()->as_of;
-    const BootTime sent = t.loop.now();
+    const auto sent = t.watch.sending();
     t.watch.wrote(sent, 12);
     EXPECT_EQ(t.watch.view()->as_of, read_at);
     t.store.event(leader_key("b", 11), 11);
@@ -153,7 +153,7 @@ TEST_F(ClusterWatchTest, a_write_of_our_own_proves_its_sending_time_once_the_wat
     EXPECT_EQ(t.watch.view()->as_of, read_at);
     t.store.event(leader_key("c", 12), 12);
     WAIT_UNTIL(t.watch.view()->revision == 12);
-    EXPECT_EQ(t.watch.view()->as_of, sent);
+    EXPECT_EQ(t.watch.view()->as_of, sent.at);
   };
   with_watch(steps(*this));
 }
@@ -218,6 +218,24 @@ TEST_F(ClusterWatchTest, a_revision_that_goes_back_replaces_the_view) {
     EXPECT_EQ(t.watch.view()->leader->value, "old");
     WAIT_UNTIL(t.store.watched_from.size() == 2);
     EXPECT_EQ(t.store.watched_from.back(), 4);
+  };
+  with_watch(steps(*this));
+}
+
+// Such writes kept the view of the previous etcd "current", so that the agent did not read the new one.
+TEST_F(ClusterWatchTest, a_write_to_a_reset_etcd_proves_nothing_and_causes_a_reading) {
+  auto steps = [](ClusterWatchTest& t) -> Task<void> {
+    WAIT_UNTIL(t.watch.view() != nullptr);
+    net::Job fresh = t.loop.start(t.watch.stay_fresh(), "fresh");
+    co_await t.loop.sleep_for(1ms);
+    const BootTime read_at = t.watch.view()->as_of;
+    t.store.now.kvs = {};  // the new etcd has reached the revision of the view when it is read
+    t.watch.wrote(t.watch.sending(), 2);
+    t.watch.wrote(t.watch.sending(), 10);
+    EXPECT_EQ(t.watch.view()->as_of, read_at);
+    WAIT_UNTIL(!t.watch.view()->leader);
+    WAIT_UNTIL(t.store.watched_from.size() == 2);
+    co_await fresh.stop();
   };
   with_watch(steps(*this));
 }

@@ -121,20 +121,37 @@ wire::etcd::Header of_term(uint64_t term) {
 // stopped.
 TEST(RaftTerm, goes_back_only_by_the_answers_to_writes) {
   Endpoints endpoints({net::parse_url("http://127.0.0.1:1").value()});
-  EXPECT_TRUE(endpoints.check(0, of_term(5), Backing::quorum, 0));
-  EXPECT_TRUE(endpoints.check(0, of_term(0), Backing::quorum, 5)) << "its data is of now";
+  EXPECT_TRUE(endpoints.check(0, of_term(5), Backing::quorum, {0, 0}));
+  EXPECT_TRUE(endpoints.check(0, of_term(0), Backing::quorum, {5, 0})) << "its data is of now";
   EXPECT_EQ(endpoints.raft_term(), 5u);
-  EXPECT_FALSE(endpoints.check(0, of_term(2), Backing::memory, 5)) << "perhaps cut off";
-  EXPECT_FALSE(endpoints.check(0, of_term(2), Backing::lease, 5));
-  EXPECT_TRUE(endpoints.check(0, of_term(2), Backing::lease, 5, true))
+  EXPECT_FALSE(endpoints.check(0, of_term(2), Backing::memory, {5, 0})) << "perhaps cut off";
+  EXPECT_FALSE(endpoints.check(0, of_term(2), Backing::lease, {5, 0}));
+  EXPECT_TRUE(endpoints.check(0, of_term(2), Backing::lease, {5, 0}, true))
       << "nobody else answers: the proof that follows tells";
   EXPECT_EQ(endpoints.raft_term(), 5u);
-  EXPECT_TRUE(endpoints.check(0, of_term(4), Backing::log_entry, 5)) << "etcd notes the term a moment after its answer";
-  EXPECT_TRUE(endpoints.check(0, of_term(5), Backing::log_entry, 5));
-  EXPECT_TRUE(endpoints.check(0, of_term(4), Backing::log_entry, 5));
+  EXPECT_TRUE(endpoints.check(0, of_term(4), Backing::log_entry, {5, 0})) << "etcd notes the term a moment after its answer";
+  EXPECT_TRUE(endpoints.check(0, of_term(5), Backing::log_entry, {5, 0}));
+  EXPECT_TRUE(endpoints.check(0, of_term(4), Backing::log_entry, {5, 0}));
   EXPECT_EQ(endpoints.raft_term(), 5u);
-  EXPECT_TRUE(endpoints.check(0, of_term(4), Backing::log_entry, 5));
+  EXPECT_TRUE(endpoints.check(0, of_term(4), Backing::log_entry, {5, 0}));
   EXPECT_EQ(endpoints.raft_term(), 4u) << "restored with the same addresses and a raised revision: it has begun anew";
+}
+
+// The revision and the term decreased at different times. The second reset stopped the primary that had just recovered.
+TEST(RaftTerm, decreases_together_with_the_revision) {
+  Endpoints endpoints({net::parse_url("http://127.0.0.1:1").value()});
+  const auto answer = [&](uint64_t term, int64_t revision, Backing backing, Progress before) {
+    wire::etcd::Header header = of_term(term);
+    header.revision = revision;
+    return endpoints.check(0, header, backing, before).has_value();
+  };
+  EXPECT_TRUE(answer(5, 900, Backing::quorum, {}));
+  EXPECT_TRUE(answer(4, 899, Backing::quorum, {4, 890})) << "a delayed answer";
+  EXPECT_FALSE(answer(2, 1, Backing::memory, endpoints.progress())) << "a member that is behind";
+  EXPECT_EQ(endpoints.raft_term(), 5U);
+  EXPECT_TRUE(answer(2, 1, Backing::quorum, endpoints.progress()));
+  EXPECT_EQ(endpoints.raft_term(), 2U);
+  EXPECT_TRUE(answer(2, 1, Backing::lease, endpoints.progress()));
 }
 
 TEST(EtcdHealth, names_what_an_operator_should_know) {
