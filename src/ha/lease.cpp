@@ -23,7 +23,7 @@ std::optional<Body> Lease::next(BootTime now, const Budgets& budgets) {
   // Not beside a transaction that takes the lock back under the lease in hand.
   bool other_ttl = !vanished() && granted_ttl_ != budgets.ttl && granted_ttl_.count() != 0 && spare_ttl_ != budgets.ttl &&
                    now >= grant_failed_ + budgets.renew_every;
-  if (!urgent_ && now < last_try_ + budgets.renew_every && !other_ttl) return std::nullopt;
+  if (!urgent_ && now < last_try_ + period(budgets) && !other_ttl) return std::nullopt;
   if (lease_ == 0 || (other_ttl && !urgent_)) return GrantLease{budgets.ttl};
   return KeepAlive{lease_};
 }
@@ -193,6 +193,6 @@ bool Lease::spare_fresh(BootTime now, const Budgets& budgets) const {
   return lease_ != 0 && kept_ttl_.count() > 0 && now < kept_at_ + std::min(kept_ttl_, budgets.ttl) / 2;
 }
 
-BootTime Lease::wake_at(const Budgets& budgets) const { return last_try_ + (vanished() ? kGrantAgain : budgets.renew_every); }
+BootTime Lease::wake_at(const Budgets& budgets) const { return last_try_ + (vanished() ? kGrantAgain : period(budgets)); }
 
 }  // namespace pgdba::ha

@@ -75,6 +75,7 @@ class Lease {
   [[nodiscard]] BootTime wake_at(const Budgets& budgets) const;
 
  private:
+  [[nodiscard]] Duration period(const Budgets& budgets) const { return owns_lock() ? budgets.confirm_every : budgets.renew_every; }
   void taken_back(model::Revision leader_mod, const Budgets& budgets);
   void remember_keepalive(const Completion& completion);
 

@@ -35,7 +35,8 @@ struct Self {
 // Derived from the lease time in force; docs/design/failover.md, section 2, says what for.
 struct Budgets {
   Duration ttl;
-  Duration renew_every;   // ttl / 6: a stall of 60 % of ttl still leaves a renewal before the deadline
+  Duration renew_every;   // ttl / 6
+  Duration confirm_every;  // the same for the lock holder, or less: it must be able to confirm the lock after a stall of 60 % of ttl
   Duration margin;        // clock drift and the time between etcd's answer and our reading of it
   Duration stop_budget;   // an immediate stop must be done this long before the deadline
   Duration observe_every{};     // between two readings of PostgreSQL while nothing happens

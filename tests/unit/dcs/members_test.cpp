@@ -129,7 +129,8 @@ TEST(RaftTerm, goes_back_only_by_the_answers_to_writes) {
   EXPECT_TRUE(endpoints.check(0, of_term(2), Backing::lease, {5, 0}, true))
       << "nobody else answers: the proof that follows tells";
   EXPECT_EQ(endpoints.raft_term(), 5u);
-  EXPECT_TRUE(endpoints.check(0, of_term(4), Backing::log_entry, {5, 0})) << "etcd notes the term a moment after its answer";
+  EXPECT_TRUE(endpoints.check(0, of_term(4), Backing::log_entry, {5, 0}))
+      << "etcd notes the term a moment after its answer";
   EXPECT_TRUE(endpoints.check(0, of_term(5), Backing::log_entry, {5, 0}));
   EXPECT_TRUE(endpoints.check(0, of_term(4), Backing::log_entry, {5, 0}));
   EXPECT_EQ(endpoints.raft_term(), 5u);

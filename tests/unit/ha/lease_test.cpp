@@ -53,6 +53,19 @@ TEST_F(LeaseTest, acquisition_counts_from_the_last_keepalive_not_from_itself) { 
   EXPECT_EQ(lease.deadline(), at(10s + 3s - budgets.margin));
 }
 
+// With a ttl of 3 s, a stall that began just before a renewal left 250 ms, and a busy host failed over.
+TEST_F(LeaseTest, a_stall_of_sixty_percent_of_ttl_leaves_half_a_second_to_confirm_the_lock) {
+  answer(granted(10s));
+  lease.taking();
+  lease.acquired(500, 4, at(10s), budgets);
+  answer(kept(11s));
+  answer(proved(11s));
+  const BootTime resumed = lease.wake_at(budgets) + budgets.ttl * 6 / 10;
+  EXPECT_GE(lease.deadline(), resumed + 500ms + budgets.stop_budget);
+  EXPECT_TRUE(lease.next(lease.wake_at(budgets), budgets));
+  EXPECT_EQ(budgets_for(10s).confirm_every, budgets_for(10s).renew_every);
+}
+
 // The configuration changed while the lease was granted, and the member took a lease of 2 s for one of 8: it
 // renewed it too seldom, and each tenure ended before a second was over.
 TEST_F(LeaseTest, a_lease_that_was_asked_for_under_another_ttl_is_replaced) {

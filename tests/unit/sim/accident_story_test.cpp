@@ -22,17 +22,9 @@ TEST(Accident, an_agent_that_restarts_before_its_promotion_goes_on_with_it) {
     until settled
     > a: writes switchover: PostgreSQL exited at LSN; b has all of its WAL
     > b: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
-    > c: write_freeze_record: no member owns the leader lock
-    > a: write_freeze_record: no member owns the leader lock
-    > a: writes promise: streaming stopped at LSN on timeline 3
+    > a: start_pg as standby: waiting for b to become the primary of term 4
     > b: writes leader, sync: the former leader is resuming with its own data, term 5
-    > c: clear_freeze_record: an election is no longer needed
     > b: promote: leader of term 5
-    > a: writes promise: term 5 already has a leader
-    > a: clear_freeze_record: the LSN report was withdrawn
-    > b: writes sync: commits wait for 1 of (a,c) -> 1 of (c)
-    > a: start_pg as standby: following b
-    > b: writes sync: commits wait for 1 of (c) -> 1 of (a,c)
   )");
 }
 
@@ -71,10 +63,10 @@ TEST(Accident, no_data_is_given_up_for_a_leader_that_has_lost_its_disk) {
     c: reinit asked
     a: power back
     until settled
-    > b: write_freeze_record: no member owns the leader lock
     > c: write_freeze_record: no member owns the leader lock
-    > c: writes promise: streaming stopped at LSN on timeline 3
+    > b: write_freeze_record: no member owns the leader lock
     > b: writes promise: streaming stopped at LSN on timeline 3
+    > c: writes promise: streaming stopped at LSN on timeline 3
     > b: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 4
     > b: clear_freeze_record: this member is now the leader
     > b: promote: leader of term 4
@@ -85,11 +77,11 @@ TEST(Accident, no_data_is_given_up_for_a_leader_that_has_lost_its_disk) {
     > c: mark_novote: reinitialize requested
     > c: clone from b: reinitialize requested
     > a: start_pg as standby: following b
-    > b: writes sync: commits wait for no standby -> 1 of (a)
-    > a: clear_novote: confirmed by the leader
     > c: answer 1 reinitialized: clone finished
     > c: start_pg as standby: following b
-    > b: writes sync: commits wait for 1 of (a) -> 1 of (a,c)
+    > b: writes sync: commits wait for no standby -> 1 of (a,c)
+    > a: clear_novote: confirmed by the leader
+    > c: clear_novote: confirmed by the leader
   )");
 }
 
@@ -120,7 +112,6 @@ TEST(Accident, the_only_voter_of_a_strict_cluster_loses_its_disk) {
     > b: clone from a: the data directory is empty
     > b: start_pg as standby: following a
     > a: writes sync: commits wait for no standby -> 1 of (b)
-    > b: clear_novote: confirmed by the leader
   )");
 }
 
@@ -181,25 +172,21 @@ TEST(Accident, a_former_leader_with_nosync_has_a_vote) {
   story.on("loses its power when elected",
            when_elected([](World& world, int member) { world.node(member).power_off(); }));
   expect_story(story, R"(
-    b: loses its power when elected
+    c: loses its power when elected
     a: postmaster killed
     wait 20s
-    > c: write_freeze_record: a quorum of replicas cannot reach a
-    > b: write_freeze_record: a quorum of replicas cannot reach a
-    > c: writes promise: streaming stopped at LSN on timeline 3
-    > b: writes promise: streaming stopped at LSN on timeline 3
-    > b: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 4
-    > c: clear_freeze_record: the election has finished
-    > c: write_freeze_record: a quorum of replicas cannot reach b
-    > a: write_freeze_record: a quorum of replicas cannot reach b
+    > a: writes switchover: PostgreSQL exited at LSN; c has all of its WAL
+    > c: writes switchover, leader, sync: a stopped at LSN, which is flushed here, term 4
+    > b: write_freeze_record: a quorum of replicas cannot reach c
+    > a: write_freeze_record: a quorum of replicas cannot reach c
     > a: writes promise: streaming stopped at LSN on timeline 3
-    > c: writes promise: streaming stopped at LSN on timeline 3
+    > b: writes promise: streaming stopped at LSN on timeline 3
     > a: writes promise, leader, sync: 2 of 2 required replicas reported their LSN; none is ahead of LSN, term 5
-    > c: clear_freeze_record: the election has finished
+    > b: clear_freeze_record: the election has finished
     > a: clear_freeze_record: this member is now the leader
     > a: start_pg as standby: preparing for promotion
     > a: promote: leader of term 5
-    > a: writes sync: commits wait for 1 of (b,c) -> 1 of (c)
+    > a: writes sync: commits wait for 1 of (b,c) -> 1 of (b)
   )");
   EXPECT_GE(story.world().leader(), 0);
 }
