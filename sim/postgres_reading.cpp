@@ -39,6 +39,7 @@ void Postgres::look_at_files(model::LocalPg& out) const {
   out.pristine = dir.kind == model::DataDir::present && dir.pristine;
   out.timeline_nonces = dir.nonces;
   out.timeline_starts = dir.timeline_starts;
+  out.history_files = dir.known_timelines;
   out.users_missing = dir.no_roles;
   out.newcomer.restored = out.newcomer.unclaimed = dir.backup;
   out.newcomer.to_recover = out.newcomer.recovery_asked = dir.to_recover;

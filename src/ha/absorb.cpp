@@ -46,7 +46,6 @@ void Core::Impl::absorb() {
           retry.measure_problem = done.text;
         }
         if (std::holds_alternative<MarkNovote>(was.body) && !ok) retry.mark_at = now + waits::kRetry;
-        if (std::holds_alternative<SkipTimelines>(was.body) && !ok) upkeep.history_files_of = 0;
         if (std::holds_alternative<Clone>(was.body) || std::holds_alternative<Rewind>(was.body)) {
           rejoining.copied_in = ok ? rejoining.copying_in : -1;
           if (!ok) retry.clone_at = now + waits::kRetry;

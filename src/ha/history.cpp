@@ -13,27 +13,18 @@ using model::KeyKind;
 // PostgreSQL lets no standby stream that it cannot give the history file of every timeline between the standby's and
 // its own. A number that another member has used up has one only until this one starts again (SkipTimelines), and a
 // clone has that of its source's last timeline alone. What the file says does not matter there: the standby goes by the
-// newest one.
+// newest one. The files are written whether or not a member needs them, because a standby cluster may be unknown here.
 void Core::Impl::keep_history_files() {
-  if (upkeep.history_files_of == pg().incarnation || !rules.r4_history_files) return;
+  const BootTime due = std::max(tenure.since + waits::kHistoryFiles, upkeep.history_files_at);
+  if (now < due || !rules.r4_history_files) return;
   const uint32_t timeline = pg().answers->timeline;
-  const auto& rows = pg().answers->replication;
-  // The position of a standby cluster is not known here.
-  const bool unserved =
-      config().site.linked || std::ranges::any_of(c().members, [&](const auto& m) {
-        const model::Member& member = m.second.value;
-        const bool up = member.state == model::PgState::running || member.state == model::PgState::starting;
-        return m.first != self.name && up && member.timeline < timeline &&
-               std::ranges::find(rows, m.first, &model::ReplicationRow::application_name) == rows.end();
-      });
-  if (!unserved) upkeep.unserved_since = {};
-  if (unserved && upkeep.unserved_since == BootTime{}) upkeep.unserved_since = now;
-  if (!unserved || now < upkeep.unserved_since + waits::kStandbyStreams) return;
-  upkeep.history_files_of = pg().incarnation;
-  std::vector<uint32_t> before;
-  for (uint32_t t = std::max(2U, timeline - std::min(timeline, kTimelinesWritten)); t < timeline; ++t)
-    before.push_back(t);
-  if (!before.empty()) emit(SkipTimelines{before}, "standbys request the history file of every earlier timeline");
+  std::vector<uint32_t> missing;
+  for (uint32_t t = std::max(2U, timeline - std::min(timeline, kTimelinesWritten)); t < timeline; ++t) {
+    if (!pg().history_files.contains(t)) missing.push_back(t);
+  }
+  if (missing.empty()) return;
+  upkeep.history_files_at = now + waits::kRetry;
+  emit(SkipTimelines{missing}, "standbys request the history file of every earlier timeline");
 }
 
 // Why the timeline before ours ended, for people who read the history. PostgreSQL's own words, where the term does not

@@ -72,9 +72,10 @@ inline constexpr Duration kRelayDelivers = 5s;    // a first connection, or pend
 inline constexpr Duration kRelayReconnects = 2s;  // the same after a connection has closed
 inline constexpr Duration kRelayRetry = 30s;      // then a relay that delivered nothing is tried again
 
-inline constexpr Duration kStandbyStreams =
-    1s;                                        // then its primary sees to it that it has what PostgreSQL wants for that
-inline constexpr Duration kDataReturns = 10s;  // then a member with an empty directory claims no data any more
+inline constexpr Duration kStandbyStreams = 1s;  // then its primary warns that it is missing
+inline constexpr Duration kHistoryFiles =
+    1s;  // a new leader first serves its clients, then writes missing history files
+inline constexpr Duration kDataReturns = 10s;      // then a member with an empty directory claims no data any more
 inline constexpr Duration kTurnToRestart = 2s;     // standbys that their primary has outgrown restart so far apart
 inline constexpr Duration kSlotsSettle = 1s;       // then the first standby stops to copy logical slots
 inline constexpr Duration kTurnToCopySlots = 10s;  // and each further one so much later

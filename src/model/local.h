@@ -169,6 +169,7 @@ struct LocalPg {
   std::string bootstrap_failed;
   std::map<uint32_t, std::string> timeline_nonces;  // timeline -> nonce, as this data directory remembers (R1)
   std::map<uint32_t, Lsn> timeline_starts;          // timeline -> LSN where it begins, from the local history files; 1 -> 0
+  std::set<uint32_t> history_files;                 // the timelines that have a history file or a stub (R4)
 
   Newcomer newcomer;  // what is here and pgdba has not made
 

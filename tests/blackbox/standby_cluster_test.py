@@ -143,6 +143,25 @@ def test_timelines_with_the_same_number_and_start_are_told_apart(clusters):
     assert clusters.content("a2") == ["1", "3"]
 
 
+def test_a_standby_cluster_follows_a_primary_that_skipped_a_timeline(clusters):
+    """The standby leader could not stream: the restarted primary had no history file for the skipped number."""
+    attempted = os.path.join(clusters.site.make("flags"), "attempted")
+    fails_once = f"sh -c 'test -e {attempted} || ! touch {attempted}'"
+    clusters.create("a1", "a2", postgresql={"pre_promote": fails_once, "parameters": {"wal_keep_size": "256MB"}})
+    clusters.create("b1", standby_cluster=clusters.source("a1", "a2"))
+    clusters.replicates("a1", "a2", "b1")
+    clusters.site.agents["b1"].stop()
+    assert http(clusters.url("a1", "switchover"), "POST", json.dumps({"leader": "a1", "candidate": "a2"}), seconds=90)[0] == 503
+    clusters.wait_role("primary", "a1")
+    clusters.replicates("a1", "a2")
+    assert [line[0] for line in clusters.site.sql("a1", "select pg_read_file('pg_wal/00000003.history')")[0].splitlines()] == ["1"]
+    clusters.send("a1", "POST", "restart", {})
+    clusters.wait_role("primary", "a1")
+    clusters.start("b1")
+    clusters.replicates("a1", "b1")
+    assert clusters.copies("b1") == {"clones": 1, "rewinds": 0}
+
+
 def test_a_cluster_replays_its_archive_to_the_end_before_it_is_promoted(clusters):
     archive = clusters.site.make("archive")
     command = f"cp %p {archive}/.%f && mv {archive}/.%f {archive}/%f"

@@ -85,8 +85,7 @@ struct Upkeep {
   bool sync_confirmed = false;  // as of the last step
   BootTime wal_written_at{};
   BootTime status_at{};
-  uint64_t history_files_of = 0;  // the postmaster under which they were made
-  BootTime unserved_since{};      // a standby of an earlier timeline runs and does not stream
+  BootTime history_files_at{};  // the earliest next attempt to write missing ones
 };
 
 // The start of the running primary, and the starts before it.

@@ -139,6 +139,7 @@ Task<void> Observer::Impl::read_data_dir(LocalPg& out, BootTime deadline) {
   out.data = files.data;
   out.unusable_why = files.unusable_why;
   out.timeline_starts = files.histories->starts;
+  out.history_files = files.histories->files;
   out.timeline_nonces = files.nonces;
   out.novote = files.novote;
   out.users_missing = files.users_missing;

@@ -33,9 +33,9 @@ struct KnownFile {
 };
 using KnownFiles = std::map<uint32_t, KnownFile>;
 
-Result<KnownFiles> read_changed(const Layout& layout, const KnownFiles& before) {
+Result<KnownFiles> read_changed(const Layout& layout, const std::set<uint32_t>& listed, const KnownFiles& before) {
   KnownFiles out;
-  for (const uint32_t timeline : timelines_with_file(layout)) {
+  for (const uint32_t timeline : listed) {
     const std::optional<Stamp> stamp = settled_stamp(history_path(layout, timeline));
     const auto known = before.find(timeline);
     if (known != before.end() && stamp && stamp == known->second.stamp) {
@@ -52,8 +52,9 @@ Result<KnownFiles> read_changed(const Layout& layout, const KnownFiles& before) 
   return out;
 }
 
-std::shared_ptr<const Histories> gather(const KnownFiles& files) {
+std::shared_ptr<const Histories> gather(const KnownFiles& files, std::set<uint32_t> listed) {
   auto out = std::make_shared<Histories>();
+  out->files = std::move(listed);
   for (const auto& [timeline, file] : files) out->all.push_back(*file.history);
   out->starts = timeline_starts(out->all);
   return out;
@@ -64,7 +65,7 @@ std::shared_ptr<const Histories> gather(const KnownFiles& files) {
 struct KnownHistories::Reading {
   std::optional<Stamp> folder;
   KnownFiles files;
-  std::shared_ptr<const Histories> histories = gather({});
+  std::shared_ptr<const Histories> histories = gather({}, {});
 };
 
 Result<std::shared_ptr<const Histories>> KnownHistories::read(const Layout& layout) {
@@ -73,11 +74,15 @@ Result<std::shared_ptr<const Histories>> KnownHistories::read(const Layout& layo
   lock.unlock();
   const std::optional<Stamp> folder = settled_stamp(layout.in_data("pg_wal"));
   if (folder && folder == before->folder) return before->histories;
-  auto files = read_changed(layout, before->files);
+  const std::vector<uint32_t> numbers = timelines_with_file(layout);
+  const std::set<uint32_t> listed(numbers.begin(), numbers.end());
+  auto files = read_changed(layout, listed, before->files);
   if (!files) return tl::unexpected(files.error());
-  const bool same = std::ranges::equal(
-      *files, before->files, [](const auto& x, const auto& y) { return x.second.history == y.second.history; });
-  std::shared_ptr<const Histories> histories = same ? before->histories : gather(*files);
+  const bool same =
+      listed == before->histories->files && std::ranges::equal(*files, before->files, [](const auto& x, const auto& y) {
+        return x.second.history == y.second.history;
+      });
+  std::shared_ptr<const Histories> histories = same ? before->histories : gather(*files, listed);
   // pg_rewind creates a file long before it writes the contents, which does not change the directory.
   const bool complete = std::ranges::all_of(
       *files, [](const auto& file) { return file.second.stamp && !file.second.history->ends.empty(); });

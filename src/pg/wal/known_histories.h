@@ -5,6 +5,7 @@
 
 #include <memory>
 #include <mutex>
+#include <set>
 
 #include "pg/wal/history.h"
 
@@ -13,6 +14,7 @@ namespace pgdba::pg {
 struct Histories {
   std::vector<History> all;        // as read_histories() gives them
   std::map<uint32_t, Lsn> starts;  // timeline_starts(all)
+  std::set<uint32_t> files;        // timelines_with_file(), which includes stubs
 };
 
 // For any number of threads; none waits for another one's disk.

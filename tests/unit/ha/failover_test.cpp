@@ -138,14 +138,12 @@ TEST(Failover, a_primary_has_the_history_of_every_timeline) {
     pg.timeline_starts = {{1, Lsn{}}, {3, Lsn{0x800}}};
     for (const char* each : {"b", "c"}) rig.etcd.members[each].value.timeline = 3;
   });
-  a.on("is back from timeline 1", [](Rig& rig, const std::string& who) {
-    rig.followers.erase(who);
-    rig.etcd.members[who].value.timeline = 1;
-  });
+  a.on("loses its stubs", [](Rig& rig, const std::string&) { rig.view.pg.history_files = {3}; });
   expect_story(a, R"(
     a: has led through two timelines
-    c: is back from timeline 1
-    wait 1s
+    > skip_timelines: standbys request the history file of every earlier timeline
+    wait 3s
+    a: loses its stubs
     > skip_timelines: standbys request the history file of every earlier timeline
   )");
 }

@@ -415,6 +415,8 @@ void Rig::change_postgres(const Body& body) {
     connect();
   }
   if (const auto* record = std::get_if<RecordTimeline>(&body)) pg.timeline_nonces[record->timeline] = record->nonce;
+  if (const auto* skip = std::get_if<SkipTimelines>(&body))
+    pg.history_files.insert(skip->taken.begin(), skip->taken.end());
   if (std::holds_alternative<MarkNovote>(body)) pg.novote = true;
   if (std::holds_alternative<ClearNovote>(body)) pg.novote = pg.fresh_copy = false;
   if (std::holds_alternative<WriteWal>(body)) end.bytes += 0x10;
@@ -431,6 +433,7 @@ void Rig::change_postgres(const Body& body) {
     pg.answers->in_recovery = false;
     pg.answers->timeline = pg.control->timeline = promote->timeline;
     pg.timeline_starts[promote->timeline] = end;
+    pg.history_files.insert(promote->timeline);
     pg.standby_signal = false;
   }
   if (std::holds_alternative<Rewind>(body) || std::holds_alternative<Clone>(body)) {

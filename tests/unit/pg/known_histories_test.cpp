@@ -36,6 +36,8 @@ TEST_F(Remembered, NoChangeIsMissedHoweverSoonItComes) {
   ASSERT_TRUE(os::remove_durably(history_path(layout, 59)));
   ASSERT_TRUE(write_history_stubs(layout, {59}));
   EXPECT_EQ(read()->all.back().timeline, 58U);
+  ASSERT_TRUE(write_history_stubs(layout, {60}));
+  EXPECT_TRUE(read()->files.contains(60));
 }
 
 // A rewound member saw its new timeline begin at position 0, and refused to stream.
