@@ -47,6 +47,7 @@ void Core::Impl::bootstrap() {
   if (!c().initialize) {
     if (!self.may_bootstrap || !self.tags.may_lead()) {
       d.state = "waiting for another member to bootstrap";
+      if (self.may_bootstrap) d.state += ": the tags of this member forbid it to lead";
       return;
     }
     if (promotion_barred()) {

@@ -23,16 +23,17 @@ bool Core::Impl::may_take_over(const std::string& name, const model::Member& mem
 // What postgres left on the disk may lack what it acknowledged (H4).
 bool Core::Impl::wal_may_be_incomplete() const { return rules.h4_not_behind_voters && ((pg().novote && !pg().fresh_copy) || pg().exit_after_panic); }
 
-// Offers the lock to a standby that has flushed all of our WAL (H1). True: it has, or still waits for their answers.
+// Offers the lock to a standby that has flushed all of our WAL (H1), preferring a high failover_priority to a fast answer.
+// True: it has, or still waits for their answers.
 bool Core::Impl::hand_over() {
   std::vector<std::string> candidates;
-  bool waiting = false;
+  int awaited = 0;  // the highest failover_priority of the members that may still become candidates
   for (const auto& [name, member] : c().members) {
     if (!may_take_over(name, member.value) || runs_patroni(name)) continue;
     probe(name, 50ms);
     auto peer = v->peers.find(name);
     if (peer == v->peers.end() || peer->second.asked_at < tenure.crashed_at) {
-      waiting = true;
+      awaited = std::max(awaited, member.value.tags.failover_priority);
       continue;
     }
     if (!peer->second.api_answered || !peer->second.running || peer->second.is_primary || !peer->second.position) continue;
@@ -41,18 +42,16 @@ bool Core::Impl::hand_over() {
     if (covers || !rules.h1_handover_covers_end) {
       candidates.push_back(name);
     } else if (peer->second.streams) {
-      waiting = true;  // it may still be writing what it has received
+      awaited = std::max(awaited, member.value.tags.failover_priority);  // it may still be writing what it has received
     }
   }
-  if (candidates.empty() && waiting && now < tenure.crashed_at + waits::kStandbysTellPosition) {
+  const auto priority = [&](const std::string& name) { return c().members.at(name).value.tags.failover_priority; };
+  std::ranges::stable_sort(candidates, std::greater<>(), priority);
+  if (awaited > (candidates.empty() ? 0 : priority(candidates.front())) && now < tenure.crashed_at + waits::kStandbysTellPosition) {
     wake(now + 50ms);
     return true;
   }
   if (!candidates.empty()) {
-    auto better = [&](const std::string& x, const std::string& y) {
-      return c().members.at(x).value.tags.failover_priority > c().members.at(y).value.tags.failover_priority;
-    };
-    std::ranges::stable_sort(candidates, better);
     tenure.handover_tried = true;
     offer_lock(candidates.front(), pg().wal_end->lsn,
                pg().exit_unexpected ? fmt::format("failover: PostgreSQL of {} ended unexpectedly", self.name)

@@ -109,6 +109,19 @@ TEST(Trouble, the_lock_is_not_offered_to_a_member_that_had_a_panic) {
   )");
 }
 
+// The lock went to the standby that reported its position first.
+TEST(Trouble, a_crashed_primary_waits_briefly_for_the_preferred_standby) {
+  for (const auto& [delay, successor] : {std::pair(200ms, "c"), std::pair(2000ms, "b")}) {
+    Rig a("a");
+    a.etcd.members["c"].value.tags.failover_priority = 2;
+    a.adjust_peer = [&a, answers_at = a.view.now + delay](const std::string& member, Peer& peer) {
+      if (member == "c" && a.view.now < answers_at) peer.asked_at = {};
+    };
+    const std::string told = a.run("a: postgres killed\nwait 1s");
+    EXPECT_NE(told.find(std::string(successor) + " has all of its WAL"), std::string::npos) << told;
+  }
+}
+
 // Who elects the next leader need not know where its WAL ends.
 TEST(Trouble, a_dead_primary_whose_wal_cannot_be_read_asks_the_voters) {
   Rig a("a");
