@@ -273,6 +273,16 @@ def test_replica_methods_run_in_order(members):
     assert [call[1:-1] for call in members.calls("copy")] == [["--no_leader=1", "--scope=a", "--role=replica", f"--datadir={members.site.data('a2')}"]]
 
 
+def test_a_method_runs_every_command_of_a_list(members):
+    """Only the first command ran."""
+    members.lead("a1")
+    copy = members.script("copy", f'{BIN}/pg_basebackup -d "$connstring" -D "$datadir" -c fast -N')
+    members.launch("a2", create_replica_methods=["copy"], copy={"command": f"true; cd /usr && NAME=value {copy}"})
+    members.replicates("a1", "a2")
+    assert "replica has been created using copy" in members.log("a2")
+    assert [call[:2] for call in members.calls("copy")] == [["/usr", "--scope=a"]]
+
+
 def test_a_replica_is_created_without_a_leader_unless_it_is_a_voter(members):
     methods = members.no_leader_methods(members.archived_source(synchronous_mode="quorum"))
     members.launch("a2")

@@ -49,11 +49,20 @@ Task<Result<net::ProcessResult>> run_method_once(Server& server, net::ProcessSpe
   co_return ran;
 }
 
+// The shell replaces itself with a simple command, which then receives the parent-death signal. In a list of commands,
+// `exec` would skip all but the first.
+std::string shell_script(std::string_view command) {
+  if (command.ends_with(';') && !command.ends_with("\\;")) command.remove_suffix(1);
+  const bool assigns = command.substr(0, command.find(' ')).find('=') != std::string_view::npos;
+  const bool simple = !assigns && command.find_first_of(";&|(\n") == std::string_view::npos;
+  return fmt::format("{}{} \"$@\"", simple ? "exec " : "", command);
+}
+
 }  // namespace
 
 net::ProcessSpec method_process(const std::string& command, const std::vector<std::string>& arguments) {
   net::ProcessSpec spec;
-  spec.argv = {"/bin/sh", "-c", fmt::format("exec {} \"$@\"", trim(command)), "sh"};
+  spec.argv = {"/bin/sh", "-c", shell_script(trim(command)), "sh"};
   spec.argv.insert(spec.argv.end(), arguments.begin(), arguments.end());
   spec.env.emplace_back("NOTIFY_SOCKET", "");
   spec.parent_death_signal = SIGKILL;
