@@ -15,6 +15,8 @@ Result<void> generate_sample_config(const std::string& file);
 // Fails if another program holds a listen address. A running member always passes, because scripts and earlier versions
 // of the agent validate its file before a restart.
 Result<void> check_listen_ports(const conf::AgentSettings& settings);
+// Fails on invalid values in bootstrap.dcs. A member that has data only warns, because its cluster already exists.
+Result<void> check_bootstrap_config(const conf::AgentSettings& settings);
 std::string local_settings_yaml(const conf::AgentSettings& settings);
 
 }  // namespace pgdba::agent

@@ -258,6 +258,7 @@ int agent_main(const std::vector<std::string>& arguments) {
   for (const std::string& error : reading->errors) complain(1, error);
   if (!reading->ok()) return 1;
   if (validate) {
+    if (auto valid = check_bootstrap_config(reading->settings); !valid) return complain(1, valid.error().text);
     const auto free = ignore_ports ? Result<void>() : check_listen_ports(reading->settings);
     if (free && print) fmt::print("{}", local_settings_yaml(reading->settings));
     return free ? 0 : complain(1, free.error().text);

@@ -3,12 +3,14 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <set>
 
 #include "agent/dynamic.h"
 #include "agent/rest/access.h"
 #include "agent/rest/api.h"
 #include "base/text.h"
 #include "base/units.h"
+#include "conf/dynamic_postgresql.h"
 #include "conf/effective.h"
 #include "net/log.h"
 #include "pg/config/hba.h"
@@ -134,6 +136,18 @@ void SettingsCheck::check_access(const model::DynamicConfig& proposed, const std
     warnings.add("pg_ident has no effect, because the member's patroni.yml overrides it");
 }
 
+void SettingsCheck::check_replaced_keys(const std::string& json, wire::JsonValue& warnings) const {
+  if (node_.cluster() == nullptr) return;
+  const auto changes = wire::diff_config(node_.cluster()->config_json, json);
+  std::set<std::string> reported;
+  for (const wire::ConfigChange& change : changes.value_or(std::vector<wire::ConfigChange>())) {
+    const std::vector<std::string> path = split(change.path, '.');
+    if (change.after.empty() || path.size() < 2 || path[0] != "postgresql") continue;
+    if (conf::file_replaces_key(node_.settings(), path[1]) && reported.insert(path[1]).second)
+      warnings.add(fmt::format("{} has no effect, because the member's patroni.yml overrides it", path[1]));
+  }
+}
+
 // A fault that exists already is only a warning, so that it does not block other changes or a partial repair.
 Task<Result<wire::JsonValue>> SettingsCheck::compare(std::optional<model::DynamicConfig> proposed, std::string json) {
   if (local_.reading().data != model::DataDir::present)
@@ -180,6 +194,7 @@ Task<Result<wire::JsonValue>> SettingsCheck::compare(std::optional<model::Dynami
     }
   }
   check_access(*proposed, json, errors, warnings);
+  check_replaced_keys(json, warnings);
   co_return wire::JsonValue().set("errors", errors).set("warnings", warnings);
 }
 

@@ -43,6 +43,7 @@ class SettingsCheck {
   Task<Result<wire::JsonValue>> compare(std::optional<model::DynamicConfig> proposed, std::string json);
   void check_access(const model::DynamicConfig& proposed, const std::string& json, wire::JsonValue& errors,
                     wire::JsonValue& warnings) const;
+  void check_replaced_keys(const std::string& json, wire::JsonValue& warnings) const;
   Task<void> check_current(pg::FileInputs inputs);
 
   net::Loop& loop_;

@@ -9,6 +9,7 @@
 #include "os/files.h"
 #include "os/ports.h"
 #include "pg/server/processes.h"
+#include "wire/config_json.h"
 #include "wire/json_value.h"
 
 namespace pgdba::agent {
@@ -59,6 +60,16 @@ Result<void> check_listen_ports(const conf::AgentSettings& settings) {
   }
   if (problems.empty()) return {};
   return fail(Errc::conflict, problems + "Choose another port, or skip this check with --ignore-listen-port.");
+}
+
+Result<void> check_bootstrap_config(const conf::AgentSettings& settings) {
+  std::vector<std::string> problems = wire::check_dynamic_config(settings.bootstrap.dcs_json);
+  // What follows the semicolon describes a running cluster.
+  for (std::string& problem : problems) problem = "bootstrap.dcs." + problem.substr(0, problem.rfind("; "));
+  const bool has_data = os::target_exists(settings.postgresql.data_dir + "/PG_VERSION");
+  if (!problems.empty() && !has_data) return fail(Errc::invalid, join(problems, "\npgdba agent: "));
+  for (const std::string& problem : problems) fmt::print(stderr, "pgdba agent: warning: {}\n", problem);
+  return {};
 }
 
 std::string local_settings_yaml(const conf::AgentSettings& settings) {

@@ -40,6 +40,12 @@ void revert_invalid_keys(YamlNode& dynamic, const YamlNode& previous, const std:
 
 }  // namespace
 
+bool file_replaces_key(const AgentSettings& settings, const std::string& key) {
+  const YamlNode* local = settings.local_tree ? settings.local_tree->find("postgresql") : nullptr;
+  const YamlNode* own = local != nullptr ? local->find(key) : nullptr;
+  return own != nullptr && !own->is_null() && std::ranges::count(kModelKeys, key) == 0;
+}
+
 MergedSettings merge_dynamic_postgresql(const AgentSettings& current, const std::string& yaml) {
   MergedSettings out{current, false, {}};
   const YamlNode* local = current.local_tree ? current.local_tree->find("postgresql") : nullptr;
@@ -47,8 +53,7 @@ MergedSettings merge_dynamic_postgresql(const AgentSettings& current, const std:
   const auto applicable = [&](YamlNode node) {
     node.kind = YamlNode::Kind::map;
     std::erase_if(node.map, [&](const YamlItem& item) {
-      const YamlNode* own = local->find(item.first);
-      return item.second.is_null() || (own != nullptr && !own->is_null()) ||
+      return item.second.is_null() || file_replaces_key(current, item.first) ||
              std::ranges::count(kLocalOnlyKeys, item.first) + std::ranges::count(kModelKeys, item.first) > 0;
     });
     return node;

@@ -15,6 +15,9 @@ struct MergedSettings {
   std::vector<std::string> errors;  // each of these keys keeps its previous dynamic value, if it had one
 };
 
+// Whether the member's file replaces this key of the dynamic `postgresql` object.
+bool file_replaces_key(const AgentSettings& settings, const std::string& key);
+
 // `current`: from read_agent_settings() or an earlier merge. `yaml`: the `postgresql` object.
 MergedSettings merge_dynamic_postgresql(const AgentSettings& current, const std::string& yaml);
 

@@ -222,6 +222,21 @@ std::string parameter_problem(std::string_view name) {
   return fmt::format("PostgreSQL has no setting of this name{}", near ? fmt::format("; did you mean {}?", *near) : "");
 }
 
+std::string standby_key_problem(const std::string& name) {
+  const std::vector<std::string> known = {"host",
+                                          "port",
+                                          "primary_slot_name",
+                                          "application_name",
+                                          "restore_command",
+                                          "archive_cleanup_command",
+                                          "recovery_min_apply_delay",
+                                          "create_replica_methods"};
+  if (std::ranges::count(known, name) != 0) return "";
+  const auto guess = nearest(name, known);
+  return fmt::format("standby_cluster.{} is not a setting{}", name,
+                     guess ? fmt::format("; did you mean {}?", *guess) : "");
+}
+
 bool is_dynamic_section(std::string_view path) {
   return path == kParameters.substr(0, kParameters.size() - 1) ||
          std::ranges::any_of(kKeys, [&](const PatroniKey& key) {

@@ -37,7 +37,10 @@ std::string stored_setting_problem(std::string_view path, std::string_view value
 // Are there keys below it, each to be judged by itself?
 bool is_dynamic_section(std::string_view path);
 
-// The same for the name of a parameter, which a member's own file may have, too.
+// Why `name` is not a key of the standby_cluster section; empty if it is one.
+std::string standby_key_problem(const std::string& name);
+
+// Why a parameter of this name has no effect, in the dynamic configuration or in a member's file; empty if it has one.
 std::string parameter_problem(std::string_view name);
 
 }  // namespace pgdba::conf

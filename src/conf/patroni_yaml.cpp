@@ -180,10 +180,19 @@ void read_etcd(Section& top, AgentSettings& settings) {
   s.finish();
 }
 
+void warn_about_standby_cluster(Section& bootstrap, const YamlNode& section) {
+  for (const auto& [name, value] : section.map) {
+    const std::string problem = standby_key_problem(name);
+    const char* hint = value.kind == Kind::map ? "; the section of a replica method belongs under postgresql" : "";
+    if (!problem.empty()) bootstrap.warn("dcs", problem + hint);
+  }
+}
+
 void warn_about_dcs(Section& bootstrap, const YamlNode& node, const std::string& above) {
   for (const auto& [name, value] : node.map) {
     const std::string path = above + name;
     if (value.is_null() || (path == "postgresql.parameters.hot_standby" && to_json(value) == "\"on\"")) continue;
+    if (path == "standby_cluster") warn_about_standby_cluster(bootstrap, value);
     if (value.kind == Kind::map && (is_dynamic_section(path) || above == "postgresql.")) {
       warn_about_dcs(bootstrap, value, path + ".");
     } else {
@@ -325,6 +334,20 @@ void warn_conflict(Section& s, const YamlNode& tags, const char* flag, const cha
                              priority, *number, flag, word));
 }
 
+// Such values are accepted, as in Patroni, where any text counts as true.
+void warn_about_tag_values(Section& s, const YamlNode& tags) {
+  for (const char* name : {"nofailover", "nosync", "noloadbalance", "nostream", "clonefrom"}) {
+    const YamlNode* value = tags.find(name);
+    if (value == nullptr || value->kind != Kind::text || value->text.empty() || parse_bool(value->text)) continue;
+    s.warn("tags", fmt::format("{}: expected true or false, got {}; it counts as true", name, to_json(*value)));
+  }
+  for (const char* name : {"failover_priority", "sync_priority"}) {
+    const YamlNode* value = tags.find(name);
+    if (value == nullptr || value->is_null() || value->kind == Kind::integer || parse_int(trim(value->text))) continue;
+    s.warn("tags", fmt::format("{}: expected an integer, got {}; it counts as 1", name, to_json(*value)));
+  }
+}
+
 void read_tags(Section& top, AgentSettings& settings) {
   const YamlNode* tags = top.get("tags");
   if (!tags) return;
@@ -337,6 +360,7 @@ void read_tags(Section& top, AgentSettings& settings) {
     if (!value.is_null()) entries.emplace_back(name, to_json(value));
   }
   settings.tags = model::make_tags(entries);
+  warn_about_tag_values(top, *tags);
   warn_conflict(top, *tags, "nofailover", "failover_priority");
   warn_conflict(top, *tags, "nosync", "sync_priority");
 }

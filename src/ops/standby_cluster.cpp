@@ -7,6 +7,7 @@
 
 #include "base/text.h"
 #include "base/units.h"
+#include "conf/patroni_keys.h"
 #include "ops/upgrade/upgrade.h"
 #include "wire/config_json.h"
 
@@ -18,22 +19,10 @@ constexpr Duration kRoleChangeTimeout = 120s;
 
 // Only values that differ from `before` are checked. Empty: there is no error.
 std::string standby_section_error(const wire::JsonValue& before, const wire::JsonValue& after) {
-  const std::vector<std::string> known = {"host",
-                                          "port",
-                                          "primary_slot_name",
-                                          "application_name",
-                                          "restore_command",
-                                          "archive_cleanup_command",
-                                          "recovery_min_apply_delay",
-                                          "create_replica_methods"};
   if (after.as_object() == nullptr) return {};
   for (const auto& [name, value] : *after.as_object()) {
     if (value == before[name]) continue;
-    if (std::ranges::count(known, name) == 0) {
-      const auto guess = nearest(name, known);
-      return fmt::format("standby_cluster.{} is not a setting{}", name,
-                         guess ? fmt::format("; did you mean {}?", *guess) : "");
-    }
+    if (std::string problem = conf::standby_key_problem(name); !problem.empty()) return problem;
     if (name != "recovery_min_apply_delay") continue;
     const auto delay = parse_duration(
         value.as_text() != nullptr ? *value.as_text() : wire::format_json_value(value, JsonStyle::compact), 1ms);

@@ -72,6 +72,13 @@ def test_sample_file_validates_and_creates_a_cluster(site):  # noqa: F811
     assert yaml.safe_load(printed) == {**agent.settings, "name": "other"}
     for wrong in (["--print"], ["--dsn"], ["--validate-config", "--generate-sample-config"]):
         agent_command(agent.path, *wrong, code=2)
+    dcs = {"synchronous_mode": "qorum", "standby_cluster": {"hots": "a", "restore": {"command": "true"}}}
+    misspelled = site.write(agent.path + ".misspelled", yaml.safe_dump({**agent.settings, "bootstrap": {"dcs": dcs}}))
+    report = agent_command("--validate-config", misspelled, code=1)
+    for problem in ('bootstrap.dcs.synchronous_mode: expected on, off or quorum, got "qorum"\n', "hots is not a setting", "belongs under postgresql"):
+        assert problem in report
     agent.start()
     site.wait_leader("a", 90)
     assert agent_command("--validate-config", agent.path) == ""
+    with_data = subprocess.run([PROGRAM, "agent", "--validate-config", misspelled], capture_output=True, text=True, check=True)
+    assert "warning: bootstrap.dcs.synchronous_mode" in with_data.stderr

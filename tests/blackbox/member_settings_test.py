@@ -10,6 +10,7 @@ import pytest
 
 from existing_server_test import BIN, TRUST, site  # noqa: F401
 from harness import ports
+from harness.cluster import PROGRAM
 from harness.servers import http
 from harness.waiting import wait_until
 
@@ -73,6 +74,9 @@ def test_settings_follow_the_role(site):  # noqa: F811
     source = {"host": "127.0.0.1", "port": site.ports["b"]}
     site.agent("c", scope="standby", dcs={**LEASE, "standby_cluster": source}, bootstrap={"delay": 0}, **roles)
     wait_value(site, "c", state, "7MB 100 f f")
+    changed = subprocess.run([PROGRAM, "cluster", "config", "set", "postgresql.parameters_standby_leader.work_mem=8MB", "--yes",
+                              "--patroni-url", f"http://127.0.0.1:{site.agents['c'].rest}"], capture_output=True, text=True, check=True)
+    assert "parameters_standby_leader has no effect, because the member's patroni.yml overrides it" in changed.stderr
 
 
 def test_role_settings_in_a_generated_cluster(make_cluster):

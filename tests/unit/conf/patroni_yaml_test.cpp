@@ -534,6 +534,14 @@ TEST(PatroniYaml, restapi_rules) {
   EXPECT_EQ(any.warnings.size(), 1u);
 }
 
+TEST(PatroniYaml, misspelled_tag_values) {
+  const auto r = with("tags", "tags: {nofailover: ture, sync_priority: high, nosync: 'off', failover_priority: '2'}");
+  EXPECT_TRUE(r.ok());
+  EXPECT_EQ(all(r.warnings),
+            "patroni.yml:12: tags: nofailover: expected true or false, got \"ture\"; it counts as true\n"
+            "patroni.yml:12: tags: sync_priority: expected an integer, got \"high\"; it counts as 1\n");
+}
+
 TEST(PatroniYaml, contradicting_tags) {
   auto r = with("tags", "tags: {nofailover: true, failover_priority: 1, nosync: false, sync_priority: 0}");
   EXPECT_EQ(all(r.warnings),
