@@ -404,10 +404,13 @@ void Core::Impl::requests() {
         } else {
           orders.reinitialize = r.id;
           orders.from_leader = r.kind == Request::Kind::reinitialize_from_leader;
+          orders.for_standby_leader = owner() || leader_name() == self.name;
         }
         break;
     }
   }
+  // A request that was made to a replica does not survive its election.
+  if (orders.reinitialize && !orders.for_standby_leader && owner()) refuse_to_reinitialize_leader();
 }
 
 // A start has ended. One that fails at once (a port in use, a library that is gone) is not tried in a tight loop.

@@ -548,6 +548,7 @@ struct Core::Impl {
   [[nodiscard]] bool unreadable() const { return pg().data == model::DataDir::present && !pg().control; }
   bool without_data();
   bool reinitialize();
+  void refuse_to_reinitialize_leader();  // answers the pending request
   [[nodiscard]] model::PgConfig follower_config() const;
   bool keep_streaming(const model::PgConfig& want);
   bool waits_until_leader_is_open(const std::string& leader, const model::Member& member);

@@ -153,6 +153,12 @@ bool Core::Impl::without_data() {
   return true;
 }
 
+void Core::Impl::refuse_to_reinitialize_leader() {
+  orders.reinitialized = std::exchange(orders.reinitialize, std::nullopt);
+  if (!orders.reinitialized) return;
+  emit(Answer{*orders.reinitialized, false, "I am the leader, can not reinitialize"}, "the leader holds the data");
+}
+
 // A person has ordered it. Until the others can spare this data it goes on following: they may be waiting for its confirmation.
 // True: it has the step.
 bool Core::Impl::reinitialize() {

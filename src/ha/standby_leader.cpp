@@ -66,10 +66,8 @@ bool Core::Impl::record_timelines(const UpstreamHistory* source) {
 
 // Handles a switchover, restart or reinitialization. Returns true if one is in progress.
 bool Core::Impl::serve_standby_leader_requests() {
-  if (orders.reinitialize && (has_unsaved_wal() || site_superseded() || !of_remote_primary())) {
-    emit(Answer{*orders.reinitialize, false, "I am the leader, can not reinitialize"}, "the leader holds the data");
-    orders.reinitialized = std::exchange(orders.reinitialize, std::nullopt);
-  }
+  if (orders.reinitialize && (has_unsaved_wal() || site_superseded() || !of_remote_primary()))
+    refuse_to_reinitialize_leader();
   if (orders.reinitialize) {
     copy_remote_primary("reinitialize requested", true);
     return true;

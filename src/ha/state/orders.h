@@ -28,6 +28,7 @@ struct Orders {
   Restart restart;
   std::optional<uint64_t> reinitialize;
   bool from_leader = false;               // of that request
+  bool for_standby_leader = false;        // it was forced on this member while it was the standby leader
   std::optional<uint64_t> reinitialized;  // the view of the step that answers it still shows this request
   Recovery recovery;
   bool under_way = false;  // in pause: this member has a part in a switchover, restart or re-making that is not over

@@ -97,6 +97,15 @@ TEST(Accident, without_standbys_commits_wait_for_ttl) {
   )");
 }
 
+// The request stayed pending. A standby leader then replaced its data from whichever remote server answered.
+TEST(Accident, a_replica_that_is_elected_refuses_its_pending_reinitialization) {
+  Story story;
+  const std::string told = story.run("a: power lost\nb: reinit asked\nc: reinit asked\nwait 20s");
+  ASSERT_GE(story.world().leader(), 1) << told;
+  const std::string leader = story.world().name(story.world().leader());
+  EXPECT_NE(told.find("> " + leader + ": answer 1 I am the leader, can not reinitialize"), std::string::npos) << told;
+}
+
 TEST(Accident, the_only_voter_of_a_strict_cluster_loses_its_disk) {
   Story story([](Plan& plan) {
     plan.members = 2;
