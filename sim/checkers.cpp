@@ -123,14 +123,6 @@ void Checkers::check_former_primaries() {
   }
 }
 
-void Checkers::on_stream(int member, int upstream) {
-  const auto& term = world_.etcd.state().term;
-  if (!term || term->value.cause != "standby" || world_.find(term->value.leader) != upstream) return;
-  std::erase_if(unacknowledged_, [&](RecordId id) {
-    return world_.records[id].author == member && holds(world_.records, world_.node(upstream).pg.dir.wal, id);
-  });
-}
-
 void Checkers::on_read(RecordId id, int member) {
   Record& record = world_.records[id];
   if (record.read || world_.plan.mode == model::SyncMode::off) return;

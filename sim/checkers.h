@@ -57,9 +57,6 @@ class Checkers {
   void on_data_lost();
   // The member has every write that was acknowledged or read.
   void check_all(int member);
-  // A former primary that has streamed from the standby leader may show the rows that both have (G4), although a later
-  // rewind to the remote primary can remove them.
-  void on_stream(int member, int upstream);
   // The operator has accepted the loss of these writes.
   void forget_writes();
   void violate(std::string promise, std::string text);

@@ -66,7 +66,6 @@ void Postgres::connect(int upstream) {
   up.senders_.push_back(connection);
   for (const auto& [number, start] : up.dir.timeline_starts) dir.known_timelines.insert(number);
   world_.note("{}: streams from {}{}", world_.name(member_), world_.name(upstream), diverged ? " what does not fit" : "");
-  world_.checkers.on_stream(member_, upstream);
   reply(connection);
   up.pump(connection);
   watch(connection);
