@@ -67,10 +67,10 @@ class Endpoints {
   // `before`: progress() when the request was sent. `nobody_better`: all others were tried in vain; then
   // a member that is behind does.
   //
-  // A member that has installed a snapshot says an older term, or 0, until it applies the next entry of the log. So a
-  // term that goes back means nothing in the answer to a reading. In two answers to writes it means that etcd has begun
-  // anew (two, since etcd answers the first one a moment before it notes the term). A lower revision from a quorum means
-  // the same. The term then decreases with that answer, so that callers observe one reset instead of two.
+  // A member that has installed a snapshot reports an older term, or 0, until it applies the next log entry, so a lower
+  // term in the response to a read is ignored. In two consecutive responses to writes it indicates that etcd was reset;
+  // one is not enough, because etcd responds just before it updates the term. A lower revision from a quorum also
+  // indicates a reset. The term then decreases with that response, so that callers observe one reset instead of two.
   Result<void> check(size_t i, const wire::etcd::Header& header, Backing backing, Progress before, bool nobody_better = false);
   void succeeded(size_t i, BootTime now, bool quorum);
   void failed(size_t i, BootTime now, const Error& why);
