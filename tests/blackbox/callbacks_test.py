@@ -10,6 +10,7 @@ import pytest
 
 from existing_server_test import site  # noqa: F401
 from harness.hooks import Member, members, signal_etcd
+from harness.servers import http
 from harness.waiting import stays, wait_until
 
 pytestmark = pytest.mark.timeout(500)
@@ -106,8 +107,10 @@ def test_another_member_leads_when_pre_promote_fails(servers, mode):
 def test_a_switchover_that_pre_promote_cancels_is_not_reported_as_successful(servers):
     one, two = members(servers, 2, synchronous_mode="quorum")
     two.flag("pre_promote.fails")
-    assert one.rest("switchover", "POST", leader="m1", candidate="m2") == 503
-    assert "pre_promote" in two.calls()
+    status, answer = http(f"http://127.0.0.1:{one.agent.rest}/switchover", "POST", '{"leader": "m1", "candidate": "m2"}',
+                          {"Content-Type": "application/json"}, seconds=90)
+    assert status == 503 and "m2 acquired the leader lock but was not promoted" in answer
+    assert "pre_promote exited with code 1" in str(servers.status("m2")["pgdba"]["warnings"])
     one.wait_role("primary")
 
 

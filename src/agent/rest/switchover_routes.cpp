@@ -14,10 +14,23 @@ using wire::RestAnswer;
 
 namespace {
 
+// The member that has held the lock since the request, other than the leader before it; empty if there was none.
+std::string interim_leader(const model::ClusterView& view, const std::string& leader_before, model::Revision ordered_at) {
+  if (!view.term || view.term->mod <= ordered_at) return {};
+  const model::TermRecord& term = view.term->value;
+  if (term.leader != leader_before) return term.leader;
+  return term.from == leader_before ? "" : term.from;
+}
+
 // Why the leader did not do it, which its core leaves in the switchover's record. What was refused before anything began is
 // no failure.
-RestAnswer with_reason(RestAnswer answer, const model::ClusterView& view, model::Revision ordered_at) {
-  if (answer.code < 400 || !view.switchover || view.switchover->mod <= ordered_at) return answer;
+RestAnswer with_reason(RestAnswer answer, const model::ClusterView& view, const std::string& leader_before, model::Revision ordered_at) {
+  if (answer.code < 400) return answer;
+  if (const std::string interim = interim_leader(view, leader_before, ordered_at); !interim.empty()) {
+    answer.why = interim + " acquired the leader lock but was not promoted; its warnings show the cause";
+    return answer;
+  }
+  if (!view.switchover || view.switchover->mod <= ordered_at) return answer;
   const model::Switchover& record = view.switchover->value;
   if (record.state != model::Switchover::State::aborted) return answer;
   if (record.refused) {
@@ -106,7 +119,7 @@ Task<RestAnswer> Api::switchover(const Call& call, bool is_switchover) {
     view = node_.cluster();
     // A view from before our own write would say that the request has been dropped.
     if (view->revision >= ordered_at && !awaits_promotion(*view, leader_before)) {
-      if (auto verdict = wire::judge_progress(*request, leader_before, *view)) co_return with_reason(*verdict, *view, ordered_at);
+      if (auto verdict = wire::judge_progress(*request, leader_before, *view)) co_return with_reason(*verdict, *view, leader_before, ordered_at);
     }
     co_await node_.changed(std::min(started + patience, node_.now() + 500ms));
   }
