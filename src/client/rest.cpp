@@ -22,7 +22,8 @@ Task<Result<net::Response>> Rest::send(Call call, BootTime deadline) {
   const bool polls_job = call.url.find(wire::kBackupJobs) != std::string::npos || call.url.find(wire::kUpgradePath) != std::string::npos;
   if (!credentials_.user.empty() && (call.method != "GET" || polls_job))
     request.headers.emplace_back("Authorization", net::basic_auth(credentials_.user, credentials_.password));
-  if (!request.body.empty() || call.method != "GET") request.headers.emplace_back("Content-Type", "application/json");
+  // Without this header, an error comes as an HTML page, also for a GET.
+  request.headers.emplace_back("Content-Type", "application/json");
   co_return co_await client_.request(std::move(*url), std::move(request), deadline);
 }
 

@@ -2,9 +2,11 @@
 bootstrap is given up, its data kept aside, and nothing of it stays in etcd."""
 import os
 import stat
+import subprocess
 
 import pytest
 
+from harness.cluster import PROGRAM
 from harness.lone import Lone
 from harness.waiting import wait_until
 
@@ -45,6 +47,15 @@ def test_what_else_cannot_work(lone, bootstrap, said):
     lone.run_to_end()
     assert said in lone.agent.tail(200), lone.agent.tail(200)
     assert lone.keys() <= {"members/one", "pgdba/term", "pgdba/beat", "pgdba/released", "pgdba/format"}, lone.keys()
+
+
+def test_config_show_reports_that_the_cluster_has_no_configuration_yet(lone):
+    lone.configure(delay=600)
+    lone.agent.start()
+    command = [PROGRAM, "cluster", "config", "show", "--patroni-url", f"http://127.0.0.1:{lone.rest}"]
+    wait_until("the agent has read etcd", 30, lambda: "members/one" in lone.keys())
+    done = subprocess.run(command, capture_output=True, text=True, timeout=30)
+    assert done.returncode == 1 and "there is no configuration in etcd" in done.stderr, done
 
 
 def test_an_agent_ends_beside_a_script_that_hangs(lone):
