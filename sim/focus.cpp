@@ -139,6 +139,11 @@ const std::map<std::string_view, Recipe> kRecipes = {
     {"c3", {SyncMode::quorum, {Kind::kill_agent}, 15s, calm}},
     {"c4", {SyncMode::quorum, {Kind::kill_agent}, 15s, calm}},
     {"c5", {SyncMode::quorum, {Kind::kill_agent}, 15s, calm}},
+    {"c6", {SyncMode::quorum, {Kind::kill_agent}, 15s,
+            [](Plan& plan, Random& random) {
+              calm(plan, random);
+              plan.readers = 6;
+            }}},
     {"d1", {SyncMode::quorum, {Kind::scene}, 10s, calm}},
     {"d2", {SyncMode::quorum, {Kind::scene}, 10s, calm}},
     {"h2", {SyncMode::quorum, {Kind::scene}, 4s, calm}},
@@ -263,7 +268,7 @@ const std::vector<Focus>& focuses() {
       {"h1", 20}, {"h2", 20},  {"h3", 60}, {"h4", 60},  {"y1", 20}, {"y2", 600}, {"y3", 200}, {"y4", 20}, {"y6", 60}, {"r1", 20}, {"r2", 20},
       {"k1", 20}, {"k2", 20},
       {"r3", 20, true}, {"r4", 60, true}, {"s1", 20}, {"l6", 20}, {"d1", 20}, {"d2", 20},
-      {"c1", 40}, {"c2", 40}, {"c3", 60}, {"c4", 40}, {"c5", 100},
+      {"c1", 40}, {"c2", 40}, {"c3", 60}, {"c4", 40}, {"c5", 100}, {"c6", 40},
       {"q1", 40}, {"q2", 40}, {"q3", 40}, {"q4", 40}, {"q5", 40}, {"q6", 40}, {"q7", 40},
       {"f1", 20}, {"f2", 20}, {"f3", 20}, {"f4", 20}, {"f5", 20}, {"f6", 20},
       {"m1", 200}, {"m2", 200}, {"m3", 60}, {"w15", 20},

@@ -7,7 +7,7 @@
 namespace pgdba::sim {
 
 void draw_remote_site(Plan& plan) {
-  static const std::set<std::string_view> kFocuses = {kStandbyFocus, "l6", "c1", "c2", "c3", "c4", "c5"};
+  static const std::set<std::string_view> kFocuses = {kStandbyFocus, "l6", "c1", "c2", "c3", "c4", "c5", "c6"};
   Random dice(plan.seed * 0x9E3779B97F4A7C15ULL + 36);
   plan.remote_site = kFocuses.contains(plan.focus) || (plan.focus.empty() && plan.poolers == 0 && dice.below(6) == 0);
   if (!plan.remote_site) return;
@@ -130,6 +130,29 @@ void RemoteSite::replace_leader_by_lagging_member() {
   world_.when(role_changed, lose_others, 12s);
 }
 
+// The primary fails with WAL that no standby has. It returns when its successor and the remote primary are lost (C6).
+void RemoteSite::replace_leader_by_former_primary() {
+  const int former = world_.leader();
+  for (int member = 0; member < world_.plan.members; ++member) {
+    if (member != former) isolate(former, member, 1s);
+  }
+  Node& node = world_.node(former);
+  world_.events.after(100ms, [this, &node] {
+    if (!world_.healing()) node.power_off();
+  });
+  const auto swap_members = [this, former] {
+    for (int member = 0; member < world_.plan.members; ++member) {
+      isolate(servers_[current_]->index, member, 10s);
+      if (member == former || member != world_.leader()) continue;
+      world_.node(member).power_off();
+      world_.events.after(8s, [&other = world_.node(member)] { other.power_on(); });
+    }
+    world_.node(former).power_on();
+  };
+  world_.when([this] { return phase_ == Phase::remote_primary; }, swap_members, 10s);
+  world_.events.after(10s, [&node] { node.power_on(); });
+}
+
 // The pooler opens new connections while it still knows the new primary as a standby leader (G5).
 void RemoteSite::hide_promotion_from_pooler() {
   if (!world_.pooled || world_.healing() || world_.leader() < 0 || !dice_.chance(0.5)) return;
@@ -175,7 +198,11 @@ void RemoteSite::advance() {
         promote(world_.node(leader).pg.dir, dice_.below(10));
         return enter(Phase::split, 6s);
       }
-      replace_leader_by_lagging_member();
+      if (writable && (world_.plan.focus == "c6" || world_.plan.seed % 5 == 0)) {
+        replace_leader_by_former_primary();
+      } else {
+        replace_leader_by_lagging_member();
+      }
       return enter(Phase::demoting, 0s);
     case Phase::demoting:
       if (standby_leader() != nullptr) enter(Phase::demoted, 1s);
@@ -253,6 +280,11 @@ void RemoteSite::on_replace(int member, int source) {
     world_.checkers.violate("A",
                             world_.name(member) + " discards WAL of the remote primary for that of a deposed one (C3)");
   }
+  const auto retracted = [&](RecordId id) {
+    return world_.records[id].read && !holds(world_.records, replacement, id);
+  };
+  if (phase_ == Phase::remote_primary && std::ranges::any_of(wal, retracted))
+    world_.checkers.violate("G4", world_.name(member) + " discards a row that was read on a former primary (C6)");
   const auto lost = [&](RecordId id) {
     return world_.records[id].acknowledged && !holds(world_.records, replacement, id);
   };

@@ -20,6 +20,7 @@
 //   standby_term.cpp    demotion and promotion of the cluster, election of a standby leader (L6, C1)
 //   standby_leader.cpp  the leader of a standby cluster (C2)
 //   remote_primary.cpp  its source, and data that has diverged from it (C3-C4)
+//   demoted_reads.cpp   a former primary in a standby term (C6)
 //   newcomer.cpp   a server or backup that was there before pgdba (G7)
 //   primary.cpp    the owner of the lock: start or promote, lead, keep the sync set (6), the gate
 //   hooks.cpp      pre_promote, the watchdog, the input for callbacks (K1, K2)
@@ -387,6 +388,11 @@ struct Core::Impl {
   void mark_ambiguous_timelines();
   [[nodiscard]] bool has_unsaved_wal() const;
   void copy_remote_primary(const std::string& why, bool by_clone);
+
+  // ---- demoted_reads.cpp ------------------------------------------------------------------------------------------
+  [[nodiscard]] bool may_lose_local_wal() const;
+  void admit_clients(model::PgConfig& want) const;
+  void await_remote_copy();
 
   // ---- reads.cpp --------------------------------------------------------------------------------------------------
   bool reads_only();

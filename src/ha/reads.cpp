@@ -43,7 +43,7 @@ void Core::Impl::serve_reads() {
   if (stopped()) return start_standby("etcd is unreachable: starting in read-only mode");
   if (!running() || !local_ready()) return;
   model::PgConfig want = standby_config(model::PgConfig::Upstream::none);
-  if (kept_by_elections() && !site_superseded()) want.gate_closed = false;
+  if (kept_by_elections()) admit_clients(want);
   if (want.gate_closed)
     d.state +=
         fmt::format(", once enough members have flushed {}, the end of local WAL", format_lsn(pg().answers->flush_lsn));

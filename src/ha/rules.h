@@ -76,6 +76,7 @@ struct StandbyClusterRules {
   bool c3_no_older_primary = true;   // no rewind to a remote primary that a later one has replaced
   bool c4_save_own_wal = true;       // a site's own diverged WAL is saved before a rewind
   bool c5_required_position = true;  // a planned promotion needs all WAL of the other site
+  bool c6_demoted_reads = true;      // a former primary blocks clients while the remote primary may lack its WAL
 };
 
 // For an etcd without a trace of the cluster.

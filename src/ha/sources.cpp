@@ -108,7 +108,7 @@ void Core::Impl::follow_archive() {
   // A member can be ahead of a standby leader without having diverged.
   const bool contained = running() && pg().answers->wal_exhausted &&
                          (!led_by_standby() || pg().answers->flush_lsn <= leader.xlog_location.value_or(Lsn{}));
-  if (leader_ready && contained) want.gate_closed = site_superseded();
+  if (leader_ready && contained) admit_clients(want);
   if (!run_standby(want, "replaying WAL from the archive (nostream)")) return;
   rejoining.missing_wal = {};
   sources.cloned_replica.clear();

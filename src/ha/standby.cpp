@@ -112,6 +112,7 @@ void Core::Impl::follow() {
   }
   select_relay();
   warn_of_archive();
+  await_remote_copy();
   if (!local_ready() || pg().process == PgProcess::starting || pg().process == PgProcess::stopping) {
     observe(50ms);
     return;
@@ -183,7 +184,7 @@ PgConfig Core::Impl::follower_config() const {
   // as well, which the leader says by its own gate (G4).
   const bool kept = (!sync_wanted() && !of_remote_primary()) || member.ready_term >= current_term() || !member.runs_pgdba();
   const bool streams_here = running() && pg().answers->streaming_from == want.upstream_member;
-  if (streams_here && kept && pg().answers->streaming_timeline >= leader_timeline()) want.gate_closed = site_superseded();
+  if (streams_here && kept && pg().answers->streaming_timeline >= leader_timeline()) admit_clients(want);
   want.awaits_timeline = !kept && (pg().on_disk.awaits_timeline || (running() && pg().answers->timeline < leader_timeline()));
   return want;
 }

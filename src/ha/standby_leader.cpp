@@ -151,16 +151,16 @@ std::optional<PgConfig> Core::Impl::remote_follower_config() {
     const bool streams = running() && !pg().answers->streaming_from.empty();
     if (streams && std::ranges::count(remote_urls(), pg().on_disk.upstream_conn_url) > 0) want = pg().on_disk;
     if (source != nullptr || !queried) return stopped() ? std::nullopt : std::optional(want);
-    if (!site_superseded()) want.gate_closed = false;
+    admit_clients(want);
     return record_timelines(nullptr) ? std::optional(want) : std::nullopt;
   }
   if (!fits) {
     if (resolve_divergence(*source, relation)) return std::nullopt;
-    if (source->in_recovery) want.gate_closed = false;
+    if (source->in_recovery) admit_clients(want);
     return record_timelines(nullptr) ? std::optional(want) : std::nullopt;
   }
   if (resolve_missing_remote_wal(*source) || !record_timelines(source)) return std::nullopt;
-  want.gate_closed = false;
+  admit_clients(want);
   if (relation == WalRelation::ahead && source->asked_at > remote.end_since && running() &&
       pg().answers->streaming_from.empty()) {
     d.state = fmt::format("local WAL is ahead of {}; if that server has lost WAL, run: pgdba cluster reinit {} --force",
@@ -193,6 +193,7 @@ void Core::Impl::follow_remote_primary() {
         "the standby leader is not streaming: " +
         (d.state != routine ? d.state : "check standby_cluster.primary_slot_name and the PostgreSQL log"));
   }
+  await_remote_copy();
   if (!want || !run_standby(*want, "leading the standby cluster")) return;
   if (pg().novote && own_position()) return void(emit(ClearNovote{}, "this member is the standby leader"));
   if (!keep_slots(true)) keep_history_files();

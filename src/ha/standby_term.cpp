@@ -73,6 +73,11 @@ void Core::Impl::begin_standby_term(Txn txn, const std::string& why) {
     term = c().term->value;
   } else if (written_here(end.timeline) && (!in_standby_term() || c().term->value.demoted_at != Lsn{})) {
     term.demoted_at = end.lsn;
+    if (!in_standby_term()) {
+      term.preserved_to = end.lsn;
+    } else if (end.timeline == c().term->value.timeline) {
+      term.preserved_to = std::min(end.lsn, c().term->value.preserved_to);
+    }
   }
   if (!in_standby_term() && begins_a_timeline() && !pg().timeline_nonces.contains(leader_timeline())) {
     txn.deletes.push_back(Key{KeyKind::timeline, std::to_string(leader_timeline())});  // reserved, but never used

@@ -72,6 +72,7 @@ void Core::Impl::take_lock(Txn txn, const std::string& cause, std::optional<uint
   if (cause == kStandbyTerm) {
     term.timeline = acquisition.standby_term.timeline;
     term.demoted_at = acquisition.standby_term.demoted_at;
+    term.preserved_to = acquisition.standby_term.preserved_to;
   }
   if (mixed.termless) succeed_patroni(txn, term);
   txn.puts.emplace_back(Key{KeyKind::leader, {}}, self.name, lease.id());

@@ -160,6 +160,8 @@ struct TermRecord {
   Duration failure_timeout{};  // of the replica lease, as the leader has put it in force; zero: off
   // Standby term: where the WAL that this cluster wrote on `timeline` ends. 0: the timeline came from the remote primary.
   Lsn demoted_at{};
+  // Standby term: the lowest demoted_at on `timeline` since the demotion. The other side may have been promoted there (C6).
+  Lsn preserved_to{};
   bool operator==(const TermRecord&) const = default;
 };
 

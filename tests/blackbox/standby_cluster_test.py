@@ -1,11 +1,14 @@
 """Standby clusters (docs/standby-cluster.md). Members a1, a2 … form one cluster, and b1, b2 … another."""
 import json
 import os
+import signal
 import urllib.request
 
 import pytest
 
 from existing_server_test import BIN, site  # noqa: F401
+from harness import ports
+from harness.client import Session, Unreachable, ask
 from harness.servers import http, kill_everything_below
 from harness.waiting import stays, wait_until
 
@@ -68,6 +71,15 @@ class Clusters:
         for name in standbys:
             wait_until(f"{name} has the rows of {primary}", 90, lambda: self.content(name) == expected)
 
+    def rejects_clients(self, name):
+        try:
+            ask(self.site.conninfo(name) + " dbname=template1", "select 1", 10)  # pg_rewind is always admitted to postgres
+        except Unreachable as error:
+            if "rejects connection" in str(error):
+                return True
+            raise
+        return False
+
     def copies(self, name):
         log = self.site.agents[name].tail(5000)
         return {"clones": log.count("copying the data directory"), "rewinds": log.count("running pg_rewind")}
@@ -123,6 +135,58 @@ def test_a_standby_cluster_that_is_ahead_of_a_new_primary_is_rewound(clusters):
     clusters.replicates("a2", "b1", "b2")
     assert clusters.content("b2") == ["1", "3"]
     assert clusters.copies("b1") == clusters.copies("b2") == {"clones": 1, "rewinds": 1}
+
+
+def demote_without_an_unacknowledged_row(clusters):
+    """Only a1 has row 2. It returns after its successor, which is the result, has demoted the cluster."""
+    clusters.create("a1", "a2", "a3", synchronous_mode="quorum")
+    clusters.replicates("a1", "a2", "a3")
+    for name in ("a2", "a3"):
+        clusters.wait_role("quorum", name)
+    walsenders = clusters.site.sql("a1", "select string_agg(pid::text, ' ') from pg_stat_replication")[0].split()
+    for pid in walsenders:
+        os.kill(int(pid), signal.SIGSTOP)
+    session = Session(clusters.site.conninfo("a1"), 10)
+    assert session.query("insert into t values (2)", 0.1).outcome != "ok"
+    waiting = "select count(*) from pg_stat_activity where wait_event = 'SyncRep' and query like 'insert%'"
+    wait_until("the commit waits for a standby", 30, lambda: clusters.site.sql("a1", waiting)[0] == "1")
+    clusters.rows += 1
+    os.kill(clusters.site.agents["a1"].pid, signal.SIGSTOP)
+    clusters.configure("a2", standby_cluster={"host": "127.0.0.1", "port": ports.free_ports(1)[0]})
+    for pid in (*walsenders, clusters.site.agents["a1"].pid):  # before anything can resume them
+        os.kill(int(pid), signal.SIGKILL)
+    clusters.kill("a1")
+    leader = wait_until("a standby leader is elected", 90,
+                        lambda: next((name for name in ("a2", "a3") if http(clusters.url(name, "standby-leader"))[0] == 200), None))
+    assert clusters.content(leader) == ["1"]
+    clusters.start("a1")
+    wait_until("a1 runs as a standby", 90, lambda: clusters.content("a1") == ["1", "2"])
+    return leader
+
+
+def test_a_former_primary_hides_a_row_that_the_promotion_of_its_cluster_removes(clusters):
+    leader = demote_without_an_unacknowledged_row(clusters)
+    stays("a1 rejects clients", 5, lambda: clusters.rejects_clients("a1"))
+    wait_until("a1 reports the reason", 30, lambda: "the remote primary may lack" in json.dumps(clusters.site.status("a1")))
+    clusters.configure(leader, standby_cluster=None)
+    clusters.wait_role("primary", leader)
+    clusters.replicates(leader, "a1")
+    assert clusters.content("a1") == ["1", "3"]
+    wait_until("a1 accepts clients", 90, lambda: not clusters.rejects_clients("a1"))
+
+
+def test_a_former_primary_that_leads_hides_its_row_until_the_remote_side_has_it(clusters):
+    leader = demote_without_an_unacknowledged_row(clusters)
+    clusters.send(leader, "POST", "switchover", {"leader": leader, "candidate": "a1"})
+    wait_until("the row reaches the previous leader", 90, lambda: clusters.content(leader) == ["1", "2"])
+    stays("a1 rejects clients", 5, lambda: clusters.rejects_clients("a1"))
+    clusters.create("b1", standby_cluster=clusters.source("a1"))
+    clusters.configure("a1", standby_cluster=clusters.source("b1"))
+    wait_until("a1 accepts clients", 90, lambda: not clusters.rejects_clients("a1"))
+    clusters.configure("b1", standby_cluster=None)
+    clusters.wait_role("primary", "b1")
+    clusters.replicates("b1", "a1", "a2", "a3")
+    assert clusters.content("a1") == ["1", "2", "3"]
 
 
 def test_timelines_with_the_same_number_and_start_are_told_apart(clusters):

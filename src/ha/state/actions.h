@@ -43,7 +43,7 @@ struct GivenOut {
 
 // A transaction that takes the leader lock.
 struct Acquisition {
-  model::TermRecord standby_term;           // timeline and demoted_at for the next standby term
+  model::TermRecord standby_term;           // timeline and positions for the next standby term
   bool uncertain = false;                   // it has no answer
   model::Revision compared = 0;             // the revision of `leader` that the last one compared
   std::optional<model::Revision> may_land;  // the same of one that had no answer and may land late

@@ -154,6 +154,9 @@ TEST(ClusterJson, our_keys_round_trip) {
   TermRecord term{9, "a", "b", "failover", 4};
   EXPECT_EQ(format_term(term), R"({"term":9,"leader":"a","from":"b","cause":"failover","timeline":4})");
   EXPECT_EQ(value(parse_term(format_term(term))), term);
+  term.demoted_at = Lsn{0x2000};
+  term.preserved_to = Lsn{0x1000};
+  EXPECT_EQ(value(parse_term(format_term(term))), term);
   Beat beat{9, 123456};
   EXPECT_EQ(value(parse_beat(format_beat(beat))), beat);
   Released released{9, "a"};
