@@ -189,6 +189,21 @@ def test_a_former_primary_that_leads_hides_its_row_until_the_remote_side_has_it(
     assert clusters.content("a1") == ["1", "2", "3"]
 
 
+def test_a_former_primary_and_a_new_member_serve_reads_without_the_remote_primary(clusters):
+    clusters.create("a1", "a2", synchronous_mode="quorum")
+    clusters.replicates("a1", "a2")
+    clusters.wait_role("quorum", "a2")
+    clusters.site.agents["a1"].stop(60)
+    clusters.wait_role("primary", "a2")
+    clusters.write("a2")
+    clusters.configure("a2", standby_cluster={"host": "127.0.0.1", "port": ports.free_ports(1)[0]})
+    clusters.wait_role("standby-leader", "a2")
+    for name in ("a1", "a3"):
+        clusters.start(name)
+    for name in ("a1", "a2", "a3"):
+        wait_until(f"{name} serves reads", 90, lambda: not clusters.rejects_clients(name) and clusters.content(name) == ["1", "2"])
+
+
 def test_timelines_with_the_same_number_and_start_are_told_apart(clusters):
     clusters.create("a1", "a2")
     clusters.create("b1", standby_cluster=clusters.source("a1"))
