@@ -291,7 +291,7 @@ Task<ha::Completion> LocalPg::carry_out(ha::Body body) {
 Task<ha::Completion> LocalPg::render_again() {
   // Only what this agent's own file says is written again: of other files nothing safe can be made.
   const bool on_its_own = reading_.newcomer.started_elsewhere && !reading_.newcomer.unclaimed;
-  auto written = on_its_own ? pg::config_elsewhere(server_.settings().layout) : pg::read_ha_config(server_.settings().layout);
+  auto written = on_its_own ? pg::config_applied_elsewhere(server_.settings().layout) : pg::read_ha_config(server_.settings().layout);
   if (!written) {
     ha::Completion nothing;
     nothing.sent_at = nothing.answered_at = loop_.now();

@@ -1,8 +1,10 @@
 """docs/migrate.md with real Patroni 4: the move and its reversal under load, and the loss of the leader at each stage."""
 import json
+import pathlib
 import time
 
 import pytest
+import yaml
 
 from harness.journal import Journal, same_everywhere
 from harness.manual import DOCS
@@ -96,6 +98,35 @@ def test_move_and_undo(folder, tree13, mode):
         wait_until("all members have the same rows", 60, lambda: same_everywhere(cluster.endpoints))
         decoded = "select count(*) from pg_logical_slot_peek_changes('changes', null, null) where data like 'table public.journal: INSERT%'"
         assert int(cluster.sql(cluster.leader(), decoded)[0]) >= verdict.acknowledged
+
+
+@pytest.mark.parametrize("role", ["primary", "replica"])
+def test_a_server_that_patroni_left_running_in_a_pause_keeps_its_settings(folder, tree13, role):
+    """On a member that had run pgdba before, the agent cleared synchronous_standby_names, and commits no longer waited."""
+    with MixedCluster(folder, tree13, {"db1": "pgdba", "db2": "pgdba"}, synchronous_mode=True, synchronous_mode_strict=True) as cluster:
+        file = pathlib.Path(cluster.file("db2"))
+        settings = yaml.safe_load(file.read_text())
+        settings["postgresql"]["pg_hba"].append("local all all trust")  # lets the agent connect to Patroni's server
+        file.write_text(yaml.safe_dump(settings))
+        cluster.replace_agent("db2", "patroni")
+        if role == "primary":
+            assert cluster.switchover("db1", "db2")[0] == 200
+            cluster.wait_ready()
+        cluster.pgdba("cluster", "pause", "--yes", "--patroni-url", cluster.url("db1"))
+        wait_until("Patroni acts on the pause", 60, lambda: "PAUSE: no action" in cluster.agents["db2"].tail(10))
+        query = "select current_setting('synchronous_standby_names'), current_setting('primary_conninfo')"
+        before = cluster.sql("db2", query)
+        assert before[0] == "db1" if role == "primary" else "db2" in before[1]
+        cluster.agents["db2"].stop(90)
+        cluster.start_agent("db2", "pgdba")
+        wait_until("the agent runs", 60, lambda: "situation=paused" in cluster.agents["db2"].tail(30))
+        stays("the settings are unchanged", 5, lambda: cluster.sql("db2", query) == before, every=0.3)
+        with light_load(cluster) as journal:
+            wait_for_writes(journal)
+            cluster.pgdba("cluster", "resume", "--yes", "--patroni-url", cluster.url("db1"))
+            cluster.wait_ready()
+            wait_for_writes(journal)
+        journal.verify().check(at_least=2)
 
 
 def test_failsafe_mode_under_either_leader(folder, tree13):

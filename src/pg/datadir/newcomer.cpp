@@ -68,14 +68,19 @@ std::string port_obstacle(const model::Newcomer& newcomer, uint16_t configured) 
       newcomer.port, configured, newcomer.port);
 }
 
+Result<model::PgConfig> config_applied_elsewhere(const Layout& layout) {
+  const auto text = os::read_data_file(layout.auto_conf());
+  if (!text) return tl::unexpected(text.error());
+  if (auto written = parse_ha_config(setting_in(*text, "pgdba.ha_config").value_or(""))) return *written;
+  return fail(Errc::not_found, "pgdba has not configured this server");
+}
+
 Result<model::PgConfig> config_elsewhere(const Layout& layout) {
+  auto applied = config_applied_elsewhere(layout);
+  if (applied || applied.error().code != Errc::not_found) return applied;
   model::PgConfig config;
   config.upstream = model::PgConfig::Upstream::none;
   config.gate_closed = false;
-  auto text = os::read_data_file(layout.auto_conf());
-  if (!text && text.error().code != Errc::not_found) return tl::unexpected(text.error());
-  if (!text) return config;
-  if (auto written = parse_ha_config(setting_in(*text, "pgdba.ha_config").value_or(""))) return *written;
   return config;
 }
 

@@ -31,7 +31,9 @@ std::optional<pid_t> postmaster_elsewhere(const Layout& layout);
 // All but `obstacle`. Blocking, a handful of small files.
 model::Newcomer look_for_newcomer(const Layout& layout);
 std::string port_obstacle(const model::Newcomer& newcomer, uint16_t configured);
-// What ApplyConfig has made of a server that runs on files of its own.
+// What ApplyConfig has made of a server that runs on files of its own; not_found if there has been none.
+Result<model::PgConfig> config_applied_elsewhere(const Layout& layout);
+// The same, or else the configuration of a standalone primary.
 Result<model::PgConfig> config_elsewhere(const Layout& layout);
 
 // It belongs to a cluster from now on: its record is in the data directory, and it is no newcomer any more.
