@@ -44,6 +44,15 @@ const Slot* find(const model::PgAnswers& pg, const std::string& name) {
   return found == pg.slots.end() ? nullptr : &*found;
 }
 
+// A leader that runs Patroni 3 does not publish the positions of member slots.
+bool follows_without_slot_status(const model::ClusterView& cluster, const std::string& name,
+                                 const model::Member& member) {
+  const auto leader = cluster.members.find(cluster.leader ? cluster.leader->value : "");
+  return leader != cluster.members.end() && !leader->second.value.runs_pgdba() &&
+         !cluster.status->value.slots.contains(model::slot_name(name)) && member.state == model::PgState::running &&
+         member.timeline == leader->second.value.timeline;
+}
+
 }  // namespace
 
 void Slots::note_members(const SlotsInput& in, BootTime now, BootTime tenure) {
@@ -104,6 +113,7 @@ std::map<std::string, Slots::Wanted> Slots::wanted(const SlotsInput& in) const {
     // Only its member key shows the position of a member that streams from a relay.
     if (!reads_here && m.replication_state == "streaming" && !model::replicates_from(m.tags).empty())
       it.position = m.xlog_location;
+    if (!reads_here && status && follows_without_slot_status(*in.cluster, name, m)) it.position = m.xlog_location;
   }
   if (candidate) {
     for (const auto& [name, kind] : in.config->slots) {

@@ -115,6 +115,26 @@ TEST(Slots, that_are_declared_do_not_become_a_members_while_etcd_is_empty) {
 }
 
 // The slots of a former primary stood still, and kept WAL until the disk was full.
+TEST(Slots, of_a_standby_advance_under_a_leader_that_publishes_no_slot_positions) {
+  Server a;
+  a.standby();
+  a.cluster.leader.emplace().value = "b";
+  a.cluster.status.emplace();
+  for (auto& [name, member] : a.cluster.members) {
+    member.value.state = model::PgState::running;
+    member.value.timeline = 2;
+    member.value.xlog_location = Lsn{900 * kMb};
+  }
+  a.cluster.members["c"].value.timeline = 1;  // it may have diverged
+  a.step();
+  a.step();
+  EXPECT_EQ(a.slot("b").restart, Lsn{900 * kMb});
+  EXPECT_EQ(a.slot("c").restart, Lsn{500 * kMb});
+  a.cluster.members["c"].value.timeline = 2;
+  a.step();
+  EXPECT_EQ(a.slot("c").restart, Lsn{900 * kMb});
+}
+
 TEST(Slots, of_a_standby_follow_their_readers) {
   Server a;
   a.standby();
