@@ -1,6 +1,7 @@
 // The operator's scripts and the watchdog device (docs/callbacks.md).
 #pragma once
 
+#include <chrono>
 #include <map>
 #include <string>
 #include <vector>
@@ -18,6 +19,8 @@ struct ScriptSettings {
 };
 
 struct WatchdogSettings {
+  static constexpr std::chrono::seconds kMinTimeout{5};       // a brief stall must not reset the host
+  static constexpr std::chrono::seconds kMinSafetyMargin{2};  // the deadline is up to 1 s before the end of the lease
   enum class Mode { off, automatic, required };
   Mode mode = Mode::off;
   std::string device;

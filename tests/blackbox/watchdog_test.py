@@ -57,6 +57,7 @@ def test_the_watchdog_follows_the_primary(servers):  # noqa: F811
 
 def test_no_primary_without_a_required_watchdog(servers):  # noqa: F811
     one, two, three = members(servers, 3, watchdog={"mode": "required"}, synchronous_mode="quorum")
+    assert one.rest("config", "PATCH", ttl=6) == 400 and one.rest("config", "PATCH", retry_timeout=3) == 200
     two.device.unlink()
     wait_until("watchdog_failed", 60, lambda: servers.status("m2")["watchdog_failed"])
     assert "watchdog_failed" not in servers.status("m3")

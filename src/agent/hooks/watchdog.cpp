@@ -17,8 +17,6 @@ namespace pgdba::agent {
 namespace {
 
 constexpr std::string_view kWatchdogLog = "watchdog";
-constexpr std::chrono::seconds kMinWatchdogTimeout = 5s;  // a brief stall must not reset the host
-constexpr std::chrono::seconds kMinSafetyMargin = 2s;     // the deadline is up to 1 s before the end of the lease
 constexpr Duration kMinKeepaliveInterval = 400ms;
 
 }  // namespace
@@ -31,14 +29,15 @@ void Watchdog::configure(const conf::WatchdogSettings& settings, Duration ttl) {
   settings_ = settings;
   ttl_ = whole;
   const Seconds wanted = settings.safety_margin == -1 ? ttl_ / 2 : ttl_ - Seconds(settings.safety_margin);
-  timeout_ = std::min(std::max(wanted, kMinWatchdogTimeout), ttl_ - kMinSafetyMargin);
+  timeout_ =
+      std::min(std::max(wanted, conf::WatchdogSettings::kMinTimeout), ttl_ - conf::WatchdogSettings::kMinSafetyMargin);
   requested_ = {};
   retry_at_ = {};
   error_.clear();
 }
 
 Result<void> Watchdog::check_available() const {
-  if (timeout_ < kMinWatchdogTimeout)
+  if (timeout_ < conf::WatchdogSettings::kMinTimeout)
     return fail(Errc::invalid, "ttl must be at least 7 s (pgdba cluster config set ttl=10)");
   if (!device_ && ::access(settings_.device.c_str(), W_OK) != 0) return os::fail_errno(Errc::denied, "no write access");
   return {};

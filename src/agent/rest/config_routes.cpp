@@ -22,8 +22,13 @@ constexpr Duration kWriteBudget = 5s;
 
 RestAnswer page(int code, std::string text) { return RestAnswer{code, std::move(text), true}; }
 
-std::vector<std::string> config_problems(std::string_view json) {
+std::vector<std::string> config_problems(std::string_view json, const conf::WatchdogSettings& watchdog) {
+  using Watchdog = conf::WatchdogSettings;
   std::vector<std::string> problems = wire::check_dynamic_config(json);
+  const auto parsed = wire::parse_dynamic_config(json);
+  const auto shortest = Watchdog::kMinTimeout + Watchdog::kMinSafetyMargin;
+  if (watchdog.mode == Watchdog::Mode::required && parsed && parsed->config.timings.ttl < shortest)
+    problems.push_back(fmt::format("ttl must be at least {} s, because watchdog.mode is required", shortest.count()));
   const wire::AccessSettings access = wire::parse_access_settings(json);
   problems.insert(problems.end(), {access.problem, conf::parse_access_rules(access.pg_hba).problem});
   std::erase(problems, "");
@@ -31,9 +36,9 @@ std::vector<std::string> config_problems(std::string_view json) {
 }
 
 // Mistakes that this change brings in. What is wrong already stays possible to keep: it may be what is being repaired.
-std::vector<std::string> new_problems(std::string_view before, std::string_view after) {
-  const std::vector<std::string> old = before.empty() ? std::vector<std::string>{} : config_problems(before);
-  std::vector<std::string> problems = config_problems(after);
+std::vector<std::string> new_problems(std::string_view before, std::string_view after, const conf::WatchdogSettings& watchdog) {
+  const std::vector<std::string> old = before.empty() ? std::vector<std::string>{} : config_problems(before, watchdog);
+  std::vector<std::string> problems = config_problems(after, watchdog);
   std::erase_if(problems, [&](const std::string& p) { return std::find(old.begin(), old.end(), p) != old.end(); });
   if (std::string problem = wire::site_change_problem(before, after); !problem.empty()) problems.push_back(std::move(problem));
   return problems;
@@ -50,7 +55,7 @@ Task<RestAnswer> Api::patch_config(const Call& call, std::string& json_body) {
   }
   auto patched = wire::patch_config(cluster->config_json, *patch);
   if (!patched) co_return page(503, patched.error().text);
-  if (auto problems = new_problems(cluster->config_json, patched->json); !problems.empty()) {
+  if (auto problems = new_problems(cluster->config_json, patched->json, node_.settings().watchdog); !problems.empty()) {
     co_return page(400, join(problems, "; "));
   }
   if (patched->changed) {
@@ -71,7 +76,7 @@ Task<RestAnswer> Api::put_config(const Call& call, std::string& json_body) {
   if (!wanted) co_return wanted.error();
   const model::ClusterView* cluster = node_.cluster();
   const std::string before = cluster != nullptr ? cluster->config_json : std::string();
-  if (auto problems = new_problems(before, *wanted); !problems.empty()) co_return page(400, join(problems, "; "));
+  if (auto problems = new_problems(before, *wanted, node_.settings().watchdog); !problems.empty()) co_return page(400, join(problems, "; "));
   if (before != *wanted) {
     dcs::Txn txn;
     txn.then_ops.push_back(dcs::Op::put(std::string(wire::keys::config), *wanted));
