@@ -52,6 +52,10 @@ void add_site_commands(CLI::App& group, Parsed& parsed) {
       ->type_name("COMMAND");
   demote->add_option("--primary-slot-name", options->primary_slot_name, "Replication slot on the remote primary")
       ->type_name("SLOT");
+  demote
+      ->add_option("--application-name", options->application_name,
+                   "Name of the replication connection; set it if both clusters have a member of the same name")
+      ->type_name("NAME");
   demote->footer(
       "A cluster with a second site needs no options.\nExamples:\n  pgdba cluster demote\n  pgdba cluster demote "
       "--host 10.0.1.1 --port 5432");

@@ -55,7 +55,7 @@ std::optional<SiteStep> site_promotion_obstacle(const SiteReport& own, const Oth
   if (own.state.superseded && other->state.primary())
     return site_refuses("the other site was promoted later and is the primary site", "pgdba cluster demote");
   if (rules.x1_other_stopped && other->state.primary())
-    return site_refuses("the other site is writable", "pgdba cluster demote   on the other site, then retry");
+    return site_refuses("the other site is the primary site", "pgdba cluster demote   on the other site, then retry");
   if (other->state.promoting)
     return site_refuses("the other site is being promoted", "pgdba cluster demote   on the other site cancels that");
   if (rules.x1_other_stopped && !other->stopped) return site_waits("the primary of the other site has not stopped yet");
@@ -114,7 +114,9 @@ SiteStep next_promotion_step(const SiteReport& own, const OtherSite& other, bool
     return informed.superseded ? site_stores(informed) : finish_site_promotion(own);
   }
   if (!own.stopped) return site_waits("the demotion of this site has not finished");
-  if (own.wal.empty()) return site_waits("PostgreSQL is not running on the standby leader");
+  // A standby leader whose data is being replaced resigns when it sees the promotion.
+  if (own.wal.empty() && !(force && own.successor))
+    return site_waits("PostgreSQL is not running on the standby leader");
   if (force) return site_stores(promoted_site(own.state, other, {}, rules));
   SiteState next = own.state;
   if (auto obstacle = site_promotion_obstacle(own, other, rules)) {

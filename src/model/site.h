@@ -60,7 +60,8 @@ struct SiteReport {
   bool stopped = false;    // the site is in a standby term, so it has no primary
   bool serving = false;    // this member accepts clients in the role of that term
   bool streaming = false;
-  Lsn demoted_at;  // see TermRecord
+  bool successor = false;  // another member has data and can lead; not sent to the other site
+  Lsn demoted_at;          // see TermRecord
   WalPath wal;
   bool operator==(const SiteReport&) const = default;
 };

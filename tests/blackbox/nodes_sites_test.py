@@ -71,7 +71,7 @@ def test_two_commands_create_a_site_that_can_take_over(unlinked):
         second.db1.command("grep", "-rqsF", "-e", secret, FOLDER, STATE, code=1)
 
     first.db1.psql("insert into t values (10)")
-    assert "the other site is writable" in second.cluster("promote", code=REFUSED).err
+    assert "the other site is the primary site" in second.cluster("promote", code=REFUSED).err
     swap(first, second)
     second.db1.psql("insert into t values (11)")
     first.wait_for(rows(10, 11), "10,11")
@@ -100,6 +100,22 @@ def test_of_two_forced_promotions_one_prevails(unlinked):
     first.db1.psql("insert into t values (22)")
     assert second.cluster("demote", "-o", "json").json()["diverged"]["commits"] >= 1
     second.wait_for(rows(20, 21, 22), "20,22")
+
+
+def test_a_forced_promotion_does_not_wait_for_the_copy_of_the_leader(program):
+    with Sites() as sites:
+        sites.create_first(2)
+        sites.create_second()
+        first, second = sites.first, sites.second
+        first.db1.psql("insert into t values (20)")
+        second.wait_for(rows(20), "20")
+        leader = second.leader()
+        first.db1.psql("create table padding as select generate_series(1, 3000000)", seconds=DEADLINE)
+        second.cluster("reinit", leader.name, "--force", "--timeout", 1, code=None)
+        second.wait("the copy has begun", lambda status: "creating replica" in [member["state"] for member in status["members"]])
+        with sites.link.cut():
+            second.cluster("promote", "--force", "--timeout", 60)
+            assert second.leader() is not leader and second.leader().psql(rows(20)).out.strip() == "20"
 
 
 def test_passwords_certificates_and_unlinking(unlinked):
@@ -145,10 +161,10 @@ def test_a_cluster_without_a_site_is_demoted_and_promoted(unlinked):
     site = unlinked.first
     assert "--host" in site.cluster("demote", code=2).err
     assert "member of this cluster" in site.cluster("demote", "--host", site.db1.address, code=REFUSED).err
-    source = ("--host", unlinked.second.db1.address, "--port", 5433, "--primary-slot-name", "dr", "--restore-command", "exit 1")
+    source = ("--host", unlinked.second.db1.address, "--port", 5433, "--primary-slot-name", "dr", "--restore-command", "exit 1", "--application-name", "far")
     assert [site.cluster("demote", *source, "-o", "json").json()["changed"] for _ in range(2)] == [True, False]
     assert json.loads(curl(site.db1, site.db1, 8008, "/config").out)["standby_cluster"] == {
-        "host": unlinked.second.db1.address, "port": "5433", "primary_slot_name": "dr", "restore_command": "exit 1"}
+        "host": unlinked.second.db1.address, "port": "5433", "primary_slot_name": "dr", "restore_command": "exit 1", "application_name": "far"}
     assert "read-only" in direct(site.db1, "insert into t values (1)", code=1).err
     assert [site.cluster("promote", "-o", "json").json()["changed"] for _ in range(2)] == [True, False]
     direct(site.db1, "insert into t values (1)")

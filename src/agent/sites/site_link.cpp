@@ -114,6 +114,10 @@ model::SiteReport SiteLink::own_report() const {
   if (const model::ClusterView* cluster = node_.cluster(); cluster != nullptr && cluster->term) {
     out.stopped = cluster->term->value.cause == "standby";
     out.demoted_at = cluster->term->value.demoted_at;
+    out.successor = std::ranges::any_of(cluster->members, [&](const auto& entry) {
+      const model::Member& member = entry.second.value;
+      return entry.first != out.member && member.tags.may_lead() && !member.leaving_sync && member.xlog_location;
+    });
   }
   const model::LocalPg& pg = local_.reading();
   if (!pg.answers) return out;

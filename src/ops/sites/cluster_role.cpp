@@ -17,7 +17,8 @@ wire::JsonValue standby_section(const ClusterRoleOptions& options) {
   for (const auto& [name, value] : {std::pair{"host", options.host},
                                     {"port", options.port},
                                     {"restore_command", options.restore_command},
-                                    {"primary_slot_name", options.primary_slot_name}}) {
+                                    {"primary_slot_name", options.primary_slot_name},
+                                    {"application_name", options.application_name}}) {
     if (!value.empty()) section.set(name, value);
   }
   return section;

@@ -12,7 +12,7 @@ struct ClusterRoleOptions {
   deploy::TargetOptions target;
   std::string action;  // promote, demote or unlink
   bool force = false;
-  std::string host, port, restore_command, primary_slot_name;  // demote, without a second site
+  std::string host, port, restore_command, primary_slot_name, application_name;  // demote, without a second site
   double timeout_s = 300;
   [[nodiscard]] bool names_source() const { return !host.empty() || !port.empty() || !restore_command.empty(); }
 };

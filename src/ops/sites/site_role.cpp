@@ -101,8 +101,8 @@ Outcome<void> SiteRoleChanger::confirm_rewind(const wire::JsonValue& wal) {
   progress_.say(fmt::format("This site has {} of WAL, from {} to {}, that the other site does not have.",
                             site_bytes(wal.integer("bytes")), wal.text("from"), wal.text("to")));
   const std::string period = fmt::format(", from {} to {}", wal.text("first_commit"), wal.text("last_commit"));
-  progress_.say(fmt::format("Committed transactions in it: {}{}", wal.integer("commits"),
-                            wal["last_commit"].is_null() ? "" : period));
+  progress_.say(fmt::format("Committed transactions in it, including pgdba's own test writes: {}{}",
+                            wal.integer("commits"), wal["last_commit"].is_null() ? "" : period));
   if (const int64_t missing = wal.integer("missing_segments"); missing > 0) {
     const std::string text =
         fmt::format("{} segments of that WAL were already removed, and cannot be counted or saved", missing);

@@ -188,6 +188,17 @@ TEST(SiteRoles, timelines_compare_by_mark_and_position) {
   EXPECT_EQ(common_wal_end(own, {}), Lsn{});
 }
 
+TEST(SiteRoles, a_leader_without_data_forces_a_promotion_only_if_another_member_can_lead) {
+  model::SiteReport own;
+  own.stopped = own.state.standby = true;
+  EXPECT_EQ(next_promotion_step(own, std::nullopt, true).kind, SiteStep::Kind::wait);
+  own.successor = true;
+  EXPECT_EQ(next_promotion_step(own, std::nullopt, false).kind, SiteStep::Kind::wait);
+  const SiteStep step = next_promotion_step(own, std::nullopt, true);
+  EXPECT_EQ(step.kind, SiteStep::Kind::store);
+  EXPECT_TRUE(step.state.primary());
+}
+
 TEST(SiteRoles, a_new_leader_without_the_required_wal_streams_again) {
   model::SiteReport own;
   own.stopped = true;
