@@ -323,7 +323,7 @@ void Core::Impl::end_leftovers() {
 }
 
 void Core::Impl::move_lock_to_new_ttl() {
-  if (lease.move_to() == 0 || !owner() || !dcs_ready() || !lease.may_move()) return;
+  if (lease.move_to() == 0 || !owner() || !dcs_ready() || !lease.may_move() || !lease.move_is_timely(now)) return;
   lease.begin_move();
   emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, lease.lock_mod()}},
            {Write{Key{KeyKind::leader, {}}, self.name, lease.move_to()}},

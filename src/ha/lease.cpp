@@ -12,6 +12,10 @@ constexpr Duration kGrantAgain = 100ms;  // after a refusal, while the lock is g
 
 std::optional<Body> Lease::next(BootTime now, const Budgets& budgets) {
   if (in_flight_ != 0) return std::nullopt;
+  if (spare_lease_ != 0 && !moving_ && now >= spare_.sent_at + spare_ttl_) {  // nobody renews it
+    spare_lease_ = 0;
+    spare_ttl_ = {};
+  }
   if (vanished() && again_.ttl.count() == 0) {
     if (!urgent_ && now < last_try_ + kGrantAgain) return std::nullopt;
     return GrantLease{budgets.ttl};
@@ -190,6 +194,7 @@ void Lease::forget_answers() {
 }
 
 bool Lease::spare_fresh(BootTime now, const Budgets& budgets) const {
+  if (granted_ttl_.count() != 0 && granted_ttl_ < budgets.ttl) return false;
   return lease_ != 0 && kept_ttl_.count() > 0 && now < kept_at_ + std::min(kept_ttl_, budgets.ttl) / 2;
 }
 

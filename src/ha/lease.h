@@ -45,6 +45,8 @@ class Lease {
   void adopt(const GuardianPage& page);
   // A lease of the new ttl, to which the owner should move its key; 0: none.
   [[nodiscard]] model::LeaseId move_to() const { return owns_lock() ? spare_lease_ : 0; }
+  // The deadline after a move counts from the grant of that lease. An older one expires, and is then replaced.
+  [[nodiscard]] bool move_is_timely(BootTime now) const { return now < spare_.sent_at + spare_ttl_ / 2; }
   [[nodiscard]] bool may_move() const { return in_flight_ == 0 || kind_ != Kind::prove; }
   void begin_move() { moving_ = true; }
   void move_ended() { moving_ = false; }  // it did not happen
@@ -70,7 +72,8 @@ class Lease {
   [[nodiscard]] std::optional<BootTime> deadline() const { return deadline_; }
   // Under which it was proved; id() is a later one while the lock is taken back.
   [[nodiscard]] model::LeaseId deadline_lease() const { return deadline_lease_; }
-  // Fresh enough to take the lock with it (W14: the deadline starts from this keepalive).
+  // Fresh enough to take the lock with it (W14: the deadline starts from this keepalive). It must also have the
+  // configured ttl, because poolers assume that ttl for a new lock.
   [[nodiscard]] bool spare_fresh(BootTime now, const Budgets& budgets) const;
   [[nodiscard]] BootTime wake_at(const Budgets& budgets) const;
 

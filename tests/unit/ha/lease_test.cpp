@@ -122,6 +122,33 @@ TEST_F(LeaseTest, answers_of_an_etcd_that_was_replaced_do_not_count) {  // W13
   EXPECT_FALSE(lease.spare_fresh(at(11s), budgets)) << "it was under way when etcd was replaced";
 }
 
+TEST_F(LeaseTest, the_lock_is_not_acquired_with_a_lease_shorter_than_the_configured_ttl) {
+  answer(granted(10s));
+  EXPECT_TRUE(lease.spare_fresh(at(10s), budgets));
+  Budgets longer = budgets;
+  longer.ttl *= 2;
+  EXPECT_FALSE(lease.spare_fresh(at(10s), longer));
+}
+
+TEST_F(LeaseTest, a_lease_for_a_new_ttl_is_replaced_if_it_expires_before_the_move) {
+  answer(granted(10s));
+  lease.taking();
+  lease.acquired(500, 4, at(10s), budgets);
+  answer(kept(10s));
+  answer(proved(10s));
+  budgets = budgets_for(4s);
+  Completion second = granted(11s);
+  second.lease = 78;
+  answer(second);
+  ASSERT_EQ(lease.move_to(), 78);
+  EXPECT_TRUE(lease.move_is_timely(at(12s)));
+  EXPECT_FALSE(lease.move_is_timely(at(13s)));
+  Completion third = granted(15s);
+  third.lease = 79;
+  answer(third);
+  EXPECT_EQ(lease.move_to(), 79);
+}
+
 TEST_F(LeaseTest, a_keepalive_alone_does_not_move_the_deadline) {  // L1
   answer(granted(10s));
   lease.taking();
