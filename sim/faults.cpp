@@ -470,7 +470,8 @@ void Injector::operators() {
       break;
     case Kind::reinit_request: {
       Node& replica = world_.node(member());
-      if (replica.shell && replica.agent.alive()) replica.shell->request(ha::Request::Kind::reinitialize);
+      const bool force = world_.plan.seed % 2 == 0 && !world_.remote_site;  // on a standby leader, it overrides C3
+      if (replica.shell && replica.agent.alive()) replica.shell->request(ha::Request::Kind::reinitialize, force);
       break;
     }
     case Kind::stop_outside: victim.pg.stop_fast([&victim] { victim.put_standby_signal(); }); break;

@@ -177,8 +177,8 @@ std::string Shell::summary() const {
   return text;
 }
 
-void Shell::request(ha::Request::Kind kind) {
-  view_.requests.push_back({next_request_++, kind, false});
+void Shell::request(ha::Request::Kind kind, bool force) {
+  view_.requests.push_back({next_request_++, kind, force});
   poke();
 }
 

@@ -32,7 +32,7 @@ class Shell {
   void interrupted();
   void postgres_event();
   void etcd_event();
-  void request(ha::Request::Kind kind);
+  void request(ha::Request::Kind kind, bool force = false);
   void fail_job();
 
   // Since when its view shows that another member owns the leader key.

@@ -50,6 +50,7 @@ void Core::Impl::absorb() {
           rejoining.copied_in = ok ? rejoining.copying_in : -1;
           if (!ok) retry.clone_at = now + waits::kRetry;
           if (ok) rejoining.missing_wal = {};
+          if (std::exchange(orders.canceled_copy, false)) break;
         }
         if (std::holds_alternative<Rewind>(was.body)) {
           if (rejoining.failed_rewinds.term != rejoining.copying_in || ok) rejoining.failed_rewinds = {rejoining.copying_in, 0, {}};

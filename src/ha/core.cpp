@@ -366,6 +366,17 @@ void Core::Impl::rest_in_pause() {
   }
 }
 
+// A forced reinitialization replaces the previous request, and any clone or rewind in progress.
+void Core::Impl::cancel_replacement() {
+  const std::string why = "a forced reinitialize was requested";
+  if (orders.reinitialize) {
+    orders.reinitialized = orders.reinitialize;
+    emit(Answer{*orders.reinitialize, false, "reinitialize canceled: " + why}, why);
+  }
+  orders.canceled_copy = under_way<Clone>() || under_way<Rewind>();
+  if (orders.canceled_copy) emit(CancelJob{}, why);
+}
+
 void Core::Impl::requests() {
   // Whoever asked for it has given up waiting, and nothing was stopped for it.
   const auto still_asked = [&](const Request& r) { return orders.restart.request == r.id; };
@@ -399,9 +410,10 @@ void Core::Impl::requests() {
           emit(Answer{r.id, false, "I am the leader, can not reinitialize"}, "the leader holds the data");
         } else if (!c().leader) {
           emit(Answer{r.id, false, "Cluster has no leader, can not reinitialize"}, "no leader to clone from");
-        } else if (orders.reinitialize) {
+        } else if (orders.reinitialize && !r.force) {
           emit(Answer{r.id, false, "reinitialize already in progress"}, "another request is in progress");
         } else {
+          if (r.force) cancel_replacement();
           orders.reinitialize = r.id;
           orders.from_leader = r.kind == Request::Kind::reinitialize_from_leader;
           orders.for_standby_leader = owner() || leader_name() == self.name;

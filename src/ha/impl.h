@@ -174,6 +174,7 @@ struct Core::Impl {
   void take_by_name();
   bool lost_key();
   void stop_without_key();
+  void cancel_replacement();
   void requests();
   void stop_now(const std::string& why);
   void started(bool ok, const std::string& text);  // a StartPg ended; answers the restart that was asked for

@@ -12,6 +12,7 @@ import pytest
 from existing_server_test import BIN, site  # noqa: F401
 from harness import processes
 from harness.client import ask
+from harness.cluster import PROGRAM
 from harness.servers import http
 from harness.waiting import stays, wait_until
 from standby_cluster_test import Clusters
@@ -306,6 +307,33 @@ def test_a_replica_is_created_without_a_leader_unless_it_is_a_voter(members):
     members.replicates("a1", "a2", "a3")
     assert members.content("a3") == ["1", "2", "3", "4", "5"]
     assert members.copies("a3") == {"clones": 1, "rewinds": 0}
+
+
+def test_a_synchronous_cluster_without_data_is_recovered_through_a_new_member(members):
+    methods = members.no_leader_methods(members.archived_source(synchronous_mode="quorum"))
+    members.kill("a1")
+    shutil.rmtree(os.path.join(members.site.folder, "a1"))
+    members.launch("a1", **methods)
+    members.site.said("a1", "start a member with a new name", 60)
+    members.launch("a2", **methods)
+    wait_until("a2 has replayed the archive", 90, lambda: members.content("a2") == ["1", "2", "3"])
+    home = members.site.make("home")
+    members.site.run("env", f"HOME={home}", PROGRAM, "cluster", "recover", "--yes", "--patroni-url", members.url("a2", ""), seconds=120)
+    members.replicates("a2", "a1")
+    assert members.content("a1") == ["1", "2", "3", "4"]
+
+
+def test_a_forced_reinitialization_cancels_a_method_that_hangs(members):
+    members.lead("a1")
+    copy = members.script("copy", f'if [ $(wc -l < "$0.calls") -lt 3 ]; then sleep 300; fi\n{BIN}/pg_basebackup -d "$connstring" -D "$datadir" -c fast -N')
+    members.launch("a2", create_replica_methods=["copy"], copy={"command": copy})
+    for attempt in (1, 2):  # the first clone was not requested
+        wait_until(f"attempt {attempt} hangs", 60, lambda: len(members.calls("copy")) == attempt)
+        if attempt == 2:
+            assert http(members.url("a2", "reinitialize"), "POST", "{}", seconds=30) == (503, "reinitialize already in progress")
+        members.send("a2", "POST", "reinitialize", {"force": True})
+    members.replicates("a1", "a2")
+    assert len(members.calls("copy")) == 3
 
 
 def test_an_asynchronous_cluster_continues_from_its_archive(members):

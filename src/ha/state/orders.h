@@ -29,6 +29,7 @@ struct Orders {
   std::optional<uint64_t> reinitialize;
   bool from_leader = false;               // of that request
   bool for_standby_leader = false;        // it was forced on this member while it was the standby leader
+  bool canceled_copy = false;             // the clone or rewind in progress is older than that request
   std::optional<uint64_t> reinitialized;  // the view of the step that answers it still shows this request
   Recovery recovery;
   bool under_way = false;  // in pause: this member has a part in a switchover, restart or re-making that is not over
