@@ -7,7 +7,7 @@
 namespace pgdba::sim {
 
 void draw_remote_site(Plan& plan) {
-  static const std::set<std::string_view> kFocuses = {kStandbyFocus, "l6", "c1", "c2", "c3", "c4", "c5", "c6"};
+  static const std::set<std::string_view> kFocuses = {kStandbyFocus, "l6", "c1", "c2", "c3", "c4", "c5", "c6", "c7"};
   Random dice(plan.seed * 0x9E3779B97F4A7C15ULL + 36);
   plan.remote_site = kFocuses.contains(plan.focus) || (plan.focus.empty() && plan.poolers == 0 && dice.below(6) == 0);
   if (!plan.remote_site) return;
@@ -153,6 +153,24 @@ void RemoteSite::replace_leader_by_former_primary() {
   world_.events.after(10s, [&node] { node.power_on(); });
 }
 
+// The leader fails just after it has begun the term of a promotion. Each other member may lag (C7).
+void RemoteSite::lose_leader_during_promotion() {
+  const int leader = world_.leader();
+  if (leader < 0) return;
+  for (int member = 0; member < world_.plan.members; ++member) {
+    if (member != leader && dice_.chance(0.5)) isolate(leader, member, 3s);
+  }
+  const auto promoting = [this] {
+    const auto& term = world_.etcd.state().term;
+    return term && term->value.cause == "promotion";
+  };
+  const auto lose_leader = [this, &node = world_.node(leader)] {
+    node.power_off();
+    world_.events.after(8s, [&node] { node.power_on(); });
+  };
+  world_.when(promoting, lose_leader, 3s);
+}
+
 // The pooler opens new connections while it still knows the new primary as a standby leader (G5).
 void RemoteSite::hide_promotion_from_pooler() {
   if (!world_.pooled || world_.healing() || world_.leader() < 0 || !dice_.chance(0.5)) return;
@@ -215,7 +233,11 @@ void RemoteSite::advance() {
       if (standby_leader() != nullptr) link_.saved_lsn = world_.etcd.state().term->value.demoted_at;
       if (world_.healing() || !primary().is_primary()) return enter(phase_, 4s);
       if (dice_.chance(0.4) && world_.may_destroy_data()) {
-        replace_leader_by_lagging_member();
+        if (world_.plan.focus == "c7" || world_.plan.seed % 5 == 1) {
+          lose_leader_during_promotion();
+        } else {
+          replace_leader_by_lagging_member();
+        }
         primary().append(Record::Kind::other);
         return enter(Phase::draining, 0s);
       }

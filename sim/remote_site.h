@@ -2,7 +2,7 @@
 // sides.
 //
 // The remote servers fail over and lose the end of their WAL, and a deposed one keeps answering for a while. Roles are
-// swapped as planned, or by force while the simulated cluster keeps writing. This class checks rules L6 and C1 to C6.
+// swapped as planned, or by force while the simulated cluster keeps writing. This class checks rules L6 and C1 to C7.
 #pragma once
 
 #include <array>
@@ -58,6 +58,7 @@ class RemoteSite {
   void isolate(int place, int from_member, Duration length);
   void replace_leader_by_lagging_member();
   void replace_leader_by_former_primary();
+  void lose_leader_during_promotion();
   [[nodiscard]] Postgres& primary() const { return servers_[current_]->pg; }
   [[nodiscard]] const Postgres* standby_leader() const;
 

@@ -17,7 +17,7 @@
 //   recover.cpp    the same when no agent remembers: what is on the disks decides (D1-D3)
 //   bootstrap.cpp  a new cluster, where nobody has data (D1)
 //   reads.cpp      a former primary while etcd does not answer (G8)
-//   standby_term.cpp    demotion and promotion of the cluster, election of a standby leader (L6, C1)
+//   standby_term.cpp    demotion and promotion of the cluster, election of a standby leader (L6, C1, C7)
 //   standby_leader.cpp  the leader of a standby cluster (C2)
 //   remote_primary.cpp  its source, and data that has diverged from it (C3-C4)
 //   demoted_reads.cpp   a former primary in a standby term (C6)
@@ -350,10 +350,11 @@ struct Core::Impl {
   [[nodiscard]] bool in_standby_term() const;    // what is in effect
   [[nodiscard]] bool led_by_standby() const;     // the same, or under a standby leader that runs Patroni
   void disconnect_superseded_clients();
-  void change_term(Txn txn, model::TermRecord term, const std::string& why);
+  void change_term(Txn txn, model::TermRecord term, const std::optional<model::SyncState>& new_sync, const std::string& why);
   void begin_standby_term(Txn txn, const std::string& why);
   void demote_cluster();
   bool finish_replay();
+  [[nodiscard]] std::optional<model::SyncState> sync_of_promotion() const;
   void promote_cluster();
   void resign_as_standby_leader(const std::string& why);
   [[nodiscard]] bool lacks_demoted_wal() const;
@@ -388,6 +389,7 @@ struct Core::Impl {
   [[nodiscard]] bool on_replaced_timeline() const;
   void mark_ambiguous_timelines();
   [[nodiscard]] bool has_unsaved_wal() const;
+  bool remote_primary_supersedes_wal();
   void copy_remote_primary(const std::string& why, bool by_clone);
 
   // ---- demoted_reads.cpp ------------------------------------------------------------------------------------------

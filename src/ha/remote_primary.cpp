@@ -126,6 +126,14 @@ bool Core::Impl::has_unsaved_wal() const {
   return rules.c4_save_own_wal && config().site.linked && written != Lsn{} && config().site.saved_lsn != written;
 }
 
+// True if the remote primary now decides which WAL counts: what it lacks may be discarded (C1, C4).
+bool Core::Impl::remote_primary_supersedes_wal() {
+  query_remote_servers({});
+  const UpstreamHistory* source = remote_source();
+  return source != nullptr && !source->in_recovery && source->system_id == pg().control->system_id &&
+         !has_unsaved_wal();
+}
+
 // For a standby leader, and for a member of a standby cluster in which no member has data.
 void Core::Impl::copy_remote_primary(const std::string& why, bool by_clone) {
   observe(100ms);

@@ -29,6 +29,7 @@ const std::vector<RuleName>& rule_names() {
       {"c4", &Rules::c4_save_own_wal, "a site's own diverged WAL is saved before a rewind"},
       {"c5", &Rules::c5_required_position, "a planned promotion needs all WAL of the other site"},
       {"c6", &Rules::c6_demoted_reads, "a former primary blocks clients while the remote primary may lack its WAL"},
+      {"c7", &Rules::c7_voters_have_all_wal, "the sync set of a promotion lists only members that have all WAL"},
       {"l7", &Rules::l7_nobody_between, "a lock that vanished is taken back only if nobody has led in between"},
       {"l8", &Rules::l8_lease_of_before, "a restarted agent counts the last leader's lease from its own start"},
       {"g1", &Rules::g1_all_dead, "no hand-over or restart while a backend lives"},

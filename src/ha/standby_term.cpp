@@ -4,6 +4,7 @@
 // primary. Only the lock holder changes the kind of term, in a transaction that compares `leader` and `config`.
 // Invariant (C1): a demotion loses no acknowledged write. Until the standby term begins, leaders are elected as in any
 // other cluster. The term then records the end of the leader's WAL, and a member that lacks it does not lead.
+// Invariant (C7): the `sync` of a promotion lists only members that have flushed all of the leader's WAL.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -48,7 +49,8 @@ void Core::Impl::disconnect_superseded_clients() {
 }
 
 // The lock holder acquires its own lock again. A lock confirmation in flight would fail on the new revision.
-void Core::Impl::change_term(Txn txn, model::TermRecord term, const std::string& why) {
+void Core::Impl::change_term(Txn txn, model::TermRecord term, const std::optional<model::SyncState>& new_sync,
+                             const std::string& why) {
   if (!dcs_ready() || !lease.may_move()) return wake(now + 20ms);
   txn.compares.push_back(unchanged(KeyKind::leader, c().leader));
   txn.compares.push_back(unchanged(KeyKind::sync, c().sync));
@@ -56,9 +58,7 @@ void Core::Impl::change_term(Txn txn, model::TermRecord term, const std::string&
     acquisition.standby_term = std::move(term);
     take_lock(std::move(txn), kStandbyTerm, std::nullopt, std::nullopt, why);
   } else {
-    std::optional<model::SyncState> leader_only;
-    if (sync_wanted()) leader_only = model::SyncState{self.name, 0, {}};
-    take_lock(std::move(txn), term.cause, next_timeline(), leader_only, why);
+    take_lock(std::move(txn), term.cause, next_timeline(), new_sync, why);
   }
   if (!lane_idle(Lane::dcs)) lease.forget_lock();
 }
@@ -89,7 +89,7 @@ void Core::Impl::begin_standby_term(Txn txn, const std::string& why) {
     txn.puts.emplace_back(Key{KeyKind::timeline, std::to_string(end.timeline)}, record, 0);
   }
   if (c().sync) txn.deletes.push_back(Key{KeyKind::sync, {}});
-  change_term(std::move(txn), std::move(term), why);
+  change_term(std::move(txn), std::move(term), std::nullopt, why);
 }
 
 // The duty of the lock holder in any other term, once the configuration names a remote primary.
@@ -134,6 +134,27 @@ bool Core::Impl::finish_replay() {
   return answers.wal_exhausted && answers.starved && answers.streaming_from.empty() && archive_polled;
 }
 
+// The members that can replace this leader if it fails during the promotion; nullopt while more may catch up.
+std::optional<model::SyncState> Core::Impl::sync_of_promotion() const {
+  const BootTime limit = std::max(tenure.promotion_wanted_at, tenure.replayed.second) + waits::kStandbyStreams;
+  std::vector<std::string> voters;
+  for (const auto& [name, member] : c().members) {
+    if (name == self.name || !model::may_be_synchronous(member.value.tags) || member.value.leaving_sync) continue;
+    const auto& rows = pg().answers->replication;
+    const auto row = std::ranges::find(rows, name, &model::ReplicationRow::application_name);
+    if (row == rows.end()) continue;
+    if (row->flush >= pg().answers->flush_lsn || !rules.c7_voters_have_all_wal) {
+      voters.push_back(name);
+    } else if (now < limit) {
+      return std::nullopt;
+    }
+  }
+  rank_sync_candidates(voters);
+  const size_t count = std::min(voters.size(), static_cast<size_t>(std::max(1, sync_node_count())));
+  if (config().synchronous_mode == model::SyncMode::priority) voters.resize(count);
+  return model::SyncState{self.name, static_cast<int>(voters.size() - count), {voters.begin(), voters.end()}};
+}
+
 // The duty of the standby leader once the configuration no longer names a remote primary.
 void Core::Impl::promote_cluster() {
   d.state = "promoting the cluster: replaying the remaining WAL";
@@ -153,9 +174,11 @@ void Core::Impl::promote_cluster() {
     return;
   }
   if (pg().novote) return void(emit(ClearNovote{}, "the cluster is promoted with this data"));
+  const std::optional<model::SyncState> first_sync = sync_wanted() ? sync_of_promotion() : std::nullopt;
+  if (sync_wanted() && !first_sync) return;
   model::TermRecord term;
   term.cause = "promotion";
-  change_term({}, std::move(term), "the configuration no longer names a remote primary");
+  change_term({}, std::move(term), first_sync, "the configuration no longer names a remote primary");
 }
 
 void Core::Impl::resign_as_standby_leader(const std::string& why) {
@@ -222,7 +245,13 @@ std::string Core::Impl::why_not_standby_leader() {
     silent.erase(name);
     const model::Position theirs = position_on(peer->second.timeline, *peer->second.position);
     const bool competes = defers && member.value.tags.may_lead() && !(resigned && name == c().term->value.leader);
-    if (theirs > own && (competes || lacks_wal)) return name + " is ahead";
+    if (theirs > own && (competes || (lacks_wal && member.value.tags.may_lead()))) return name + " is ahead";
+    if (theirs > own && lacks_wal && !remote_primary_supersedes_wal()) {
+      return fmt::format(
+          "only {0} has the WAL that was written before the demotion, and it cannot lead; remove its nofailover tag, "
+          "then run: pgdba cluster reload {0}",
+          name);
+    }
     if (competes && theirs == own && member.value.tags.failover_priority > self.tags.failover_priority) {
       return name + " has the same WAL position and a higher failover_priority";
     }

@@ -1,6 +1,7 @@
 """Standby clusters (docs/standby-cluster.md). Members a1, a2 … form one cluster, and b1, b2 … another."""
 import json
 import os
+import shutil
 import signal
 import urllib.request
 
@@ -50,6 +51,9 @@ class Clusters:
 
     def wait_role(self, role, name):
         wait_until(f"{name} is the {role}", 90, lambda: http(self.url(name, role))[0] == 200)
+
+    def first_with_role(self, role, *names):
+        return wait_until(f"one of {names} is the {role}", 90, lambda: [name for name in names if http(self.url(name, role))[0] == 200])[0]
 
     def kill(self, name):
         self.site.agents[name].kill()
@@ -156,8 +160,7 @@ def demote_without_an_unacknowledged_row(clusters):
     for pid in (*walsenders, clusters.site.agents["a1"].pid):  # before anything can resume them
         os.kill(int(pid), signal.SIGKILL)
     clusters.kill("a1")
-    leader = wait_until("a standby leader is elected", 90,
-                        lambda: next((name for name in ("a2", "a3") if http(clusters.url(name, "standby-leader"))[0] == 200), None))
+    leader = clusters.first_with_role("standby-leader", "a2", "a3")
     assert clusters.content(leader) == ["1"]
     clusters.start("a1")
     wait_until("a1 runs as a standby", 90, lambda: clusters.content("a1") == ["1", "2"])
@@ -202,6 +205,41 @@ def test_a_former_primary_and_a_new_member_serve_reads_without_the_remote_primar
         clusters.start(name)
     for name in ("a1", "a2", "a3"):
         wait_until(f"{name} serves reads", 90, lambda: not clusters.rejects_clients(name) and clusters.content(name) == ["1", "2"])
+
+
+@pytest.mark.parametrize("mode", ["quorum", True])
+def test_a_leader_that_is_lost_during_the_promotion_is_replaced(clusters, mode):
+    clusters.create("a1")
+    flags = clusters.site.make("flags")
+    hangs_once = f"sh -c 'mkdir {flags}/attempted || exit 0; sleep 120'"
+    clusters.create("b1", "b2", "b3", standby_cluster=clusters.source("a1"), synchronous_mode=mode, postgresql={"pre_promote": hangs_once})
+    clusters.replicates("a1", "b1", "b2", "b3")
+    clusters.configure("b1", standby_cluster=None)
+    wait_until("the promotion begins", 90, lambda: os.path.exists(f"{flags}/attempted"))
+    clusters.kill("b1")
+    leader = clusters.first_with_role("primary", "b2", "b3")
+    clusters.replicates(leader, "b2", "b3")
+    assert clusters.content(leader) == ["1", "2"]
+
+
+def test_wal_that_only_a_nofailover_member_has_blocks_the_election_until_a_remote_primary_answers(clusters):
+    clusters.create("a1", "a2", postgresql={"parameters": {"wal_keep_size": "256MB"}})
+    clusters.site.agent("a3", scope="a", top={"tags": {"nofailover": True}})
+    clusters.create("b1", standby_cluster=clusters.source("a1"))
+    clusters.replicates("a1", "a2", "a3", "b1")
+    clusters.site.agents["a2"].stop(60)
+    clusters.replicates("a1", "a3", "b1")
+    clusters.configure("a1", standby_cluster=clusters.source("b1"))
+    clusters.wait_role("standby-leader", "a1")
+    clusters.kill("a1")
+    shutil.rmtree(clusters.site.data("a1"))
+    for name in ("a2", "a1"):
+        clusters.start(name)
+    clusters.site.said("a2", "only a3 has the WAL that was written before the demotion", 60)
+    clusters.configure("b1", standby_cluster=None)
+    clusters.wait_role("standby-leader", "a2")
+    clusters.replicates("b1", "a1", "a2", "a3")
+    assert clusters.content("a2") == ["1", "2", "3"]
 
 
 def test_timelines_with_the_same_number_and_start_are_told_apart(clusters):
