@@ -309,6 +309,7 @@ struct Core::Impl {
   [[nodiscard]] model::SyncState sync_after(const std::string& old_leader) const;
   void try_return();
   bool own_wal_is_whole();
+  bool release_unusable_lock();
   bool voters_have_no_more(const model::Position& end, bool chosen);
   [[nodiscard]] const Peer* answer_since_stop(const std::string& name) const;
   void try_switchover_end();

@@ -232,6 +232,17 @@ const Peer* Core::Impl::answer_since_stop(const std::string& name) const {
   return peer != v->peers.end() && peer->second.api_answered && peer->second.asked_at >= server.stopped_since ? &peer->second : nullptr;
 }
 
+// The key can be on this member's lease although it does not own the lock: an acquisition landed late, or a change of
+// term failed. It would then never expire. Returns true if it is being deleted.
+bool Core::Impl::release_unusable_lock() {
+  if (!c().leader || c().leader->lease != lease.id() || lease.id() == 0 || writability.may_write) return false;
+  emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, c().leader->mod}},
+           {Write{Key{KeyKind::released, {}}, model::Released{newest_term, self.name}, 0}},
+           {Key{KeyKind::leader, {}}}},
+       "the leader lock names this member, but this member cannot be promoted", TxnFor::release);
+  return true;
+}
+
 bool Core::Impl::voters_have_no_more(const model::Position& end, bool chosen) {
   // Only voters count as words; but whoever is known to have more is heard.
   int needed = sync_active() && !c().sync->value.standbys.empty() ? c().sync->value.quorum + 1 : 0;
@@ -259,6 +270,7 @@ bool Core::Impl::voters_have_no_more(const model::Position& end, bool chosen) {
     if (*theirs > end) {
       d.state = fmt::format("{} has more WAL than this member: an election is required", name);
       if (stopped() && local_ready() && !pg().novote && !chosen) emit(MarkNovote{}, d.state);
+      if (running() && dcs_ready() && !lease.owns_lock()) release_unusable_lock();
       return false;
     }
     if (voter) ++words;
@@ -325,14 +337,7 @@ void Core::Impl::try_return() {
   observe(50ms);
   if (!dcs_ready() || !lane_idle(Lane::local) || paused()) return;
   const bool unfit = pg().novote || !present() || now < retry.lead_at || promotion_barred();
-  if (unfit && c().leader && c().leader->lease == lease.id() && lease.id() != 0 && !writability.may_write) {
-    // A lock that landed late, for a member that cannot use it: our own lease would keep it from everybody for ever.
-    emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, c().leader->mod}},
-             {Write{Key{KeyKind::released, {}}, model::Released{newest_term, self.name}, 0}},
-             {Key{KeyKind::leader, {}}}},
-         "the leader lock names this member, but this member cannot be promoted", TxnFor::release);
-    return;
-  }
+  if (unfit && release_unusable_lock()) return;
   if (promotion_barred()) return start_standby(why_promotion_barred());
   if (now < retry.lead_at) {
     d.state = "could not serve as the primary: temporarily not competing for the leader lock";
