@@ -99,7 +99,10 @@ bool Core::Impl::written_here(uint32_t timeline) const {
 }
 
 bool Core::Impl::may_be_deposed(const UpstreamHistory& source) const {
-  const uint32_t timeline = known_local_wal().timeline;
+  uint32_t timeline = known_local_wal().timeline;
+  // Without a known end, the WAL can extend to any timeline that has a history file.
+  if (!end_of_local_wal() && !pg().timeline_starts.empty())
+    timeline = std::max(timeline, pg().timeline_starts.rbegin()->first);
   return rules.c3_no_older_primary && source.timeline < timeline && !written_here(timeline);
 }
 
