@@ -233,9 +233,9 @@ def test_wal_that_only_a_nofailover_member_has_blocks_the_election_until_a_remot
     clusters.wait_role("standby-leader", "a1")
     clusters.kill("a1")
     shutil.rmtree(clusters.site.data("a1"))
-    for name in ("a2", "a1"):
-        clusters.start(name)
+    clusters.start("a2")
     clusters.site.said("a2", "only a3 has the WAL that was written before the demotion", 60)
+    clusters.start("a1")  # only now, or it would clone b1 because no member can lead
     clusters.configure("b1", standby_cluster=None)
     clusters.wait_role("standby-leader", "a2")
     clusters.replicates("b1", "a1", "a2", "a3")
