@@ -261,6 +261,33 @@ def test_pgbackrest_bootstrap_and_delta_restore(members):
         assert os.fstat(unchanged.fileno()).st_nlink == 1, "the data directory was emptied"
 
 
+def test_a_logical_slot_that_is_copied_after_a_rewind_has_its_wal(members):
+    """The shutdown for the copy removed that WAL, and the slot was unusable after the next change of leader."""
+    slots = {"changes": {"type": "logical", "database": "postgres", "plugin": "test_decoding"}}
+    members.create("a1", "a2", maximum_lag_on_failover=2 ** 30, postgresql={"parameters": {"wal_level": "logical", "wal_keep_size": "16MB"}})
+    members.configure("a1", slots=slots)
+    has_slot = "select count(*) from pg_replication_slots where slot_name = 'changes'"
+    wait_until("a2 has the slot", 90, lambda: members.site.sql("a2", has_slot)[0] == "1")
+    for _ in range(3):
+        members.replicates("a1", "a2")
+        members.site.sql("a1", "select pg_switch_wal()")
+        members.site.sql("a1", "checkpoint")
+    members.replicates("a1", "a2")
+    members.site.agents["a2"].stop(60)
+    members.write("a1")
+    members.kill("a1")
+    members.start("a2")
+    members.wait_role("primary", "a2")
+    members.start("a1")
+    members.replicates("a2", "a1")
+    wait_until("a1 has the slot again", 90, lambda: members.site.sql("a1", has_slot)[0] == "1")
+    members.replicates("a2", "a1")
+    assert members.copies("a1")["rewinds"] == 1
+    members.send("a2", "POST", "switchover", {"leader": "a2", "candidate": "a1"})
+    inserts = "select count(*) from pg_logical_slot_peek_changes('changes', null, null) where data like 'table public.t: INSERT%'"
+    assert wait_until("a1 decodes", 30, lambda: members.site.sql("a1", inserts))[0] == "6"
+
+
 def test_replica_methods_run_in_order(members):
     members.lead("a1")
     copy = members.script("copy", f'unset PGPASSWORD; grep -q :replicator:b "$PGPASSFILE"\n{BIN}/pg_basebackup -d "$connstring" -D "$datadir" -c fast -N')
@@ -317,6 +344,7 @@ def test_a_synchronous_cluster_without_data_is_recovered_through_a_new_member(me
     members.site.said("a1", "start a member with a new name", 60)
     members.launch("a2", **methods)
     wait_until("a2 has replayed the archive", 90, lambda: members.content("a2") == ["1", "2", "3"])
+    wait_until("a2 has published its state", 60, lambda: members.published_state("a2") == "running")
     home = members.site.make("home")
     members.site.run("env", f"HOME={home}", PROGRAM, "cluster", "recover", "--yes", "--patroni-url", members.url("a2", ""), seconds=120)
     members.replicates("a2", "a1")

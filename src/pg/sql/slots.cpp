@@ -25,6 +25,9 @@ constexpr std::string_view kHasSegment =
     "9) ="
     " upper(lpad(to_hex(number / per_file), 8, '0') || lpad(to_hex(number % per_file), 8, '0')))";
 
+constexpr std::string_view kSlotRetainsWal =
+    "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE restart_lsn <= $1::pg_lsn AND NOT temporary)";
+
 std::string record_of(const Layout& layout) {
   return layout.in_state("slots");
 }
@@ -199,6 +202,7 @@ Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std
   if (!at) co_return tl::unexpected(at.error());
   const Settings& settings = server.settings();
   std::map<std::string, std::string> states;
+  Server::StopMode mode = Server::StopMode::fast;
   net::PgConnection db(server.loop());
   if (auto open = co_await db.connect(
           target_for(*at, settings.rewind_login(), settings.database, "pgdba_slots_" + settings.name), deadline);
@@ -225,10 +229,14 @@ Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std
           fmt::format("this member lacks the WAL at {}, which the logical slot {} needs until its consumer advances",
                       restart, name));
     }
+    // A fast shutdown performs a restartpoint, which would remove WAL that no slot retains yet.
+    auto retained = co_await server.query(std::string(kSlotRetainsWal), with(restart), deadline);
+    if (!retained) co_return tl::unexpected(retained.error());
+    if (retained->text(0, 0).value_or("f") != "t") mode = Server::StopMode::immediate;
     if (auto bytes = from_hex(state->text(0, 0).value_or(""))) states[name] = std::move(*bytes);
   }
   if (states.empty()) co_return fail(Errc::not_found, "the primary does not have these logical slots yet");
-  if (auto stopped = co_await server.stop(Server::StopMode::fast, 30s, deadline); !stopped) co_return stopped;
+  if (auto stopped = co_await server.stop(mode, 30s, deadline); !stopped) co_return stopped;
   const Layout layout = settings.layout;
   std::function<Result<void>()> write = [layout, states] {
     std::set<std::string> made = read_made_slots(layout);
