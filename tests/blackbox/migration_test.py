@@ -42,6 +42,20 @@ def wait_for_slots(cluster):
     cluster.wait_ready()
 
 
+def advance_logical_slot(cluster):
+    """The slot is older than the replicas. Patroni copies it without its WAL, which pgdba refuses to do after a rewind."""
+    leader = cluster.leader()
+    position = cluster.sql(leader, "select pg_current_wal_flush_lsn()")[0]
+
+    def advanced():
+        cluster.sql(leader, "checkpoint")
+        cluster.sql(leader, "select pg_replication_slot_advance('changes', pg_current_wal_flush_lsn())")
+        query = f"select count(*) from pg_replication_slots where slot_name = 'changes' and restart_lsn >= '{position}'"
+        return all(cluster.sql(name, query)[0] == "1" for name in cluster.names)
+    wait_until("every copy of the slot has its WAL", 120, advanced, every=1)
+    cluster.wait_ready()
+
+
 def replicas(cluster):
     leader = cluster.leader()
     return [name for name in cluster.names if name != leader]
@@ -158,6 +172,7 @@ def test_loss_of_the_leader_at_each_stage(folder, tree13, mode):
     stages = [("patroni", ("pgdba", "pgdba")), ("pgdba", ("patroni", "pgdba")), ("pgdba", ("patroni", "patroni")), ("patroni", ("patroni", "pgdba"))]
     with patroni_cluster(folder, tree13, mode) as cluster:
         wait_for_slots(cluster)
+        advance_logical_slot(cluster)
         with light_load(cluster) as journal:
             for stage in stages:
                 arrange(cluster, *stage)
