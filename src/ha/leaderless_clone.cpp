@@ -13,9 +13,8 @@ void Core::Impl::clone_without_leader() {
   const bool led_last = c().term && c().term->value.leader == self.name;
   if ((listed || led_last) && rules.w15_no_backup_as_voter) {
     d.state +=
-        ": a backup could lack writes that this member has acknowledged; if all data is lost, start a member with a "
-        "new "
-        "name, then run: pgdba cluster recover";
+        ": a backup could lack writes that this member has acknowledged; if all data is lost, start a member "
+        "with a new name, then run: pgdba cluster recover";
     return;
   }
   d.state = "bootstrap (without leader) in progress";
