@@ -359,10 +359,9 @@ def test_disk_full_on_the_leader(fresh):
         assert fresh.primary() is node
         with observed(fresh):
             ballast = os.path.join(node.data, "ballast")
-            with open(ballast, "wb") as file, contextlib.suppress(OSError):
+            with open(ballast, "wb", buffering=0) as file, contextlib.suppress(OSError):
                 while True:
                     file.write(b"\0" * 65536)
-                    file.flush()
             # WAL is recycled, so a full disk shows only when more of it is wanted.
             with pytest.raises((RuntimeError, Unreachable)):
                 node.sql("create table filler as select repeat('x', 1000) from generate_series(1, 200000)", 60)
