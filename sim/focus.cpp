@@ -84,7 +84,7 @@ const Recipe kMixedCluster{SyncMode::quorum,
 const std::map<std::string_view, Recipe> kRecipes = {
     {kPatroniFocus, kMixedCluster},
     {"m1", kMixedCluster},
-    {"m2", kMixedCluster},
+    {"m2", {SyncMode::quorum, kMixedCluster.kinds, 1s, with_patroni}},
     {"m3", {SyncMode::quorum, {Kind::switchover, Kind::cut_members}, 700ms, with_patroni}},
     {"w15", {SyncMode::priority, {Kind::scene}, 4s, calm}},
     {"q1", {SyncMode::quorum, {Kind::scene}, 12s, with_replica_lease}},
@@ -272,7 +272,7 @@ const std::vector<Focus>& focuses() {
       {"c1", 40}, {"c2", 40}, {"c3", 60}, {"c4", 40}, {"c5", 100}, {"c6", 40}, {"c7", 100},
       {"q1", 40}, {"q2", 40}, {"q3", 40}, {"q4", 40}, {"q5", 40}, {"q6", 40}, {"q7", 40},
       {"f1", 20}, {"f2", 20}, {"f3", 20}, {"f4", 20}, {"f5", 20}, {"f6", 20},
-      {"m1", 200}, {"m2", 400}, {"m3", 60}, {"w15", 20},
+      {"m1", 200}, {"m2", 200}, {"m3", 60}, {"w15", 20},
       {"g9", 40}, {"r5", 40, true},
       {"t1", 60}, {"t2", 60}, {"t3", 20}, {"t4", 20},
   };
