@@ -2,6 +2,7 @@
 
 #include <map>
 
+#include "ha/waits.h"
 #include "loss.h"
 #include "patroni.h"
 #include "world.h"
@@ -173,7 +174,7 @@ class Scene {
   // L's key vanishes; L knows that and no more. B leads and dies, and its key vanishes, too. Only then L's attempt to take the
   // lock back arrives: there is no key again.
   void l7() {
-    const Duration delay = draw(dice, 1500ms, 2500ms);
+    const Duration delay = ha::waits::kLeaderTakesBack + draw(dice, 1500ms, 2500ms);
     w.slow_watch(l, 7s, w.events.now() + 8s);
     for (int i = 0; i < 8; ++i) {
       hold([name = w.name(l)](const EtcdRequest& r) { return r.who == name && r.kind == EtcdRequest::Kind::read; }, 7s);

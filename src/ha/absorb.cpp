@@ -244,7 +244,7 @@ void Core::Impl::note_cluster() {
   // Who comes later than the last leader's key does not know since when it is gone (L8).
   const bool unknown = etcd.leader_seen_at == BootTime{} && (c().term || !no_cluster()) && rules.l8_lease_of_before;
   if (c().leader || unknown) etcd.leader_seen_at = now;
-  if (!c().leader && c().revision >= given.seen_at_least && lease.owns_lock() && !lease.vanished()) lease.vanish();
+  note_leader_key();
   if (etcd.reset_at && c().leader) {
     // Rewritten by the leader: with the lock, or after it had seen our member key say so (a leader may not have noticed
     // the reset; it answers by rewriting `sync`, and its beat after that proves its lock in this etcd).

@@ -404,6 +404,8 @@ struct Core::Impl {
   [[nodiscard]] bool kept_by_elections() const;
 
   // ---- take_back.cpp ----------------------------------------------------------------------------------------------
+  void note_leader_key();
+  bool awaits_take_back();           // as a voter
   [[nodiscard]] bool may_take_back() const;
   bool take_back();                  // of a lock whose key has vanished; true: it has the step
 

@@ -54,7 +54,7 @@ void Lease::remember_keepalive(const Completion& c) {
 void Lease::completed(const Completion& c, const Budgets& budgets) {
   if (c.id != in_flight_) return;
   in_flight_ = 0;
-  urgent_ = false;
+  urgent_ = vanished() && again_.ttl.count() == 0 && kind_ != Kind::grant;  // the key vanished during this request
   last_try_ = c.sent_at;
   bool answered = c.outcome == Completion::Outcome::done;
   switch (kind_) {

@@ -41,9 +41,11 @@ void Core::Impl::no_leader() {
     emit(ClearNovote{}, "confirmed by the last leader");
   }
   std::string why;
-  if (election_wanted(why) && !bound_by_lease()) return begin_freeze(why);
+  const bool may_return = i_am_voter() && awaits_take_back();
+  if (election_wanted(why) && !bound_by_lease() && !may_return) return begin_freeze(why);
   d.state = c().sync->value.standbys.empty() ? fmt::format("no leader: only {} can become the leader", c().sync->value.leader)
                                              : "no leader: waiting for the voters";
+  if (may_return) d.state = fmt::format("the leader key disappeared before its lease expired: waiting for {} to reacquire it", c().sync->value.leader);
   if (grantor.timeout() > Duration{} && now < grantor.granted_until()) {
     d.state = fmt::format("the leader key is missing, but {} still holds the replica lease", c().sync->value.leader);
   }

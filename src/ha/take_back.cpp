@@ -9,7 +9,12 @@
 // somebody else's which is still under way loses its compare (W2). For the second it gives up one renewal earlier than
 // an owner who cannot prove its lock: in asynchronous mode others count the lease time from when they saw the key last
 // (L3), which may be so long before the last proof.
+//
+// Invariant: voters give the primary time for this. An election takes only tens of milliseconds, so it would otherwise
+// replace a primary whose agent is briefly delayed. Safety does not depend on this wait.
 #include <fmt/format.h>
+
+#include <algorithm>
 
 #include "ha/impl.h"
 
@@ -17,6 +22,28 @@ namespace pgdba::ha {
 
 using model::Key;
 using model::KeyKind;
+
+void Core::Impl::note_leader_key() {
+  if (c().leader) {
+    etcd.leaderless_since.reset();
+    const auto& beat = c().beat;
+    if (beat && beat->mod != etcd.beat_seen.first) etcd.beat_seen = {beat->mod, now};
+    return;
+  }
+  if (!etcd.leaderless_since) etcd.leaderless_since = now;
+  if (c().revision >= given.seen_at_least && lease.owns_lock() && !lease.vanished()) lease.vanish();
+}
+
+// A lease expires a whole ttl after its last renewal, so this never delays the election that follows an expiry.
+bool Core::Impl::awaits_take_back() {
+  const bool released = c().released && c().term && c().released->mod > c().term->mod;
+  if (!etcd.leaderless_since || etcd.beat_seen.first == 0 || released) return false;
+  const BootTime until =
+      std::min(*etcd.leaderless_since + waits::kLeaderTakesBack, etcd.beat_seen.second + b.ttl * 2 / 3);
+  if (now >= until) return false;
+  wake(until);
+  return true;
+}
 
 bool Core::Impl::may_take_back() const {
   const bool serves = tenure.led && writability.may_write && pg().process == model::PgProcess::running &&

@@ -1,6 +1,8 @@
 """etcd as it is: it ends leases that were renewed, it is full. The primary is not to blame, and runs on."""
 import base64
+import contextlib
 import json
+import signal
 import time
 import urllib.request
 
@@ -29,14 +31,29 @@ def started(node):
     return node.sql("select pg_postmaster_start_time(), timeline_id from pg_control_checkpoint()")
 
 
-def test_the_lock_is_taken_back_when_etcd_ends_a_renewed_lease(cluster):
+@contextlib.contextmanager
+def delayed(process, seconds):
+    """The process notices what happens in the block this much later, as on a busy host."""
+    if seconds:
+        process.send(signal.SIGSTOP)
+    try:
+        yield
+        time.sleep(seconds)
+    finally:
+        process.send(signal.SIGCONT)
+
+
+@pytest.mark.parametrize("agent_delay", [0, 0.4])
+def test_the_lock_is_taken_back_when_etcd_ends_a_renewed_lease(cluster, agent_delay):
     """etcd 3.4.23 did, after its leader had been stalled: the primary stopped, and another one was elected, for nothing."""
     leader = cluster.primary()
     before, since = keys(cluster), started(leader)
     with Journal(cluster.endpoints) as journal:
         wait_until("some writes before", 30, lambda: journal.count("ok") >= 20)
-        for lease in ask_etcd(cluster, "/v3/lease/leases")["leases"]:
-            ask_etcd(cluster, "/v3/lease/revoke", ID=lease["ID"])
+        leases = ask_etcd(cluster, "/v3/lease/leases")["leases"]
+        with delayed(leader.agent(), agent_delay):
+            for lease in leases:
+                ask_etcd(cluster, "/v3/lease/revoke", ID=lease["ID"])
         wait_until("there is another leader key", 20, lambda: keys(cluster).get("leader", before["leader"]) != before["leader"])
         now = time.monotonic()
         wait_until("writes flow", 20, lambda: journal.acknowledged_since(now))

@@ -24,10 +24,12 @@ struct EtcdMemory {
   BootTime reset_since{};                       // when reset_at was set
   uint32_t unknown_timeline = 0;                // begun here or streamed, and etcd certainly has no record of it
   BootTime leader_seen_at{};                    // the leader key was last seen owned, or may have been
+  std::optional<BootTime> leaderless_since;     // the leader key was first seen missing
   std::pair<BootTime, Duration> longer_leases;  // until then a lease may still be one of an earlier, longer ttl
   std::pair<model::Term, BootTime> term_seen{-1, {}};    // the present term, and when it was first seen
   std::pair<model::Revision, BootTime> switchover_seen;  // revision of the key, and when it was first seen
   std::pair<model::Revision, BootTime> failover_seen{};  // the same of the request
+  std::pair<model::Revision, BootTime> beat_seen{};      // the same of pgdba/beat, while there was a leader
 };
 
 // Our own key under members/, as it was written last.

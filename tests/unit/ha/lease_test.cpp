@@ -214,6 +214,19 @@ TEST_F(LeaseTest, a_lock_that_vanished_with_its_lease_waits_for_a_new_one) {  //
   EXPECT_EQ(lease.deadline(), at(11s + 1ms + 3s - budgets.margin));
 }
 
+TEST_F(LeaseTest, a_key_that_vanishes_during_a_renewal_gets_a_new_lease_at_once) {  // L7
+  answer(granted(10s));
+  lease.taking();
+  lease.acquired(500, 4, at(10s), budgets);
+  lease.sent(++id, KeepAlive{77});
+  lease.vanish();
+  Completion renewal = kept(11s);
+  renewal.id = id;
+  lease.completed(renewal, budgets);
+  const auto body = lease.next(at(11s + 1ms), budgets);
+  EXPECT_TRUE(body && std::holds_alternative<GrantLease>(*body));
+}
+
 TEST_F(LeaseTest, a_key_that_is_not_there_is_not_another_owner) {  // L7
   answer(granted(10s));
   lease.taking();
