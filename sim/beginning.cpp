@@ -94,7 +94,7 @@ void Shell::finish_recovery(uint64_t turn) {
   local_simple(turn, draw_skewed(world_.random, 200ms, 5s), [this] {
     DataDirectory& dir = node_.pg.dir;
     if (!dir.to_recover || world_.random.chance(world_.plan.job_failure)) return false;
-    node_.pg.begin_timeline();
+    node_.pg.begin_timeline(node_.pg.next_timeline());
     node_.pg.append(Record::Kind::shutdown);
     node_.pg.log_replaced();
     dir.checkpoint = dir.wal.size() - 1;

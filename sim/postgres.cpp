@@ -41,6 +41,8 @@ void Postgres::start() {
   phase_ = Phase::starting;
   recovery_.exhausted = false;
   recovery_.outgrown = false;
+  recovery_.target = dir.wal.empty() ? 0 : timeline();
+  while (dir.empty_timelines.contains(recovery_.target + 1)) ++recovery_.target;
   recovery_.frozen_nonce.clear();
   released_ = {};
   checkpointer_busy_until_ = {};  // a new process
@@ -243,14 +245,21 @@ void Postgres::promote(std::function<void(bool)> done) {
   phase_ = Phase::promoting;
   close_receiver();
   Duration needed = draw_skewed(world_.random, 10ms, 300ms);
-  run(needed, [this, done = std::move(done)] {
+  const uint32_t next = next_timeline();
+  // The history file is written before the first record. The model of Patroni does not handle a failure in between.
+  run(needed * 4 / 5, [this, next] {
+    if (phase_ != Phase::promoting || loaded_.term == 0 || member_ >= world_.plan.members) return;
+    dir.empty_timelines[next] = end();
+    dir.known_timelines.insert(next);
+  });
+  run(needed, [this, next, done = std::move(done)] {
     if (phase_ != Phase::promoting) {
       done(false);
       return;
     }
     visible_base_ = dir.wal.size();
     recovery_.replayed = dir.wal.size();
-    begin_timeline();
+    begin_timeline(next);
     dir.standby_signal = false;
     dir.control = model::ControlState::in_production;
     phase_ = Phase::primary;

@@ -44,6 +44,7 @@ struct DataDirectory {
   std::set<uint32_t> known_timelines;     // history files, stubs among them
   std::set<uint32_t> history_stubs;       // of numbers that others have used up; a start removes them
   std::map<uint32_t, Lsn> timeline_starts;
+  std::map<uint32_t, Lsn> empty_timelines;  // history files of timelines without local WAL, and where they begin
   Wal wal;
   model::ControlState control = model::ControlState::unknown;
   size_t checkpoint = 0;  // where recovery begins
@@ -104,7 +105,8 @@ class Postgres {
   void promote(std::function<void(bool)> done);
   void checkpoint(std::function<void()> done);
   void lose_tail(size_t records);
-  void begin_timeline();            // recovery has ended: the next records are its own
+  [[nodiscard]] uint32_t next_timeline() const;
+  void begin_timeline(uint32_t next);  // recovery has ended: the next records are its own
 
   // ---- use
   // `written`: where the write stands in the log, as soon as it does.
@@ -234,6 +236,7 @@ class Postgres {
     size_t replayed = 0;
     Time replay_blocked_until{};
     bool outgrown = false;
+    uint32_t target = 0;  // the newest timeline whose history file was found at the start
     std::string frozen_nonce;
   } recovery_;
   // primary

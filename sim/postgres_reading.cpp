@@ -39,6 +39,7 @@ void Postgres::look_at_files(model::LocalPg& out) const {
   out.pristine = dir.kind == model::DataDir::present && dir.pristine;
   out.timeline_nonces = dir.nonces;
   out.timeline_starts = dir.timeline_starts;
+  out.timeline_starts.insert(dir.empty_timelines.begin(), dir.empty_timelines.end());
   out.history_files = dir.known_timelines;
   out.users_missing = dir.no_roles;
   out.newcomer.restored = out.newcomer.unclaimed = dir.backup;

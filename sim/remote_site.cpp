@@ -89,7 +89,7 @@ void RemoteSite::promote(const DataDirectory& from, size_t lost_records) {
     if (world_.records[pg.dir.wal.back()].kind != Record::Kind::end_of_recovery) pg.dir.wal.pop_back();
   }
   pg.log_replaced();
-  pg.begin_timeline();
+  pg.begin_timeline(pg.next_timeline());
   for (uint32_t timeline = 1; timeline < pg.timeline(); ++timeline) pg.dir.known_timelines.insert(timeline);  // R4
   pg.dir.nonces[pg.timeline()] = "remote/" + std::to_string(world_.next_pid());
   pg.start();

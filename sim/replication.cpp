@@ -45,6 +45,13 @@ void Postgres::connect(int upstream) {
     if (!dir.known_timelines.contains(number) && !up.dir.known_timelines.contains(number)) return;
   }
   if (world_.network.rejected(member_, upstream)) return;
+  // "new timeline is not a child of database system timeline"
+  if (recovery_.target > timeline() && !up.dir.timeline_starts.contains(recovery_.target)) {
+    if (up.timeline() <= timeline()) return;
+    dir.empty_timelines.emplace(up.timeline(), up.dir.timeline_starts.at(up.timeline()));
+    dir.known_timelines.insert(up.timeline());
+    return;
+  }
   if (!up.may_stream(world_.name(member_), dir.wal.size())) return;  // "requested WAL segment has already been removed", or no slot
   // "replication slot is active": each member streams through a slot of its own (use_slots, the default), so a walsender that
   // has not noticed the end of its connection keeps the next one out. Without slots one standby would count twice (E5b).
@@ -185,10 +192,12 @@ RecordId Postgres::append(Record::Kind kind, Xid commits) {
   return id;
 }
 
-void Postgres::begin_timeline() {
-  uint32_t next = timeline();
-  for (uint32_t known : dir.known_timelines) next = std::max(next, known);
-  ++next;
+uint32_t Postgres::next_timeline() const {
+  return std::max(timeline(), dir.known_timelines.empty() ? 0 : *dir.known_timelines.rbegin()) + 1;
+}
+
+void Postgres::begin_timeline(uint32_t next) {
+  dir.empty_timelines.erase(next);
   Record record;
   record.kind = Record::Kind::end_of_recovery;
   record.next_xid = world_.records[dir.wal.back()].next_xid;
@@ -207,6 +216,7 @@ void Postgres::append_copies(const Wal& from, size_t first, size_t last) {
     if (number != timeline() && !dir.wal.empty()) {
       dir.timeline_starts[number] = end();
       dir.known_timelines.insert(number);
+      dir.empty_timelines.erase(number);
     }
     dir.wal.push_back(from[i]);
   }

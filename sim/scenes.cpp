@@ -169,12 +169,22 @@ class Scene {
     later(20ms, [this] { delete_leader(); });
   }
 
+  // L's successor loses power between writing its history file and writing the first record. Another member is elected.
+  void r6() {
+    power_off(l, ttl * 3 / 2);
+    const auto writing = [this] { return w.node(b).pg.dir.empty_timelines.empty() ? c : b; };
+    w.when([this, writing] { return !w.node(writing()).pg.dir.empty_timelines.empty(); },
+           [this, writing] { power_off(writing(), 3 * ttl); }, 2 * ttl);
+  }
+
   void l5() { w.node(l).kill_agent(draw(dice, 50ms, 300ms)); }
 
   // L's key vanishes; L knows that and no more. B leads and dies, and its key vanishes, too. Only then L's attempt to take the
   // lock back arrives: there is no key again.
   void l7() {
-    const Duration delay = ha::waits::kLeaderTakesBack + draw(dice, 1500ms, 2500ms);
+    const Duration delay = draw(dice, 1500ms, 2500ms);
+    // The voters' wait for L passes before L sends its attempt.
+    hold([name = w.name(l)](const EtcdRequest& r) { return r.who == name && r.kind == EtcdRequest::Kind::grant; }, ha::waits::kLeaderTakesBack);
     w.slow_watch(l, 7s, w.events.now() + 8s);
     for (int i = 0; i < 8; ++i) {
       hold([name = w.name(l)](const EtcdRequest& r) { return r.who == name && r.kind == EtcdRequest::Kind::read; }, 7s);
@@ -272,10 +282,11 @@ class Scene {
 
   // C gets nothing, B leads on what L and B have; L comes back and makes room for B's log.
   void r2() {
-    cut(l, c, 7s);
-    cut(b, c, 7s);
-    later(draw(dice, 300ms, 600ms), [this] {
-      power_off(l, 1s);
+    const Duration voters_wait = ttl * 2 / 3;  // for L to reacquire its key (L7)
+    cut(l, c, voters_wait + 7s);
+    cut(b, c, voters_wait + 7s);
+    later(draw(dice, 300ms, 600ms), [this, voters_wait] {
+      power_off(l, voters_wait + 1s);
       delete_leader();
     });
   }
@@ -469,7 +480,7 @@ class Scene {
 void play_scene(World& world, std::string_view rule, uint64_t dice) {
   static const std::map<std::string_view, void (Scene::*)()> scenes = {
       {"w1", &Scene::w1}, {"w2", &Scene::w2}, {"w4", &Scene::w4}, {"w6", &Scene::w6}, {"w9", &Scene::w9}, {"w11", &Scene::w11},
-      {"l3", &Scene::l3}, {"l5", &Scene::l5}, {"h2", &Scene::h2}, {"s1", &Scene::s1}, {"y1", &Scene::y1}, {"y4", &Scene::y4}, {"r2", &Scene::r2},
+      {"l3", &Scene::l3}, {"l5", &Scene::l5}, {"h2", &Scene::h2}, {"s1", &Scene::s1}, {"y1", &Scene::y1}, {"y4", &Scene::y4}, {"r2", &Scene::r2}, {"r6", &Scene::r6},
       {"w14", &Scene::w14}, {"l7", &Scene::l7}, {"l8", &Scene::l8}, {"d1", &Scene::d1}, {"d2", &Scene::d2}, {"g7", &Scene::g7}, {"g8", &Scene::g8},
       {"q1", &Scene::q1}, {"q2", &Scene::q2}, {"q3", &Scene::q3}, {"q4", &Scene::q4}, {"q5", &Scene::q5}, {"q6", &Scene::q6}, {"q7", &Scene::q7},
       {"t1", &Scene::t1}, {"t2", &Scene::t2}, {"w15", &Scene::w15}, {kPatroniFocus, &Scene::migrate},

@@ -63,6 +63,15 @@ std::optional<Shell::Change> Shell::change_of_files(const ha::Body& body, Durati
                             return true;
                           }};
           },
+          [&](const ha::DiscardTimelines& a) -> Some {
+            return Change{disk, [&dir, unused = a.unused] {
+                            for (const uint32_t number : unused) {
+                              dir.empty_timelines.erase(number);
+                              dir.known_timelines.erase(number);
+                            }
+                            return dir.kind == model::DataDir::present;
+                          }};
+          },
           [&](const ha::MarkNovote&) -> Some {
             return Change{disk, [&dir] {
                             dir.novote = true;
@@ -284,6 +293,7 @@ void Shell::clone(uint64_t turn, const ha::Clone& clone) {
     dir.standby_signal = true;
     dir.nonces = up.dir.nonces;
     dir.known_timelines = up.dir.known_timelines;
+    dir.empty_timelines.clear();
     dir.pooler_auth = up.dir.pooler_auth;
     dir.wal = up.dir.wal;
     if (!up.exhausted() && !up.is_primary()) dir.wal.resize(std::max<size_t>(1, up.replayed()));
@@ -328,6 +338,7 @@ void Shell::rewind(uint64_t turn, const ha::Rewind& rewind) {
     dir.standby_signal = true;
     dir.nonces = up.dir.nonces;
     if (from >= world_.plan.members) dir.known_timelines.clear();
+    dir.empty_timelines.clear();
     dir.known_timelines.insert(up.dir.known_timelines.begin(), up.dir.known_timelines.end());
     dir.control = model::ControlState::in_archive_recovery;
     node_.pg.log_replaced();

@@ -75,6 +75,7 @@ std::string summarize(const ha::Body& body) {
     return fmt::format("updating replication slots (dropping {})", fmt::join(a->drop, ", "));
   static const std::map<std::string_view, std::string> kByName = {
       {"promote", "promoting PostgreSQL"},
+      {"discard_timelines", "removing unused timeline history files"},
       {"init_db", "initializing the data directory"},
       {"create_users", "creating database roles"},
       {"write_freeze_record", "joining the election"},

@@ -13,6 +13,7 @@
 #include "pg/datadir/marks.h"
 #include "pg/datadir/newcomer.h"
 #include "pg/sql/slots.h"
+#include "pg/wal/history.h"
 
 namespace pgdba::agent {
 
@@ -419,6 +420,9 @@ std::function<Result<void>()> LocalPg::note_of(const ha::Body& body) const {
   }
   if (const auto* a = std::get_if<ha::SkipTimelines>(&body)) {
     return [layout, taken = a->taken] { return pg::skip_timelines(layout, taken); };
+  }
+  if (const auto* a = std::get_if<ha::DiscardTimelines>(&body)) {
+    return [layout, unused = a->unused] { return pg::remove_histories(layout, unused); };
   }
   if (std::holds_alternative<ha::MarkNovote>(body)) return [layout] { return pg::mark_novote(layout); };
   if (std::holds_alternative<ha::ClearNovote>(body)) return [layout] { return pg::clear_novote(layout); };

@@ -96,6 +96,8 @@ struct Rewind { std::string from; std::string conn_url; };  // job; interrupted 
 struct RecordTimeline { uint32_t timeline; std::string nonce; };  // durable, in the data directory
 // Stubs of .history files for those of these numbers that have none.
 struct SkipTimelines { std::vector<uint32_t> taken; };
+// Removes the history files of these timelines, for which the stopped server has no WAL (R6).
+struct DiscardTimelines { std::vector<uint32_t> unused; };
 struct MarkNovote {};   // durable: this data directory is about to be replaced or rewound (W9)
 struct ClearNovote {};
 struct ProbeSync {};     // commits a probe and waits until its backend shows wait event SyncRep (Y3); -> succeeded
@@ -142,7 +144,7 @@ using Body = std::variant<GrantLease, KeepAlive, ProveLock, Txn, ReadCluster, Wr
                           ApplyConfig, StartPg, StopPg, Promote, Checkpoint, MeasureWal, InitDb, CreateUsers, EnsurePoolerAuth,
                           Clone, Rewind, RecordTimeline, SkipTimelines, MarkNovote, ClearNovote, ProbeSync, WriteWal, EndWalsender, SyncSlots, CopySlots,
                           SetDeadline, CancelJob, Answer, Exit, ProbePeer, FetchHistory, TendLogicalSlots, KeepRecord, AttendPg, FinishRecovery,
-                          SendHeartbeat, RequestConsent, PingLeader, ProbeLink, FindStarts>;
+                          SendHeartbeat, RequestConsent, PingLeader, ProbeLink, FindStarts, DiscardTimelines>;
 
 struct Action {
   ActionId id = 0;

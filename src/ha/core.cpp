@@ -92,6 +92,7 @@ template ActionId Core::Impl::emit(Rewind, std::string, TxnFor);
 template ActionId Core::Impl::emit(SendHeartbeat, std::string, TxnFor);
 template ActionId Core::Impl::emit(SetDeadline, std::string, TxnFor);
 template ActionId Core::Impl::emit(SkipTimelines, std::string, TxnFor);
+template ActionId Core::Impl::emit(DiscardTimelines, std::string, TxnFor);
 template ActionId Core::Impl::emit(StartPg, std::string, TxnFor);
 template ActionId Core::Impl::emit(StopPg, std::string, TxnFor);
 template ActionId Core::Impl::emit(SyncSlots, std::string, TxnFor);

@@ -33,6 +33,7 @@
 //   sources.cpp    cascades, archive recovery and the source of a clone (R5, G9)
 //   eligibility.cpp  settings that restrict synchronous standbys and candidates
 //   rejoin.cpp     divergence, rewind (8)
+//   unused_timelines.cpp  history files of timelines without local WAL (R6)
 //   held_restart.cpp      the restart of a primary, ordered by a person
 //   failed_bootstrap.cpp  a new cluster that could not be made
 //   patience.cpp   what failed on our disk is not tried again at once
@@ -590,10 +591,16 @@ struct Core::Impl {
   bool postpones_election();
   [[nodiscard]] Duration primary_stop_budget(Duration usual) const;
 
+  // ---- unused_timelines.cpp: true if the server is being stopped or the files are being removed -------------------
+  bool discard_abandoned_timelines(const UpstreamHistory& source);  // before streaming from it
+  bool discard_unreached_timelines(uint32_t promotes_to);           // before a promotion
+  bool discard_timelines(std::vector<uint32_t> unused, uint32_t wanted, Duration restart_after);
+
   // ---- rejoin.cpp -------------------------------------------------------------------------------------------------
   // Whether our WAL is an ancestor of the leader's, and what mends it if not.
   enum class Divergence { unknown, none, rewind, clone };
   Divergence find_divergence(std::string& why);
+  [[nodiscard]] const UpstreamHistory* leader_history() const;  // as the leader of this term has reported it, or null
   Divergence divergence_in_standby_cluster(std::string& why);  // in remote_primary.cpp
   [[nodiscard]] bool before_fork(const std::string& leader, model::Term term) const;
   void ask_history(const std::string& leader, const model::Member& member, model::Term term);

@@ -22,7 +22,7 @@ bool is_any(const Body& body) {
 }
 bool wants_patience(const Body& body) {
   return is_any<WriteFreezeRecord, ClearFreezeRecord, ApplyConfig, MeasureWal, InitDb, CreateUsers, RecordTimeline,
-                SkipTimelines, MarkNovote, ClearNovote>(body);
+                SkipTimelines, DiscardTimelines, MarkNovote, ClearNovote>(body);
 }
 
 }  // namespace

@@ -129,6 +129,7 @@ void Core::Impl::become_primary() {
     if (pg().process == PgProcess::running) emit(StopPg{StopPg::Mode::fast, b.fast_stop}, "restarting as a primary on the current timeline");
     return;
   }
+  if (!tenure.promote_given && discard_unreached_timelines(term.timeline)) return;
   PgConfig want = standby_config(PgConfig::Upstream::none);
   if (!rules.w7_ssn_before_promotion) want.sync_names = {};
   want.gate_closed = rules.g4_gate;

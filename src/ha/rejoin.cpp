@@ -88,14 +88,19 @@ bool Core::Impl::caught_up() {
   return running() && pg().answers->flush_lsn >= rejoining.catch_up.end;
 }
 
+const UpstreamHistory* Core::Impl::leader_history() const {
+  const auto& up = v->upstream;
+  if (!up || up->from != leader_name() || (up->in_recovery && !led_by_standby())) return nullptr;
+  const model::Term term = current_term();
+  return (up->term == 0 || up->term == term) && up->asked_at >= leader_seen_first(term) ? &*up : nullptr;
+}
+
 Core::Impl::Divergence Core::Impl::find_divergence(std::string& why) {
   const std::string leader = leader_name();
   const model::Term term = current_term();
   if (running() && before_fork(leader, term)) return Divergence::none;
-  const auto& up = v->upstream;
-  const bool leads = up && (!up->in_recovery || led_by_standby());
-  if (!up || up->from != leader || !leads || (up->term != 0 && up->term != term) ||
-      up->asked_at < leader_seen_first(term)) {
+  const UpstreamHistory* up = leader_history();
+  if (up == nullptr) {
     why = fmt::format("waiting for {} to become the primary of term {}", leader, term);
     return Divergence::unknown;
   }

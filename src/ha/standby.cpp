@@ -210,6 +210,7 @@ bool Core::Impl::keep_streaming(const PgConfig& want) {
   if (record != c().timelines.end() && known->second != record->second.value.nonce) return false;
   rejoining.copied_in = -1;
   rejoining.missing_wal = {};
+  rejoining.unused_timelines.since.reset();
   sources.cloned_replica.clear();
   if (!configured(want, "streaming on the leader's timeline")) return true;
   if (!switchover_open() && !want.awaits_timeline) keep_slots(false);
@@ -268,6 +269,7 @@ void Core::Impl::join_leader(const PgConfig& want) {
     case Divergence::none:
       break;
   }
+  if (const auto* history = leader_history(); history != nullptr && discard_abandoned_timelines(*history)) return;
   if (mark_leader_timelines()) return;
   if (follows_archive()) return follow_archive();
   if (!configured(want, fmt::format("following {} of term {}", want.upstream_member, term))) return;

@@ -159,6 +159,7 @@ std::optional<PgConfig> Core::Impl::remote_follower_config() {
     if (source->in_recovery) admit_clients(want);
     return record_timelines(nullptr) ? std::optional(want) : std::nullopt;
   }
+  if (discard_abandoned_timelines(*source)) return std::nullopt;
   if (resolve_missing_remote_wal(*source) || !record_timelines(source)) return std::nullopt;
   admit_clients(want);
   if (relation == WalRelation::ahead && source->asked_at > remote.end_since && running() &&

@@ -31,6 +31,12 @@ struct MissingWal {
   std::string gone;      // the leader says that the WAL from there on is gone
 };
 
+// History files that can keep a running server from streaming (R6).
+struct UnusedTimelines {
+  std::optional<BootTime> since;
+  std::pair<model::Term, uint32_t> restarted_for{-1, 0};  // the term, and the timeline that was wanted
+};
+
 // Whether our WAL fits the leader's, and what was done about it.
 struct Rejoining {
   struct CatchUp {  // all that the leader had when it was asked, after our last start
@@ -52,6 +58,7 @@ struct Rejoining {
   CatchUp catch_up;
   FailedRewinds failed_rewinds;
   MissingWal missing_wal;
+  UnusedTimelines unused_timelines;
 };
 
 // Sources other than the leader.

@@ -110,6 +110,16 @@ Result<void> write_history_stubs(const Layout& layout, const std::vector<uint32_
   return {};
 }
 
+Result<void> remove_histories(const Layout& layout, const std::vector<uint32_t>& timelines) {
+  for (const uint32_t timeline : timelines) {
+    const std::string status = layout.in_data("pg_wal/archive_status/" + history_file_name(timeline));
+    for (const std::string& path : {status + ".ready", status + ".done", history_path(layout, timeline)}) {
+      if (auto removed = os::remove_durably(path); !removed) return removed;
+    }
+  }
+  return {};
+}
+
 Result<void> remove_history_stubs(const Layout& layout) {
   for (uint32_t timeline : timelines_with_file(layout)) {
     auto text = os::read_data_file(history_path(layout, timeline), 1 << 20);

@@ -40,5 +40,7 @@ std::string history_file_name(uint32_t timeline);
 std::string history_path(const Layout& layout, uint32_t timeline);
 Result<void> write_history_stubs(const Layout& layout, const std::vector<uint32_t>& taken);
 Result<void> remove_history_stubs(const Layout& layout);
+// Removes the files of these timelines, with their archive status.
+Result<void> remove_histories(const Layout& layout, const std::vector<uint32_t>& timelines);
 
 }  // namespace pgdba::pg

@@ -12,9 +12,7 @@ TEST(Story, the_leader_key_vanishes) {
   expect_story(story, R"(
     a: all leases end
     wait 2s
-    > c: write_freeze_record: no member owns the leader lock
     > a: writes leader: the leader key has disappeared, and there has been no other leader since term 3
-    > c: clear_freeze_record: an election is no longer needed
     > a: writes sync: commits wait for 1 of (b,c) -> 1 of (c)
     > a: writes sync: commits wait for 1 of (c) -> 1 of (b,c)
   )");
