@@ -324,9 +324,9 @@ void Core::Impl::end_leftovers() {
 }
 
 void Core::Impl::move_lock_to_new_ttl() {
-  if (lease.move_to() == 0 || !owner() || !dcs_ready() || !lease.may_move() || !lease.move_is_timely(now)) return;
+  if (lease.move_to() == 0 || !owner() || !dcs_ready() || !lease.may_move() || !lease.move_is_timely(now, b)) return;
   lease.begin_move();
-  emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, lease.lock_mod()}},
+  emit(Txn{{Compare{Key{KeyKind::leader, {}}, Compare::What::mod, lease.lock_mod()}, unchanged(KeyKind::config, c().config)},
            {Write{Key{KeyKind::leader, {}}, self.name, lease.move_to()}},
            {}},
        "ttl was changed: moving the leader lock to a new lease", TxnFor::move_lease);

@@ -46,7 +46,10 @@ class Lease {
   // A lease of the new ttl, to which the owner should move its key; 0: none.
   [[nodiscard]] model::LeaseId move_to() const { return owns_lock() ? spare_lease_ : 0; }
   // The deadline after a move counts from the grant of that lease. An older one expires, and is then replaced.
-  [[nodiscard]] bool move_is_timely(BootTime now) const { return now < spare_.sent_at + spare_ttl_ / 2; }
+  // It must still have the configured ttl, because poolers assume that ttl for a rewritten key.
+  [[nodiscard]] bool move_is_timely(BootTime now, const Budgets& budgets) const {
+    return spare_ttl_ == budgets.ttl && now < spare_.sent_at + spare_ttl_ / 2;
+  }
   [[nodiscard]] bool may_move() const { return in_flight_ == 0 || kind_ != Kind::prove; }
   void begin_move() { moving_ = true; }
   void move_ended() { moving_ = false; }  // it did not happen

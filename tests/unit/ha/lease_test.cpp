@@ -141,8 +141,9 @@ TEST_F(LeaseTest, a_lease_for_a_new_ttl_is_replaced_if_it_expires_before_the_mov
   second.lease = 78;
   answer(second);
   ASSERT_EQ(lease.move_to(), 78);
-  EXPECT_TRUE(lease.move_is_timely(at(12s)));
-  EXPECT_FALSE(lease.move_is_timely(at(13s)));
+  EXPECT_TRUE(lease.move_is_timely(at(12s), budgets));
+  EXPECT_FALSE(lease.move_is_timely(at(13s), budgets));
+  EXPECT_FALSE(lease.move_is_timely(at(12s), budgets_for(30s))) << "ttl was changed again";
   Completion third = granted(15s);
   third.lease = 79;
   answer(third);
