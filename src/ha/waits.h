@@ -64,8 +64,8 @@ inline constexpr Duration kStreamedToTheEnd = 1s;  // nor is one whose stream en
 inline constexpr Duration kLeaderOpens =
     1500ms;  // a former primary refuses connections, so that clients go on to the new one
 inline constexpr Duration kLeaderTakesBack = 2s;  // a key that vanished before its lease expired; then voters elect
-inline constexpr Duration kLeaderPromotes = 3s;  // then a stopped voter starts, to tell its position
-inline constexpr Duration kNextWal = 5s;         // nobody had it; then the leader is asked whether it is gone
+inline constexpr Duration kLeaderPromotes = 3s;   // then a stopped voter starts, to tell its position
+inline constexpr Duration kNextWal = 5s;          // nobody had it; then the leader is asked whether it is gone
 inline constexpr Duration kNextWalFromArchive =
     30s;  // an archive may be away for a moment, and a clone of a big database costs hours
 
