@@ -1,5 +1,6 @@
 // What this member knows of its own data, asks of others, wants its files to say, and publishes of itself.
 #include <algorithm>
+#include <utility>
 #include <fmt/format.h>
 
 #include "ha/impl.h"
@@ -114,9 +115,12 @@ bool Core::Impl::configured(const PgConfig& want, const std::string& why) {
   return false;
 }
 
+// At the start of a postmaster, a reading can show its incarnation with the previous crash. So every change counts.
 void Core::Impl::note_crashed_process() {
-  if (pg().crashed_pid == 0 || crashed_process.incarnation == pg().incarnation) return;
-  crashed_process = {pg().crashed_pid, pg().incarnation, now + waits::kCrashReported};
+  const std::pair reading(pg().crashed_pid, pg().incarnation);
+  if (std::exchange(crashed_process.last_reading, reading) == reading || pg().crashed_pid == 0) return;
+  crashed_process.pid = pg().crashed_pid;
+  crashed_process.reported_until = now + waits::kCrashReported;
 }
 
 model::Member Core::Impl::member_record() const {

@@ -3,6 +3,7 @@
 
 #include <optional>
 #include <string>
+#include <utility>
 
 #include "base/time.h"
 #include "ha/action.h"
@@ -29,7 +30,7 @@ struct ServerTimes {
 // The last crash of a child process, for the member key.
 struct CrashedProcess {
   int pid = 0;
-  std::optional<uint64_t> incarnation;
+  std::pair<int, uint64_t> last_reading;  // LocalPg::crashed_pid and incarnation
   BootTime reported_until{};
 };
 

@@ -339,6 +339,20 @@ TEST(Trouble, a_member_key_that_was_overwritten_is_written_again) {
   EXPECT_TRUE(b.etcd.members.at("b").value == written.value);
 }
 
+TEST(Trouble, a_crash_is_reported_although_the_previous_one_was_read_during_the_start) {
+  Rig b("b");
+  const auto read_crashed_pid = [&](int pid) {
+    b.view.pg.crashed_pid = pid;
+    b.run("wait 1s");
+    return b.etcd.members.at("b").value.crashed_pid;
+  };
+  EXPECT_EQ(read_crashed_pid(409), 409);
+  EXPECT_EQ(read_crashed_pid(0), 409);
+  EXPECT_EQ(read_crashed_pid(533), 533);
+  b.run("wait 61s");
+  EXPECT_EQ(b.etcd.members.at("b").value.crashed_pid, 0);
+}
+
 TEST(Trouble, an_open_gate_stays_open_when_the_files_are_misread) {
   Rig a("a");
   a.run("wait 5s");
