@@ -63,14 +63,14 @@ def quick(session: Session) -> None:
 
 def sim(session: Session) -> None:
     if build(session, "release"):
-        simulate(session, "2,000 more simulator seeds", "release", "--first", "501", "--seeds", "2000")
+        simulate(session, "500 more simulator seeds", "release", "--first", "501", "--seeds", "500")
         simulate(session, "500 simulator seeds through poolers", "release", "--poolers", "--seeds", "500")
         simulate(session, "500 simulator seeds with transaction recovery", "release", "--focus", "recovery", "--seeds", "500")
 
 
 def long_sim(session: Session) -> None:
     if build(session, "release"):
-        simulate(session, "12,500 more simulator seeds", "release", "--first", "2501", "--seeds", "12500")
+        simulate(session, "14,000 more simulator seeds", "release", "--first", "1001", "--seeds", "14000")
         simulate(session, "5,000 simulator seeds with a remote site", "release", "--focus", "standby", "--seeds", "5000")
         simulate(session, "5,000 simulator seeds with failsafe mode", "release", "--focus", "failsafe", "--seeds", "5000")
         simulate(session, "2,000 simulator seeds with a remote site and poolers", "release", "--focus", "standby", "--poolers", "--seeds", "2000")
