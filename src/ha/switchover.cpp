@@ -226,7 +226,8 @@ void Core::Impl::refuse_switchover(const std::string& candidate, const std::stri
 }
 
 bool Core::Impl::switchover_duty() {
-  if (tenure.planned_stop && under_way<StopPg>()) {  // before_stop can take long, and the stop cannot be revoked
+  // before_stop can take long, and the stop cannot be revoked. A reading from before its end still shows the server running.
+  if (tenure.planned_stop && (under_way<StopPg>() || pg().measured_at < given.local_done_at)) {
     d.state = "stopping for a switchover";
     return true;
   }
