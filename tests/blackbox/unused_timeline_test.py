@@ -46,7 +46,10 @@ def check_all_follow(cluster, leader):
         wait_until("writes flow", 30, lambda: journal.count("ok") >= 5)
     journal.verify().check(at_least=5)
     cluster.wait_same_everywhere()
-    assert "running pg_rewind" not in cluster.run("logs", "--name", cluster.name, "-n", "2000").out
+    log = cluster.run("logs", "--name", cluster.name, "-n", "2000").out
+    assert "removing unused timeline history files" in log
+    assert "running pg_rewind" not in log
+    assert "excluding this member from elections" not in log, "this precedes every replacement of existing data"
 
 
 @pytest.mark.parametrize("state", ["running", "stopped"])
@@ -57,8 +60,8 @@ def test_a_replica_follows_the_next_leader(fresh, state):
         switch_over(fresh, candidate)
     else:
         fresh.act("stop", member.name)
-        switch_over(fresh, candidate)
         abandon_timeline_2(fresh, member)
+        switch_over(fresh, candidate)
         fresh.act("start", member.name)
     check_all_follow(fresh, candidate)
 
