@@ -151,6 +151,7 @@ wire::NodeStatus make_status(const StatusInput& in) {
   own.situation_name = name_of(in.standing.situation);
   own.cannot_reach_leader = in.standing.cannot_reach_leader;
   own.config_revision = in.config_revision;
+  own.config_pending = in.cluster != nullptr && in.cluster->config && in.cluster->config->mod != in.config_revision;
   status.pgdba = own;
   if (status.role == model::Role::standby_leader) describe_remote_source(in, status);
   return status;

@@ -29,9 +29,9 @@ Outcome<std::unique_ptr<ClusterAction>> ClusterAction::begin(Context& context, c
   return out;
 }
 
-std::optional<Sight> ClusterAction::wait_until(const std::function<bool(const Sight&)>& holds, BootTime deadline) {
+std::optional<Sight> ClusterAction::wait_until(const std::function<bool(const Sight&)>& holds, BootTime deadline, Duration patience) {
   for (;;) {
-    Sight sight = look_again(200ms);
+    Sight sight = look_again(patience);
     if (holds(sight)) return sight;
     if (context.loop.now() >= deadline) return std::nullopt;
     std::this_thread::sleep_for(25ms);

@@ -8,6 +8,7 @@
 #include "ops/action.h"
 #include "ops/config_check.h"
 #include "ops/move.h"
+#include "ops/restart_pending.h"
 #include "ops/restart_plan.h"
 #include "ops/restart_updates.h"
 #include "wire/patroni_rest.h"
@@ -236,35 +237,6 @@ Done restart_as_planned(ClusterAction& action, const MembersOptions& options, co
   return rest;
 }
 
-// Members that run Patroni report no revision.
-bool have_same_configuration(const Sight& sight) {
-  int64_t seen = 0;
-  for (const MemberSight& member : sight.members) {
-    if (!member.status || !member.status->pgdba || member.status->state != model::PgState::running) continue;
-    const int64_t revision = member.status->pgdba->config_revision;
-    if (revision != 0 && seen != 0 && revision != seen) return false;
-    seen = std::max(seen, revision);
-  }
-  return true;
-}
-
-// A setting that was changed a moment ago waits on all members or on none, and they do not say so at the same time.
-void wait_for_words(ClusterAction& action) {
-  const auto all_wait = [](const Sight& sight) {
-    return std::ranges::all_of(sight.members, [](const MemberSight& m) {
-      return !m.status || m.status->state != model::PgState::running || m.pending_restart.value_or(false);
-    });
-  };
-  if (all_wait(action.before)) return;
-  action.progress().say("checking for pending restarts (up to 3 s)");
-  auto sight = action.wait_until(all_wait, action.context.loop.after(3s));
-  action.before = sight ? *sight : action.look_again();
-  if (sight || have_same_configuration(action.before)) return;
-  action.progress().say("waiting for all members to load the configuration (up to 30 s)");
-  sight = action.wait_until(have_same_configuration, action.context.loop.after(30s));
-  action.before = sight ? *sight : action.look_again();
-}
-
 // With one replica away already, the restart of another one may leave the leader without any.
 void warn_of_missing(ClusterAction& action, const std::vector<std::string>& names) {
   if (action.before.standby_cluster()) return;
@@ -286,6 +258,19 @@ void warn_of_waiting(ClusterAction& action) {
   };
   if (action.wait_until(none_waits, action.context.loop.after(3s))) return;
   action.progress().warn(fmt::format("a restart is still pending on {}: pgdba cluster restart{} --pending", join(names, ", "), action.target.flag()));
+}
+
+// `unchecked` did not report in time whether they need a restart.
+Done check_nothing_was_missed(const ClusterAction& action, MembersOptions options, std::vector<std::string> unchecked,
+                              const std::vector<std::string>& restarted) {
+  if (unchecked.empty()) return Exit::done;
+  options.pending = false;
+  const std::vector<std::string> selected = chosen(action, options, true).value_or(unchecked);
+  std::erase_if(unchecked, [&](const std::string& name) { return std::ranges::count(selected, name) == 0 || std::ranges::count(restarted, name) > 0; });
+  if (unchecked.empty()) return Exit::done;
+  return give_up(restarted.empty() || action.progress().dry_run() ? Exit::timed_out : Exit::partly,
+                 fmt::format("could not determine whether a restart is pending on {}: the current configuration was not confirmed within 30 s", join(unchecked, ", ")),
+                 action.status_command());
 }
 
 std::string restart_question(const RestartPlan& plan) {
@@ -326,7 +311,7 @@ Done restart_with_report(Context& context, const MembersOptions& options, Restar
   auto begun = ClusterAction::begin(context, options.target);
   if (!begun) return tl::unexpected(begun.error());
   ClusterAction& action = **begun;
-  if (options.pending) wait_for_words(action);
+  std::vector<std::string> unchecked = options.pending ? await_restart_reports(action) : std::vector<std::string>();
   PendingUpdates updates(action, options, report);
   auto names = chosen(action, options, true);
   if (!names) return tl::unexpected(names.error());
@@ -352,7 +337,8 @@ Done restart_with_report(Context& context, const MembersOptions& options, Restar
     context.progress.restart_clock();
     if (auto done = apply_restarts(action, options, updates, *names); !done) return tl::unexpected(done.error());
   }
-  return updates.verify().map([] { return Exit::done; });
+  if (auto verified = updates.verify(); !verified) return tl::unexpected(verified.error());
+  return check_nothing_was_missed(action, options, std::move(unchecked), *names);
 }
 
 Done reload(Context& context, const MembersOptions& options) {

@@ -68,6 +68,7 @@ void write_pgdba(JsonWriter& w, const PgdbaStatus& p) {
   if (p.no_data) w.boolean("no_data", true);
   if (p.wal_in_doubt) w.boolean("wal_in_doubt", true);
   if (p.config_revision != 0) w.integer("config_revision", p.config_revision);
+  if (p.config_pending) w.boolean("config_pending", true);
   if (!p.situation.empty()) w.text("situation", p.situation);
   if (!p.situation_name.empty()) w.text("situation_name", p.situation_name);
   if (p.cannot_reach_leader) w.boolean("cannot_reach_leader", true);
@@ -119,6 +120,7 @@ std::optional<PgdbaStatus> pgdba_of(const js::object& parent) {
   p.no_data = true_of(*object, "no_data");
   p.wal_in_doubt = true_of(*object, "wal_in_doubt");
   p.config_revision = integer_of(*object, "config_revision").value_or(0);
+  p.config_pending = true_of(*object, "config_pending");
   p.situation_name = text_of(*object, "situation_name").value_or("");
   p.cannot_reach_leader = true_of(*object, "cannot_reach_leader");
   p.situation = text_of(*object, "situation").value_or("");

@@ -88,6 +88,7 @@ struct PgdbaStatus {
   std::optional<int64_t> support_ms{};
   std::string situation_name{};             // see docs/states.md
   bool cannot_reach_leader = false;         // connections to the leader's PostgreSQL fail
+  bool config_pending = false;              // etcd has a newer dynamic configuration than config_revision
   bool operator==(const PgdbaStatus&) const = default;
 };
 

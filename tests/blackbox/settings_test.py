@@ -1,4 +1,7 @@
 """Settings with which nodes did not come back: those that no standby may have smaller than its primary."""
+import time
+
+from harness.processes import paused
 from harness.traffic import traffic
 from harness.waiting import wait_until
 
@@ -56,6 +59,21 @@ def test_a_standby_whose_replay_is_paused_for_a_setting_restarts_by_itself(clust
     wait_until("every standby replays again", 90,
                lambda: all(node.sql("select count(*) from after_restart")[0] == "1" for node in cluster.nodes.values()))
     assert connections(cluster) == {"140"}
+
+
+def test_a_member_that_responds_late_is_restarted_too(cluster):
+    leader, (late, other) = cluster.primary(), cluster.replicas()
+    agent = late.agent().pid
+    with cluster.popen("cluster", "restart", "--pending", "--name", cluster.name, "--yes") as restart:
+        assert "checking for pending restarts" in restart.stderr.readline()
+        with paused(agent):
+            with paused(restart.pid):
+                assert leader.rest("/config", "PATCH", {"postgresql": {"parameters": {"max_connections": 150}}})[0] == 200
+                wait_until("the other members need a restart", 30, lambda: all("pending_restart" in node.rest("/patroni")[1] for node in (leader, other)))
+            time.sleep(1)
+        error = restart.communicate(timeout=120)[1]
+    assert restart.returncode == 0, error
+    assert connections(cluster) == {"150"}
 
 
 def test_a_member_that_was_away_has_the_new_settings(cluster):

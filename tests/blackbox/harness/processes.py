@@ -1,5 +1,6 @@
 """Processes as /proc shows them, without asking the product. A process belongs to a cluster when its command line, its working
 directory or its executable's arguments name the cluster's folder, or when it descends from such a process."""
+import contextlib
 import dataclasses
 import os
 import signal
@@ -34,6 +35,15 @@ class Process:
 
     def kill(self):
         return self.send(signal.SIGKILL)
+
+
+@contextlib.contextmanager
+def paused(pid):
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
 
 
 def read(pid):
