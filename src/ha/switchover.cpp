@@ -4,7 +4,8 @@
 // compares the switchover key, or we set that key to `aborted` by compare-and-swap first and only then start again (S1).
 // Order: checks, CHECKPOINT while traffic flows, publish, poolers prepare and drain, fast stop (only if it fits the time that
 // poolers hold, S3), shutdown LSN, the candidate takes the lock. The stop of a leader's agent goes the same way, except that
-// nothing calls it off: what is still open after the grace ends with the server.
+// nothing calls it off: what is still open after the grace ends with the server. Open transactions do not cancel a request
+// with terminate_clients either.
 #include <algorithm>
 #include <tuple>
 #include <fmt/format.h>
@@ -154,11 +155,16 @@ bool Core::Impl::drain() {
     return !abort_switchover(refusal);
   }
   if (auto waits_for = undrained_pooler(grace_over)) {
-    if (!grace_over || !orders.shutdown) {
+    // A transaction that a pooler interrupts can be recovered, unlike one that the shutdown terminates.
+    const BootTime until = grace_ends + (draining.terminate_clients && !orders.shutdown ? waits::kPoolersTerminate : Duration{});
+    if (now < until) {
+      release_commits();
+      wake(grace_over ? until : grace_ends);
+      return true;
+    }
+    if (!orders.shutdown && !draining.terminate_clients) {
       const std::string& clients = c().poolers.at(*waits_for).value.blocked_by;
-      if (grace_over) abort_switchover(fmt::format("transactions were still open after the grace period, through pooler {}{}{}", *waits_for, clients.empty() ? "" : ": ", clients));
-      else release_commits();
-      wake(grace_ends);
+      abort_switchover(fmt::format("transactions were still open after the grace period, through pooler {}{}{}", *waits_for, clients.empty() ? "" : ": ", clients));
       return true;
     }
   }
@@ -334,7 +340,9 @@ void Core::Impl::begin_switchover(const std::string& candidate, bool by_failover
   }
   draining.grace = std::max(v->drain_timeout.value_or(b.switchover_grace), waits::kPoolersHold);
   if (candidate != self.name) s.notice_ms = to_ms(waits::kPoolersPrepare);  // no connection outlives a restart
+  draining.terminate_clients = by_failover_key && c().failover->value.terminate_clients;
   s.hold_ms = s.notice_ms + to_ms(draining.grace + b.fast_stop + waits::kHoldAfterStop);
+  if (draining.terminate_clients) s.hold_ms += to_ms(waits::kPoolersTerminate);
   draining.poolers.clear();
   for (const auto& [id, pooler] : c().poolers) draining.poolers.insert(id);
   draining.since = now;

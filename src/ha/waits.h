@@ -42,14 +42,15 @@ static_assert(kLongestConfirmation < kElection);
 inline constexpr Duration kCandidateCatchesUp = 3s;  // to where the primary was; as long as a stop may send the rest
 inline constexpr Duration kPoolersPrepare =
     200ms;  // they connect to the candidate; then all begin to hold at the same time
-inline constexpr Duration kPoolersHold = 500ms;          // they say so within milliseconds; no drain is shorter
-inline constexpr Duration kSwitchoverBeginsAgain = 5s;   // after its first drain; each one stalls all clients
-inline constexpr Duration kCandidateTakesLock = 3s;      // then the old primary starts again
-inline constexpr Duration kRequestedCandidate = 5s;      // without a leader; then the request is refused
-inline constexpr Duration kOrderedStop = 60s;            // a fast stop that a person has asked for
-inline constexpr Duration kHoldAfterStop = 2s;           // poolers hold for so long beyond the drain and the stop
-inline constexpr Duration kArchiveCommand = 1s;          // then a former primary that writes wait for stops archiving
-inline constexpr Duration kScheduleOverdue = 15s;        // and the lease time; then a scheduled switchover is dropped
+inline constexpr Duration kPoolersHold = 500ms;         // they say so within milliseconds; no drain is shorter
+inline constexpr Duration kPoolersTerminate = 3s;       // after the drain timeout, to interrupt transactions on request
+inline constexpr Duration kSwitchoverBeginsAgain = 5s;  // after its first drain; each one stalls all clients
+inline constexpr Duration kCandidateTakesLock = 3s;     // then the old primary starts again
+inline constexpr Duration kRequestedCandidate = 5s;     // without a leader; then the request is refused
+inline constexpr Duration kOrderedStop = 60s;           // a fast stop that a person has asked for
+inline constexpr Duration kHoldAfterStop = 2s;          // poolers hold for so long beyond the drain and the stop
+inline constexpr Duration kArchiveCommand = 1s;         // then a former primary that writes wait for stops archiving
+inline constexpr Duration kScheduleOverdue = 15s;       // and the lease time; then a scheduled switchover is dropped
 inline constexpr Duration kSwitchoverBeforePause = 60s;  // it is carried out to its end for so long
 
 // ---- an agent that is told to end -----------------------------------------------------------------------------------

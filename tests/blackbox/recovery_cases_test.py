@@ -2,10 +2,12 @@
 import contextlib
 import os
 import signal
+import subprocess
 import time
 
 import pytest
 
+from harness.processes import paused
 from harness.waiting import wait_until
 from harness.wire import SYNC, TERMINATE, Failed, Wire, bind, execute, parse, query
 from lossy_cluster import TO_POOLER, TO_SERVER, lossy_cluster
@@ -215,6 +217,23 @@ def test_only_a_forced_switchover_interrupts_a_transaction(lossy, pooler, client
     cluster.run("cluster", "switchover", "--name", cluster.name, "--yes", "--terminate-clients")
     client.sql("commit")
     assert cluster.primary() is not old and written(lossy) == 1 and outcomes(pooler) == {"replayed": 1}
+    cluster.wait_healthy()
+
+
+def test_a_forced_switchover_waits_for_a_slow_pooler(lossy, pooler, client):
+    cluster, old = lossy.cluster, lossy.cluster.primary()
+    client.sql(f"begin; {WRITE}")
+    with cluster.popen("cluster", "switchover", "--name", cluster.name, "--yes", "--terminate-clients") as switchover:
+        endpoint = "--endpoints=" + cluster.etcd_endpoints()[0]
+        registration = ["etcdctl", endpoint, "get", "--prefix", f"/service/{cluster.name}/pgdba/pooler/"]
+        wait_until("the pooler reports the open transaction", 60, lambda: b"holding" in subprocess.check_output(registration))
+        with paused(pooler.pid):
+            time.sleep(2.2)  # beyond the drain timeout
+        error = switchover.communicate(timeout=60)[1]
+    assert switchover.returncode == 0, error
+    client.sql("commit")
+    assert cluster.primary() is not old and written(lossy) == 1 and outcomes(pooler) == {"replayed": 1}
+    assert pooler.logged().count("holding new transactions") == 1
     cluster.wait_healthy()
 
 

@@ -112,6 +112,7 @@ struct Draining {
   BootTime since{};                            // it was published
   std::pair<model::Revision, BootTime> first;  // the request that it was published for, and when for the first time
   Duration grace{};                            // so long transactions may go on
+  bool terminate_clients = false;              // open transactions do not cancel the switchover
   std::set<std::string> poolers;               // registered then
   BootTime offered_at{};                       // postgres is stopped, and the candidate may take the lock
 };

@@ -69,6 +69,35 @@ TEST(Switchover, is_called_off_when_transactions_last_too_long) {
   )");
 }
 
+void request_terminating_switchover(Rig& rig) {
+  rig.on("asked to lead, terminating clients", [](Rig& target, const std::string& who) {
+    target.events.at("asked to lead")(target, who);
+    target.etcd.failover->value.terminate_clients = true;
+  });
+  rig.run("p: is there\nb: asked to lead, terminating clients\np: holds");
+}
+
+TEST(Switchover, waits_for_a_pooler_that_is_slow_to_terminate_its_clients) {
+  Rig a("a");
+  request_terminating_switchover(a);
+  expect_story(a, R"(
+    wait 4s
+    p: has drained
+    > stop_pg fast: switchover to b
+    > writes switchover stopped: stopped at 0/1040; b may take the lock
+  )");
+}
+
+TEST(Switchover, terminates_the_transactions_that_a_pooler_leaves_open) {
+  Rig a("a");
+  request_terminating_switchover(a);
+  expect_story(a, R"(
+    wait 5s
+    > stop_pg fast: switchover to b
+    > writes switchover stopped: stopped at 0/1040; b may take the lock
+  )");
+}
+
 // One open transaction stalled all other clients for as long as it lasted, and the primary moved long after the command
 // had failed.
 TEST(Switchover, is_given_up_when_transactions_outlast_three_drains) {
