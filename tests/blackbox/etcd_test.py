@@ -2,20 +2,20 @@
 import base64
 import contextlib
 import json
-import signal
 import time
 import urllib.request
 
 import pytest
 
 from harness.journal import Journal
+from harness.processes import paused
 from harness.waiting import wait_until
 
 pytestmark = pytest.mark.short_lease
 
 
-def ask_etcd(cluster, path, **body):
-    request = urllib.request.Request(cluster.etcd_endpoints()[0] + path, json.dumps(body).encode(), {"Content-Type": "application/json"})
+def ask_etcd(endpoint, path, **body):
+    request = urllib.request.Request(endpoint + path, json.dumps(body).encode(), {"Content-Type": "application/json"})
     with urllib.request.urlopen(request, timeout=10) as answer:
         return json.load(answer)
 
@@ -31,29 +31,19 @@ def started(node):
     return node.sql("select pg_postmaster_start_time(), timeline_id from pg_control_checkpoint()")
 
 
-@contextlib.contextmanager
-def delayed(process, seconds):
-    """The process notices what happens in the block this much later, as on a busy host."""
-    if seconds:
-        process.send(signal.SIGSTOP)
-    try:
-        yield
-        time.sleep(seconds)
-    finally:
-        process.send(signal.SIGCONT)
-
-
 @pytest.mark.parametrize("agent_delay", [0, 0.4])
 def test_the_lock_is_taken_back_when_etcd_ends_a_renewed_lease(cluster, agent_delay):
     """etcd 3.4.23 did, after its leader had been stalled: the primary stopped, and another one was elected, for nothing."""
     leader = cluster.primary()
     before, since = keys(cluster), started(leader)
+    etcd, agent = cluster.etcd_endpoints()[0], leader.agent().pid  # these scan all processes, which must not extend the delay
     with Journal(cluster.endpoints) as journal:
         wait_until("some writes before", 30, lambda: journal.count("ok") >= 20)
-        leases = ask_etcd(cluster, "/v3/lease/leases")["leases"]
-        with delayed(leader.agent(), agent_delay):
+        leases = ask_etcd(etcd, "/v3/lease/leases")["leases"]
+        with paused(agent) if agent_delay else contextlib.nullcontext():
             for lease in leases:
-                ask_etcd(cluster, "/v3/lease/revoke", ID=lease["ID"])
+                ask_etcd(etcd, "/v3/lease/revoke", ID=lease["ID"])
+            time.sleep(agent_delay)
         wait_until("there is another leader key", 20, lambda: keys(cluster).get("leader", before["leader"]) != before["leader"])
         now = time.monotonic()
         wait_until("writes flow", 20, lambda: journal.acknowledged_since(now))
@@ -68,9 +58,10 @@ def test_a_full_etcd_stops_nobody(cluster):
     """Puts were refused (alarm NOSPACE), so every primary stopped at the end of its lease, and nobody could be elected."""
     leader = cluster.primary()
     since = started(leader)
-    member = ask_etcd(cluster, "/v3/maintenance/status")["header"]["member_id"]
+    etcd = cluster.etcd_endpoints()[0]
+    member = ask_etcd(etcd, "/v3/maintenance/status")["header"]["member_id"]
     ttl = json.loads(keys(cluster)["config"][0])["ttl"]
-    ask_etcd(cluster, "/v3/maintenance/alarm", action="ACTIVATE", memberID=member, alarm="NOSPACE")
+    ask_etcd(etcd, "/v3/maintenance/alarm", action="ACTIVATE", memberID=member, alarm="NOSPACE")
     try:
         with Journal(cluster.endpoints) as journal:
             full = time.monotonic()
@@ -86,7 +77,7 @@ def test_a_full_etcd_stops_nobody(cluster):
 
 def test_status_names_an_etcd_that_ends_renewed_leases(cluster):
     """Debian 12's 3.4.23 does; a primary that loses its lock for nothing should not be a riddle."""
-    version = ask_etcd(cluster, "/v3/maintenance/status")["version"]
+    version = ask_etcd(cluster.etcd_endpoints()[0], "/v3/maintenance/status")["version"]
     if tuple(int(part) for part in version.split("-")[0].split(".")) >= (3, 4, 31):
         pytest.skip(f"needs etcd older than 3.4.31; this is {version}")
     told = " ".join(cluster.status()["etcd_notes"])
