@@ -14,6 +14,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).parent))
 from harness import ports, tree  # noqa: E402
 from harness.booted import Booted, install_package, own_control_group, tree_for  # noqa: E402
 from harness.cluster import PROGRAM, Cluster, destroy, fresh_folder  # noqa: E402
+from harness.failure_logs import notable_lines  # noqa: E402
 from harness.lan import Server, Switch  # noqa: E402
 
 # As root everything also has to work as root; as an ordinary user there is one way. `nobody` exists everywhere, owns nothing
@@ -25,6 +26,14 @@ _numbers = itertools.count(1)
 def profile_of(request):
     """The 10 s lease survives a loaded machine. Tests that wait for a lease to expire are marked to get the 3 s one."""
     return "fast" if request.node.get_closest_marker("short_lease") else "standard"
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(call):
+    report = (yield).get_result()
+    for cluster in Cluster.instances if report.failed else ():
+        if lines := notable_lines(cluster.data_dir, call.start):
+            report.sections.append((f"log of cluster {cluster.name}", "\n".join(lines)))
 
 
 @pytest.fixture(scope="session")
@@ -125,17 +134,17 @@ def fresh(make_cluster):
 
 
 class Shared:
-    """One cluster for the tests of a file."""
+    """One cluster for the tests of a file. It is replaced when a test needs another lease time."""
 
-    def __init__(self, profile):
-        self.profile = profile
+    def __init__(self):
         self.cluster = None
         self.cleanup = contextlib.ExitStack()
 
-    def get(self):
-        if self.cluster is None:
+    def get(self, profile="standard"):
+        if self.cluster is None or self.cluster.profile != profile:
+            self.drop()
             offset = self.cleanup.enter_context(ports.offset())
-            cluster = Cluster(fresh_folder(), offset=offset, name=f"s{os.getpid()}-{next(_numbers)}", profile=self.profile)
+            cluster = Cluster(fresh_folder(), offset=offset, name=f"s{os.getpid()}-{next(_numbers)}", profile=profile)
             self.cleanup.callback(destroy, cluster)
             cluster.up()
             cluster.wait_healthy()
@@ -156,16 +165,16 @@ class Shared:
 
 
 @pytest.fixture(scope="module")
-def _shared(program, request):
-    shared = Shared(profile_of(request))
+def _shared(program):
+    shared = Shared()
     yield shared
     shared.drop()
 
 
 @pytest.fixture
-def cluster(_shared):
+def cluster(_shared, request):
     """A healthy three-node cluster, shared by the tests of one file. It must be healthy again after each test."""
-    yield _shared.get()
+    yield _shared.get(profile_of(request))
     _shared.check_recovered()
 
 

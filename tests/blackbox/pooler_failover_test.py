@@ -24,8 +24,6 @@ from harness.client import Session, Unreachable, ask
 from harness.traffic import Traffic, traffic, wait_reads_on_replicas
 from harness.waiting import wait_until
 
-pytestmark = pytest.mark.short_lease  # many tests wait for the leader's lease to expire
-
 POOL = 20  # default_pool_size of the file that `up` writes: so many transactions can be in flight
 
 
@@ -244,35 +242,6 @@ def test_a_switchover_does_not_wait_for_busy_sessions(cluster, folder):
         assert kept == {attempt for writer in writers for attempt in writer.written}
 
 
-@pytest.mark.parametrize("hold, wait, text", [(4, 30, r"no primary is available: .* \(failover_hold_timeout\)"), (30, 4, "query_wait_timeout")])
-def test_the_shorter_limit_ends_the_wait_for_a_leader(cluster, folder, hold, wait, text):
-    settings = dict(failover_hold_timeout=hold, query_wait_timeout=wait, query_wait_notify=1)
-    with another_pooler(cluster, folder, **settings) as endpoints, contextlib.ExitStack() as clients:
-        known = clients.enter_context(psycopg.connect(endpoints.conninfo(), autocommit=True))
-        known.execute("select 1")
-        notices = []
-        known.add_notice_handler(lambda notice: notices.append(notice.message_primary))
-        frozen = [cluster.etcd("etcd1"), cluster.etcd("etcd2")]
-        for process in frozen:
-            process.send(signal.SIGSTOP)
-        try:
-            wait_until("nobody leads", 30, lambda: not cluster.primaries())
-            began = time.monotonic()
-            with pytest.raises(psycopg.OperationalError) as told:
-                known.execute("select 1")
-            waited = time.monotonic() - began
-            # A login needs no leader; its first statement does.
-            early = psycopg.connect(endpoints.conninfo(), autocommit=True)
-        finally:
-            for process in frozen:
-                process.send(signal.SIGCONT)
-        assert re.search(text, str(told.value)) and known.broken, told.value  # the SQLSTATE, which psycopg loses: unit_pool
-        assert waited >= 4, waited
-        assert len(notices) == 1 and "no primary is available (" in notices[0] and "is queued for at most 4 s" in notices[0], notices
-        early.close()
-    cluster.wait_healthy()
-
-
 def test_postmaster_killed_costs_only_what_was_in_flight(cluster):
     with traffic(cluster, "postmaster killed") as journal:
         cluster.primary().postmaster().kill()
@@ -287,36 +256,6 @@ def test_node_lost_costs_only_what_was_in_flight(cluster):
         journal.settle()
         assert len(journal.errors()) <= POOL and journal.refusals == 0
         cluster.act("start", old.name)
-
-
-@pytest.mark.parametrize("which", ["postgres", "agent", "node"])
-def test_primary_frozen_beyond_its_lease(cluster, which):
-    with traffic(cluster, f"{which} frozen") as journal:
-        old = cluster.primary()
-        frozen = {"postgres": lambda: processes.descendants(old.postmaster().pid), "agent": lambda: [old.agent()],
-                  "node": old.processes}[which]()
-        for process in sorted(frozen, key=lambda process: process.started):
-            process.send(signal.SIGSTOP)
-        try:
-            time.sleep(cluster.ttl + 1.5)
-            if which != "postgres":  # a frozen postgres alone is noticed by its agent, in its own time
-                journal.settle()
-        finally:
-            for process in frozen:
-                process.send(signal.SIGCONT)
-        journal.settle()
-        assert len(journal.errors()) <= POOL
-
-
-def test_etcd_without_quorum_and_back(cluster):
-    with traffic(cluster, "etcd away") as journal:
-        for name in ("etcd1", "etcd2"):
-            cluster.act("stop", name)
-        time.sleep(cluster.ttl * 2)
-        for name in ("etcd1", "etcd2"):
-            cluster.act("start", name)
-        journal.settle()
-        assert len(journal.errors()) <= POOL
 
 
 # What clients keep.
@@ -604,25 +543,6 @@ def test_superusers_log_in_too_and_the_leader_mends_the_lookup_of_an_older_build
     assert ask(role.conninfo(), "select current_user", 10) == ("chief",)
 
 
-def test_known_role_logs_in_while_there_is_no_leader(cluster):
-    role = fresh_role(cluster, "early", "bird")
-    assert ask(role.conninfo(), "select current_user", 10) == ("early",)
-    frozen = [cluster.etcd("etcd1"), cluster.etcd("etcd2")]
-    for process in frozen:
-        process.send(signal.SIGSTOP)
-    try:
-        wait_until("nobody leads", 20, lambda: not cluster.primaries())
-        began = time.monotonic()
-        session = Session(role.conninfo(), 10)
-        print(f"\nlogin without a leader: {time.monotonic() - began:.3f} s")
-    finally:
-        for process in frozen:
-            process.send(signal.SIGCONT)
-    assert session.query("select current_user", 60).value == "early"
-    session.close()
-    cluster.wait_healthy()
-
-
 # The process itself.
 
 def test_pooler_killed_is_restarted(cluster):
@@ -690,3 +610,87 @@ def test_up_gives_an_older_cluster_its_pooler(make_cluster):
     assert ask(role.conninfo(), "select current_user", 10) == ("app",)
     cluster.run("up", "--name", cluster.name)  # adopts
     cluster.purge()
+
+
+# The leader's lease expires.
+
+@pytest.mark.short_lease
+@pytest.mark.parametrize("hold, wait, text", [(4, 30, r"no primary is available: .* \(failover_hold_timeout\)"), (30, 4, "query_wait_timeout")])
+def test_the_shorter_limit_ends_the_wait_for_a_leader(cluster, folder, hold, wait, text):
+    settings = dict(failover_hold_timeout=hold, query_wait_timeout=wait, query_wait_notify=1)
+    with another_pooler(cluster, folder, **settings) as endpoints, contextlib.ExitStack() as clients:
+        known = clients.enter_context(psycopg.connect(endpoints.conninfo(), autocommit=True))
+        known.execute("select 1")
+        notices = []
+        known.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        frozen = [cluster.etcd("etcd1"), cluster.etcd("etcd2")]
+        for process in frozen:
+            process.send(signal.SIGSTOP)
+        try:
+            wait_until("nobody leads", 30, lambda: not cluster.primaries())
+            began = time.monotonic()
+            with pytest.raises(psycopg.OperationalError) as told:
+                known.execute("select 1")
+            waited = time.monotonic() - began
+            # A login needs no leader; its first statement does.
+            early = psycopg.connect(endpoints.conninfo(), autocommit=True)
+        finally:
+            for process in frozen:
+                process.send(signal.SIGCONT)
+        assert re.search(text, str(told.value)) and known.broken, told.value  # the SQLSTATE, which psycopg loses: unit_pool
+        assert waited >= 4, waited
+        assert len(notices) == 1 and "no primary is available (" in notices[0] and "is queued for at most 4 s" in notices[0], notices
+        early.close()
+    cluster.wait_healthy()
+
+
+@pytest.mark.short_lease
+@pytest.mark.parametrize("which", ["postgres", "agent", "node"])
+def test_primary_frozen_beyond_its_lease(cluster, which):
+    with traffic(cluster, f"{which} frozen") as journal:
+        old = cluster.primary()
+        frozen = {"postgres": lambda: processes.descendants(old.postmaster().pid), "agent": lambda: [old.agent()],
+                  "node": old.processes}[which]()
+        for process in sorted(frozen, key=lambda process: process.started):
+            process.send(signal.SIGSTOP)
+        try:
+            time.sleep(cluster.ttl + 1.5)
+            if which != "postgres":  # a frozen postgres alone is noticed by its agent, in its own time
+                journal.settle()
+        finally:
+            for process in frozen:
+                process.send(signal.SIGCONT)
+        journal.settle()
+        assert len(journal.errors()) <= POOL
+
+
+@pytest.mark.short_lease
+def test_etcd_without_quorum_and_back(cluster):
+    with traffic(cluster, "etcd away") as journal:
+        for name in ("etcd1", "etcd2"):
+            cluster.act("stop", name)
+        time.sleep(cluster.ttl * 2)
+        for name in ("etcd1", "etcd2"):
+            cluster.act("start", name)
+        journal.settle()
+        assert len(journal.errors()) <= POOL
+
+
+@pytest.mark.short_lease
+def test_known_role_logs_in_while_there_is_no_leader(cluster):
+    role = fresh_role(cluster, "early", "bird")
+    assert ask(role.conninfo(), "select current_user", 10) == ("early",)
+    frozen = [cluster.etcd("etcd1"), cluster.etcd("etcd2")]
+    for process in frozen:
+        process.send(signal.SIGSTOP)
+    try:
+        wait_until("nobody leads", 20, lambda: not cluster.primaries())
+        began = time.monotonic()
+        session = Session(role.conninfo(), 10)
+        print(f"\nlogin without a leader: {time.monotonic() - began:.3f} s")
+    finally:
+        for process in frozen:
+            process.send(signal.SIGCONT)
+    assert session.query("select current_user", 60).value == "early"
+    session.close()
+    cluster.wait_healthy()

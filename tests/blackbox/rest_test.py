@@ -16,8 +16,6 @@ import pytest
 from harness.journal import Journal
 from harness.waiting import stays, wait_until
 
-pytestmark = pytest.mark.short_lease  # the tests with hostile clients last for several leases
-
 
 @pytest.mark.parametrize("path, leader, replica", [
     ("/", 200, 503), ("/primary", 200, 503), ("/leader", 200, 503), ("/read-write", 200, 503), ("/replica", 503, 200),
@@ -213,6 +211,22 @@ def test_only_a_login_from_the_same_site_changes_anything(cluster):
     cluster.wait_healthy()
 
 
+NO_OBJECT = {"empty": "", "open": "{", "list": "[]", "null": "null", "number": "7", "deep": '{"a":' * 5000, "not-utf8": "\xff\xfe"}
+
+
+@pytest.mark.parametrize("method, path, body", [
+    *[pytest.param(*request, body, id=f"{request[1][1:]}-{name}") for request in (("POST", "/switchover"), ("PATCH", "/config"))
+      for name, body in NO_OBJECT.items()],
+    pytest.param("POST", "/switchover", '{"leader": 7}', id="switchover-wrong-type"),
+    pytest.param("POST", "/switchover", '{"leader": "' + "x" * 100000 + '"}', id="switchover-long"),
+    pytest.param("PATCH", "/config", '{"ttl": ["soon"]}', id="config-wrong-type")])
+def test_bad_bodies_get_a_4xx(cluster, method, path, body):
+    before = cluster.primary().rest("/config", login=False)
+    status, _ = cluster.primary().rest(path, method, body.encode("latin-1"), {"Content-Type": "application/json"})
+    assert 400 <= status < 500, status
+    assert cluster.primary().rest("/config", login=False) == before
+
+
 # Hostile and slow clients must not delay the renewal of the lock.
 
 def hold(port, first=b"", each=b"", every=0.5, count=1, stop=None):
@@ -237,6 +251,7 @@ def hold(port, first=b"", each=b"", every=0.5, count=1, stop=None):
     return len(opened)
 
 
+@pytest.mark.short_lease  # each case lasts for several leases
 @pytest.mark.parametrize("name, options", [
     ("slow headers", {"first": b"GET /primary HTTP/1.1\r\nHost: x\r\n", "each": b"X", "count": 50}),
     ("endless body", {"first": b"PATCH /config HTTP/1.1\r\nHost: x\r\nContent-Length: 999999999999\r\n\r\n", "each": b"x" * 65536, "every": 0.01}),
@@ -259,19 +274,3 @@ def test_hostile_client_does_not_cost_the_lock(cluster, name, options):
     assert journal.count("indeterminate") + journal.count("failed") == 0
     wait_until("REST answers", 20, lambda: leader.rest("/primary", login=False)[0] == 200)
     journal.verify().check()
-
-
-NO_OBJECT = {"empty": "", "open": "{", "list": "[]", "null": "null", "number": "7", "deep": '{"a":' * 5000, "not-utf8": "\xff\xfe"}
-
-
-@pytest.mark.parametrize("method, path, body", [
-    *[pytest.param(*request, body, id=f"{request[1][1:]}-{name}") for request in (("POST", "/switchover"), ("PATCH", "/config"))
-      for name, body in NO_OBJECT.items()],
-    pytest.param("POST", "/switchover", '{"leader": 7}', id="switchover-wrong-type"),
-    pytest.param("POST", "/switchover", '{"leader": "' + "x" * 100000 + '"}', id="switchover-long"),
-    pytest.param("PATCH", "/config", '{"ttl": ["soon"]}', id="config-wrong-type")])
-def test_bad_bodies_get_a_4xx(cluster, method, path, body):
-    before = cluster.primary().rest("/config", login=False)
-    status, _ = cluster.primary().rest(path, method, body.encode("latin-1"), {"Content-Type": "application/json"})
-    assert 400 <= status < 500, status
-    assert cluster.primary().rest("/config", login=False) == before

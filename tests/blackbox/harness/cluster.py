@@ -11,6 +11,7 @@ import shutil
 import signal
 import subprocess
 import tempfile
+import weakref
 
 from . import ports, processes
 from .client import Session, Unreachable, ask
@@ -108,6 +109,8 @@ class Node:
 
 
 class Cluster:
+    instances = weakref.WeakSet()  # their logs are shown when a test fails
+
     def __init__(self, base, user=None, nodes=3, offset=0, name="test", profile="standard"):
         self.base = base  # a fresh folder with a short path, deleted by the fixture
         self.user = user  # None: whoever runs the tests
@@ -118,6 +121,7 @@ class Cluster:
         self.ttl = {"fast": 3.0, "standard": 10.0}[profile]
         self.data_dir = os.path.join(base, "data")
         self.home = os.path.join(base, "home")
+        self.instances.add(self)
         self.nodes = {}
         for number in range(nodes):
             member = f"pg-replica-{number}" if number else "pg-primary"
