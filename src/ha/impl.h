@@ -301,6 +301,7 @@ struct Core::Impl {
   [[nodiscard]] BootTime last_lease_ended() const;
   void release_lock(const std::string& why);
   [[nodiscard]] std::string why_leader_is_gone() const;
+  [[nodiscard]] bool lock_was_released() const;  // by the leader of the current term
   void try_takeover(const model::Keyed<model::Promise>& mine);
   void fetch_missing_wal(const std::string& ahead, const model::Keyed<model::Promise>& mine);
   void take_lock(Txn txn, const std::string& cause, std::optional<uint32_t> new_timeline, std::optional<model::SyncState> new_sync,

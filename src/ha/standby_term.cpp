@@ -231,7 +231,7 @@ std::string Core::Impl::why_not_standby_leader() {
   if (candidate == self.name && !lacks_wal) return {};
   if (defers && candidate != self.name && c().members.contains(candidate))
     return candidate + " was requested as the leader";
-  const bool resigned = c().released && c().released->mod > c().term->mod;
+  const bool resigned = lock_was_released();
   const auto own = own_position();
   std::set<std::string> silent = disk.record ? disk.record->members : std::set<std::string>{c().term->value.leader};
   silent.erase(self.name);

@@ -36,8 +36,7 @@ void Core::Impl::note_leader_key() {
 
 // A lease expires a whole ttl after its last renewal, so this never delays the election that follows an expiry.
 bool Core::Impl::awaits_take_back() {
-  const bool released = c().released && c().term && c().released->mod > c().term->mod;
-  if (!etcd.leaderless_since || etcd.beat_seen.first == 0 || released) return false;
+  if (!etcd.leaderless_since || etcd.beat_seen.first == 0 || lock_was_released()) return false;
   const BootTime until =
       std::min(*etcd.leaderless_since + waits::kLeaderTakesBack, etcd.beat_seen.second + b.ttl * 2 / 3);
   if (now >= until) return false;

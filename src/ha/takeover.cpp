@@ -133,10 +133,12 @@ void Core::Impl::fetch_missing_wal(const std::string& ahead, const model::Keyed<
        fmt::format("caught up with {}", ahead), TxnFor::other);
 }
 
+bool Core::Impl::lock_was_released() const { return c().released && c().term && c().released->mod > c().term->mod; }
+
 std::string Core::Impl::why_leader_is_gone() const {
   const std::string leader = c().term ? c().term->value.leader : "";
   const model::Term term = current_term();
-  if (c().released && c().term && c().released->mod > c().term->mod) return leader + " released the leader lock";
+  if (lock_was_released()) return leader + " released the leader lock";
   if (!c().leader) return fmt::format("the lease of {} ended", leader);
   const auto own = c().suspects.find(leader);
   if (own != c().suspects.end() && own->second.value.term == term) return fmt::format("PostgreSQL of {} ended unexpectedly", leader);
@@ -424,7 +426,7 @@ void Core::Impl::race_for_lock() {
   const bool polled = has_voters();
   int words = 1;
   BootTime vanished = etcd.leader_seen_at;
-  bool released = c().released && c().term && c().released->mod > c().term->mod;
+  const bool released = lock_was_released();
   bool expired = now >= last_lease_ended();
   std::string old = c().term ? c().term->value.leader : "";
   auto old_peer = v->peers.find(old);

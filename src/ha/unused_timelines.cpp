@@ -36,7 +36,8 @@ bool Core::Impl::discard_timelines(std::vector<uint32_t> unused, uint32_t wanted
   }
   if (!local_ready()) return false;
   const std::string why =
-      fmt::format("timeline {} has no local WAL and does not lead to timeline {}", fmt::join(unused, ", "), wanted);
+      fmt::format("the local timeline {} has no WAL and is not part of the history of the leader's timeline {}",
+                  fmt::join(unused, ", "), wanted);
   if (stopped()) {
     seen.since.reset();
     emit(DiscardTimelines{std::move(unused)}, why);
