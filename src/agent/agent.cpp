@@ -345,7 +345,7 @@ ha::View Agent::take_view() {
     view.completed.push_back(std::move(completion));
   }
   if (rendering_.retry_due(view.now)) render_files();
-  if (rendering_.seen_by(view.pg.measured_at)) config_shown_ = dynamic_.computed();
+  if (rendering_.seen_by(view.pg.measured_at) && !view.pg.pending_restart_outdated) config_shown_ = dynamic_.computed();
   return view;
 }
 

@@ -192,6 +192,7 @@ struct LocalPg {
   // The server runs and answers, but refuses the agent's login or query: roles, databases or connection slots are the
   // cause. Nothing suggests that the server is faulty.
   bool access_refused = false;
+  bool pending_restart_outdated = false;  // it has not been read since the parameters last changed
 };
 
 // What this member knows of its cluster, on its disk beside the data directory: all that is left when etcd's data is lost and

@@ -2,12 +2,24 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <thread>
 
 #include "base/human.h"
 #include "base/text.h"
 
 namespace pgdba::ops {
+
+namespace {
+
+constexpr Duration kThoroughLook = 2s;
+
+}  // namespace
+
+bool stopped_responding(const Sight& earlier, const MemberSight& member) {
+  const MemberSight* before = earlier.find(member.name);
+  return !member.status && before != nullptr && before->status;
+}
 
 ClusterAction::ClusterAction(Context& c, std::shared_ptr<const Deployment> found)
     : context(c), deployment(std::move(found)), target(deployment->target()), rest(c.loop, target.credentials, target.tls) {
@@ -19,7 +31,7 @@ Outcome<std::unique_ptr<ClusterAction>> ClusterAction::begin(Context& context, c
   if (!found) return tl::unexpected(found.error());
   auto out = std::make_unique<ClusterAction>(context, std::move(*found));
   // A little longer than status waits: what follows rests on it.
-  out->before = out->look_again(2s);
+  out->before = out->look_again(kThoroughLook);
   if (out->before.answers == 0) {
     std::vector<std::string> asked = out->target.endpoints();
     const std::string start = out->deployment->hints("").start_cluster;
@@ -32,7 +44,13 @@ Outcome<std::unique_ptr<ClusterAction>> ClusterAction::begin(Context& context, c
 std::optional<Sight> ClusterAction::wait_until(const std::function<bool(const Sight&)>& holds, BootTime deadline, Duration patience) {
   for (;;) {
     Sight sight = look_again(patience);
-    if (holds(sight)) return sight;
+    bool done = holds(sight);
+    // Many conditions disregard an unreachable member, which must not include one that is merely slow.
+    if (done && patience < kThoroughLook && std::ranges::any_of(sight.members, std::bind_front(stopped_responding, std::cref(before)))) {
+      sight = look_again(kThoroughLook);
+      done = holds(sight);
+    }
+    if (done) return sight;
     if (context.loop.now() >= deadline) return std::nullopt;
     std::this_thread::sleep_for(25ms);
   }

@@ -45,6 +45,9 @@ class ClusterAction {
   ClusterAction(Context& c, std::shared_ptr<const Deployment> found);
 };
 
+// Whether the member's agent responded in `earlier`, but does not now.
+bool stopped_responding(const Sight& earlier, const MemberSight& member);
+
 // 0.42 s in words for the end of a line: "; writes were unavailable for 0.42 s". Empty when it is not known.
 std::string gap_text(const client::WriteProbe* probe);
 

@@ -31,10 +31,7 @@ std::vector<std::string> members_with_outdated_reports(const Sight& earlier, con
   int64_t newest = 0;
   for (const MemberSight& member : now.members) newest = std::max(newest, loaded_revision(member));
   const auto is_outdated = [&](const MemberSight& member) {
-    if (!member.status) {
-      const MemberSight* before = earlier.find(member.name);
-      return before != nullptr && before->status.has_value();
-    }
+    if (!member.status) return stopped_responding(earlier, member);
     if (!member.status->state) return true;
     if (!is_running(member) || !member.status->pgdba) return false;
     const int64_t revision = loaded_revision(member);

@@ -1,5 +1,6 @@
 """Settings with which nodes did not come back: those that no standby may have smaller than its primary."""
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from harness.processes import paused
 from harness.traffic import traffic
@@ -74,6 +75,18 @@ def test_a_member_that_responds_late_is_restarted_too(cluster):
         error = restart.communicate(timeout=120)[1]
     assert restart.returncode == 0, error
     assert connections(cluster) == {"150"}
+
+
+def test_config_set_names_a_slow_member(cluster):
+    agent = cluster.replicas()[0].agent().pid
+    with ThreadPoolExecutor() as pool:
+        changed = pool.submit(change, cluster, 160)
+        while not changed.done():
+            with paused(agent):
+                time.sleep(1)
+            time.sleep(0.05)
+        changed.result()
+    restart_pending(cluster)
 
 
 def test_a_member_that_was_away_has_the_new_settings(cluster):

@@ -88,7 +88,8 @@ struct Observer::Impl {
   std::optional<bool> panicked;  // what the log said of the end of this incarnation
   uint64_t panicked_in = 0;
   int crashed_pid = 0;
-  bool in_a_hurry = false;  // parameters_changed()
+  uint64_t parameter_changes = 0;  // calls of parameters_changed()
+  uint64_t examined_changes = 0;   // those that learned.pending_restart reflects
   std::string not_archived;
 
   Task<void> read_data_dir(LocalPg& out, BootTime deadline);
@@ -371,15 +372,18 @@ Task<bool> Observer::Impl::outgrown(BootTime deadline) {
 }
 
 Task<void> Observer::Impl::ask_rare_things(const std::string& generation, bool in_recovery, BootTime deadline) {
-  const bool hurry = in_a_hurry && generation == server.confirmed_generation();
-  if ((loop.now() < learned.rare_asked + kRareThings && !hurry) || !db) co_return;
-  learned.rare_asked = loop.now();
-  in_a_hurry = in_a_hurry && !hurry;
+  // The postmaster signals its backends one at a time, so this one can lag behind a confirmed reload.
+  const bool reloaded = server.confirmed_generation().empty() || generation == server.confirmed_generation();
+  const uint64_t changes = reloaded ? parameter_changes : examined_changes;
+  if ((loop.now() < learned.rare_asked + kRareThings && changes == examined_changes) || !db) co_return;
   auto rows = co_await db->query(std::string(kPendingRestart), {}, deadline);
   if (!rows) {
     db.reset();
     co_return;
   }
+  learned.rare_asked = loop.now();
+  learned.pending_restart = read_pending_restart(*rows);
+  examined_changes = changes;
   auto redo = co_await db->query("SELECT redo_lsn FROM pg_control_checkpoint()", {}, deadline);
   if (!redo) {
     db.reset();
@@ -392,7 +396,6 @@ Task<void> Observer::Impl::ask_rare_things(const std::string& generation, bool i
                                      {}, deadline);
     if (failed && !failed->empty()) not_archived = failed->text(0, "last_failed_wal").value_or("");
   }
-  learned.pending_restart = read_pending_restart(*rows);
 }
 
 Task<void> Observer::Impl::ask(LocalPg& out, BootTime deadline) {
@@ -460,7 +463,7 @@ Task<void> Observer::Impl::ask(LocalPg& out, BootTime deadline) {
 Observer::Observer(Server& server) : impl_(std::make_unique<Impl>(server)) {}
 Observer::~Observer() = default;
 
-void Observer::parameters_changed() { impl_->in_a_hurry = true; }
+void Observer::parameters_changed() { ++impl_->parameter_changes; }
 
 uint64_t Observer::wal_segment_size() const { return impl_->control && *impl_->control ? (*impl_->control)->segment_size : 0; }
 
@@ -489,6 +492,7 @@ Task<LocalPg> Observer::observe(BootTime deadline) {
     out.wal_end = it.server.wal_end();  // of a primary that has written its shutdown record
   } else if (out.process == PgProcess::running) {
     co_await it.ask(out, deadline);
+    out.pending_restart_outdated = it.examined_changes != it.parameter_changes;
     if (out.answers && !out.answers->in_recovery && !out.standby_signal) it.server.put_signal_back(start);
   }
   co_return out;
