@@ -462,7 +462,8 @@ Result<void> Agent::reload() {
   settings_ = std::move(*settings);
   merge_dynamic_settings();
   distribute_settings();
-  if (load_passwords() || !local_.server().inputs().custom_conf.empty()) render_files();  // that file may have changed
+  // Rendering also makes PostgreSQL reload the files that pgdba does not write, such as certificates and postgresql.auto.conf.
+  if (load_passwords() || (core_ && !upgrade_.suspended())) render_files();
   if (server_ && !settings_.restapi.certfile.empty()) {
     if (auto loaded = server_->reload_tls(*server_options().tls); !loaded) log::error(kLog, "the REST certificate was not reloaded: {}", loaded.error().text);
   }
