@@ -125,6 +125,13 @@ void Action::watch_failover(const client::WriteProbe* probe) {
   tell(fmt::format("{} is now the leader{}", leader, gap_text(probe)));
 }
 
+bool stays_stopped_in_pause(const Sight& sight, const std::string& name) {
+  const MemberSight* member = sight.find(name);
+  if (member == nullptr || !member->status || !member->status->pause || !member->status->pgdba) return false;
+  const bool stopped = member->status->state == model::PgState::stopped || member->status->state == model::PgState::crashed;
+  return stopped && member->status->pgdba->situation_name == "paused";
+}
+
 // After `start` and `thaw`: back in means streaming and counted on by the leader, or leading.
 Outcome<void> Action::watch_return(const std::vector<std::string>& names) {
   auto deadline = context_.loop.after(from_seconds(options_.timeout_s));
@@ -145,6 +152,10 @@ Outcome<void> Action::watch_return(const std::vector<std::string>& names) {
       if (kept) tell(name + " is " + member->status->pgdba->situation);
       return leads || follows || kept;
     });
+    if (!waiting.empty() && std::ranges::all_of(waiting, std::bind_front(stays_stopped_in_pause, std::cref(full.sight)))) {
+      return give_up(Exit::partly, fmt::format("the cluster is paused, so the agent does not start PostgreSQL on {}", join(waiting, ", ")),
+                     "pgdba cluster resume" + target_.flag());
+    }
     if (!waiting.empty()) std::this_thread::sleep_for(25ms);
   }
   if (waiting.empty()) return {};

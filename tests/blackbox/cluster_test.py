@@ -5,6 +5,7 @@ import json
 import os
 import re
 import stat
+import subprocess
 
 import pytest
 import yaml
@@ -241,6 +242,20 @@ def test_pause_keeps_the_agents_hands_off(cluster):
     finally:
         cluster.run("cluster", "resume", "--name", cluster.name, "--yes")
     cluster.wait_healthy(90)
+
+
+def test_stop_in_pause_shuts_postgres_down_cleanly(cluster):
+    replica = cluster.replicas()[0]
+    controldata = os.path.join(os.path.dirname(replica.postmaster().arguments[0]), "pg_controldata")
+    cluster.run("cluster", "pause", "--name", cluster.name, "--yes")
+    try:
+        stopped = cluster.act("stop", replica.name)
+        state = subprocess.check_output([controldata, replica.data], text=True, env={"LC_ALL": "C"})
+        started = cluster.act("start", replica.name, wait=True, code=None)
+    finally:
+        cluster.run("cluster", "resume", "--name", cluster.name, "--yes")
+    assert "killed" not in stopped.err + stopped.out and "shut down in recovery" in state
+    assert started.code == 6 and "the cluster is paused" in started.err, started
 
 
 def test_switchover_and_restart_in_pause(cluster):

@@ -22,13 +22,28 @@ namespace pgdba::local {
 
 namespace {
 
+// Backends overwrite their command line with a title: "postgres: pg: checkpointer".
+bool is_postmaster(const os::ProcessStat& process) {
+  return process.name.starts_with("postgres") && !os::command_line(process.id.pid).starts_with("postgres: ");
+}
+
+// Requests a fast shutdown. False if no postmaster can respond.
+bool shut_down_postmasters(const std::vector<os::ProcessStat>& processes) {
+  bool found = false;
+  for (const os::ProcessStat& process : processes) {
+    if (!is_postmaster(process) || process.frozen()) continue;
+    os::send_signal(process.id, SIGINT);
+    found = true;
+  }
+  return found;
+}
+
 Reached count(const std::vector<os::ProcessStat>& processes) {
   Reached out;
   for (const os::ProcessStat& process : processes) {
     out.pids.push_back(process.id.pid);
     if (process.name.starts_with("postgres")) {
-      // Backends overwrite their command line with a title: "postgres: pg: checkpointer".
-      (os::command_line(process.id.pid).starts_with("postgres: ") ? out.backends : out.postmasters)++;
+      (is_postmaster(process) ? out.postmasters : out.backends)++;
     } else if (process.name.starts_with("pgdba")) {
       std::string command = os::command_line(process.id.pid);
       bool guards = command.find(" guardian") != std::string::npos, pools = command.find(" pooler ") != std::string::npos;
@@ -147,8 +162,10 @@ Result<Reached> Machine::stop(const std::string& name, Duration patience) const 
     os::signal_node(mark(name), SIGCONT);
     os::wait_gone({*id}, patience);
   }
-  // The guardian and the last processes of PostgreSQL follow within moments. Without an agent nobody stops them.
+  // The guardian and the last processes of PostgreSQL follow within moments.
   Duration grace = id ? Duration(2s) : Duration(0s);
+  // PostgreSQL outlives an agent that has crashed, or that exits while the cluster is paused.
+  if (os::boot_now() < give_up && shut_down_postmasters(processes(name))) grace = patience;
   auto until = std::min(give_up, os::boot_now() + grace);
   while (!processes(name).empty() && os::boot_now() < until) std::this_thread::sleep_for(10ms);
   if (processes(name).empty()) return reached;
