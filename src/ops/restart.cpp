@@ -70,6 +70,9 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
   request.restart_pending = options.pending && !action.before.find(name)->status->pending_restart_reason.contains("server_version");
   auto answer =
       action.send(*endpoint, "POST", "/restart", wire::format_restart_request(request), from_seconds(options.timeout_s));
+  if (!answer && action.context.loop.now() >= deadline)
+    return give_up(Exit::timed_out, fmt::format("{} did not restart within {:g} s; the restart may still complete", name, options.timeout_s),
+                   action.status_command());
   if (!answer) return tl::unexpected(answer.error());
   if (answer->status >= 300)
     return give_up(answer->status < 500 ? Exit::refused : Exit::failed,
@@ -160,14 +163,15 @@ void wait_replayed(ClusterAction& action, const std::vector<std::string>& names)
   const MemberSight* leader = action.before.leader_sight();
   if (leader == nullptr || !leader->lsn) return;
   const Lsn end = *leader->lsn;
-  (void)action.wait_until(
-      [&](const Sight& sight) {
-        return std::ranges::all_of(names, [&](const std::string& name) {
-          const MemberSight* member = sight.find(name);
-          return member == nullptr || !member->status || (member->lsn && *member->lsn >= end);
-        });
-      },
-      action.context.loop.after(10s));
+  const auto replayed = [&](const Sight& sight) {
+    return std::ranges::all_of(names, [&](const std::string& name) {
+      const MemberSight* member = sight.find(name);
+      return member == nullptr || !member->status || (member->lsn && *member->lsn >= end);
+    });
+  };
+  if (action.wait_until(replayed, action.context.loop.after(1s))) return;
+  action.progress().say("waiting for the replicas to replay the leader's new settings (up to 9 s)");
+  (void)action.wait_until(replayed, action.context.loop.after(9s));
 }
 
 // Whoever led before may have failed while others restarted: then the next leader is waited for.
@@ -246,8 +250,8 @@ void warn_of_missing(ClusterAction& action, const std::vector<std::string>& name
   }
 }
 
-// Settings may have changed again since the order was planned.
-void warn_of_waiting(ClusterAction& action) {
+// Settings may have changed again, or a standby may have restarted before it replayed a lowered value.
+Outcome<void> check_none_pending(ClusterAction& action) {
   std::vector<std::string> names;
   const auto none_waits = [&](const Sight& sight) {
     names.clear();
@@ -256,8 +260,10 @@ void warn_of_waiting(ClusterAction& action) {
     }
     return names.empty();
   };
-  if (action.wait_until(none_waits, action.context.loop.after(3s))) return;
-  action.progress().warn(fmt::format("a restart is still pending on {}: pgdba cluster restart{} --pending", join(names, ", "), action.target.flag()));
+  if (action.wait_until(none_waits, action.context.loop.after(1s))) return {};
+  action.progress().say(fmt::format("waiting for {} to clear the pending restart (up to 10 s)", join(names, ", ")));
+  if (action.wait_until(none_waits, action.context.loop.after(10s))) return {};
+  return give_up(Exit::partly, "a restart is still pending on " + join(names, ", "), fmt::format("pgdba cluster restart{} --pending", action.target.flag()));
 }
 
 // `unchecked` did not report in time whether they need a restart.
@@ -296,7 +302,6 @@ Outcome<void> apply_restarts(ClusterAction& action, const MembersOptions& option
   }
   updates.report_postgres(names);
   if (auto done = restart_as_planned(action, options, plan_restart(action.before, names, options.pending)); !done) return failed(done.error());
-  if (options.pending && options.members.empty() && options.role.empty()) warn_of_waiting(action);
   return {};
 }
 
@@ -338,6 +343,9 @@ Done restart_with_report(Context& context, const MembersOptions& options, Restar
     if (auto done = apply_restarts(action, options, updates, *names); !done) return tl::unexpected(done.error());
   }
   if (auto verified = updates.verify(); !verified) return tl::unexpected(verified.error());
+  if (options.pending && options.members.empty() && options.role.empty() && !steps.empty() && !context.progress.dry_run()) {
+    if (auto cleared = check_none_pending(action); !cleared) return tl::unexpected(cleared.error());
+  }
   return check_nothing_was_missed(action, options, std::move(unchecked), *names);
 }
 

@@ -89,6 +89,24 @@ def test_config_set_names_a_slow_member(cluster):
     restart_pending(cluster)
 
 
+def test_a_restart_that_remains_pending_is_a_failure(cluster):
+    behind = cluster.replicas()[0]
+    behind.sql("select pg_wal_replay_pause()")
+    change(cluster, 90)
+    result = cluster.run("cluster", "restart", "--pending", "--name", cluster.name, "--yes", seconds=120, code=6)
+    assert f"a restart is still pending on {behind.name}" in result.err and behind.sql("show max_connections") != ("90",)
+    restart_pending(cluster)
+    assert connections(cluster) == {"90"}
+
+
+def test_reload_makes_postgres_read_its_files(cluster):
+    nodes = cluster.nodes.values()
+    for node in nodes:
+        node.sql("alter system set temp_buffers = '9MB'")
+    cluster.run("cluster", "reload", "--name", cluster.name, "--yes")
+    wait_until("all servers have reloaded", 30, lambda: all(node.sql("show temp_buffers") == ("9MB",) for node in nodes))
+
+
 def test_a_member_that_was_away_has_the_new_settings(cluster):
     """It came back with the old ones, and could lead with them."""
     away = cluster.primary()
