@@ -31,7 +31,12 @@ Outcome<std::unique_ptr<ClusterAction>> ClusterAction::begin(Context& context, c
   if (!found) return tl::unexpected(found.error());
   auto out = std::make_unique<ClusterAction>(context, std::move(*found));
   // A little longer than status waits: what follows rests on it.
+  const BootTime timeout = context.loop.after(kThoroughLook);
   out->before = out->look_again(kThoroughLook);
+  if (out->before.answers == 0 && context.loop.now() >= timeout) {  // this host may be the one that is slow
+    context.progress.say("no member has responded; trying again (up to 6 s)");
+    out->before = out->look_again(6s);
+  }
   if (out->before.answers == 0) {
     std::vector<std::string> asked = out->target.endpoints();
     const std::string start = out->deployment->hints("").start_cluster;

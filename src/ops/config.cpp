@@ -216,7 +216,11 @@ Sight look_when_reloaded(ClusterAction& action) {
 void warn_of_pending_restart(ClusterAction& action, const Sight& seen) {
   std::vector<std::string> names;
   for (const MemberSight& member : seen.members) {
-    if (member.pending_restart.value_or(false)) names.push_back(member.name);
+    if (member.pending_restart.value_or(false)) {
+      names.push_back(member.name);
+    } else if (stopped_responding(action.before, member) || (member.status && !member.status->state)) {
+      action.progress().warn(fmt::format("could not check whether {} needs a restart: {}", member.name, action.status_command()));
+    }
   }
   if (!names.empty())
     action.progress().warn(fmt::format("takes effect after a restart of {}: pgdba cluster restart --pending", join(names, ", ")));

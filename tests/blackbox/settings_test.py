@@ -1,6 +1,6 @@
 """Settings with which nodes did not come back: those that no standby may have smaller than its primary."""
+import contextlib
 import time
-from concurrent.futures import ThreadPoolExecutor
 
 from harness.processes import paused
 from harness.traffic import traffic
@@ -78,15 +78,28 @@ def test_a_member_that_responds_late_is_restarted_too(cluster):
 
 
 def test_config_set_names_a_slow_member(cluster):
-    agent = cluster.replicas()[0].agent().pid
-    with ThreadPoolExecutor() as pool:
-        changed = pool.submit(change, cluster, 160)
-        while not changed.done():
+    slow = cluster.replicas()[0]
+    agent = slow.agent().pid
+    with cluster.popen("cluster", "config", "set", f"{NAME}=160", "--name", cluster.name, "--yes") as command:
+        assert "changes for all members" in command.stderr.readline()
+        while command.poll() is None:
             with paused(agent):
                 time.sleep(1)
             time.sleep(0.05)
-        changed.result()
+        said = command.stderr.read()
+    assert command.returncode == 0, said
+    assert f"takes effect after a restart of {', '.join(sorted(cluster.nodes))}" in said or f"could not check whether {slow.name}" in said, said
     restart_pending(cluster)
+
+
+def test_a_command_waits_when_no_member_responds_at_first(cluster):
+    with contextlib.ExitStack() as stack:
+        for agent in [node.agent() for node in cluster.nodes.values()]:
+            stack.enter_context(paused(agent.pid))
+        command = cluster.popen("cluster", "reload", "--name", cluster.name, "--yes")
+        first_line = command.stderr.readline()
+    error = command.communicate(timeout=60)[1]
+    assert command.returncode == 0 and "trying again" in first_line, first_line + error
 
 
 def test_a_restart_that_remains_pending_is_a_failure(cluster):
