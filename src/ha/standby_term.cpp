@@ -10,6 +10,7 @@
 #include <algorithm>
 
 #include "ha/impl.h"
+#include "model/tags.h"
 
 namespace pgdba::ha {
 
