@@ -12,7 +12,7 @@ namespace pgdba::ops {
 
 namespace {
 
-constexpr Duration kThoroughLook = 2s;
+constexpr Duration kSlowMemberTimeout = 2s;
 
 }  // namespace
 
@@ -31,8 +31,8 @@ Outcome<std::unique_ptr<ClusterAction>> ClusterAction::begin(Context& context, c
   if (!found) return tl::unexpected(found.error());
   auto out = std::make_unique<ClusterAction>(context, std::move(*found));
   // A little longer than status waits: what follows rests on it.
-  const BootTime timeout = context.loop.after(kThoroughLook);
-  out->before = out->look_again(kThoroughLook);
+  const BootTime timeout = context.loop.after(kSlowMemberTimeout);
+  out->before = out->look_again(kSlowMemberTimeout);
   if (out->before.answers == 0 && context.loop.now() >= timeout) {  // this host may be the one that is slow
     context.progress.say("no member has responded; trying again (up to 6 s)");
     out->before = out->look_again(6s);
@@ -46,13 +46,13 @@ Outcome<std::unique_ptr<ClusterAction>> ClusterAction::begin(Context& context, c
   return out;
 }
 
-std::optional<Sight> ClusterAction::wait_until(const std::function<bool(const Sight&)>& holds, BootTime deadline, Duration patience) {
+std::optional<Sight> ClusterAction::wait_until(const std::function<bool(const Sight&)>& holds, BootTime deadline, Duration request_timeout) {
   for (;;) {
-    Sight sight = look_again(patience);
+    Sight sight = look_again(request_timeout);
     bool done = holds(sight);
     // Many conditions disregard an unreachable member, which must not include one that is merely slow.
-    if (done && patience < kThoroughLook && std::ranges::any_of(sight.members, std::bind_front(stopped_responding, std::cref(before)))) {
-      sight = look_again(kThoroughLook);
+    if (done && request_timeout < kSlowMemberTimeout && std::ranges::any_of(sight.members, std::bind_front(stopped_responding, std::cref(before)))) {
+      sight = look_again(kSlowMemberTimeout);
       done = holds(sight);
     }
     if (done) return sight;

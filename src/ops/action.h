@@ -31,7 +31,7 @@ class ClusterAction {
     return client::observe(rest, target, std::max(patience, client::default_patience(target)));
   }
   // Looks until it holds; the last sight comes back, or nullopt at the deadline.
-  std::optional<Sight> wait_until(const std::function<bool(const Sight&)>& holds, BootTime deadline, Duration patience = 200ms);
+  std::optional<Sight> wait_until(const std::function<bool(const Sight&)>& holds, BootTime deadline, Duration request_timeout = 200ms);
   // The member of that name, or "did you mean".
   Outcome<const MemberSight*> member(const std::string& name) const;
   // Sends to one member; a refusal of its (4xx, 5xx) is an answer here, too.

@@ -151,21 +151,21 @@ Result<void> Machine::stop_supervisor() const {
   return fail(Errc::timeout, fmt::format("the supervisor (process {}) did not exit", id->pid));
 }
 
-Result<Reached> Machine::stop(const std::string& name, Duration patience) const {
+Result<Reached> Machine::stop(const std::string& name, Duration timeout) const {
   if (auto done = want(name, Want::stopped); !done) return tl::unexpected(done.error());
-  auto give_up = os::boot_now() + patience;
+  auto give_up = os::boot_now() + timeout;
   Reached reached = count(processes(name));
   auto id = supervised_.running(name);
   if (id) {
     os::send_signal(*id, SIGTERM);
     // A frozen one would never notice.
     os::signal_node(mark(name), SIGCONT);
-    os::wait_gone({*id}, patience);
+    os::wait_gone({*id}, timeout);
   }
   // The guardian and the last processes of PostgreSQL follow within moments.
   Duration grace = id ? Duration(2s) : Duration(0s);
   // PostgreSQL outlives an agent that has crashed, or that exits while the cluster is paused.
-  if (os::boot_now() < give_up && shut_down_postmasters(processes(name))) grace = patience;
+  if (os::boot_now() < give_up && shut_down_postmasters(processes(name))) grace = timeout;
   auto until = std::min(give_up, os::boot_now() + grace);
   while (!processes(name).empty() && os::boot_now() < until) std::this_thread::sleep_for(10ms);
   if (processes(name).empty()) return reached;

@@ -62,7 +62,7 @@ class Machine {
     return os::exists(supervised_.folder()) ? supervised_.write_want(name, want) : Result<void>{};
   }
   // Clean: SIGTERM to the agent (which stops its PostgreSQL), etcd or the pooler; after `patience` everything that is left dies.
-  Result<Reached> stop(const std::string& name, Duration patience) const;
+  Result<Reached> stop(const std::string& name, Duration timeout) const;
   // SIGKILL to every process of the node, as nearly at once as can be.
   Result<Reached> kill(const std::string& name) const;
   Result<Reached> freeze(const std::string& name) const;  // SIGSTOP; returns when every process stands still
