@@ -1,4 +1,4 @@
-"""failure_timeout on three servers, of which db1 is the primary. Clients write through the poolers of db2 and db3. Each test prints the write gap."""
+"""failure_timeout on three servers. Clients write through the poolers of the replicas."""
 import concurrent.futures
 import contextlib
 import itertools
@@ -8,15 +8,18 @@ import time
 
 import pytest
 
-from harness.nodes import three
-from harness.releases import write_load
-from harness.waiting import wait_until
+from harness.nodes import running_three, silent, three
+from harness.releases import wait_healthy, write_load
+from harness.sites import direct
+from harness.timing import record_time
+from harness.waiting import stays, wait_until
 from nodes_faults_test import etcdctl
-from nodes_partitions_test import ALL, POSTGRES, REST, drop
+from nodes_partitions_test import POSTGRES, REST, check_partition, drop
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
 
 TTL = 10
+LONG_TTL = 40  # outlasts a failover on a slow machine
 INCOMING = ["tcp dport { 5432, 6432, 8008 }"]
 
 
@@ -33,13 +36,34 @@ def leads_etcd(server):
     return status["header"]["member_id"] == status["leader"]
 
 
-@pytest.fixture
-def leased(servers):
-    cluster = three(servers)[1:]
-    wait_until("the replica lease is in force", 30, lambda: "failure_timeout_ms" in term(cluster[0]))
-    time.sleep(TTL / 2)  # voters wait for this long after the timeout is set
+def leader_lease(server):
+    """The state of the etcd lease that holds the leader key."""
+    return lease_state(server, etcdctl(server, "get", "-w", "json", "/service/prod/leader").json()["kvs"][0]["lease"])
+
+
+def lease_state(server, lease):
+    """`ttl` is the remaining time, or -1 after the lease has expired."""
+    return etcdctl(server, "lease", "timetolive", "-w", "json", format(lease, "x")).json()
+
+
+def primary_first(cluster):
+    """Waits until the cluster is healthy and ready for a fast failover."""
+    leader = wait_healthy(cluster[0])
+    cluster = sorted(cluster, key=lambda server: server.name != leader)
+    wait_until("the replica lease is in force", 60, lambda: "failure_timeout_ms" in term(cluster[0]))
     wait_until("the keeper has moved the etcd leader off the primary", 60, lambda: not leads_etcd(cluster[0]), every=0.5)
     return cluster
+
+
+def wait_for_voters(cluster):
+    wait_until("the replica lease is in force", 60, lambda: "failure_timeout_ms" in term(cluster[0]))
+    time.sleep(TTL / 2)  # voters wait for this long after the timeout is set
+    return cluster
+
+
+@pytest.fixture
+def leased(servers):
+    return primary_first(wait_for_voters(three(servers)[1:]))
 
 
 def wait_for_writes(journal):
@@ -58,26 +82,136 @@ def writes(cluster):
         journal.verify().check()
 
 
-@pytest.mark.parametrize("fault", ["silent", "silent_etcd_leader", "reaches_only_etcd", "accepts_no_connection"])
+@contextlib.contextmanager
+def etcd_suspended(cluster):
+    for server in cluster:
+        server.command("sh", "-ec", "kill -STOP $(pidof etcd)")
+    try:
+        yield
+    finally:
+        for server in cluster:
+            server.command("sh", "-ec", "kill -CONT $(pidof etcd)")
+
+
+@contextlib.contextmanager
+def long_etcd_lease(primary):
+    """Yields the ID of the leader's etcd lease."""
+    primary.pgdba("cluster", "config", "set", f"ttl={LONG_TTL}", "--yes")
+    try:
+        wait_until("the leader has a longer lease", 60, lambda: leader_lease(primary)["granted-ttl"] == LONG_TTL)
+        yield leader_lease(primary)["id"]
+    finally:
+        primary.pgdba("cluster", "config", "set", f"ttl={TTL}", "--yes")
+
+
+def errors(journal):
+    return [write for write in journal.snapshot() if write.outcome != "ok"]
+
+
+def in_recovery(server):
+    return direct(server, "select pg_is_in_recovery()").out == "t\n"
+
+
+def rest_status(server, path):
+    return int(server.command("curl", "-sko", "/dev/null", "-w", "%{http_code}", f"https://{server.address}:8008{path}").out)
+
+
+def check_replaced(old, other, before, cause):
+    """`before` is the number of the old primary's term."""
+    for _ in range(4):  # the old primary's member key still exists, and made it look like a replica
+        assert other.psql("select inet_server_addr()", "postgres_ro").out.strip() != old.address
+    assert rest_status(old, "/primary") == 503
+    assert old.command("env", "PGPASSFILE=/etc/pgdba/prod/pgpass", "timeout", 2, "psql", "-XAtc", "select inet_server_addr()", old.target(),
+                       code=None).out.strip() != old.address, "the old primary's pooler still serves reads"
+    current = term(other)
+    assert current["term"] == before + 1 and current["leader"] != old.name
+    wait_until(f"the history says: {cause}", 30,
+               lambda: cause in str(etcdctl(other, "get", "--print-value-only", "/service/prod/history").json()[-1]))
+
+
+def check_silent_primary(cluster):
+    """A successor acknowledges writes while the old primary's etcd lease is still valid. Returns the longest time without a write."""
+    old, other, _ = cluster
+    before = term(old)["term"]
+    with long_etcd_lease(old) as lease:
+        with silent_after_writes(cluster) as journal:
+            wait_for_writes(journal)
+            assert lease_state(other, lease)["ttl"] > 0, "the failover waited for the etcd lease"
+            check_replaced(old, other, before, "within failure_timeout")
+        wait_healthy(other)
+    assert errors(journal) == []
+    return journal.longest_gap()
+
+
+@contextlib.contextmanager
+def silent_after_writes(cluster):
+    """The primary stays silent until the journal has been verified."""
+    with contextlib.ExitStack() as fault, writes(cluster) as journal:
+        fault.enter_context(silent(cluster[0]))
+        yield journal
+
+
+class TestSharedServers:
+    @pytest.fixture(scope="class")
+    def running(self, program):
+        with running_three() as cluster:
+            yield wait_for_voters(cluster)
+
+    @pytest.fixture
+    def cluster(self, running):
+        yield primary_first(running)
+        for server in running:  # shown if the test has failed
+            print(f"--- agent of {server.name}", server.command("tail", "-n", 40, "/var/lib/pgdba/prod/log/agent.log").out, sep="\n")
+
+    def test_writes_continue_during_an_etcd_outage(self, cluster):
+        primary = cluster[0]
+        before = term(primary)["term"], primary.psql("select pg_postmaster_start_time()").out
+        with writes(cluster) as journal:
+            with etcd_suspended(cluster):
+                expired = time.monotonic() + TTL
+                wait_until("a write after the etcd lease has expired", 60, lambda: journal.acknowledged_since(expired), every=0.5)
+            wait_healthy(primary)
+        record_time("node.write_gap_without_etcd", journal.longest_gap())
+        assert errors(journal) == []
+        assert (term(primary)["term"], primary.psql("select pg_postmaster_start_time()").out) == before
+
+    def test_an_isolated_primary_acknowledges_no_write(self, cluster):
+        check_partition(cluster, "primary alone", TTL)
+
+    def test_a_silent_primary_is_replaced_before_its_etcd_lease_expires(self, cluster):
+        """A recent failover doubles the time, so bench/limits/ runs this test without the previous one."""
+        record_time("node.write_gap_with_silent_primary", check_silent_primary(cluster))
+
+    def test_a_failover_waits_for_etcd(self, cluster):
+        old, *replicas = cluster
+        with contextlib.ExitStack() as fault, writes(cluster) as journal:
+            with etcd_suspended(cluster):
+                fault.enter_context(silent(old))
+                stays("no replica is promoted", TTL / 2 + 1, lambda: all(in_recovery(server) for server in replicas), every=1)
+            wait_for_writes(journal)
+            assert term(replicas[0])["leader"] != old.name
+
+
+def test_a_silent_primary_with_the_etcd_leader_is_replaced(leased):
+    old, *others = leased
+    old.pgdba("stop", "keeper")
+    etcdctl(next(filter(leads_etcd, others)), "move-leader", format(etcd_status(old)["header"]["member_id"], "x"))
+    check_silent_primary(leased)
+
+
+@pytest.mark.short_lease  # a primary that reaches etcd turns the replica lease off unless the replicas suspect it in time
+@pytest.mark.parametrize("fault", ["reaches_only_etcd", "accepts_no_connection"])
 def test_an_unreachable_primary_is_replaced(leased, fault):
     old, *others = leased
-    if fault == "silent_etcd_leader":
-        old.pgdba("stop", "keeper")
-        etcdctl(next(filter(leads_etcd, others)), "move-leader", format(etcd_status(old)["header"]["member_id"], "x"))
-    packets = {"reaches_only_etcd": POSTGRES + REST, "accepts_no_connection": INCOMING}.get(fault, ALL)
+    before = term(old)["term"]
+    packets = POSTGRES + REST if fault == "reaches_only_etcd" else INCOMING
     with writes(leased) as journal:
         for other in others:
             drop(other, old, packets)
             if packets != INCOMING:
                 drop(old, other, packets)
         wait_for_writes(journal)
-        for _ in range(4):  # the old primary's member key still exists, and made it look like a replica
-            assert others[0].psql("select inet_server_addr()", "postgres_ro", seconds=TTL).out.strip() != old.address
-        assert old.command("curl", "-sko", "/dev/null", "-w", "%{http_code}", f"https://{old.address}:8008/primary").out == "503"
-        assert old.command("env", "PGPASSFILE=/etc/pgdba/prod/pgpass", "timeout", 2, "psql", "-XAtc", "select inet_server_addr()", old.target(),
-                           code=None).out.strip() != old.address, "the old primary's pooler still serves reads"
-    history = wait_until("the history", 30, lambda: etcdctl(others[0], "get", "--print-value-only", "/service/prod/history").out.strip())
-    assert ("connections to PostgreSQL fail" if packets == INCOMING else "within failure_timeout") in history
+        check_replaced(old, others[0], before, "connections to PostgreSQL fail" if packets == INCOMING else "within failure_timeout")
 
 
 def test_a_firewall_on_every_server_causes_one_failover_and_a_critical_status(leased):
@@ -91,14 +225,14 @@ def test_a_firewall_on_every_server_causes_one_failover_and_a_critical_status(le
     assert "CRITICAL" in line and f"cannot connect to PostgreSQL on the leader {current['leader']} (" in line
 
 
-@pytest.mark.parametrize("pauses, seconds", [(1, 2 * TTL), (50, 0.3)], ids=["unavailable", "slow"])
-def test_the_primary_does_not_depend_on_etcd(leased, pauses, seconds):
+def test_the_primary_does_not_depend_on_a_slow_etcd(leased):
     before = term(leased[0])["term"]
-    script = f"etcd=$(pidof etcd); for i in $(seq {pauses}); do kill -STOP $etcd; sleep {seconds}; kill -CONT $etcd; sleep 0.1; done"
+    script = "etcd=$(pidof etcd); for i in $(seq 50); do kill -STOP $etcd; sleep 0.3; kill -CONT $etcd; sleep 0.1; done"
     with writes(leased) as journal, concurrent.futures.ThreadPoolExecutor() as pool:
         list(pool.map(lambda server: server.command("sh", "-ec", script), leased))
         wait_until("status is OK", 60, lambda: leased[0].pgdba("status", "--check").out, every=0.5)
-    assert journal.count("ok") == len(journal.snapshot()) and journal.longest_gap() < TTL / 2
+    record_time("node.write_gap_without_etcd", journal.longest_gap())
+    assert errors(journal) == []
     assert term(leased[0])["term"] == before
 
 

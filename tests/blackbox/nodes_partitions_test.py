@@ -9,6 +9,7 @@ import time
 import pytest
 
 from harness.nodes import FOLDER, listed, three
+from harness.promises import promise
 from harness.waiting import wait_until
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
@@ -46,12 +47,10 @@ def psql(server, sql, more=""):
     return server.command("env", f"PGPASSFILE={FOLDER}/pgpass", "timeout", 5, "psql", "-XAtqc", sql, f"{server.target()} {more}", code=None)
 
 
-@pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.replace(" ", "_"))
-def test_no_acknowledged_write_is_lost(servers, kind):
+def check_partition(members, kind, seconds):
+    """The first of the three members is the primary."""
     ways, packets, writing, silent = KINDS[kind]
-    db = dict(zip("123", three(servers)[1:]))
-    if kind.startswith("no replica lease"):
-        db["1"].pgdba("cluster", "config", "set", "failure_timeout=0", "--yes")
+    db = dict(zip("123", members))
     wait_until("both replicas confirm", 30, lambda: db["1"].psql("select count(*) from pg_stat_replication where sync_state = 'quorum'").out.strip() == "2")
     numbers, over, acknowledged, newest = itertools.count(), threading.Event(), set(), dict.fromkeys(db, 0.0)
 
@@ -65,7 +64,7 @@ def test_no_acknowledged_write_is_lost(servers, kind):
     def wait_for_writes(names, when):
         now = time.monotonic()
         for name in names:
-            wait_until(f"a write through db{name} {when}", 90, lambda: newest[name] > now)
+            wait_until(f"a write through {db[name].name} {when}", 90, lambda: newest[name] > now)
         print(f"writes {when}: after {time.monotonic() - now:.1f} s")
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -75,9 +74,9 @@ def test_no_acknowledged_write_is_lost(servers, kind):
             for source, target in ways.split():
                 drop(db[source], db[target], packets)
             cut = time.monotonic()
-            time.sleep(LASTS)
+            time.sleep(seconds)
             wait_for_writes(writing, "in the partition")
-            assert not [name for name in silent if newest[name] > cut], "a server that is cut off has acknowledged a write"
+            promise(not [name for name in silent if newest[name] > cut], "a server that is cut off has acknowledged a write")
             for target in {way[1] for way in ways.split()}:
                 db[target].command("nft", "delete table ip cut")
             wait_for_writes(db, "after the partition")
@@ -89,3 +88,11 @@ def test_no_acknowledged_write_is_lost(servers, kind):
         ended.result()
     for server in db.values():
         wait_until(f"{server.name} has all that was acknowledged", 30, lambda: acknowledged <= set(psql(server, "table t", "port=5432").out.split()))
+
+
+@pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.replace(" ", "_"))
+def test_no_acknowledged_write_is_lost(servers, kind):
+    members = three(servers)[1:]
+    if kind.startswith("no replica lease"):
+        members[0].pgdba("cluster", "config", "set", "failure_timeout=0", "--yes")
+    check_partition(members, kind, LASTS)

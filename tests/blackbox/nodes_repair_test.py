@@ -6,9 +6,9 @@ import pathlib
 import pytest
 
 from harness.booted import Booted, install_package
-from harness.lan import Server, Switch
+from harness.lan import Switch
 from harness.manual import manual
-from harness.nodes import FOLDER, create, join, listed, three, votes, write
+from harness.nodes import FOLDER, create, join, listed, running_three, votes, write
 from harness.releases import Servers, wait_healthy
 from harness.waiting import stays, wait_until
 from nodes_faults_test import etcdctl
@@ -59,9 +59,7 @@ def change_address(server):
 
 @pytest.fixture(scope="class")
 def shared(program):
-    with contextlib.ExitStack() as stack:
-        switch = stack.enter_context(contextlib.closing(Switch()))
-        _, *db = three(lambda count: [stack.enter_context(contextlib.closing(Server(switch, number + 1))) for number in range(count)])
+    with running_three() as db:
         db[0].psql("create table kept as select 42 as id")
         yield db
 
@@ -217,7 +215,7 @@ def test_new_addresses_with_one_two_and_four_servers(servers):
 def test_a_rejected_join_keeps_the_token_and_a_rebuild_includes_the_newest_server(servers):
     db = db1, db2, db3 = servers(3)
     token = create(db1)
-    assert "another --name" in db2.pgdba("node", "join", token, "--name", "db1", code=None).err
+    assert "another --name" in db2.pgdba("node", "join", token, "--name", "db1", code=1).err
     join(db2, token)
     db2.pgdba("stop", "keeper")
     join(db3, token)

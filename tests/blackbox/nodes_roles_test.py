@@ -14,7 +14,7 @@ from harness.cluster import PROGRAM
 from harness.journal import Endpoints, Journal
 from harness.lan import Server, Switch
 from harness.manual import manual
-from harness.nodes import FOLDER, create, end_of, install, join, listed, shown_end, sign
+from harness.nodes import FOLDER, create, end_of, install, join, listed, shown_end, sign, silent
 from harness.releases import _network_of, build
 from harness.waiting import wait_until
 from nodes_faults_test import etcdctl
@@ -63,19 +63,6 @@ def writes(cluster, fault):
         journal.verify().check()
 
 
-@contextlib.contextmanager
-def silent(*servers):
-    """Packets are dropped on arrival and departure, so that ARP keeps working and no connection fails early."""
-    for server in servers:
-        server.command("nft", "add table ip silent; add chain ip silent in { type filter hook input priority 0; }; add rule ip silent in iif eth0 drop; "
-                       "add chain ip silent out { type filter hook output priority 0; }; add rule ip silent out oif eth0 drop")
-    try:
-        yield
-    finally:
-        for server in servers:
-            server.command("nft", "delete table ip silent")
-
-
 def new_login(cluster, role):
     cluster.primary.psql(f"create role {role} login password 'secret'")
     return f"host=127.0.0.1 port=6432 dbname=postgres user={role} password=secret gssencmode=disable"
@@ -115,8 +102,8 @@ def test_the_cluster_survives_any_silent_server(cluster, lost):
 def test_a_switchover_waits_for_the_pooler_host(cluster):
     with contextlib.closing(Session(cluster.endpoints.conninfo(), 10)) as session:
         assert session.query("begin", 10).outcome == "ok"
-        refused = cluster.primary.pgdba("cluster", "switchover", "--yes", code=None)
-        assert refused.code != 0 and f"pooler db4-6432@{cluster.app.address}" in refused.err, refused
+        refused = cluster.primary.pgdba("cluster", "switchover", "--yes", code=1)
+        assert f"pooler db4-6432@{cluster.app.address}" in refused.err, refused
         assert session.query("commit", 10).outcome == "ok"
     with writes(cluster, "switchover") as journal:
         cluster.primary.pgdba("cluster", "switchover", "--yes")
@@ -157,7 +144,7 @@ def assert_etcd_rejects_the_pooler_host(cluster):
         curl = [*f"curl -sS --http1.1 --cacert {FOLDER}/ca.crt --cert {FOLDER}/server.crt --key {FOLDER}/server.key".split(),
                 f"https://{cluster.db1.address}:{port}/version"]
         assert "etcdserver" in cluster.witness.command(*curl).out
-        assert cluster.app.command(*curl, code=None).code != 0
+        assert "alert" in cluster.app.command(*curl, "--tls-max", "1.2", code=35).err  # a refusal during the handshake
 
 
 def test_the_hosts_have_only_their_own_credentials(cluster):
@@ -188,7 +175,7 @@ def test_the_pooler_password_allows_only_the_relay(cluster):
 @pytest.mark.parametrize("issued, used", [("pooler", "data"), ("pooler", "witness"), ("witness", "data"), ("data", "pooler")])
 def test_a_token_is_bound_to_its_role(cluster, issued, used):
     token = cluster.db1.pgdba("node", "token", "--role", issued).out.split()[-1]
-    assert f"issued for --role {issued}" in cluster.spare.pgdba("node", "join", "--role", used, token, code=None).err
+    assert f"issued for --role {issued}" in cluster.spare.pgdba("node", "join", "--role", used, token, code=1).err
     assert "db5" not in listed(cluster.db1)
 
 
@@ -221,8 +208,8 @@ def test_commands_work_or_explain(cluster):
         host.pgdba("status", "--check")
         assert "run doctor on a data server" in " ".join(host.pgdba("doctor", code=None).out.split())
         for command in ("psql", "node replace db1 --yes", "cluster switchover --yes"):
-            assert "on a data server" in host.pgdba(*command.split(), code=None).err
-        assert "is still a" in host.pgdba("node", "reset", "--yes", code=None).err
+            assert "on a data server" in host.pgdba(*command.split(), code=3).err
+        assert "is still a" in host.pgdba("node", "reset", "--yes", code=3).err
         host.pgdba("node", "stop", "--yes")
         host.pgdba("node", "start")
 
@@ -236,12 +223,12 @@ def test_the_pooler_password_can_be_changed(cluster):
 
 
 def test_hosts_are_replaced_and_leave(cluster):
-    assert "still running" in cluster.db1.pgdba("node", "replace", "db3", "--yes", code=None).err
+    assert "still running" in cluster.db1.pgdba("node", "replace", "db3", "--yes", code=3).err
     for role, host in (("pooler", cluster.app), ("witness", cluster.witness)):
         host.pgdba("node", "stop", "--yes")
         line = cluster.db1.pgdba("node", "replace", host.name, "--yes").out
         assert f"--role {role}" in line and host.name not in listed(cluster.db1)
-        assert "was removed" in host.pgdba("node", "start", code=None).err
+        assert "was removed" in host.pgdba("node", "start", code=1).err
         host.pgdba("node", "reset", "--delete-data", "--yes")
         run(host, line)
         host.pgdba("node", "leave", "--yes")
@@ -254,6 +241,6 @@ def test_an_older_server_prevents_the_join(servers):
     old.pgdba("node", "join", create(new), program=build("769dd78"), seconds=150)
     for issuer in (new, old):
         for role in ("witness", "pooler"):
-            assert f"{old.address} runs an older pgdba" in run(host, issuer.pgdba("node", "token", "--role", role).out, code=None).err
+            assert f"{old.address} runs an older pgdba" in run(host, issuer.pgdba("node", "token", "--role", role).out, code=1).err
     token = old.pgdba("node", "token", "--role", "pooler").out.split()[-1]
-    assert "no such token" in host.pgdba("node", "join", token, code=None).err
+    assert "no such token" in host.pgdba("node", "join", token, code=1).err

@@ -19,6 +19,7 @@ from harness.waiting import stays, wait_until
 pytestmark = [pytest.mark.timeout(3600), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
 
 REFUSED = 3
+TTL = 10
 SLOTS = "select count(*) from pg_replication_slots where slot_name = '_pgdba_site'"
 STATE = "/var/lib/pgdba/prod"
 
@@ -47,6 +48,28 @@ def power_off(site):
         server.power_off()
 
 
+def swap_under_load(sites, directory, *swaps):
+    """Each swap is a pair of the primary site and the standby site. No acknowledged write may be lost."""
+    passfile = pathlib.Path(directory, "pgpass")
+    passfile.write_text(sites.first.db1.command("cat", f"{FOLDER}/pgpass").out)
+    passfile.chmod(0o600)
+    poolers = Poolers((sites.first.servers[-1].address, sites.second.servers[-1].address), passfile=str(passfile))
+    with network_of(sites.first.db1):
+        with Journal(poolers, pause=0.01, patience=5) as journal:
+            journal.reconnect_pause = 1  # each attempt is a TLS login on both sites
+
+            def more_writes():
+                wanted = journal.count("ok") + 100
+                wait_until("acknowledged writes", DEADLINE, lambda: journal.count("ok") >= wanted)
+            more_writes()
+            for primary, standby in swaps:
+                swap(primary, standby)
+                more_writes()
+                primary.wait_for(SLOTS, "0")
+        print(journal.verify().check(at_least=100 * (len(swaps) + 1)), f"longest gap: {journal.longest_gap():.1f} s")
+    assert len({entry.timeline for entry in journal.acknowledged()}) > len(swaps)
+
+
 @pytest.fixture
 def unlinked(program):
     with Sites() as sites:
@@ -54,7 +77,7 @@ def unlinked(program):
         yield sites
 
 
-def test_two_commands_create_a_site_that_can_take_over(unlinked):
+def test_two_commands_create_a_site_that_can_take_over(unlinked, tmp_path):
     first, second = unlinked.first, unlinked.second
     for role in ("data", "witness", "pooler"):
         assert "issued for a second site" in second.db1.pgdba("node", "join", unlinked.token, "--name", "db9", "--role", role, code=1).err
@@ -70,9 +93,14 @@ def test_two_commands_create_a_site_that_can_take_over(unlinked):
         secret = first.db1.command("cat", f"{FOLDER}/{name}").out.splitlines()[line]
         second.db1.command("grep", "-rqsF", "-e", secret, FOLDER, STATE, code=1)
 
-    first.db1.psql("insert into t values (10)")
+    with unlinked.link.cut():
+        first.db1.psql("insert into t values (10)")  # a commit does not wait for the other site
+        stays("the second site is not promoted", TTL + 2, lambda: direct(second.db1, "select pg_is_in_recovery()").out == "t\n", every=1)
+        assert "may be writable" in second.cluster("promote", code=REFUSED).err
+    second.wait_for(rows(10), "10")
+    unlinked.wait_healthy()
     assert "the other site is the primary site" in second.cluster("promote", code=REFUSED).err
-    swap(first, second)
+    swap_under_load(unlinked, tmp_path, (first, second))
     second.db1.psql("insert into t values (11)")
     first.wait_for(rows(10, 11), "10,11")
     assert not first.cluster("demote", "-o", "json").json()["changed"]
@@ -124,8 +152,8 @@ def test_passwords_certificates_and_unlinking(unlinked):
     assert "set-password" in first.cluster("rotate-passwords", code=REFUSED).err
     assert "cluster unlink" in first.cluster("upgrade", "--to", 18, code=REFUSED).err
     assert "already has another site" in first.db1.pgdba("node", "token", "--standby", code=REFUSED).err
-    assert "must be a size" in first.cluster("config", "set", "max_slot_wal_keep_size=-1", code=None).err
-    assert "one of two sites" in second.cluster("config", "set", "standby_cluster=null", "--force", code=None).err
+    assert "must be a size" in first.cluster("config", "set", "max_slot_wal_keep_size=-1", code=REFUSED).err
+    assert "one of two sites" in second.cluster("config", "set", "standby_cluster=null", "--force", code=REFUSED).err
     assert "only the primary site" in second.cluster("unlink", code=REFUSED).err
 
     first.db1.psql("alter role replicator password 'changed'; insert into t values (30)")
@@ -228,27 +256,11 @@ class TestThreeServersEach:
 
     def test_roles_swap_and_swap_back_under_load(self, sites, tmp_path):
         first, second = sites.first, sites.second
-        passfile = pathlib.Path(tmp_path, "pgpass")
-        passfile.write_text(first.db1.command("cat", f"{FOLDER}/pgpass").out)
-        passfile.chmod(0o600)
-        poolers = Poolers((first.servers[-1].address, second.servers[-1].address), passfile=str(passfile))
         with network_of(first.db1):
             began = time.monotonic()
             socket.create_connection((second.db1.address, 8008), DEADLINE).close()
             assert time.monotonic() - began >= 0.02
-            with Journal(poolers, pause=0.01, patience=5) as journal:
-                journal.reconnect_pause = 1  # each attempt is a TLS login on both sites
-
-                def more_writes():
-                    wanted = journal.count("ok") + 100
-                    wait_until("acknowledged writes", DEADLINE, lambda: journal.count("ok") >= wanted)
-                more_writes()
-                for primary, standby in ((first, second), (second, first)):
-                    swap(primary, standby)
-                    more_writes()
-                    primary.wait_for(SLOTS, "0")
-            print(journal.verify().check(at_least=300), f"longest gap: {journal.longest_gap():.1f} s")
-        assert len({entry.timeline for entry in journal.acknowledged()}) >= 3
+        swap_under_load(sites, tmp_path, (first, second), (second, first))
 
     def test_failovers_of_either_site_are_followed(self, sites):
         for site, value in ((sites.first, 50), (sites.second, 51)):

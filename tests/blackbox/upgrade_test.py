@@ -11,6 +11,7 @@ import psycopg
 import pytest
 
 from harness import backups
+from harness.client import ask
 from harness.cluster import PROGRAM
 from harness.pooler import Pooler, open_folder
 from harness.upgrades import check_members, install_newer_pgbackrest, major, programs, upgrade, writers
@@ -96,7 +97,7 @@ def test_upgrade_under_load_then_finish(old):
     assert primary.sql("select string_agg(application_name || ' ' || sync_state, ',') from pg_stat_replication")[0] == replica.name + " quorum"
     assert replica.sql("show random_page_cost")[0] == "1.5"
     assert major(kept) == 16 and kept.postmaster() is None
-    status = cluster.status(code=None)
+    status = cluster.status()
     assert not status["healthy"] and "redundancy is reduced" in " ".join(status["problems"])
     with writers(cluster.pooled()):
         manage(cluster, "switchover")
@@ -109,6 +110,22 @@ def test_upgrade_under_load_then_finish(old):
         subprocess.run([programs(18) + "/pg_checksums", "--check", node.data], check=True)
 
 
+def test_rollback_returns_to_the_state_before_the_upgrade(old):
+    cluster = old()
+    with writers(cluster.pooled()) as journal:
+        pass
+    kept = cluster[upgrade(cluster, *to(18), "-o", "json").json()["kept"]]
+    assert ask(cluster.pooled().conninfo(), "delete from journal returning current_setting('server_version_num')::int / 10000", 60) == ("18",)
+    assert "lose all writes since" in upgrade(cluster, "--rollback", "--dry-run").out
+    assert "--confirm" in upgrade(cluster, "--rollback", code=3).err
+    upgrade(cluster, "--rollback", "--confirm", cluster.name)
+    assert cluster.wait_healthy() is kept
+    journal.verify().check()
+    check_members(cluster, 16)
+    with writers(cluster.pooled()):
+        pass
+
+
 def test_rollback_after_a_restart_then_two_upgrades(old):
     cluster = old()
     manage(cluster, "switchover")
@@ -116,7 +133,7 @@ def test_rollback_after_a_restart_then_two_upgrades(old):
     kept = cluster[upgrade(cluster, *to(17), "--set", "work_mem=9MB", "-o", "json").json()["kept"]]
     assert cluster.primary().sql("insert into t values ('after') returning current_setting('work_mem')")[0] == "9MB"
     assert "--finish" in upgrade(cluster, *to(18), code=3).err
-    assert "--finish" in manage(cluster, "reinit", kept.name, code=None).err
+    assert "--finish" in manage(cluster, "reinit", kept.name, code=3).err
     manage(cluster, "config", "set", "postgresql.parameters.transaction_timeout=1h")
     manage(cluster, "config", "set", "postgresql.parameters.transaction_timeout=null")
     cluster.down()

@@ -1,9 +1,11 @@
 """What the tests of `pgdba node` do again and again, on servers of harness/lan.py."""
+import contextlib
 import textwrap
 import time
 
 from .cluster import PROGRAM
 from .journal import CheckedThread
+from .lan import Server, Switch
 from .waiting import wait_until
 
 FOLDER = "/etc/pgdba/prod"
@@ -45,9 +47,30 @@ def three(servers):
     return token, db1, db2, db3
 
 
+@contextlib.contextmanager
+def running_three():
+    """The servers of three(), for a fixture that several tests share."""
+    with contextlib.ExitStack() as stack:
+        switch = stack.enter_context(contextlib.closing(Switch()))
+        yield three(lambda count: [stack.enter_context(contextlib.closing(Server(switch, number + 1))) for number in range(count)])[1:]
+
+
 def write(server, seconds=40):
     """One row, within so many seconds, whoever leads."""
     return wait_until("a write", seconds, lambda: server.psql("insert into t values (1)", code=None).code == 0)
+
+
+@contextlib.contextmanager
+def silent(*servers):
+    """Packets are dropped on arrival and departure, so that ARP keeps working and no connection fails early."""
+    for server in servers:
+        server.command("nft", "add table ip silent; add chain ip silent in { type filter hook input priority 0; }; add rule ip silent in iif eth0 drop; "
+                       "add chain ip silent out { type filter hook output priority 0; }; add rule ip silent out oif eth0 drop")
+    try:
+        yield
+    finally:
+        for server in servers:
+            server.command("nft", "delete table ip silent")
 
 
 def end_of(server, certificate=None):
