@@ -41,7 +41,7 @@ def test_rules_apply_on_all_servers_including_those_that_join_later(servers):
     db1.psql("create database sales")
     assert login(other, db1, "postgres") == login(db1, db1, "postgres", "disable") == login(other, db1, sslmode="disable") == "ok"
     assert not access_findings(db1)
-    assert "generated patroni.yml overrides it" in run_line(db1, "pgdba cluster config set ssl=off", code=None).err
+    assert "generated patroni.yml overrides it" in run_line(db1, "pgdba cluster config set ssl=off", code=3).err
 
     install(db1, "rules.yml", f"postgresql:\n  pg_hba:\n    - hostssl sales app {allowed.address}/32 scram-sha-256\n")
     run_line(db1, manual("sudo pgdba cluster config set --file rules.yml").replace("rules.yml", f"{FOLDER}/rules.yml"))
@@ -82,7 +82,7 @@ def test_an_update_changes_no_access_until_the_settings_are_set_again(servers):
     db1.psql(CREATE_APP)
     line = f"pgdba cluster config set 'postgresql.pg_hba={json.dumps([f'host all all {allowed.address}/32 scram-sha-256'])}'"
     run_line(db1, line, program=released)
-    assert "db1 would not enforce it" in run_line(db1, line, code=None).err
+    assert "db1 would not enforce it" in run_line(db1, line, code=3).err
 
     db1.power_off()
     db1.boot()

@@ -8,6 +8,7 @@ import pytest
 
 from harness.nodes import FOLDER, Writer, create, end_of, install, join, listed, sign, three, votes, write
 from harness.waiting import stays, wait_until
+from nodes_lease_test import etcd_status
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 pytestmark = [pytest.mark.timeout(900), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
@@ -37,14 +38,14 @@ def test_leave_and_replace(servers):
 
     # The primary itself leaves: another one leads before it is gone.
     db1.pgdba("node", "leave", "--yes", "--timeout", 60, seconds=90)
-    assert db1.command("ls", "/etc/pgdba/prod", code=None).code != 0
+    db1.command("test", "-e", FOLDER, code=1)
     write(db2)
     assert sorted(listed(db2)) == ["db2", "db4"]
 
     # Two voters are left, and one of them is lost: nothing can be decided, and nothing is changed.
     db4.power_off()
-    refused = db2.pgdba("node", "leave", "db4", "--yes", code=None)
-    assert refused.code != 0 and "etcd" in refused.err, refused
+    wait_until("etcd has no leader", 60, lambda: "leader" not in etcd_status(db2), every=0.5)
+    assert "etcd" in db2.pgdba("node", "leave", "db4", "--yes", code=4).err
 
 
 def test_the_first_of_two_servers_leaves(servers):
@@ -172,7 +173,8 @@ def test_a_server_of_before_is_adopted_with_its_data(servers):
         psql -h {sockets} -U postgres -Xqc "set password_encryption = md5; create role old login password 'old'" \
             -c "create table kept as select 42 as answer" """)
     running = db1.pgdba("node", "create", "--cluster", "prod", "--data-dir", data, "--yes", code=3)
-    assert f"PostgreSQL is running in {data}" in running.err and db1.command("ls", "/etc/pgdba", code=None).code != 0
+    assert f"PostgreSQL is running in {data}" in running.err
+    db1.command("test", "-e", "/etc/pgdba", code=1)
     db1.command("sh", "-ec", f"{run}/pg_ctl -D {data} -w -m fast stop")
     adopted = db1.pgdba("node", "create", "--cluster", "prod", "--data-dir", data, "--timeout", 60, "--yes", seconds=120)
     assert "set the passwords of old again" in adopted.err

@@ -63,9 +63,9 @@ def test_a_join_does_not_promote_a_dead_learner(servers):
     for number in range(100):
         etcdctl(db1, "put", "/padding", number)
     db2.pgdba("stop", "etcd")
-    failed = db3.pgdba("node", "join", token, "--timeout", 5, code=None)
+    failed = db3.pgdba("node", "join", token, "--timeout", 5, code=4)
     assert votes(db1) == ["voter", "learner", "none"]
-    assert failed.code != 0 and "the etcd learner db2 is unavailable" in failed.err
+    assert "the etcd learner db2 is unavailable" in failed.err
     db1.psql("create table t (id int)")
     db2.pgdba("node", "start", seconds=120)
     join(db3, token)

@@ -127,7 +127,7 @@ def test_only_metrics_are_served(hosts):
     curl = ("curl", "-sS", "--cacert", f"{FOLDER}/ca.crt")
     for path in ("2381/version", "9187/probe"):
         assert "only GET /metrics" in hosts.db1.command(*curl, f"https://{hosts.db2.address}:{path}").out
-    assert hosts.db1.command(*curl, "https://127.0.0.1:9188/metrics", code=None).code != 0
+    assert "alert" in hosts.db1.command(*curl, "--tls-max", "1.2", "https://127.0.0.1:9188/metrics", code=35).err  # a refusal during the handshake
 
 
 def test_exporters_follow_a_new_password_and_a_power_failure(hosts):

@@ -24,7 +24,8 @@ def parse(moment):
 def test_one_server_takes_acknowledged_writes_with_tls(servers):
     (db1,) = servers(1)
     plan = db1.pgdba("node", "create", "--cluster", "prod", "--dry-run")
-    assert "ssl_cert_file" in plan.out and db1.command("ls", "/etc/pgdba", code=None).code != 0, "a dry run changes nothing"
+    assert "ssl_cert_file" in plan.out
+    db1.command("test", "-e", "/etc/pgdba", code=1)
     began = time.monotonic()
     create(db1)
     print(f"create: {time.monotonic() - began:.1f} s")
@@ -32,8 +33,8 @@ def test_one_server_takes_acknowledged_writes_with_tls(servers):
     assert db1.psql("insert into t values (1) returning id").out.strip() == "1"
     assert db1.command("stat", "-c", "%U %a", "/etc/pgdba/prod/ca.key", "/etc/pgdba/prod/server.key").out.split("\n")[0] == "postgres 600"
     # Without a certificate etcd answers nobody.
-    bare = db1.command("curl", "-sS", "--cacert", "/etc/pgdba/prod/ca.crt", "https://10.77.0.1:2379/version", code=None)
-    assert bare.code != 0, bare
+    # With TLS 1.2, the refusal is part of the handshake.
+    assert "alert" in db1.command("curl", "-sS", "--tls-max", "1.2", "--cacert", "/etc/pgdba/prod/ca.crt", "https://10.77.0.1:2379/version", code=35).err
     again = db1.pgdba("node", "create", "--cluster", "prod", code=3)
     assert "already belongs to cluster prod" in again.err
 
@@ -100,7 +101,7 @@ def test_three_servers_and_any_one_can_be_lost(servers):
 
     lost.power_off()
     write(other)
-    assert listed(db1)[lost.name]["postgresql"] in ("missing", "unreachable")
+    wait_until("its member key has expired", 60, lambda: listed(db1)[lost.name]["postgresql"] == "missing", every=0.5)
 
     # All processes gone, mounts new: it comes back as it was.
     lost.boot()
@@ -115,19 +116,19 @@ def test_who_has_no_good_token_stays_outside(servers):
     token = create(db1)
     # It joined, and after a failover nobody got into that database.
     db1.psql("create database local template template0 locale 'xx_XX.UTF-8'")
-    assert "needs the locale xx_XX.UTF-8" in db2.pgdba("node", "join", token, code=None).err
+    assert "needs the locale xx_XX.UTF-8" in db2.pgdba("node", "join", token, code=1).err
     db1.psql("drop database local")
     wrong = token[:-32] + "x" * 32
-    assert "the token was not issued by this server" in db2.pgdba("node", "join", wrong, code=None).err
+    assert "the token was not issued by this server" in db2.pgdba("node", "join", wrong, code=1).err
     stranger = token.split(".")
     stranger[2] = "0" * 64
-    assert "is not the server that issued the token" in db2.pgdba("node", "join", ".".join(stranger), code=None).err
+    assert "is not the server that issued the token" in db2.pgdba("node", "join", ".".join(stranger), code=1).err
     assert "incomplete token" in db2.pgdba("node", "join", "pgdba1.abc", code=2).err
-    assert db2.command("ls", "/etc/pgdba", code=None).code != 0, "a refusal changed nothing"
+    db2.command("test", "-e", "/etc/pgdba", code=1)
 
     one = db1.pgdba("node", "token").out.split()[-1]
     db2.pgdba("node", "join", one, "--timeout", 60, seconds=90)
-    assert "the token has reached its use limit; it was used by db2 10.77.0.2" in db3.pgdba("node", "join", one, code=None).err
+    assert "the token has reached its use limit; it was used by db2 10.77.0.2" in db3.pgdba("node", "join", one, code=1).err
 
     # An hour later, by the clock of the server that made it.
     path = "/etc/pgdba/prod/tokens.json"
@@ -137,6 +138,6 @@ def test_who_has_no_good_token_stays_outside(servers):
     db1.command("sh", "-c", f"echo '{json.dumps(tokens)}' > {path}")
     # The token says so, too, and was refused without a line in any log.
     old = token.replace(token.split(".")[1], f"prod {db1.address} {tokens[0]['ends']}".encode().hex())
-    assert "the token expired at" in db4.pgdba("node", "join", old, code=None).err
+    assert "the token expired at" in db4.pgdba("node", "join", old, code=1).err
     log = db1.command("cat", "/var/lib/pgdba/prod/log/keeper.log").out
     assert log.count("join request rejected") == 4 and token[-32:] not in log, log
