@@ -1,9 +1,5 @@
 """`status` reports executables that were replaced on disk, and `cluster restart --pending` applies them under load."""
 import contextlib
-import lzma
-import os
-import pathlib
-import platform
 import re
 import shutil
 import subprocess
@@ -15,26 +11,15 @@ import pytest
 
 from harness import processes, releases
 from harness.cluster import PROGRAM
-from harness.nodes import FOLDER, create, join, three
+from harness.nodes import FOLDER, create, three
 from harness.releases import executables, file_identity, write_load
 from harness.traffic import traffic
-from harness.updates import apply_updates, outdated, postgres_bin_dir, replace_program, update_pgdba, update_postgres
+from harness.updates import (RESTART, apply_updates, assert_no_client_error, install_in_cluster, outdated, postgres_bin_dir, postmasters, replace_program,
+                             update_pgdba, update_postgres)
 from harness.upgrades import programs
 from harness.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(1800)
-RESTART = ("cluster", "restart", "--pending", "--yes")
-
-
-def install(cluster, source, mode="755"):
-    """Root's directory is not accessible to the cluster's user."""
-    os.makedirs(f"{cluster.base}/bin", 0o755 if cluster.user else 0o700, exist_ok=True)
-    cluster.program = f"{cluster.base}/bin/pgdba"
-    subprocess.run(["install", "-m", mode, source, cluster.program], check=True)
-
-
-def postmasters(cluster):
-    return [node.postmaster().pid for node in cluster.nodes.values()]
 
 
 def status_of(server):
@@ -59,24 +44,16 @@ def read_load(conninfo):
         reader.result()
 
 
-def assert_no_client_error(journal):
-    written = journal.count("ok")
-    wait_until("more writes", 60, lambda: journal.count("ok") > written + 20)
-    journal.stop()
-    assert [write for write in journal.snapshot() if write.outcome != "ok"] == [] and journal.refusals == 0
-    journal.verify(60).check(at_least=20)
-
-
 @pytest.mark.parametrize("owner, mode", [("nobody", "755"), (None, "755"), (None, "700")], ids=["user", "root", "copied executable"])
 def test_up_cluster(make_cluster, owner, mode):
     cluster = make_cluster(user=owner)
-    install(cluster, PROGRAM, mode)
+    install_in_cluster(cluster, PROGRAM, mode)
     cluster.up()
     cluster.wait_healthy()
     before, old_pooler = postmasters(cluster), cluster.pooler()
     assert not cluster.status()["updates"]["pending"]
     with traffic(cluster, "update", writers=4) as journal:
-        install(cluster, PROGRAM, mode)
+        install_in_cluster(cluster, PROGRAM, mode)
         assert "would restart with the installed pgdba: the pooler" in cluster.run(*RESTART, "--dry-run", "-o", "json").json()["plan"]
         assert outdated(cluster.status()) == {(None, "pooler"), (None, "supervisor"), *((name, "agent") for name in cluster.nodes)}
         with cluster.popen(*RESTART) as interrupted:
@@ -111,27 +88,6 @@ def test_connected_cluster_restarts_its_agents(make_cluster):
     environment = cluster.environment(HOME=cluster.base, PGDBA_REST_USER=user, PGDBA_REST_PASSWORD=password)
     cluster.run(*RESTART, "--patroni-url", f"http://127.0.0.1:{node.rest_port}", environment=environment)
     assert outdated(cluster.status()) == {(None, "pooler"), (None, "supervisor")} and postmasters(cluster) == before
-
-
-@pytest.mark.parametrize("release", ["7046e0a", "769dd78"])
-def test_up_cluster_of_a_released_version(make_cluster, release):
-    cluster = make_cluster()
-    stored, unpacked = releases.RECORDS / release / "pgdba-debian12-amd64.xz", pathlib.Path(cluster.base, "released")
-    usable = stored.exists() and (platform.freedesktop_os_release().get("VERSION_CODENAME"), platform.machine()) == ("bookworm", "x86_64")
-    if usable:
-        unpacked.write_bytes(lzma.decompress(stored.read_bytes()))
-    install(cluster, unpacked if usable else releases.build(release))
-    cluster.up()
-    cluster.wait_healthy()
-    before = postmasters(cluster)
-    with traffic(cluster, "update", writers=4) as journal:
-        install(cluster, PROGRAM)
-        assert "too old for an online restart" in cluster.run(*RESTART, seconds=200).err
-    assert not journal.errors() and postmasters(cluster) == before
-    assert outdated(cluster.status()) == {(None, "pooler")}
-    cluster.act("stop", "pooler")
-    cluster.act("start", "pooler", wait=True)
-    assert not outdated(cluster.status())
 
 
 def test_servers_apply_programs_and_settings_together(servers):
@@ -186,21 +142,6 @@ def test_minor_version_with_witness_and_pooler_host(servers):
         assert {("db3", "keeper"), ("db4", "pooler"), ("db4", "supervisor")} < set(apply_updates(db1))
         assert_no_client_error(journal)
     assert [db1.psql("show server_version", name).out.strip() for name in ("postgres", "postgres_ro")] == ["16.9"] * 2
-
-
-def test_servers_of_a_released_version(servers):
-    db = servers(2)
-    for server in db:
-        server.command("cp", PROGRAM, "/run/pgdba")
-        update_pgdba(server, releases.build("769dd78"))
-    join(db[1], create(db[0]))
-    with write_load(db) as journal:
-        for server in db:
-            update_pgdba(server, "/run/pgdba")
-        assert "db1 was not checked for updates (it runs an older pgdba)" in db[1].pgdba(*RESTART, seconds=200).err
-        db[0].pgdba(*RESTART, seconds=200)
-        assert_no_client_error(journal)
-    assert outdated(status_of(db[0])) == {("db1", "pooler"), ("db2", "pooler")}
 
 
 def test_systemd_follows_the_new_pooler(booted):

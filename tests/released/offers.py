@@ -3,10 +3,10 @@
 the commands and columns of the pooler's console. They are probed on a running three-node cluster called NAME.
 
   offers.py PROGRAM NAME --words SOURCE       prints a new record; SOURCE is the program's src/conf, which is searched for setting names
-  offers.py PROGRAM NAME --against FILE       prints what the record FILE has and PROGRAM lacks; exits with 1 if anything is missing
+  offers.py PROGRAM NAME --against FILE...    prints what these records have and PROGRAM lacks; exits with 1 if anything is missing
 
-NAME is a disposable cluster of `pgdba up` with backups: the probes reconfigure and finally stop it. With --against, only the sections in
-FILE are probed; those of 7046e0a need no backups and leave the cluster healthy. With --servers, NAME is a cluster of `pgdba node`.
+NAME is a disposable cluster of `pgdba up` with backups: the probes reconfigure and finally stop it. With --against, each section of the
+records is probed once; those of 7046e0a need no backups and leave the cluster healthy. With --servers, NAME is a cluster of `pgdba node`.
 """
 import argparse
 import json
@@ -22,11 +22,15 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program")
     parser.add_argument("name")
-    parser.add_argument("--against")
+    parser.add_argument("--against", nargs="+", default=[])
     parser.add_argument("--words")
     parser.add_argument("--servers", action="store_true")
     options = parser.parse_args()
-    released = json.loads(pathlib.Path(options.against).read_text()) if options.against else {}
+    records = {path: json.loads(pathlib.Path(path).read_text()) for path in options.against}
+    released = {}
+    for record in records.values():
+        for section, items in record.items():
+            released.setdefault(section, []).extend(items)
     settings, found = Settings(options.program, options.name), {}
     if options.words:
         words, capitals = words_of(options.words)
@@ -35,12 +39,13 @@ def main():
         found["settings"] = settings.settings(released["settings"])
     cluster = (Servers if options.servers else UpCluster)(options.program, options.name)
     for section in cluster.SECTIONS:
-        if section in released or not options.against:
+        if section in released or not options.against and cluster.supports(section):
             found[section] = list(getattr(cluster, section)())
     if not options.against:
         print(json.dumps(found, indent=1))
         return 0
-    lost = [f"{section}: {item}" for section, items in released.items() for item in items if item not in found[section]]
+    lost = [f"{section}: {item} ({path})" for path, record in records.items() for section, items in record.items()
+            for item in items if item not in found[section]]
     print("\n".join(f"released, and missing now: {item}" for item in lost) or "everything that was released is there")
     return 1 if lost else 0
 

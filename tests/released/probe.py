@@ -79,8 +79,15 @@ def wait_for(what, condition):
 
 
 class Probe:
+    # The sections that need 54a0882 or later, which introduced `pgdba top`.
+    SECTIONS_SINCE_54A0882 = ()
+    replicas = 2
+
     def __init__(self, program, name):
         self.program, self.name = program, name
+
+    def supports(self, section):
+        return section not in self.SECTIONS_SINCE_54A0882 or re.search(r"^  top\s", self.run("--help").stdout, re.M)
 
     def run(self, *words, variables=()):
         environment = {**{key: value for key, value in os.environ.items() if not key.startswith("PATRONI_")}, **dict.fromkeys(variables, "x")}
@@ -108,12 +115,12 @@ class Probe:
         return json.loads(self.run("status", "--name", self.name, "-o", "json").stdout)
 
     def settle(self):
-        """Waits until both replicas stream and belong to the synchronous quorum. Returns the leader and the replicas, as in `status`."""
+        """Waits until all replicas stream and belong to the synchronous quorum. Returns the leader and the replicas, as in `status`."""
         def members():
             status = self.status()
             leaders = [member for member in status["members"] if member["name"] == status["leader"]]
             replicas = [member for member in status["members"] if member["state"] == "streaming" and member["sync_state"] == "quorum"]
-            if status["healthy"] and len(leaders) == 1 and len(replicas) == 2:
+            if status["healthy"] and len(leaders) == 1 and len(replicas) == self.replicas:
                 return leaders[0], replicas
             raise ValueError(status)
-        return wait_for("the cluster has a leader and two quorum replicas", members)
+        return wait_for(f"the cluster has a leader and {self.replicas} quorum replicas", members)

@@ -59,6 +59,24 @@ ROUTES = [("GET", "recovery", ""), ("POST", "recovery", ""), ("POST", "reinitial
 # The statements of one item share a console session.
 CONSOLE_COMMANDS = [("PAUSE", "RESUME"), ("PAUSE postgres", "RESUME postgres"), ("DISABLE postgres", "ENABLE postgres"), ("RECONNECT", "WAIT_CLOSE"),
                     ("KILL postgres", "RESUME postgres"), ("SET default_pool_size = 20", "RELOAD")]
+# The lists below need 54a0882 or later.
+APP_COMMANDS = [
+    "app create probed --dry-run -o json", "app create probed --read-only -o json", "app create probed -o json", "app create postgres -o json",
+    "app list -o json", "app url probed -o json", "app url probed --read-only --replica", "app url probed --jdbc", "app url nothing",
+    "app rotate probed", "app rotate probed --yes -o json", "app rotate nothing --yes",
+]
+MAINTENANCE_COMMANDS = [
+    "cluster config tune -o json", "cluster config tune --apply --dry-run -o json", "cluster config set work_mem=nothing --yes",
+    "cluster config set work_mem=7MB --force --dry-run -o json", "cluster restart --pending --dry-run -o json", "cluster restart --pending --yes -o json",
+    "cluster reinit {replica} --from-leader --dry-run -o json", "cluster switchover --terminate-clients --dry-run -o json",
+    "cluster upgrade", "cluster upgrade --to 99 --dry-run -o json", "cluster upgrade --to {major} --dry-run", "cluster upgrade --finish --dry-run",
+    "cluster upgrade --rollback --dry-run", "cluster demote --dry-run", "cluster demote --host 127.0.0.1 --port 1 --dry-run -o json",
+    "cluster promote --dry-run -o json", "cluster unlink --dry-run", "cluster set-password nobody --yes", "cluster set-password replicator --dry-run",
+    "cluster rotate-passwords", "cluster rotate-passwords --superuser keep --dry-run -o json", "up --secure-etcd --dry-run",
+]
+MAINTENANCE_ROUTES = [("GET", "pgdba/programs", ""), ("POST", "pgdba/programs", "{}"), ("POST", "pgdba/config/check", "{}"),
+                      ("POST", "pgdba/config/access", "{}"), ("POST", "pgdba/passwords", "{}"), ("POST", "pgdba/upgrade", '{"job": "state"}'),
+                      ("GET", "pgdba/site", "")]
 
 
 def complete_event(event):
@@ -68,8 +86,10 @@ def complete_event(event):
 
 
 class UpCluster(Probe):
-    # In this order: `backups` creates the backup and the restore test that later sections report, and `shutdown` stops the cluster.
-    SECTIONS = ("rest", "console", "commands", "backups", "operations", "routes", "metrics", "pooler", "diagnostics", "shutdown")
+    SECTIONS_SINCE_54A0882 = ("applications", "top", "maintenance", "rotation")
+    # In this order: `backups` creates the backup and the restore test that later sections report, `rotation` changes the password of the
+    # REST API, and `shutdown` stops the cluster.
+    SECTIONS = ("rest", "console", "commands", "backups", "operations", "routes", "metrics", "pooler", "diagnostics", *SECTIONS_SINCE_54A0882, "shutdown")
 
     def __init__(self, program, name):
         super().__init__(program, name)
@@ -193,6 +213,38 @@ class UpCluster(Probe):
             yield from self.command("report --output {path}", path=path)
             if os.path.exists(path) and tarfile.is_tarfile(path):
                 yield "`report` writes a tar archive"
+
+    def applications(self):
+        self.settle()
+        for line in APP_COMMANDS:
+            yield from self.command(line)
+
+    def top(self):
+        """An open transaction provides the fields of a session. The other lists depend on timing, so their items are omitted."""
+        session = [self.program, "psql", "--name", self.name, "--", "-XAtq"]
+        with subprocess.Popen(session, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as psql:
+            print("begin; select 1;", file=psql.stdin, flush=True)
+            psql.stdout.readline()
+            yield from (item for item in self.command("top -o json") if "[]" not in item or ": sessions[]" in item)
+        for line in ("top --once --limit 1", "top --interval nothing"):
+            yield from self.command(line)
+
+    def maintenance(self):
+        leader, replicas = self.settle()
+        for line in MAINTENANCE_COMMANDS:
+            yield from self.command(line, replica=replicas[0]["name"], major=self.file["pg_major"])
+        yield from self.command("agent --generate-sample-config", named=False)
+        for method, path, body in MAINTENANCE_ROUTES:
+            code, text = fetch(self.url(leader, path), method, body, self.login)
+            # The keys of `poolers` contain the host name.
+            yield from (f"{method} /{path}: {item}" for item in (code, *json_fields(text)) if not str(item).startswith("poolers."))
+            if method == "POST":
+                yield f"{method} /{path} without a password: {fetch(self.url(leader, path), method)[0]}"
+        yield from self.console(["recovery"])
+
+    def rotation(self):
+        self.settle()
+        yield from self.command("cluster rotate-passwords --superuser keep --yes -o json")
 
     def shutdown(self):
         replica = self.settle()[1][0]["name"]

@@ -1,19 +1,23 @@
-"""Clusters of a released pgdba, in namespaces because their ports, addresses and paths are fixed. Needs root.
+"""The table of releases, and their clusters. These run in namespaces because their ports, addresses and paths are fixed. Needs root.
 
-A release directory has the archives `up-cluster.tar.*` and `servers.tar.*` and the registry `clusters.json`; tests/released/README.md
-describes their contents. `create_archives` writes such a directory with a released program.
+A directory of archives has `up-cluster.tar.*`, `servers.tar.*` and the registry `clusters.json`; tests/released/README.md describes their
+contents. `create_archives` writes such a directory with a released program.
 """
 import concurrent.futures
 import contextlib
 import ctypes
 import dataclasses
 import itertools
+import lzma
 import os
 import pathlib
+import platform
 import re
 import shutil
 import subprocess
 import sys
+
+import pytest
 
 from .apart import Apart
 from .backups import next_second
@@ -25,14 +29,70 @@ from .tree import ROOT
 from .waiting import wait_until
 
 RECORDS = ROOT / "tests" / "released"
-UP_CLUSTER, NODE_CLUSTER = "kept2", "prod"
-REPOSITORY = "/var/lib/pgdba/kept2-backup"
-BACKUP_KEY = "Kept2backupKeyKept2backupKey0000"
-APP_PASSWORD = "Kept2appPassw0rd"
+NODE_CLUSTER = "prod"
 SUBNET = "10.88.0"
 DEADLINE = 180  # seconds; only a hung cluster takes this long
 CLONE_NEWNET = 0x40000000
-INITIAL_DATA = ("create table kept as select generate_series(1, 1001) as id", f"create role app login password '{APP_PASSWORD}'")
+CREATE_TABLE = "create table kept as select generate_series(1, 1001) as id"
+
+
+@dataclasses.dataclass(frozen=True)
+class Release:
+    """A released commit, and what its archives contain."""
+
+    commit: str
+    up_name: str
+    port_offset: int
+    up_options: tuple = ()
+    backup_key: str = ""  # of the encrypted repository of the `up` cluster, if it has one
+    restore_target: str = "latest"
+    application: str = ""  # of `pgdba app create`; without one, the `up` cluster has the plain role `app`
+    servers: tuple = ()  # the roles of db1, db2 and so on: data, witness, pooler, or site for the only server of a second site
+    node_options: tuple = ()
+    server_memory_mb: int = Server.memory_mb  # for which `node create` sized PostgreSQL in the original archive
+    app_password: str = "unused"  # of the role `app`
+    switchover_reason: str = "switchover"  # how the reason of a switchover begins in `cluster history`
+    rotated: bool = False  # `cluster rotate-passwords` ran once in each cluster
+    online_restart: bool = False  # `cluster restart --pending` can replace all of its services
+
+    @property
+    def records(self):
+        return RECORDS / self.commit
+
+    @property
+    def repository(self):
+        return f"/var/lib/pgdba/{self.up_name}-backup"
+
+    def original_archives(self):
+        """Their directory. Skips the calling test if they are absent."""
+        if any(self.records.glob("up-cluster.tar.*")):
+            return self.records
+        directory = pathlib.Path(os.environ.get("PGDBA_RELEASED") or ROOT.parent / "shared" / "released", self.commit).resolve()
+        if not any(directory.glob("*.tar.*")):
+            pytest.skip(f"needs the release archives of {self.commit} in {directory}")
+        return directory
+
+    def stored_program(self, directory):
+        """Unpacks the program in tests/released into `directory`. None if there is none, or if this system lacks its libraries."""
+        stored, path = self.records / "pgdba-debian12-amd64.xz", pathlib.Path(directory, f"pgdba-{self.commit}")
+        if not stored.exists() or (platform.freedesktop_os_release().get("VERSION_CODENAME"), platform.machine()) != ("bookworm", "x86_64"):
+            return None
+        path.write_bytes(lzma.decompress(stored.read_bytes()))
+        path.chmod(0o755)
+        return str(path)
+
+    def program(self, directory):
+        return self.stored_program(directory) or build(self.commit)
+
+
+# Oldest first.
+RELEASES = {release.commit: release for release in (
+    Release("7046e0a", "kept", 21000, switchover_reason="no recovery target specified"),
+    Release("769dd78", "kept2", 22000, backup_key="Kept2backupKeyKept2backupKey0000", servers=("data", "data", "data"), app_password="Kept2appPassw0rd"),
+    Release("54a0882", "kept3", 23000, up_options=("--profile", "standard", "--secure-etcd"), backup_key="Kept3backupKeyKept3backupKey0000",
+            restore_target="before-late", application="shop", servers=("data", "data", "witness", "pooler", "site"), node_options=("--require-tls",),
+            server_memory_mb=24576, app_password="Kept3appPassw0rd", rotated=True, online_restart=True),
+)}
 
 
 def build(commit):
@@ -49,28 +109,45 @@ def pgdba(machine, *words, **options):
     return machine.pgdba(*words, seconds=DEADLINE + 30, **options)
 
 
-def wait_healthy(machine, *target, program=PROGRAM):
-    """Waits until the cluster has a leader and two streaming quorum replicas, and returns the leader's name."""
+def wait_healthy(machine, *target, replicas=2, program=PROGRAM):
+    """Waits until the cluster has a leader and so many streaming quorum replicas, and returns the leader's name."""
     def leader():
         status = pgdba(machine, "status", *target, "-o", "json", program=program, code=None).json()
-        replicas = [member for member in status["members"] if member["state"] == "streaming" and member["sync_state"] == "quorum"]
-        assert status["healthy"] and len(replicas) == 2, status
+        quorum = [member for member in status["members"] if member["state"] == "streaming" and member["sync_state"] == "quorum"]
+        assert status["healthy"] and len(quorum) == replicas, status
         return status["leader"]
-    return wait_until("a leader and two quorum replicas", DEADLINE, leader, every=0.3)
+    return wait_until(f"a leader and {replicas} quorum replicas", DEADLINE, leader, every=0.3)
 
 
-def switch_over(machine, *target, candidate=None, program=PROGRAM):
+def switch_over(machine, *target, candidate=None, replicas=2, program=PROGRAM):
     """Returns the name of the new leader."""
-    before = wait_healthy(machine, *target, program=program)
+    before = wait_healthy(machine, *target, replicas=replicas, program=program)
     pgdba(machine, "cluster", "switchover", *target, *(("--candidate", candidate) if candidate else ()), "--timeout", DEADLINE, "--yes", program=program)
-    after = wait_healthy(machine, *target, program=program)
+    after = wait_healthy(machine, *target, replicas=replicas, program=program)
     assert after != before and candidate in (None, after), f"after a switchover from {before} to {candidate or 'a replica'}, the leader is {after}"
     return after
 
 
-def _archive(release, name):
-    (path,) = pathlib.Path(release).glob(f"{name}.tar.*")
+def wait_for_site(server, role, program=PROGRAM):
+    """Waits until the site of this server is healthy in this role, and the standby site streams."""
+    def ready():
+        status = pgdba(server, "status", "-o", "json", program=program, code=None).json()
+        assert status["healthy"] and status["site"]["role"] == role and status["site"]["streaming"], status
+        return status["site"]
+    return wait_until(f"{server.name} belongs to a healthy {role} site", DEADLINE, ready, every=0.5)
+
+
+def _archive(directory, name):
+    (path,) = pathlib.Path(directory).glob(f"{name}.tar.*")
     return path
+
+
+def wait_for_history(machine, entries, *target, program=PROGRAM):
+    """Returns the history once it has so many entries. A leader stores it in etcd some time after its promotion."""
+    def stored():
+        history = pgdba(machine, "cluster", "history", *target, "-o", "json", program=program).json()["history"]
+        return len(history) >= entries and history
+    return wait_until(f"the history has {entries} entries", DEADLINE, stored)
 
 
 def _pack(archive, *arguments):
@@ -78,13 +155,14 @@ def _pack(archive, *arguments):
 
 
 class UpMachine(Apart):
-    """A machine for the cluster of `pgdba up`."""
+    """A machine for a release's cluster of `pgdba up`."""
 
-    TARGET = ("--name", UP_CLUSTER)
-
-    def __init__(self):
+    def __init__(self, release):
         super().__init__()
+        self.release = release
+        self.target = ("--name", release.up_name)
         self.clusters = pathlib.Path(self.base, "lib", "pgdba")
+        self.directory = self.clusters / release.up_name
         self.registry = pathlib.Path(self.home, ".pgdba", "clusters.json")
 
     def __enter__(self):
@@ -95,51 +173,71 @@ class UpMachine(Apart):
             _print_logs(self.clusters.glob("*/*/log/patroni.log"))
         self.close()
 
-    def unpack(self, release, repository_only=False):
+    def _create_clusters_directory(self):
         self.clusters.mkdir()
         self.clusters.chmod(0o755)
-        members = [os.path.basename(REPOSITORY)] if repository_only else []
-        subprocess.run(["tar", "-xf", _archive(release, "up-cluster"), "-C", self.clusters, *members], check=True)
-        if not repository_only:
-            self.registry.parent.mkdir(mode=0o700)
-            shutil.copyfile(pathlib.Path(release, "clusters.json"), self.registry)
-            self.registry.chmod(0o600)
+
+    def unpack(self, archives):
+        self._create_clusters_directory()
+        subprocess.run(["tar", "-xf", _archive(archives, "up-cluster"), "-C", self.clusters], check=True)
+        self.registry.parent.mkdir(mode=0o700)
+        shutil.copyfile(pathlib.Path(archives, "clusters.json"), self.registry)
+        self.registry.chmod(0o600)
+
+    def copy_repository(self, source):
+        self._create_clusters_directory()
+        subprocess.run(["cp", "-a", source.clusters / os.path.basename(self.release.repository), self.clusters], check=True)
 
     def up(self, *options, program=PROGRAM):
-        pgdba(self, "up", *self.TARGET, "--timeout", DEADLINE, *options, program=program)
-        return wait_healthy(self, *self.TARGET, program=program)
+        """Returns the name of the leader."""
+        assert pgdba(self, "up", *self.target, "--timeout", DEADLINE, "-o", "json", *options, program=program).json()["healthy"]
+        return wait_healthy(self, *self.target, program=program)
 
     def with_backup_key(self, *words, program=PROGRAM):
-        return self.command("env", f"PGDBA_BACKUP_KEY={BACKUP_KEY}", program, *words, seconds=2 * DEADLINE)
+        return self.command("env", f"PGDBA_BACKUP_KEY={self.release.backup_key}", program, *words, seconds=2 * DEADLINE)
 
-    def sql(self, statement, *options, cluster=UP_CLUSTER, program=PROGRAM):
-        return pgdba(self, "psql", "--name", cluster, *options, "--", "-XAtc", statement, program=program).out.strip()
+    def sql(self, statement, cluster=None, program=PROGRAM):
+        return pgdba(self, "psql", "--name", cluster or self.release.up_name, "--", "-XAtc", statement, program=program).out.strip()
 
     def create(self, program):
         """Creates the cluster with `program` and leaves it running."""
-        self.up("--port-offset", 22000, program=program)
-        for statement in INITIAL_DATA:
-            self.sql(statement, program=program)
-        pgdba(self, "cluster", "config", "set", *self.TARGET, "postgresql.parameters.work_mem=5MB", "--yes", program=program)
-        self.with_backup_key("backup", "enable", *self.TARGET, "--repo", REPOSITORY, "--encrypt", "--every=never", "--yes", program=program)
-        next_second()
-        self.sql("select pg_create_restore_point('before-late')", program=program)
-        self.sql("create table late as select 1 as id", program=program)
-        switch_over(self, *self.TARGET, program=program)
+        release = self.release
+        self.up("--port-offset", release.port_offset, *release.up_options, program=program)
+        self.sql(CREATE_TABLE, program=program)
+        if release.application:
+            pgdba(self, "app", "create", release.application, *self.target, program=program)
+        else:
+            self.sql(f"create role app login password '{release.app_password}'", program=program)
+        pgdba(self, "cluster", "config", "set", *self.target, "postgresql.parameters.work_mem=5MB", "--yes", program=program)
+        if release.backup_key:
+            self.with_backup_key("backup", "enable", *self.target, "--repo", release.repository, "--encrypt", "--every=never", "--yes", program=program)
+            next_second()
+            self.sql("select pg_create_restore_point('before-late')", program=program)
+            self.sql("create table late as select 1 as id", program=program)
+        if release.rotated:
+            pgdba(self, "cluster", "rotate-passwords", *self.target, "--superuser", "change", "--timeout", DEADLINE, "--yes", program=program)
+        leader = wait_healthy(self, *self.target, program=program)
+        switch_over(self, *self.target, candidate="pg-primary" if leader == "pg-replica-1" else "pg-replica-1", program=program)
+        wait_for_history(self, 2 if release.backup_key else 1, *self.target, program=program)
 
-    def pack(self, release, program):
-        pgdba(self, "down", *self.TARGET, program=program)
-        _pack(pathlib.Path(release, "up-cluster.tar.gz"), "-C", self.clusters, UP_CLUSTER, os.path.basename(REPOSITORY))
-        shutil.copyfile(self.registry, pathlib.Path(release, "clusters.json"))
+    def pack(self, archives, program):
+        pgdba(self, "down", *self.target, program=program)
+        repository = [os.path.basename(self.release.repository)] if self.release.backup_key else []
+        _pack(pathlib.Path(archives, "up-cluster.tar.gz"), "-C", self.clusters, self.release.up_name, *repository)
+        shutil.copyfile(self.registry, pathlib.Path(archives, "clusters.json"))
 
 
 class Servers:
-    """The three servers of the cluster of `pgdba node`, on one bridge."""
+    """The servers of a release's cluster of `pgdba node`, on one bridge."""
+
+    def __init__(self, release=RELEASES["769dd78"]):
+        self.release = release
+        self.replicas = release.servers.count("data") - 1
 
     def __enter__(self):
         with contextlib.ExitStack() as stack:
             self.switch = stack.enter_context(contextlib.closing(Switch()))
-            self.all = [stack.enter_context(contextlib.closing(Server(self.switch, number, SUBNET))) for number in (1, 2, 3)]
+            self.all = [stack.enter_context(contextlib.closing(Server(self.switch, number + 1, SUBNET))) for number in range(len(self.release.servers))]
             self._stack = stack.pop_all()
         return self
 
@@ -151,33 +249,63 @@ class Servers:
     def named(self, name):
         return next(server for server in self.all if server.name == name)
 
+    def role(self, server):
+        return self.release.servers[self.all.index(server)]
+
+    def having(self, *roles):
+        return [server for server in self.all if self.role(server) in roles]
+
     def _in_parallel(self, action):
         with concurrent.futures.ThreadPoolExecutor(len(self.all)) as pool:
             list(pool.map(action, self.all))
 
-    def unpack(self, release):
-        # Only the directories of pgdba are extracted, so that the modes of /etc and /var/lib stay as they are.
-        self._in_parallel(lambda server: server.command("tar", "-xf", _archive(release, "servers"), "--strip-components=1", "-C", "/",
-                                                        f"{server.name}/etc/pgdba", f"{server.name}/var/lib/pgdba", seconds=DEADLINE))
+    def unpack(self, archives):
+        unpacked = pathlib.Path(self.switch.base, "unpacked")
+        unpacked.mkdir()
+        subprocess.run(["tar", "-xf", _archive(archives, "servers"), "-C", unpacked], check=True)
+        # Only the directories of pgdba are moved, so that the modes of /etc and /var/lib stay as they are.
+        for server in self.all:
+            server.report_memory(self.release.server_memory_mb)
+            server.command("mv", unpacked / server.name / "etc/pgdba", "/etc")
+            (unpacked / server.name / "var/lib/pgdba").rename(pathlib.Path(server.base, "lib", "pgdba"))
+
+    def wait_healthy(self, program=PROGRAM):
+        """Includes the second site. Returns the leader."""
+        for server in self.having("site"):
+            wait_for_site(server, "standby", program)
+            wait_for_site(self.all[0], "primary", program)
+        return self.named(wait_healthy(self.all[0], replicas=self.replicas, program=program))
 
     def start(self):
         """In parallel: `node start` waits for a write, which needs a majority of the servers."""
         self._in_parallel(lambda server: pgdba(server, "node", "start", "--timeout", DEADLINE))
-        return self.named(wait_healthy(self.all[0]))
+        return self.wait_healthy()
 
     def create(self, program):
         """Creates the cluster with `program` and leaves it running."""
-        first, *others = self.all
-        token = pgdba(first, "node", "create", "--cluster", NODE_CLUSTER, "--timeout", DEADLINE, program=program).out.split()[-1]
-        for server in others:
-            pgdba(server, "node", "join", token, "--timeout", DEADLINE, program=program)
-        for statement in INITIAL_DATA:
-            first.psql(statement, seconds=DEADLINE)
-        pgdba(first, "cluster", "config", "set", "postgresql.parameters.work_mem=5MB", "--yes", program=program)
-        switch_over(first, program=program)
-        wait_until("the history is stored", DEADLINE, lambda: pgdba(first, "cluster", "history", "-o", "json", program=program).json()["history"])
+        def run(server, *words):
+            return pgdba(server, *words, program=program).out
 
-    def pack(self, release):
+        release, first = self.release, self.all[0]
+        token = run(first, "node", "create", "--cluster", NODE_CLUSTER, *release.node_options, "--timeout", DEADLINE).split()[-1]
+        for server in self.having("data")[1:]:
+            run(server, "node", "join", token, "--timeout", DEADLINE)
+        for server in self.having("witness", "pooler"):
+            role = ("--role", self.role(server))
+            run(server, "node", "join", *role, run(first, "node", "token", *role).split()[-1], "--timeout", DEADLINE)
+        for statement in (CREATE_TABLE, f"create role app login password '{release.app_password}'"):
+            first.psql(statement, seconds=DEADLINE)
+        if release.rotated:  # refused once there is a second site
+            wait_healthy(first, replicas=self.replicas, program=program)
+            run(first, "cluster", "rotate-passwords", "--superuser", "change", "--timeout", DEADLINE, "--yes")
+        run(first, "cluster", "config", "set", "postgresql.parameters.work_mem=5MB", "--yes")
+        switch_over(first, replicas=self.replicas, program=program)
+        wait_for_history(first, 1, program=program)
+        for server in self.having("site"):
+            run(server, "node", "create", "--standby-of", run(first, "node", "token", "--standby").split()[-1], "--timeout", DEADLINE)
+        self.wait_healthy(program)
+
+    def pack(self, archives):
         """Cuts the power of all servers, then archives their files."""
         for server in self.all:
             server.power_off()
@@ -186,7 +314,7 @@ class Servers:
             base = server.base.lstrip("/")
             arguments += [f"--transform=s,^{base}/etc,{server.name}/etc,", f"--transform=s,^{base}/lib,{server.name}/var/lib,",
                           f"{base}/etc/pgdba", f"{base}/lib/pgdba"]
-        _pack(pathlib.Path(release, "servers.tar.gz"), "-C", "/", *arguments)
+        _pack(pathlib.Path(archives, "servers.tar.gz"), "-C", "/", *arguments)
 
 
 @contextlib.contextmanager
@@ -232,13 +360,14 @@ def _print_logs(paths):
             print(f"--- {path}", *path.read_text(errors="replace").splitlines()[-40:], sep="\n")
 
 
-def create_archives(program, release):
-    with UpMachine() as machine:
+def create_archives(release, program, archives):
+    with UpMachine(release) as machine:
         machine.create(program)
-        machine.pack(release, program)
-    with Servers() as servers:
-        servers.create(program)
-        servers.pack(release)
+        machine.pack(archives, program)
+    if release.servers:
+        with Servers(release) as servers:
+            servers.create(program)
+            servers.pack(archives)
 
 
 def file_identity(path):

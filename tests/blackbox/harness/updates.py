@@ -1,4 +1,4 @@
-"""Installs updates on one server of harness/lan.py. The mounts are private to that server and last until it is powered off.
+"""Installs updates in a local cluster, or on one server of harness/lan.py. The mounts are private to that server and last until it is powered off.
 
     update_postgres(server)                                 # a new build of the version that it runs; needs no download
     update_postgres(server, programs("16.9"))               # for a server created with --pg-bin-dir programs("16.8")
@@ -7,10 +7,33 @@
 """
 import json
 import os
+import subprocess
 import tempfile
 
 from .cluster import PROGRAM
 from .nodes import FOLDER
+from .waiting import wait_until
+
+RESTART = ("cluster", "restart", "--pending", "--yes")
+
+
+def install_in_cluster(cluster, source, mode="755"):
+    """Root's directory is not accessible to the cluster's user."""
+    os.makedirs(f"{cluster.base}/bin", 0o755 if cluster.user else 0o700, exist_ok=True)
+    cluster.program = f"{cluster.base}/bin/pgdba"
+    subprocess.run(["install", "-m", mode, source, cluster.program], check=True)
+
+
+def postmasters(cluster):
+    return [node.postmaster().pid for node in cluster.nodes.values()]
+
+
+def assert_no_client_error(journal):
+    written = journal.count("ok")
+    wait_until("more writes", 60, lambda: journal.count("ok") > written + 20)
+    journal.stop()
+    assert [write for write in journal.snapshot() if write.outcome != "ok"] == [] and journal.refusals == 0
+    journal.verify(60).check(at_least=20)
 
 
 def isolate(server, directory):
@@ -50,7 +73,7 @@ def outdated(status):
 
 def apply_updates(server):
     """Returns the restarted programs in order, as [(host, program)]."""
-    done = server.pgdba("cluster", "restart", "--pending", "--yes", "-o", "json", seconds=400)
+    done = server.pgdba(*RESTART, "-o", "json", seconds=400)
     print(done.err)
     assert done.json()["remaining"] == done.json()["unchecked"] == [], done
     return [(entry["host"], entry["program"]) for entry in done.json()["restarted"]]
