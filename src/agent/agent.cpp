@@ -339,6 +339,7 @@ ha::View Agent::take_view() {
   for (ha::Completion& completion : lanes_.take_completed()) {
     log_.ended(completion, view.now);
     if (completion.id >= kOwnActions) {
+      rendering_message_ = completion.text;
       if (rendering_.end(completion.outcome, view.now)) render_files();
       continue;
     }
@@ -444,9 +445,11 @@ Result<void> Agent::reload() {
   settings->scope = settings_.scope;
   settings->name_space = settings_.name_space;
   settings->postgresql.data_dir = settings_.postgresql.data_dir;
-  auto keep = [](const char* what, auto& fresh, auto& old) {
+  last_reload_ = {};
+  auto keep = [this](const char* what, auto& fresh, auto& old) {
     if (fresh == old) return;
-    log::warning(kLog, "{} changed: this requires a restart of the agent", what);
+    last_reload_.warnings.push_back(fmt::format("{} changed: this requires a restart of the agent", what));
+    log::warning(kLog, "{}", last_reload_.warnings.back());
     fresh = old;
   };
   keep("postgresql.listen", settings->postgresql.listen_addresses, settings_.postgresql.listen_addresses);
@@ -465,7 +468,10 @@ Result<void> Agent::reload() {
   // Rendering also makes PostgreSQL reload the files that pgdba does not write, such as certificates and postgresql.auto.conf.
   if (load_passwords() || (core_ && !upgrade_.suspended())) render_files();
   if (server_ && !settings_.restapi.certfile.empty()) {
-    if (auto loaded = server_->reload_tls(*server_options().tls); !loaded) log::error(kLog, "the REST certificate was not reloaded: {}", loaded.error().text);
+    if (auto loaded = server_->reload_tls(*server_options().tls); !loaded) {
+      last_reload_.certificate_error = "the REST certificate was not reloaded: " + loaded.error().text;
+      log::error(kLog, "{}", last_reload_.certificate_error);
+    }
   }
   hooks_.note_reload();
   log::info(kLog, "settings reloaded");

@@ -117,6 +117,9 @@ class Agent final : public rest::Node {
   Task<Result<void>> refuse_duplicate();
   Task<Result<void>> serve();
   Task<net::Response> answer_heartbeat(const net::Request& request, const net::PeerAddress& peer);
+  Task<net::Response> answer_reload(const net::Request& request, const net::PeerAddress& peer);
+  // After reload(). False: only the agent has reloaded, and a warning gives the reason.
+  Task<Result<bool>> await_reload(std::vector<std::string>& warnings, BootTime deadline);
   net::HttpServerOptions server_options() const;
 
   net::Loop& loop_;
@@ -182,7 +185,12 @@ class Agent final : public rest::Node {
     std::map<std::string, model::Revision> unreadable;
   } told_;
   std::optional<PlannedRestart> planned_;
+  struct LastReload {  // the parts of the file that were not applied
+    std::vector<std::string> warnings;
+    std::string certificate_error;
+  } last_reload_;
   Rendering rendering_;
+  std::string rendering_message_;     // why the last rendering failed or wrote nothing
   model::Revision config_shown_ = 0;  // PostgreSQL has the parameters of this revision, and the last reading what it makes of them
   std::optional<int> exit_code_;
   std::function<Result<conf::AgentSettings>()> read_settings_;

@@ -40,6 +40,7 @@ net::HttpServerOptions Agent::server_options() const {
 Task<Result<void>> Agent::serve() {
   net::HttpHandler handler = [this](const net::Request& request, const net::PeerAddress& peer) {
     if (request.method == "POST" && request.target == kHeartbeatPath) return answer_heartbeat(request, peer);
+    if (request.method == "POST" && request.target == "/reload") return answer_reload(request, peer);
     if (FailsafeApi::takes(request)) return failsafe_.answer(request, peer);
     if (PoolerRelay::takes(request)) return pooler_relay_.answer(request, peer);
     if (UpgradeApi::takes(request)) return upgrade_api_.answer(request, peer);

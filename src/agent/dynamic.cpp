@@ -199,16 +199,21 @@ void Dynamic::warn_of_ineffective_settings() {
 
 void Dynamic::reload(const conf::AgentSettings& settings) {
   settings_ = settings;
+  ++reloads_;
   changed_.notify();
 }
 
 Task<void> Dynamic::run() {
   for (;;) {
+    const uint64_t reloads = reloads_;
     co_await access_.reload_servers();
     const model::Revision revision = revision_;
     const std::optional<bool> differ = co_await compute_inputs();
     if (differ.value_or(false)) render_();
-    if (differ) computed_ = revision;
+    if (differ) {
+      computed_ = revision;
+      computed_reloads_ = reloads;
+    }
     if (revision == revision_) warn_of_ineffective_settings();
     co_await keep_copy();
     // Also now and then without a change: the data directory may have come only now.

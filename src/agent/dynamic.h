@@ -45,6 +45,9 @@ class Dynamic {
   [[nodiscard]] const std::string& json() const { return json_; }
   // The revision of the configuration whose parameters the files get.
   [[nodiscard]] model::Revision computed() const { return computed_; }
+  // The number of calls of reload(), and the number of those whose parameters the files get.
+  [[nodiscard]] uint64_t reloads() const { return reloads_; }
+  [[nodiscard]] uint64_t computed_reloads() const { return computed_reloads_; }
   // A sentence for each parameter that PostgreSQL does not take.
   [[nodiscard]] const std::vector<std::string>& refused() const { return refused_; }
   // A message for each access rule that cannot be applied.
@@ -69,6 +72,7 @@ class Dynamic {
   std::string json_;
   model::Revision revision_ = 0;  // of json_
   model::Revision computed_ = 0;
+  uint64_t reloads_ = 0, computed_reloads_ = 0;
   std::string copied_;       // what patroni.dynamic.json holds
   bool patroni_members_ = false;
   bool relays_feedback_ = false;  // for the logical slots of a member that streams through this one

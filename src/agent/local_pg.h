@@ -48,6 +48,7 @@ class LocalPg {
   Task<ha::Completion> carry_out(ha::Body body);
   // Files rendered again from what is in force on disk, after set_inputs(); reloads where a server runs.
   Task<ha::Completion> render_again();
+  [[nodiscard]] const std::vector<std::string>& file_warnings() const { return warned_; }  // of the last rendering
   // Of the probe lane: beside whatever the local lane does.
   Task<Result<void>> checkpoint(bool before_hand_over);
   Task<Result<ha::UpstreamHistory>> fetch_history(std::string from, std::string conn_url, Lsn next, BootTime deadline);

@@ -2,6 +2,7 @@
 // something has changed meanwhile or when it did not get through.
 #pragma once
 
+#include <optional>
 #include <utility>
 
 #include "base/time.h"
@@ -29,6 +30,10 @@ class Rendering {
   }
   // Whether a reading that began at `measured_at` shows what PostgreSQL makes of the newest files.
   [[nodiscard]] bool seen_by(BootTime measured_at) const { return !under_way_ && !failed_ && measured_at >= ended_; }
+  // When the last rendering failed; nullopt if it succeeded or another one is running.
+  [[nodiscard]] std::optional<BootTime> failed_at() const {
+    return !under_way_ && failed_ ? std::optional(ended_) : std::nullopt;
+  }
 
  private:
   bool under_way_ = false;

@@ -210,7 +210,7 @@ void add_cluster_commands(CLI::App& app, Parsed& parsed) {
   static constexpr MembersText kMembers[] = {
       {"restart", "Restart PostgreSQL on members, replicas first and one at a time", ops::restart,
        "Examples:\n  pgdba cluster restart pg-replica-1\n  pgdba cluster restart --pending --yes"},
-      {"reload", "Reload the configuration on members", ops::reload, "Example:\n  pgdba cluster reload"},
+      {"reload", "Reload the configuration on members and wait for the effect", ops::reload, "Example:\n  pgdba cluster reload"},
       {"reinit", "Delete a replica's data and clone it again", ops::reinit, "Example:\n  pgdba cluster reinit pg-replica-1"}};
   for (const MembersText& text : kMembers) add_members(*group, parsed, text);
   add_upgrade_command(*group, parsed);

@@ -11,6 +11,7 @@
 #include "ops/restart_pending.h"
 #include "ops/restart_plan.h"
 #include "ops/restart_updates.h"
+#include "wire/json_value.h"
 #include "wire/patroni_rest.h"
 
 namespace pgdba::ops {
@@ -95,11 +96,29 @@ Outcome<void> restart_one(ClusterAction& action, const MembersOptions& options, 
 Outcome<void> reload_one(ClusterAction& action, const MembersOptions& options, const std::string& name) {
   auto endpoint = endpoint_of(action, name);
   if (!endpoint) return tl::unexpected(endpoint.error());
-  auto answer = action.send(*endpoint, "POST", "/reload", "{}", from_seconds(std::min(options.timeout_s, 10.0)));
-  if (!answer) return tl::unexpected(answer.error());
-  if (answer->status >= 300)
-    return give_up(Exit::failed, fmt::format("{}: {}", name, client::message_of(*answer)), action.status_command());
-  action.context.progress.phase(fmt::format("{}: {}", name, client::message_of(*answer)));
+  const Duration timeout = from_seconds(options.timeout_s);
+  const BootTime deadline = action.context.loop.after(timeout);
+  const std::string again = fmt::format("pgdba cluster reload{} {}", action.target.flag(), name);
+  // The agent answers when the reload has taken effect, or at the timeout (agent/agent_reload.cpp).
+  auto answer = action.send(*endpoint, "POST", "/reload", fmt::format(R"({{"wait_ms": {}}})", to_ms(timeout)), timeout + 10s);
+  if (answer ? answer->status == 504 : action.context.loop.now() >= deadline + 10s)
+    return give_up(Exit::timed_out, fmt::format("{} did not confirm the reload within {:g} s; the reload may still complete", name, options.timeout_s), again);
+  if (!answer && answer.error().exit == Exit::refused) return tl::unexpected(answer.error());
+  if (!answer) return give_up(Exit::unreachable, fmt::format("{} did not confirm the reload: {}", name, answer.error().text), again);
+  const std::string message = fmt::format("{}: {}", name, client::message_of(*answer));
+  if (answer->status >= 300) return give_up(Exit::failed, message, "correct the cause, then run: " + again);
+  if (answer->status == 202) {
+    action.context.progress.phase(message);
+    action.progress().warn(fmt::format("{} cannot confirm the reload, because it runs Patroni or an older pgdba; check its log", name));
+    return {};
+  }
+  const wire::JsonValue report = wire::parse_json_value(answer->body).value_or(wire::JsonValue());
+  action.context.progress.phase(fmt::format("{}: reloaded the agent{}", name, report.boolean("postgres") ? " and PostgreSQL" : ""));
+  if (const auto* warnings = report["warnings"].as_list()) {
+    for (const wire::JsonValue& warning : *warnings) {
+      if (const std::string* text = warning.as_text()) action.progress().warn(fmt::format("{}: {}", name, *text));
+    }
+  }
   return {};
 }
 
@@ -114,8 +133,11 @@ Outcome<void> reinit_one(ClusterAction& action, const MembersOptions& options, c
   auto answer = action.send(*endpoint, "POST", "/reinitialize", wire::format_reinitialize_request(request),
                             from_seconds(std::min(options.timeout_s, 30.0)));
   if (!answer) return tl::unexpected(answer.error());
-  if (answer->status >= 300)
-    return give_up(Exit::refused, fmt::format("{}: {}", name, client::message_of(*answer)), action.status_command());
+  if (answer->status >= 300) {
+    // A clone that fails at once has the same HTTP status as a refusal, but the data is already deleted.
+    const std::string message = client::message_of(*answer);
+    return give_up(message.starts_with("reinitialize failed") ? Exit::failed : Exit::refused, fmt::format("{}: {}", name, message), action.status_command());
+  }
   // Its data directory is another one when PostgreSQL runs again and was started anew.
   std::string told;
   auto after = action.wait_until(

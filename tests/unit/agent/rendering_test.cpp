@@ -32,6 +32,9 @@ TEST(Rendering, one_that_did_not_get_through_comes_again) {
   EXPECT_FALSE(it.seen_by(at(3)));
   EXPECT_FALSE(it.retry_due(at(3)));
   EXPECT_TRUE(it.retry_due(at(8)));
+  EXPECT_TRUE(it.failed_at() == at(2));
+  EXPECT_TRUE(it.ask());
+  EXPECT_FALSE(it.failed_at().has_value());
 }
 
 }  // namespace

@@ -1,0 +1,124 @@
+"""`pgdba cluster reload` returns when the reload has taken effect, and reports each member where it has not."""
+import contextlib
+import pathlib
+import signal
+
+import pytest
+import yaml
+
+from harness.processes import paused
+from harness.waiting import wait_until
+
+
+def reload(cluster, *arguments, code=0):
+    return cluster.run("cluster", "reload", *arguments, "--name", cluster.name, code=code)
+
+
+def with_parameters(**parameters):
+    def edit(text):
+        settings = yaml.safe_load(text)
+        settings["postgresql"].setdefault("parameters", {}).update(parameters)
+        return yaml.safe_dump(settings)
+    return edit
+
+
+@contextlib.contextmanager
+def edited(node, edit, name="patroni.yml"):
+    path = pathlib.Path(node.folder, name)
+    original = path.read_text()
+    path.write_text(edit(original))
+    try:
+        yield
+    finally:
+        path.write_text(original)
+        reload(node.cluster, node.name)
+
+
+@contextlib.contextmanager
+def maintenance_mode(cluster):
+    cluster.run("cluster", "pause", "--name", cluster.name, "--yes")
+    try:
+        yield
+    finally:
+        cluster.run("cluster", "resume", "--name", cluster.name, "--yes")
+
+
+def test_settings_are_in_effect_when_the_command_returns(cluster):
+    """The command returned before the agents had validated and written the new parameters."""
+    nodes = cluster.nodes.values()
+    with contextlib.ExitStack() as stack:
+        for node in nodes:
+            stack.enter_context(edited(node, with_parameters(work_mem="11MB")))
+        result = reload(cluster, "-o", "json")
+        assert [node.sql("show work_mem") for node in reversed(nodes)] == [("11MB",)] * 3
+    assert result.json()["done"] is True and "warning" not in result.err, result
+    assert all(f"{node.name}: reloaded the agent and PostgreSQL" in result.err for node in nodes), result
+
+
+def test_concurrent_reloads_of_a_paused_cluster_are_all_confirmed(cluster):
+    node = cluster.replicas()[0]
+    with maintenance_mode(cluster), edited(node, with_parameters(work_mem="12MB")):
+        commands = [cluster.popen("cluster", "reload", node.name, "--name", cluster.name) for _ in range(3)]
+        for command in commands:
+            error = command.communicate(timeout=60)[1]
+            assert command.returncode == 0 and "reloaded the agent and PostgreSQL" in error, error
+            assert node.sql("show work_mem") == ("12MB",)
+
+
+def test_invalid_agent_file_is_a_failure(cluster):
+    node = cluster.replicas()[0]
+    with edited(node, lambda text: text + "tags: [\n"):
+        alone, together = reload(cluster, node.name, "-o", "json", code=1).json(), reload(cluster, code=6)
+    assert alone["done"] is False and alone["next"].endswith(f" cluster reload {node.name}"), alone
+    assert f"{node.name}: not reloaded: " in together.err and together.err.count("reloaded the agent and PostgreSQL") == 2, together
+
+
+@pytest.mark.parametrize("line, reason", [("work_mem = = 1", "syntax error"), ("geqo_effort = 99", "geqo_effort: setting could not be applied")],
+                         ids=["syntax", "value"])
+def test_invalid_postgres_file_is_a_failure(cluster, line, reason):
+    node = cluster.replicas()[0]
+    with edited(node, lambda text: f"{text}{line}\n", "data/postgresql.base.conf"):
+        error = reload(cluster, node.name, code=1).err
+    assert f"{node.name}: PostgreSQL rejected the configuration" in error and "postgresql.base.conf line" in error and reason in error, error
+
+
+def test_settings_that_a_reload_does_not_apply_are_no_failure(cluster):
+    node = cluster.replicas()[0]
+    with edited(node, with_parameters(geqo_effort=99, max_files_per_process=900)):
+        error = reload(cluster, node.name).err
+        assert node.sql("select pending_restart from pg_settings where name = 'max_files_per_process'") == ("t",)
+    assert f"warning: {node.name}: " in error and "geqo_effort" in error, error
+
+
+def test_postgres_that_does_not_respond_is_a_timeout(cluster):
+    node = cluster.replicas()[0]
+    with edited(node, with_parameters(work_mem="13MB")), paused(node.postmaster().pid):
+        assert f"{node.name} did not confirm the reload within 1 s" in reload(cluster, node.name, "--timeout", 1, code=4).err
+
+
+def test_agent_that_exits_before_it_confirms_is_a_failure(cluster):
+    node = cluster.replicas()[0]
+    with edited(node, lambda text: yaml.safe_dump({**yaml.safe_load(text), "tags": {"marker": "new-file"}})):
+        with paused(node.postmaster().pid):
+            command = cluster.popen("cluster", "reload", node.name, "--name", cluster.name)
+            wait_until("the agent has read its file", 60, lambda: "new-file" in node.rest("/patroni")[1])
+            node.agent().kill()
+            error = command.communicate(timeout=60)[1]
+        wait_until("a new agent reports PostgreSQL", 60, lambda: '"streaming"' in node.rest("/patroni")[1])
+    assert command.returncode == 5 and f"{node.name} did not confirm the reload" in error, error
+
+
+def test_stopped_postgres_is_a_warning(cluster):
+    node = cluster.replicas()[0]
+    with maintenance_mode(cluster):
+        node.postmaster().send(signal.SIGINT)
+        wait_until("PostgreSQL has stopped", 60, lambda: node.postmaster() is None)
+        error = reload(cluster, node.name).err
+    assert f"{node.name}: reloaded the agent\n" in error and f"warning: {node.name}: PostgreSQL was not reloaded" in error, error
+
+
+def test_unreachable_member_is_a_partial_success(cluster):
+    node = cluster.replicas()[0]
+    with paused(node.agent().pid):
+        error = reload(cluster, code=6).err
+    assert f"{node.name} is not reachable" in error and error.count("reloaded the agent and PostgreSQL") == 2, error
