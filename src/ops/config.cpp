@@ -197,7 +197,7 @@ Sight look_when_reloaded(ClusterAction& action) {
   const auto reloaded = [&](const Sight& sight) {
     all_say = std::ranges::all_of(sight.members, [](const MemberSight& m) { return !m.status || config_revision(&m) != 0; });
     return std::ranges::all_of(sight.members, [&](const MemberSight& m) {
-      if (!m.status) return true;
+      if (!m.status) return !stopped_responding(action.before, m);
       if (!m.status->state) return false;  // PostgreSQL did not respond, so pending restarts are unknown
       return config_revision(&m) != 0 ? config_revision(&m) > config_revision(action.before.find(m.name)) : m.pending_restart.value_or(false);
     });

@@ -3,6 +3,7 @@ import contextlib
 import time
 
 from harness.processes import paused
+from harness.prompt import at_prompt
 from harness.traffic import traffic
 from harness.waiting import wait_until
 
@@ -55,7 +56,7 @@ def test_a_standby_whose_replay_is_paused_for_a_setting_restarts_by_itself(clust
     """PostgreSQL pauses the replay when the primary has more: reads stay as old as they are, until somebody looks."""
     leader = cluster.primary()
     change(cluster, 140)
-    cluster.run("cluster", "restart", leader.name, "--name", cluster.name, "--yes", seconds=120, code=None)
+    cluster.run("cluster", "restart", leader.name, "--name", cluster.name, "--yes", seconds=120)
     leader.sql("create table if not exists after_restart as select 1 as one", 60)
     wait_until("every standby replays again", 90,
                lambda: all(node.sql("select count(*) from after_restart")[0] == "1" for node in cluster.nodes.values()))
@@ -79,17 +80,22 @@ def test_a_member_that_responds_late_is_restarted_too(cluster):
 
 def test_config_set_names_a_slow_member(cluster):
     slow = cluster.replicas()[0]
-    agent = slow.agent().pid
-    with cluster.popen("cluster", "config", "set", f"{NAME}=160", "--name", cluster.name, "--yes") as command:
-        assert "changes for all members" in command.stderr.readline()
-        while command.poll() is None:
-            with paused(agent):
-                time.sleep(1)
-            time.sleep(0.05)
-        said = command.stderr.read()
-    assert command.returncode == 0, said
-    assert f"takes effect after a restart of {', '.join(sorted(cluster.nodes))}" in said or f"could not check whether {slow.name}" in said, said
+    with at_prompt(cluster, "cluster", "config", "set", f"{NAME}=160") as (command, confirm):
+        with paused(slow.agent().pid):
+            confirm()
+            assert "waiting for all members" in command.stderr.readline()
+        said = command.communicate(timeout=120)[1]
+    assert command.returncode == 0 and "could not check" not in said, said
+    assert f"takes effect after a restart of {', '.join(sorted(cluster.nodes))}" in said, said
     restart_pending(cluster)
+
+
+def test_config_set_warns_about_a_member_that_stops_responding(cluster):
+    silent = cluster.replicas()[0]
+    with at_prompt(cluster, "cluster", "config", "set", "postgresql.parameters.work_mem=6MB") as (command, confirm), paused(silent.agent().pid):
+        confirm()
+        said = command.communicate(timeout=120)[1]
+    assert command.returncode == 0 and f"could not check whether {silent.name} needs a restart" in said, said
 
 
 def test_a_command_waits_when_no_member_responds_at_first(cluster):
@@ -117,7 +123,7 @@ def test_reload_makes_postgres_read_its_files(cluster):
     for node in nodes:
         node.sql("alter system set temp_buffers = '9MB'")
     cluster.run("cluster", "reload", "--name", cluster.name, "--yes")
-    wait_until("all servers have reloaded", 30, lambda: all(node.sql("show temp_buffers") == ("9MB",) for node in nodes))
+    assert [node.sql("show temp_buffers") for node in nodes] == [("9MB",)] * 3
 
 
 def test_a_member_that_was_away_has_the_new_settings(cluster):
