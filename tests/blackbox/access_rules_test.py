@@ -89,8 +89,8 @@ def test_settings_that_cannot_apply_are_not_stored(cluster):
              "hostssl all all all md5", "host all all all md5\nhost all all all trust"]
     for path, value in [*(("postgresql.pg_hba", [rule]) for rule in rules), ("postgresql.pg_ident", ["incomplete line"]), ("pgdba_access.require_tls", "all"),
                         ("pgdba_access.require_ssl", "all"), ("postgresql.parameters.unix_socket_permissions", "0777")]:
-        result = configure(cluster, path, value, code=None)
-        assert result.code != 0 and "was not changed" in result.err, result
+        result = configure(cluster, path, value, code=3)
+        assert "was not changed" in result.err, result
     assert primary.rest("/config", "PATCH", json.dumps({"postgresql": {"pg_hba": rules[:1]}}))[0] == 400
     assert primary.rest("/config") == before
 

@@ -1,7 +1,6 @@
 """Section by section the days that go wrong. After each: no acknowledged write is lost, no old primary acknowledged after a new
 one, every node is back in and has the same rows, and `status` says what is true. No test asserts how long anything took, beyond
 deadlines that only a hung cluster misses; `make bench` measures."""
-import concurrent.futures
 import contextlib
 import itertools
 import os
@@ -22,6 +21,7 @@ from harness.journal import Journal
 from harness.pooler import BIN
 from harness.probe import PrimaryProbe
 from harness.promises import promise
+from harness.prompt import at_prompt
 from harness.servers import as_user
 from harness.waiting import stays, wait_until
 
@@ -416,13 +416,17 @@ def test_clone_killed_half_way(cluster):
     replica = cluster.replicas()[0]
     # Makes the copy last long enough to be interrupted.
     cluster.primary().sql("create table to_be_cloned as select repeat('x', 500) from generate_series(1, 100000)", 60)
-    with observed(cluster), concurrent.futures.ThreadPoolExecutor() as pool:
-        # Any exit code is valid: the command may or may not see the member return.
-        order = pool.submit(cluster.run, "cluster", "reinit", replica.name, "--name", cluster.name, "--yes", code=None, seconds=120)
-        kill_within(cluster.data_dir, lambda process: "pg_basebackup" in process.command)
+    with observed(cluster):
+        command = cluster.popen("cluster", "reinit", replica.name, "--name", cluster.name, "--yes")
+        clone = wait_until("pg_basebackup runs", 60, lambda: [each for each in processes.below(cluster.data_dir) if "pg_basebackup" in each.command],
+                           every=0.005)[0]
+        clone.send(signal.SIGSTOP)
+        progress = command.stderr.readline()  # the member has accepted the request
+        assert clone.kill(), "pg_basebackup exited before it could be killed"
         cluster.act("kill", replica.name)
         cluster.act("start", replica.name)
-        order.result()
+        progress += command.communicate(timeout=180)[1]
+    assert command.returncode == 0, progress
     assert replica.sql("select count(*) from to_be_cloned", 60) == ("100000",)
     cluster.primary().sql("drop table to_be_cloned", 60)
 
@@ -446,19 +450,19 @@ def test_rewind_killed_half_way(cluster):
 
 def test_two_switchovers_ordered_at_once(cluster):
     replicas = cluster.replicas()
-    with observed(cluster), concurrent.futures.ThreadPoolExecutor() as pool:
-        results = list(pool.map(
-            lambda node: cluster.run("cluster", "switchover", "--candidate", node.name, "--name", cluster.name, "--yes", code=None, seconds=120), replicas))
-    codes = sorted(result.code for result in results)
-    assert codes[0] == 0, f"neither went through: {results}"
-    assert cluster.primary() in replicas
+    with observed(cluster), contextlib.ExitStack() as stack:
+        orders = [stack.enter_context(at_prompt(cluster, "cluster", "switchover", "--candidate", node.name)) for node in replicas]
+        for _, confirm in orders:
+            confirm()
+        errors = [command.communicate(timeout=120)[1] for command, _ in orders]
+    succeeded = [node for node, (command, _) in zip(replicas, orders) if command.returncode == 0]
+    assert succeeded == [cluster.primary()], errors
 
 
 def test_switchover_to_an_unknown_candidate_is_refused(cluster):
     leader = cluster.primary()
     with observed(cluster, write_patience=60) as journal:
-        result = cluster.run("cluster", "switchover", "--candidate", "pg-replica-9", "--name", cluster.name, "--yes", code=None)
-    assert result.code in (2, 3), result
+        result = cluster.run("cluster", "switchover", "--candidate", "pg-replica-9", "--name", cluster.name, "--yes", code=2)
     assert "pg-replica-9" in result.err
     assert cluster.primary() is leader
     assert journal.count("failed") + journal.count("indeterminate") == 0
@@ -471,8 +475,7 @@ def test_switchover_to_a_lagging_candidate_is_refused_with_numbers(cluster):
         receiver.send(signal.SIGSTOP)
         try:
             leader.sql("create table lag as select repeat('x', 1000) as x from generate_series(1, 20000)", 30)
-            result = cluster.run("cluster", "switchover", "--candidate", candidate.name, "--name", cluster.name, "--yes", code=None)
-            assert result.code in (3, 4), result
+            result = cluster.run("cluster", "switchover", "--candidate", candidate.name, "--name", cluster.name, "--yes", code=3)
             assert re.search(r"\d ?(bytes|[kKMG]i?B)\b", result.err), result
             assert cluster.primary() is leader
         finally:

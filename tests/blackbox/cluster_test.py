@@ -41,18 +41,23 @@ def test_status_check_is_a_nagios_plugin(cluster):
     assert good.code == 0 and good.out.count("\n") == 1
     replica = cluster.replicas()[0]
     cluster.act("stop", replica.name)
-    assert cluster.run("cluster", "status", "--check", "--name", cluster.name, code=None).code in (1, 2)
-    told = cluster.status(code=None)
+    assert cluster.run("cluster", "status", "--check", "--timeout", 10, "--name", cluster.name, code=1).out.startswith("PGDBA WARNING")
+    told = cluster.status("--timeout", 10)
     missing = next(member for member in told["members"] if member["name"] == replica.name)
     assert missing.get("lag_bytes") is None, "unknown is null, never 0"
     cluster.act("start", replica.name)
 
 
 def test_status_without_a_leader_is_unhealthy(fresh):
-    for name in fresh.nodes:
-        fresh.act("kill", name)
-    assert fresh.run("cluster", "status", "--check", "--name", fresh.name, code=None).code in (2, 3)
-    assert fresh.run("cluster", "status", "--name", fresh.name, code=None).code != 0
+    leader, (first, last) = fresh.primary(), fresh.replicas()
+    status = ("cluster", "status", "--timeout", 10, "--name", fresh.name)
+    fresh.run("cluster", "pause", "--name", fresh.name, "--yes")  # no replica is promoted
+    fresh.act("kill", first.name)
+    fresh.act("kill", leader.name)
+    assert fresh.run(*status, "--check", code=2).out.startswith("PGDBA CRITICAL")
+    fresh.act("kill", last.name)
+    assert fresh.run(*status, "--check", code=2).out.startswith("PGDBA CRITICAL")
+    assert "no member is reachable" in fresh.run(*status, code=5).err
 
 
 def test_watch_repeats(cluster):
@@ -99,8 +104,8 @@ def test_dry_run_changes_nothing(cluster):
 
 def test_switchover_to_the_leader_is_refused(cluster):
     leader = cluster.primary()
-    result = cluster.run("cluster", "switchover", "--candidate", leader.name, "--name", cluster.name, "--yes", code=None)
-    assert result.code in (2, 3) and leader.name in result.err
+    result = cluster.run("cluster", "switchover", "--candidate", leader.name, "--name", cluster.name, "--yes", code=3)
+    assert f"{leader.name} is already the leader" in result.err
     assert cluster.primary() is leader
 
 
@@ -150,8 +155,8 @@ def test_config_set_without_restart_reaches_every_member(cluster):
 
 def test_config_set_refuses_nonsense(cluster):
     before = cluster.run("cluster", "config", "show", "--name", cluster.name, "-o", "json").out
-    result = cluster.run("cluster", "config", "set", "ttl=soon", "--name", cluster.name, "--yes", code=None)
-    assert result.code in (1, 2, 3) and "ttl" in result.err
+    result = cluster.run("cluster", "config", "set", "ttl=soon", "--name", cluster.name, "--yes", code=3)
+    assert "ttl" in result.err
     assert cluster.run("cluster", "config", "show", "--name", cluster.name, "-o", "json").out == before
 
 
@@ -292,8 +297,8 @@ def test_connect_adopts_a_running_cluster_under_another_name(cluster):
         cluster.run("cluster", "connect", "--name", other, "--patroni-url", f"http://127.0.0.1:{node.rest_port}")
         told = cluster.run("cluster", "status", "--name", other, "-o", "json").json()
         assert {member["name"] for member in told["members"]} == set(cluster.nodes)
-        again = cluster.run("cluster", "connect", "--name", other, "--patroni-url", f"http://127.0.0.1:{node.rest_port}", code=None)
-        assert again.code in (2, 3) and "--replace" in again.err
+        again = cluster.run("cluster", "connect", "--name", other, "--patroni-url", f"http://127.0.0.1:{node.rest_port}", code=3)
+        assert "--replace" in again.err
         # It goes on through another member when the first is down.
         cluster.act("stop", node.name)
         told = cluster.run("cluster", "status", "--name", other, "-o", "json", code=None).json()

@@ -31,14 +31,14 @@ def test_mistakes_are_usage_errors_that_say_what_was_meant(program, arguments, h
 def test_unknown_cluster_names_the_next_command(program, folder):
     done = subprocess.run([program, "status", "--name", "nowhere"], capture_output=True, text=True, timeout=10,
                           env={"HOME": folder, "PATH": os.environ["PATH"]})
-    assert done.returncode in (1, 2) and "nowhere" in done.stderr and "pgdba" in done.stderr, done
+    assert done.returncode == 2 and "nowhere" in done.stderr and "pgdba" in done.stderr, done
 
 
 def test_action_without_terminal_and_without_yes_refuses(cluster):
-    result = cluster.run("cluster", "switchover", "--name", cluster.name, code=None, seconds=20)
-    assert result.code in (2, 3) and "--yes" in result.err, result
-    result = cluster.run("down", "--purge", "--name", cluster.name, code=None, seconds=20)
-    assert result.code in (2, 3) and "--yes" in result.err, result
+    result = cluster.run("cluster", "switchover", "--name", cluster.name, code=3, seconds=20)
+    assert "--yes" in result.err, result
+    result = cluster.run("down", "--purge", "--name", cluster.name, code=3, seconds=20)
+    assert "--yes" in result.err, result
     cluster.wait_healthy()
 
 
@@ -54,7 +54,7 @@ def test_exit_codes_of_a_cluster_that_is_down(make_cluster):
                   ["resume"], ["config", "show"], ["config", "set", "ttl=5"], ["history"]):
         result = cluster.run("cluster", *words, "--name", cluster.name, *([] if words[0] in ("config", "history") and words[-1] != "ttl=5" else ["--yes"]), code=5)
         assert "pgdba up" in result.err, result
-    assert cluster.run("psql", "--name", cluster.name, "--", "-c", "select 1", code=None).code != 0
+    cluster.run("psql", "--name", cluster.name, "--", "-c", "select 1", code=2)  # the exit code of psql
     cluster.run("down", "--name", cluster.name)  # nothing to do is done
     assert cluster.run("logs", "--name", cluster.name).out
     cluster.purge()
@@ -142,7 +142,7 @@ def test_json_of_every_changing_command_is_one_object(cluster):
     assert done["schema_version"] == 1 and done["done"] is True
     plan = cluster.run("down", *names, "--dry-run", "-o", "json").json()
     assert plan["dry_run"] is True and cluster.name in plan["plan"], plan
-    refused = cluster.run("down", "--purge", *names, "-o", "json", code=None)
+    refused = cluster.run("down", "--purge", *names, "-o", "json", code=3)
     told = json.loads(refused.out)
     assert told["done"] is False and told["exit"] == refused.code and "--yes" in told["next"], told
     cluster.wait_healthy()

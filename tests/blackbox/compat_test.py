@@ -48,12 +48,12 @@ def ctl4(cluster, tree13):
     return Ctl(cluster, lambda arguments: tree.command(tree13, arguments, None, [cluster.base]))
 
 
-def check_list(cluster, ctl):
+def check_list(cluster, ctl, replica_state):
     leader = cluster.primary().name
     members = ctl.members()
     assert set(members) == set(cluster.nodes)
     assert members[leader]["Role"] == "Leader" and members[leader]["State"] == "running"
-    assert all(row["State"] in ("streaming", "running") for row in members.values())
+    assert all(row["State"] == replica_state for name, row in members.items() if name != leader)
 
 
 def check_switchover(cluster, ctl):
@@ -72,7 +72,7 @@ def check_edit_config(cluster, ctl):
 
 
 def test_patronictl_3_list(cluster, ctl3):
-    check_list(cluster, ctl3)
+    check_list(cluster, ctl3, "running")  # this version does not show the replication state
 
 
 def test_patronictl_3_switchover(cluster, ctl3):
@@ -85,7 +85,7 @@ def test_patronictl_3_edit_config(cluster, ctl3):
 
 class TestPatronictl4:
     def test_list_and_topology(self, cluster, ctl4):
-        check_list(cluster, ctl4)
+        check_list(cluster, ctl4, "streaming")
         out = ctl4("topology")
         assert all(name in out for name in cluster.nodes)
         rows = ctl4.members()

@@ -158,7 +158,7 @@ def test_doctor_reports_enabled_backups_without_a_completed_one(cluster):
         for path in unreadable:
             path.write_text("pgBackRest does not open empty files")
             path.chmod(0)
-        assert backup(cluster, "enable", "--repo", repository(cluster), "--yes", "--every=never", code=None).code != 0
+        backup(cluster, "enable", "--repo", repository(cluster), "--yes", "--every=never", code=1)
         finding = finds(cluster, "first backup", "none has completed")
     finally:
         for path in unreadable:

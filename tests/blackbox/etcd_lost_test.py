@@ -60,7 +60,7 @@ def test_the_newest_data_leads_by_itself_or_by_one_command(stopped):
     stopped.down()
     lose_etcd(stopped)
     lose_disk(stopped.nodes["pg-primary"])
-    assert stopped.up("--timeout", 12, code=None).code != 0, "up reported success without a leader"
+    stopped.up("--timeout", 12, code=4)
     wait_until("status says who is missing", 60, lambda: missing(stopped) == "pg-primary (without data)")
     plan = stopped.run("cluster", "recover", "--name", stopped.name, "--dry-run")
     assert "pg-primary" in plan.err and "would make pg-replica" in plan.out, str(plan)
@@ -76,7 +76,7 @@ def test_the_newest_data_leads_by_itself_or_by_one_command(stopped):
 def test_a_person_may_choose_another_leader_than_the_newest(stopped):
     lose_etcd(stopped)
     lose_disk(stopped.nodes["pg-primary"])
-    assert stopped.up("--timeout", 1, code=None).code != 0, "up reported success without a leader"
+    stopped.up("--timeout", 1, code=4)
     wait_until("only the empty member is missing", 60, lambda: missing(stopped) == "pg-primary (without data)")
     plan = stopped.run("cluster", "recover", "--name", stopped.name, "--dry-run").out
     chosen = "pg-replica-1" if "would make pg-replica-2" in plan else "pg-replica-2"

@@ -20,7 +20,7 @@ LEASE = {"ttl": 10}
 
 def call(agent, method, path, body=None):
     status, text = http(f"http://127.0.0.1:{agent.rest}{path}", method, body and json.dumps(body), seconds=60)
-    assert status in (200, 202), text
+    assert status == (202 if path == "/reload" else 200), text
     return text
 
 
@@ -86,8 +86,8 @@ def test_role_settings_in_a_generated_cluster(make_cluster):
     for setting, reason in [("parameters_replica.work_mem=much", "work_mem"), ("rewind=5", "expected a list"),
                             ("parameters_primary.shared_preload_libraries=no_such_library", "no_such_library"),
                             ('pg_hba_replica=["hots all"]', "role replica: postgresql.pg_hba: rule 1")]:
-        refused = cluster.run("cluster", "config", "set", "--yes", f"postgresql.{setting}", code=None)
-        assert refused.code != 0 and reason in refused.err, refused
+        refused = cluster.run("cluster", "config", "set", "--yes", f"postgresql.{setting}", code=3)
+        assert reason in refused.err, refused
     cluster.run("cluster", "config", "set", "--yes", 'postgresql.pg_hba_primary=["host all alice 127.0.0.1/32 scram-sha-256"]')
     primary, (replica,) = cluster.primary(), cluster.replicas()
     has_rule = "select exists (select from pg_hba_file_rules where user_name = '{alice}')"

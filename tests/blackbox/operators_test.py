@@ -146,7 +146,7 @@ def test_a_second_agent_of_one_name_is_critical(cluster):
     settings.pop("log", None)
     (folder / "patroni.yml").write_text(yaml.safe_dump(settings))
     done = subprocess.run([cluster.program, "agent", folder / "patroni.yml"], capture_output=True, text=True, timeout=30, cwd="/")
-    assert done.returncode != 0 and re.search(rf"CRITICAL.*Can't start; there is already a node named '{node.name}'", done.stderr), done
+    assert done.returncode == 1 and re.search(rf"CRITICAL.*Can't start; there is already a node named '{node.name}'", done.stderr), done
 
 
 def test_postgres_reads_files_and_hosts_that_pg_hba_names(cluster):
@@ -167,7 +167,7 @@ def test_a_switchover_to_a_standby_that_cannot_catch_up_says_what_to_do(cluster)
     finally:
         with contextlib.suppress(ProcessLookupError):
             os.kill(receiver, signal.SIGCONT)
-    assert done.code != 0 and "try again when it has caught up, or under a lower write load" in done.err, done
+    assert done.code == 3 and "try again when it has caught up, or under a lower write load" in done.err, done
     assert cluster.primary() is leader
 
 

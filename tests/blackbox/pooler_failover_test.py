@@ -66,7 +66,7 @@ def test_the_pool_is_at_the_candidate_before_the_primary_stops(cluster, folder):
         for client in clients[1:]:
             pid, standby = client.execute("select pg_backend_pid()::text, pg_is_in_recovery()").fetchone()
             assert pid in ahead and not standby
-            assert client.info.parameter_status("in_hot_standby") in ("off", None)
+            assert client.info.parameter_status("in_hot_standby") == "off"
             client.execute("select pg_current_xact_id()")
     cluster.wait_healthy()
 
@@ -287,13 +287,14 @@ def test_a_listener_is_told_that_it_listens_no_more(cluster, planned):
         if planned:
             switch_over(cluster)
         else:
-            cluster.primary().postmaster().kill()
+            # Killing the backend crashes the server. A backend that outlives its postmaster may send an error of its own.
+            os.kill(listener.execute("select pg_backend_pid()").fetchone()[0], signal.SIGKILL)
         told = []
         listener.add_notice_handler(lambda notice: told.append(notice.sqlstate))
         assert select.select([listener.fileno()], [], [], 30)[0]
         listener.pgconn.consume_input()
         listener.pgconn.is_busy()  # libpq hands an error that nobody has asked for to the notice handler
-        assert told in (["57P01"], ["08006"])
+        assert told == (["57P01"] if planned else ["08006"])
         with pytest.raises(psycopg.OperationalError):
             listener.execute("select 1")
     cluster.wait_healthy()

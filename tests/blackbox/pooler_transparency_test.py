@@ -296,8 +296,9 @@ def test_function_never_returns_another_clients_sequence_value(postgres, program
         at.administer("create function last_id() returns bigint language sql as 'select lastval()'")
         first, second = at.connect(), at.connect()
         for _ in range(2):
-            own, _ = (outcome(client, "insert into orders default values returning id") for client in (first, second))
-            assert outcome(first, "select last_id()") in (own, "error 55000")
+            for client in (first, second):
+                client.sql("insert into orders default values returning id")
+            assert outcome(first, "select last_id()") == "error 55000"
 
 
 def test_dblink_connection_stays_with_its_client(same):
@@ -347,17 +348,21 @@ def test_twelve_listeners_work_by_default(same):
     same(scenario, (["t", "f"], [1] * 12))
 
 
-@pytest.mark.parametrize("settings", [{"max_pinned_servers": 1}, {"session_pinning": "refuse"}], ids=["limit", "refuse"])
-@pytest.mark.parametrize("sql", ["select pg_try_advisory_lock(7)", "select take(7)"], ids=["built-in", "function"])
-def test_granted_lock_is_not_taken_away(postgres, program, sql, settings):
+@pytest.mark.parametrize("settings, error", [({"max_pinned_servers": 1}, "53300"), ({"session_pinning": "refuse"}, "0A000")], ids=["limit", "refuse"])
+def test_lock_that_cannot_be_kept_is_refused(postgres, program, settings, error):
     with site(postgres, pooled=True, **settings) as at:
         if "max_pinned_servers" in settings:
             at.connect().sql("listen jobs")
-        answer = outcome(at.connect(), sql)
-        if answer == "t":
-            stays("the granted lock is held", 1, lambda: at.administer("select count(*) from pg_locks where locktype = 'advisory'") == [(1,)])
-        else:
-            assert answer in ("error 53300", "error 0A000")
+        assert outcome(at.connect(), "select pg_try_advisory_lock(7)") == f"error {error}"
+
+
+@pytest.mark.parametrize("settings", [{"max_pinned_servers": 1}, {"session_pinning": "refuse"}], ids=["limit", "refuse"])
+def test_granted_lock_is_not_taken_away(postgres, program, settings):
+    with site(postgres, pooled=True, **settings) as at:
+        if "max_pinned_servers" in settings:
+            at.connect().sql("listen jobs")
+        assert outcome(at.connect(), "select take(7)") == "t"
+        stays("the granted lock is held", 1, lambda: at.administer("select count(*) from pg_locks where locktype = 'advisory'") == [(1,)])
 
 
 # Errors that a direct connection would not give.

@@ -213,7 +213,8 @@ def test_results_that_arrive_with_the_last_message_of_a_backend_are_discarded(lo
 def test_only_a_forced_switchover_interrupts_a_transaction(lossy, pooler, client):
     cluster, old = lossy.cluster, lossy.cluster.primary()
     client.sql(f"begin; {WRITE}")
-    assert cluster.run("cluster", "switchover", "--name", cluster.name, "--yes", code=None).code != 0 and cluster.primary() is old
+    cluster.run("cluster", "switchover", "--name", cluster.name, "--yes", code=1)
+    assert cluster.primary() is old
     cluster.run("cluster", "switchover", "--name", cluster.name, "--yes", "--terminate-clients")
     client.sql("commit")
     assert cluster.primary() is not old and written(lossy) == 1 and outcomes(pooler) == {"replayed": 1}

@@ -129,5 +129,5 @@ def test_the_situation_and_the_support_are_visible(leased):
 
 
 def test_a_timeout_out_of_range_is_refused(leased):
-    refused = configure(leased, "failure_timeout=0.1", code=None)
-    assert refused.code != 0 and "0.5 to 60 seconds" in refused.err
+    refused = configure(leased, "failure_timeout=0.1", code=3)
+    assert "0.5 to 60 seconds" in refused.err

@@ -82,7 +82,7 @@ def test_reload_applies_the_log_settings(cluster):
     try:
         with open(settings, "w") as file:
             file.write(before.replace(level, more, 1))
-        assert node.rest("/reload", "POST", {})[0] in (200, 202)
+        assert node.rest("/reload", "POST", {})[0] == 202
         with open(log) as file:
             line = wait_until("the line in the log", 30, lambda: next((line for line in file if '"settings reloaded"' in line), None))
         told = json.loads(line)
@@ -93,7 +93,7 @@ def test_reload_applies_the_log_settings(cluster):
     finally:
         with open(settings, "w") as file:
             file.write(before)
-        assert node.rest("/reload", "POST", {})[0] in (200, 202)
+        assert node.rest("/reload", "POST", {})[0] == 202
     with open(log) as file:
         plain = wait_until("a plain line", 30, lambda: next((line for line in file if re.match(r"\d{4}-.*Z INFO +agent: settings reloaded", line)), None))
     assert plain

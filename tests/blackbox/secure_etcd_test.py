@@ -167,7 +167,7 @@ class TestLong:
         postmaster = cluster.primary().postmaster()
         refused = cluster.up("--secure-etcd", "--timeout", 3, code=None)
         os.chmod(f"{cluster.data_dir}/etcd3/data", 0o700)
-        assert refused.code != 0 and "was not started: etcd3 is unavailable" in refused.err, refused
+        assert refused.code == 4 and "was not started: etcd3 is unavailable" in refused.err, refused
         assert "secure_etcd" not in stored(cluster.data_dir) and processes.read(postmaster.pid)
         assert_serves(cluster)
 
@@ -205,7 +205,7 @@ class TestLong:
         for pattern in ("etcd?/data", "pg-primary/data*"):
             for directory in pathlib.Path(cluster.data_dir).glob(pattern):
                 shutil.rmtree(directory)
-        cluster.up("--timeout", 12, code=None)
+        cluster.up("--timeout", 12, code=4)
         wait_until("recovery is possible", 60, lambda: "would make" in cluster.run("cluster", "recover", "--dry-run", code=None).out)
         cluster.run("cluster", "recover", "--yes")
         cluster.wait_healthy()

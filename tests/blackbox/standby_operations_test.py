@@ -202,7 +202,7 @@ def test_recover_after_the_loss_of_etcd_keeps_a_standby_cluster(pair):
     pair.down()
     lose_etcd(pair)
     lose_disk(pair["pg-primary"])
-    assert pair.up("--timeout", 12, code=None).code != 0
+    pair.up("--timeout", 12, code=4)
     wait_until("status names the missing member", 60, lambda: missing(pair) == "pg-primary (without data)")
     command(pair, "cluster recover --yes")
     assert healthy(pair)["standby_cluster"] == {"source": "archive"}

@@ -36,8 +36,8 @@ def files(folder):
 
 def test_nobody_creates_a_tablespace_and_an_old_one_is_parted(fresh):
     path = disk(fresh, "new")
-    result = fresh.run("psql", "--name", fresh.name, "--", "-c", f"create tablespace more location '{path}'", code=None)
-    assert result.code != 0 and "Permission denied" in result.err, result
+    result = fresh.run("psql", "--name", fresh.name, "--", "-c", f"create tablespace more location '{path}'", code=1)
+    assert "Permission denied" in result.err, result
     assert files(path) == []
     logs = fresh.run("logs", "--name", fresh.name).out
     assert "CREATE TABLESPACE" in logs

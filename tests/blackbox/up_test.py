@@ -140,7 +140,7 @@ def test_defaults_of_the_servers(cluster):
     assert leader.sql("show data_checksums") == ("on",)
     assert leader.sql("show wal_log_hints") == ("on",)
     assert leader.sql("show password_encryption") == ("scram-sha-256",)
-    assert leader.sql("show listen_addresses")[0] in ("127.0.0.1", "localhost")
+    assert leader.sql("show listen_addresses") == ("127.0.0.1",)
     assert leader.sql("show synchronous_standby_names")[0].upper().startswith("ANY 1")
     assert leader.sql("select count(*) from pg_hba_file_rules where auth_method in ('trust', 'password', 'md5') or error is not null") == ("0",)
 

@@ -113,7 +113,7 @@ def test_every_role_of_the_cluster_gets_in_by_the_pooler(odd):
     app = {**odd.environment(), "PGPASSFILE": "/dev/null", "PGPASSWORD": "App-password-1"}
     assert odd.sh(psql, environment=app).out.strip() == "app|f"
     refused = odd.sh(psql, environment={**app, "PGPASSWORD": "Another-one-2"}, check=False)
-    assert refused.code != 0 and "SASL authentication failed" in refused.err
+    assert refused.code == 2 and "SASL authentication failed" in refused.err
 
 
 def test_a_pooler_that_cannot_ask_for_passwords_is_not_healthy(odd):

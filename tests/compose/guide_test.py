@@ -94,7 +94,7 @@ def test_psql(home, port):
     assert reads_only == (port in (5433, 5434))
     write = home.sh(f'{psql} "create table if not exists guide_{port}(a int)"', check=False)
     if reads_only:
-        assert write.code != 0 and "read-only transaction" in write.err
+        assert write.code == 1 and "read-only transaction" in write.err
     else:
         assert write.code == 0, write.err
 
@@ -104,7 +104,7 @@ def test_passwords_count(home):
     for port in (6432, 5432, 5433):
         refused = home.sh(f"psql -h 127.0.0.1 -p {port} -U postgres postgres -c 'select 1'", check=False, environment=wrong)
         said = "SASL authentication failed" if port == 6432 else "password authentication failed"  # the pooler has PgBouncer's words
-        assert refused.code != 0 and said in refused.err, refused
+        assert refused.code == 2 and said in refused.err, refused
 
 
 def test_only_scram_and_only_the_networks_of_the_containers(home):

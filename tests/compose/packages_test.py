@@ -135,7 +135,7 @@ def test_pooler_lets_every_role_of_the_cluster_in(ready):
     app = {**ready.environment(), "PGPASSFILE": "/dev/null", "PGPASSWORD": "App-password-1"}
     assert ready.sh(psql.format(6433), environment=app).out.strip() == "app|f"
     refused = ready.sh(psql.format(6433), environment={**app, "PGPASSWORD": "Another-one-2"}, check=False)
-    assert refused.code != 0 and "SASL authentication failed" in refused.err
+    assert refused.code == 2 and "SASL authentication failed" in refused.err
 
 
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.name)

@@ -43,7 +43,7 @@ def test_a_failover_slot_is_on_all_nodes_and_survives_the_leader(home):
 def test_nobody_creates_a_tablespace_that_goes_with_the_container(home):
     docker("exec", home.leader(), "mkdir", "/tmp/more")
     done = home.sh("psql -h localhost -p 6432 -U postgres -c \"create tablespace more location '/tmp/more'\"", check=False)
-    assert done.code != 0 and "Permission denied" in done.err and "pg_tblspc" in done.err, done
+    assert done.code == 1 and "Permission denied" in done.err and "pg_tblspc" in done.err, done
 
 
 def test_transaction_timeout_ends_no_session_of_the_agents(home):

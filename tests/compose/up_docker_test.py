@@ -322,18 +322,18 @@ def test_name_of_another_cluster_is_refused(cluster, entry, says):
     assert (home / ".pgdba" / "clusters.json").read_text() == text
 
 
-@pytest.mark.parametrize("arguments, says", [
-    ("up --docker --nodes 3", "--nodes is not supported with containers"),
-    ("up --docker --data-dir /tmp/x --profile fast", "--data-dir, --profile are not supported with containers"),
-    ("up --nodes 3", "--nodes is not supported with containers"),
-    ("up --docker --compose-dir /nonexistent", "there is no docker-compose.yml in /nonexistent"),
-    ("up --name fresh --compose-dir .", "--compose-dir requires --docker"),
-    ("up --docker --name two", "are already registered as cluster local-ha"),
+@pytest.mark.parametrize("arguments, code, says", [
+    ("up --docker --nodes 3", 2, "--nodes is not supported with containers"),
+    ("up --docker --data-dir /tmp/x --profile fast", 2, "--data-dir, --profile are not supported with containers"),
+    ("up --nodes 3", 2, "--nodes is not supported with containers"),
+    ("up --docker --compose-dir /nonexistent", 2, "there is no docker-compose.yml in /nonexistent"),
+    ("up --name fresh --compose-dir .", 2, "--compose-dir requires --docker"),
+    ("up --docker --name two", 3, "are already registered as cluster local-ha"),
 ])
-def test_refused_options(cluster, arguments, says):
+def test_refused_options(cluster, arguments, code, says):
     before = containers()
-    done = pgdba(cluster, arguments, code=None)
-    assert done.code in (2, 3) and says in done.err and "next:" in done.err, done
+    done = pgdba(cluster, arguments, code=code)
+    assert says in done.err and "next:" in done.err, done
     assert containers() == before
 
 
@@ -347,8 +347,8 @@ def test_refused_options(cluster, arguments, says):
 def test_broken_rule_of_env_is_one_line_before_anything_starts(copy, settings, says):
     stack = copy(settings=settings)
     before, env = containers(), (stack.work / ".env").read_bytes()
-    done = pgdba(stack, "up --docker", code=None)
-    assert done.code != 0 and says in done.err and f"{stack.work}/.env" in done.err, done
+    done = pgdba(stack, "up --docker", code=3)
+    assert says in done.err and f"{stack.work}/.env" in done.err, done
     assert containers() == before and (stack.work / ".env").read_bytes() == env
     assert not (stack.folder / "home" / ".pgdba" / "clusters.json").exists(), "it was registered"
 
@@ -474,11 +474,11 @@ def test_ordinary_user_in_the_docker_group_and_outside(cluster):
     def run(groups, arguments):
         return cluster.sh(f"env -u PGPASSFILE HOME={home} setpriv --reuid nobody --regid nogroup {groups} ../../bin/pgdba {arguments}", check=False)
 
-    outside = run("--clear-groups", "up --docker")
-    assert outside.code != 0 and (closed or "usermod -aG docker" in outside.err and "permission denied" in outside.err), outside
     if (closed or group == 0) and "PGDBA_DOCKER_ENGINE" not in os.environ:
         pytest.skip("needs an engine started by tools/docker-engine; only root can use the socket of this one")
     assert not closed and group != 0, f"the group docker cannot use {path}"
+    outside = run("--clear-groups", "up --docker")
+    assert outside.code == 1 and "usermod -aG docker" in outside.err and "permission denied" in outside.err, outside
     (cluster.work / ".env").chmod(0o600)
     denied = run(f"--groups {group}", "up --docker")
     assert denied.code == 1 and f"cannot read {cluster.work}/.env" in denied.err and "chown" in denied.err, denied
