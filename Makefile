@@ -3,8 +3,8 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := build
-.PHONY: help build up package install uninstall test test-full test-sim test-faults test-pooler test-servers test-upgrade test-docker test-sanitize \
-  lint long check check-all peers compose-test compose-bench soak bench bench-limits format clean
+.PHONY: help build program up package install uninstall test test-full test-sim test-faults test-pooler test-servers test-released test-upgrade \
+  test-docker test-sanitize lint long long-status check check-all peers compose-test compose-bench soak bench bench-limits format clean
 
 JOBS ?= $(shell nproc)
 ARGS ?=
@@ -18,17 +18,21 @@ help: ## Lists the targets
 
 build: ## Builds bin/pgdba and bin/pgdba-sim (installs missing dependencies first)
 	@tools/setup run
+	@tools/build release pgdba pgdba-sim
+
+program: ## Builds only bin/pgdba
+	@tools/setup run
 	@tools/build release
 
-up: build ## Builds, then starts a three-node cluster on this machine (ARGS="--nodes 5 …" goes to pgdba up)
+up: program ## Builds bin/pgdba, then starts a three-node cluster on this machine (ARGS="--nodes 5 …" goes to pgdba up)
 	@bin/pgdba up $(ARGS)
 
-package: build ## Builds a Debian package for this machine's release: build/pgdba_….deb
+package: program ## Builds a Debian package for this machine's release: build/pgdba_….deb
 	@tools/package deb
 
 # Builds only what is not there: `sudo make install` after `make` leaves no file of root's in build/.
 install: ## Installs the built files under PREFIX (/usr/local), prefixed with DESTDIR
-	@[ -x bin/pgdba ] || $(MAKE) build
+	@[ -x bin/pgdba ] || $(MAKE) program
 	@tools/package install "$(PREFIX)" "$(DESTDIR)"
 
 uninstall: ## Removes the installed files; keeps clusters and their data
@@ -40,7 +44,7 @@ RUN_SUITES = tools/setup test && JOBS=$(JOBS) tools/test
 test: ## Unit tests, the simulator, and the main features on real PostgreSQL and etcd; needs no root, Docker or network
 	@$(RUN_SUITES) quick
 
-test-full: ## What CI runs: the target test, then the suites below
+test-full: ## What CI runs: the target test and the suites below, together
 	@$(RUN_SUITES) full
 
 test-sim: ## More simulator seeds, also through poolers
@@ -52,8 +56,11 @@ test-faults: ## Clusters under crashes, freezes, full disks and operator errors
 test-pooler: ## The pooler: protocol, authentication, TLS, load and client drivers (needs the npm registry)
 	@$(RUN_SUITES) pooler
 
-test-servers: ## Clusters of several servers, the package, and the state of released versions (needs root)
+test-servers: ## Clusters of several servers, and the package (needs root)
 	@$(RUN_SUITES) servers
+
+test-released: ## The stored state and the interfaces of released versions (needs root)
+	@$(RUN_SUITES) released
 
 test-upgrade: ## Major upgrades of PostgreSQL (needs micromamba)
 	@$(RUN_SUITES) upgrade
@@ -64,13 +71,16 @@ test-docker: ## The Docker Compose deployment (needs a Docker engine, or root to
 test-sanitize: ## Unit tests and fuzz corpora of the directories without I/O, under ASan and UBSan
 	@$(RUN_SUITES) sanitize
 
-lint: ## clang-format, clang-tidy, flake8 and mypy on files that are new since the first release
+lint: ## clang-format, clang-tidy, flake8 and mypy on new code; compiles each changed file alone
 	@$(RUN_SUITES) lint
 
-long: ## Everything that is too slow for CI; takes hours
+long: ## Everything that is too slow for CI; takes hours, and skips the parts that have passed with the same sources
 	@$(RUN_SUITES) long
 
-long-%: ## One part of the target long; tests/README.md lists the names
+long-status: ## The last result, commit and time of each part of the targets long and check-all
+	@/usr/bin/python3 tools/test long-status
+
+long-%: ## One part of the target long; the target long-status lists the names
 	@$(RUN_SUITES) $@
 
 check: ## The inner loop: development build, unit and golden tests, 500 simulator seeds

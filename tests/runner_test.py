@@ -1,4 +1,5 @@
 """Tests of tests/runner/: it must report every failure, and every test must belong to a suite."""
+import concurrent.futures
 import os
 import pathlib
 import re
@@ -10,11 +11,11 @@ import tomllib
 
 import pytest
 
-from runner import machine, main
+from runner import children, machine, main
 from runner.frameworks import CTest, Pytest
 from runner.schedules import ScheduleError, Schedules
 from runner.session import Session
-from runner.suites import GROUPS, SUITES, Suite
+from runner.suites import GROUPS, SUITES, Command, Suite
 
 TESTS = pathlib.Path(__file__).resolve().parent
 
@@ -47,7 +48,23 @@ def test_no_test_replaces_another_of_the_same_name():
 
 
 def test_every_schedule_is_run_by_a_make_target():
-    assert set(Schedules().suites()) <= {*GROUPS["full"], *GROUPS["long"], "peers"}
+    assert set(Schedules().suites()) <= {*GROUPS["full"], *GROUPS["check-all"]}
+
+
+def test_every_promise_of_the_readme_has_a_test_in_ci(all_tests):
+    """The first column of the table quotes the README."""
+    section = (TESTS.parent / "README.md").read_text().split("## Guarantees and limits")[1].split("\n## ")[0]
+    lines = [" ".join(re.sub(r"\[([^]]*)\]\([^)]*\)", r"\1", line).split()) for line in section.split("\n- ")[1:]]
+    rows = re.findall(r'^\| "(.+?)" \| (.+) \|$', (TESTS / "README.md").read_text(), re.M)
+    assert [line for line in lines if not any(quotation in line for quotation, _ in rows)] == []
+    schedules = Schedules()
+    for quotation, cell in rows:
+        assert any(quotation in line for line in lines), f"the README does not say: {quotation}"
+        names = re.findall(r"`(\S+_test\.py::[^`]+)`", cell)
+        assert names, quotation
+        for name in names:
+            suites = {schedules.suite_of(test) for test in all_tests if re.match(rf"(blackbox/)?{re.escape(name)}($|\[)", test)}
+            assert suites and suites <= set(GROUPS["full"]), f"{name} is not in CI, but in {suites}"
 
 
 def test_every_recorded_time_has_a_limit(all_tests):
@@ -184,7 +201,7 @@ def test_unscheduled_test_fails_a_suite(tmp_path):
     (True, "group", "failed: suite sample could not run: needs root\n0 passed, 1 failed"),
 ], ids=["group", "by name", "in CI"])
 def test_suite_that_cannot_run(monkeypatch, ci, argument, line):
-    monkeypatch.setitem(SUITES, "sample", Suite(lambda session: pytest.fail("the suite ran"), "test", lambda: "needs root"))
+    monkeypatch.setitem(SUITES, "sample", Suite("test", lambda: "needs root", commands=[Command("the suite ran", "false")]))
     monkeypatch.setitem(GROUPS, "group", ["sample"])
     session = Session(ci=ci)
     main.run(session, [argument])
@@ -202,3 +219,18 @@ def test_servers_do_not_outlive_their_step():
     with machine.data_directory(in_memory=True) as directory:
         server = subprocess.Popen(["sleep", "60"], cwd=directory, start_new_session=True)
     assert server.wait(30) < 0 and not os.path.exists(directory)
+
+
+def test_files_of_several_schedules_are_interleaved(tmp_path):
+    (tmp_path / "one.txt").write_text("a_test.py\nb_test.py\nc_test.py\nd_test.py\n")
+    (tmp_path / "two.txt").write_text("x_test.py\na_test.py::test_a\nz_test.py\n")
+    assert [name[0] for name in Schedules(tmp_path).files(["one", "two"])] == list("axbczd")
+
+
+def test_steps_at_idle_priority_report_their_result_and_output(capfd):
+    session = Session(ci=False)
+    with concurrent.futures.ThreadPoolExecutor(1, initializer=children.use_idle_priority) as thread:
+        thread.submit(session.command, "good", "sh", "-c", "chrt --pid $$").result()
+        thread.submit(session.command, "bad", "sh", "-c", "exit 3").result()
+    assert "SCHED_IDLE" in capfd.readouterr().out
+    assert session.summary().endswith("failed: bad\n1 passed, 1 failed")

@@ -17,7 +17,7 @@ from harness.client import ask
 from harness.traffic import Traffic
 from harness.waiting import wait_until
 
-MINUTES = float(os.environ.get("PGDBA_DAY_MINUTES", "40"))
+MINUTES = float(os.environ.get("PGDBA_DAY_MINUTES", "30"))
 SEED = int(os.environ.get("PGDBA_DAY_SEED", random.SystemRandom().randrange(1_000_000)))
 WAL_LIMIT = 1_500  # MB of pg_wal on a node after the day: max_wal_size, and what a checkpoint still holds
 GROWTH = 60        # MB that a node's folder may have more in the evening than in the morning, without its WAL and the journal: logs
@@ -177,9 +177,9 @@ def disk_use(cluster):
 
 
 @pytest.mark.timeout(int(MINUTES * 60) + 1200)
-@pytest.mark.short_lease
-def test_a_mixed_day(make_cluster):
-    dice = random.Random(SEED)
+@pytest.mark.parametrize("day_number", [1, 2])
+def test_a_mixed_day(make_cluster, day_number):
+    dice = random.Random(f"{SEED}-{day_number}")
     cluster = make_cluster()
     cluster.up()
     cluster.wait_healthy()

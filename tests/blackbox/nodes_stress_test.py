@@ -21,7 +21,7 @@ from harness.releases import supervised_pid, wait_healthy, write_load
 from harness.waiting import wait_until
 from nodes_lease_test import TTL, term, wait_for_writes
 
-SECONDS = int(os.environ.get("PGDBA_STRESS_SECONDS", 3600))
+SECONDS = int(os.environ.get("PGDBA_STRESS_SECONDS", 1800))
 FAILURE_TIMEOUT = 1.5
 CORE = max(os.sched_getaffinity(0))
 MIN_LEASE_SHARE = 0.8  # without the replica lease, the absence of failovers would prove nothing
@@ -108,7 +108,8 @@ def saturated(server):
 class Interruptions:
     """Stalls servers and restarts agents in a background thread, with a few seconds between two events."""
 
-    def __init__(self, members):
+    def __init__(self, members, seed):
+        self.random = random.Random(seed)
         self.members, self.events, self.longest_stall = members, [], 0.0
         self._stop = threading.Event()
         self.thread = CheckedThread(self._run)
@@ -127,7 +128,7 @@ class Interruptions:
         restarts = [(self._restart_agent, server) for server in (second, third, primary)]
         # A restarted agent does not vote for ttl/2. The primary comes last, after more stalls, so that the voters could replace it.
         for action, *targets in itertools.cycle([*restarts[:2], *stalls, restarts[2], *stalls]):
-            if self._stop.wait(random.uniform(2, 5)):
+            if self._stop.wait(self.random.uniform(2, 5)):
                 return
             self.events.append(f"{time.strftime('%T', time.gmtime())} {action.__name__[1:]} {' '.join(server.name for server in targets)}")
             action(*targets)
@@ -151,11 +152,12 @@ class Interruptions:
                    lambda: supervised_pid(server, "agent") != old and server.command("curl", "-fskm", 5, "https://127.0.0.1:8008/liveness"), every=0.5)
 
 
-def test_overload_causes_no_failover(members, capsys):
+@pytest.mark.parametrize("seed", [1, 2])
+def test_overload_causes_no_failover(members, capsys, seed):
     primary, replica, _ = members
     initial = term(replica)["term"]
     leased = []
-    with verified_writes(members) as journal, packet_loss(primary.switch, 2), saturated(primary), Interruptions(members) as interruptions:
+    with verified_writes(members) as journal, packet_loss(primary.switch, 2), saturated(primary), Interruptions(members, seed) as interruptions:
         began = time.monotonic()
         for end in (*range(60, SECONDS, 60), SECONDS):
             minute_began = time.monotonic()

@@ -38,9 +38,10 @@ def test_ten_minutes_with_replay(program):
     check_seeds(itertools.count(1_000_000), 600, recovery="replay")
 
 
-@pytest.mark.timeout(4000)
-def test_one_hour(program):
-    check_seeds(itertools.count(1_000_000), 3600)
+@pytest.mark.timeout(2200)
+@pytest.mark.parametrize("first_seed", [1_000_000, 2_000_000])
+def test_half_an_hour(program, first_seed):
+    check_seeds(itertools.count(first_seed), 1800)
 
 
 def test_two_direct_runs_are_equal():

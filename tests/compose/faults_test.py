@@ -2,6 +2,7 @@
 primary on the nodes' own ports. No test asserts how long anything took; a table at the end tells, `make compose-bench` measures."""
 import os
 import subprocess
+import time
 
 import pytest
 
@@ -9,6 +10,7 @@ from faults import FAULTS, WRITERS, suffer
 from harness.journal import Journal, same_everywhere
 from harness.probe import PrimaryProbe
 from harness.promises import promise
+from harness.traffic import Traffic
 from harness.waiting import wait_until
 from stack import ETCDS, NODES, ROOT, WRITE, docker, http
 
@@ -95,3 +97,24 @@ def test_reboot_of_the_machine(stack):
         stack.wait_healthy()
     journal.verify().check(at_least=50)
     assert set(stack.members()) == set(NODES)
+
+
+def test_writes_continue_during_an_etcd_outage(stack):
+    stack.wait_healthy()
+    leader = stack.leader()
+    port, rest_port = NODES[leader][:2]
+    started = stack.sql("select pg_postmaster_start_time()", port)
+    wait_until("the replica lease is in force", 60, lambda: "support_ms" in http(f"http://127.0.0.1:{rest_port}/patroni")[1])
+    with Traffic(stack.pooled(), writers=WRITERS, read_write=False) as journal:
+        journal.wait_steady()
+        docker("kill", *ETCDS)
+        try:
+            expired = time.monotonic() + 10  # the default ttl
+            wait_until("a write after the etcd lease has expired", 60, lambda: journal.acknowledged_since(expired), every=0.5)
+        finally:
+            docker("start", *ETCDS)
+        stack.wait_healthy()
+        journal.settle()
+    journal.verify().check()
+    assert (journal.errors(), journal.refusals) == ([], 0)
+    assert (stack.leader(), stack.sql("select pg_postmaster_start_time()", port)) == (leader, started)

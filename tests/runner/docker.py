@@ -2,6 +2,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import os
 import shlex
 import subprocess
@@ -9,18 +10,26 @@ import sys
 import tempfile
 from typing import Iterator
 
+from . import machine
 from .frameworks import Pytest
 from .session import Session
 
 ENGINE = "tools/docker-engine"
-# The deployment has fixed container names and ports, so each parallel test process needs an engine of its own.
-ENGINES = 2
+BYTES_PER_ENGINE = 10 << 30  # twice what an engine stores, since the other tests use the same memory
+
+
+@dataclasses.dataclass(frozen=True)
+class ComposeTests:
+    title: str
+    selection: list[str]
+    rivals: bool = False        # adds the images of Patroni, PgBouncer and Prometheus
+    binary: str = "prebuilt"    # PGDBA_BINARY of tools/docker-images
 
 
 @contextlib.contextmanager
-def engine_directories(session: Session) -> Iterator[list[str]]:
+def engine_directories(session: Session, count: int) -> Iterator[list[str]]:
     """Directories for engines. Whatever runs in them is stopped at the end."""
-    directories = [os.path.realpath(tempfile.mkdtemp(prefix="pgdba-docker.")) for _ in range(ENGINES)]
+    directories = [os.path.realpath(tempfile.mkdtemp(prefix="pgdba-docker.", dir=machine.temporary_root(count * BYTES_PER_ENGINE))) for _ in range(count)]
     try:
         yield directories
     finally:
@@ -29,13 +38,13 @@ def engine_directories(session: Session) -> Iterator[list[str]]:
                 session.fail(f"could not stop the Docker engine in {directory}")
 
 
-def run_tests(session: Session, title: str, selection: list[str], rivals: bool = False, binary: str = "prebuilt") -> None:
-    """`rivals` adds the images of Patroni, PgBouncer and Prometheus. `binary` is PGDBA_BINARY of tools/docker-images."""
-    with engine_directories(session) as directories:
+def run_tests(session: Session, tests: ComposeTests, engines: int) -> None:
+    """The deployment has fixed container names and ports, so each parallel test process needs an engine of its own."""
+    with engine_directories(session, engines) as directories:
         first, *others = directories
-        images = ["env", f"PGDBA_BINARY={binary}", "tools/docker-images", *(["packages"] if rivals else [])]
+        images = ["env", f"PGDBA_BINARY={tests.binary}", "tools/docker-images", *(["packages"] if tests.rivals else [])]
         script = f"{ENGINE} start {shlex.quote(first)} && {shlex.join([ENGINE, 'exec', first, *images])}"
-        if not session.command(f"Docker engine and images ({binary})", "sh", "-c", script):
+        if not session.command(f"Docker engine and images ({tests.binary})", "sh", "-c", script):
             return
         # An engine that was already running is the only one that tools/docker-engine will use.
         if not os.path.exists(f"{first}/name"):
@@ -45,4 +54,4 @@ def run_tests(session: Session, title: str, selection: list[str], rivals: bool =
                 return
         engine = os.path.abspath(ENGINE)
         workers = [f"--tx=popen//python={shlex.join([engine, 'exec', directory, sys.executable])}" for directory in (first, *others)]
-        session.tests(title, Pytest(selection, workers, wrapper=[engine, "exec", first]))
+        session.tests(tests.title, Pytest(tests.selection, workers, wrapper=[engine, "exec", first]))

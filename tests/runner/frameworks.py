@@ -12,16 +12,18 @@ import time
 import xml.etree.ElementTree as ElementTree
 from typing import Protocol
 
+from . import children
 from .results import UNFINISHED, Result
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
+NO_TESTS_COLLECTED = 5  # an exit status of pytest
 
 
 class Framework(Protocol):
     def run(self) -> list[Result]: ...
 
     def repeat(self, name: str) -> list[Result]:
-        """Runs one test again, with nothing beside it."""
+        """Runs one test again."""
 
 
 def with_exit_status(results: list[Result], program: str, status: int) -> list[Result]:
@@ -37,7 +39,7 @@ def print_slowest_files(results: list[Result]) -> None:
     seconds: dict[str, float] = collections.defaultdict(float)
     for result in results:
         seconds[result.name.partition("::")[0]] += result.end - result.start
-    print("slowest files:", ", ".join(f"{name} {seconds[name]:.0f} s" for name in sorted(seconds, key=lambda name: -seconds[name])[:6]))
+    children.say("slowest files: " + ", ".join(f"{name} {seconds[name]:.0f} s" for name in sorted(seconds, key=lambda name: -seconds[name])[:6]))
 
 
 class Pytest:
@@ -59,9 +61,13 @@ class Pytest:
     def repeat(self, name: str) -> list[Result]:
         return self._run([name])
 
+    def selects_nothing(self) -> bool:
+        status = children.run([*self.command, "--collect-only", *self.selection], cwd=self.directory, stdout=subprocess.DEVNULL)
+        return status == NO_TESTS_COLLECTED
+
     def _run(self, arguments: list[str]) -> list[Result]:
         with tempfile.NamedTemporaryFile("r") as file:
-            done = subprocess.run([*self.command, f"--results={file.name}", *arguments], cwd=self.directory, stdin=subprocess.DEVNULL)
+            status = children.run([*self.command, f"--results={file.name}", *arguments], cwd=self.directory)
             phases = [Result(**json.loads(line)) for line in file]
         results: dict[str, Result] = {}
         for phase in phases:
@@ -73,9 +79,9 @@ class Pytest:
                 result.detail, result.end = result.detail + phase.detail, phase.end
         print_slowest_files(list(results.values()))
         # Status 1 means that tests failed. Any higher status means that pytest did not run them all.
-        if done.returncode not in (0, 1):
-            return [*results.values(), Result(f"pytest stopped early (exit status {done.returncode})", "failed")]
-        return with_exit_status(list(results.values()), "pytest", done.returncode)
+        if status not in (0, 1):
+            return [*results.values(), Result(f"pytest stopped early (exit status {status})", "failed")]
+        return with_exit_status(list(results.values()), "pytest", status)
 
 
 class CTest:
@@ -97,8 +103,7 @@ class CTest:
     def _run(self, arguments: list[str]) -> list[Result]:
         with tempfile.TemporaryDirectory() as directory:
             report = pathlib.Path(directory) / "report.xml"
-            with subprocess.Popen([*self.command, "--output-junit", str(report), *arguments], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                                  text=True, errors="replace") as process:
+            with children.started([*self.command, "--output-junit", str(report), *arguments], stdout=subprocess.PIPE) as process:
                 intervals = self._follow(process)
             cases = list(ElementTree.parse(report).iter("testcase")) if report.exists() else []
         results = [self._result(case) for case in cases]

@@ -37,18 +37,18 @@ def lacks_docker() -> str | None:
     return "needs a running Docker engine, or root to start one"
 
 
-def tmpfs_is_usable() -> bool:
-    """Tests copy programs into their directories, so the file system must allow execution."""
+def temporary_root(size: int) -> str:
+    """tmpfs if it has room for this many bytes. Tests copy programs into their directories, so the file system must allow execution."""
     if not os.access(SHARED_MEMORY, os.W_OK):
-        return False
+        return "/tmp"
     status = os.statvfs(SHARED_MEMORY)
-    return not status.f_flag & os.ST_NOEXEC and status.f_bavail * status.f_frsize >= WORKERS * BYTES_PER_WORKER
+    return SHARED_MEMORY if not status.f_flag & os.ST_NOEXEC and status.f_bavail * status.f_frsize >= size else "/tmp"
 
 
 @contextlib.contextmanager
 def data_directory(in_memory: bool) -> Iterator[str]:
     """A directory for the data of test servers. On tmpfs one test's fsync cannot delay another test's lease renewal."""
-    path = tempfile.mkdtemp(prefix="t", dir=SHARED_MEMORY if in_memory and tmpfs_is_usable() else "/tmp")
+    path = tempfile.mkdtemp(prefix="t", dir=temporary_root(WORKERS * BYTES_PER_WORKER) if in_memory else "/tmp")
     os.chmod(path, 0o1777)  # servers run as other users
     try:
         yield path

@@ -8,9 +8,9 @@ import signal
 import subprocess
 import sys
 
-from . import machine
+from . import machine, parts, stages
 from .session import Session
-from .suites import GROUPS, SUITES
+from .suites import GROUPS, PARTS, SUITES, family
 
 
 # Variables that change which tests run, what they compare with, or where their SQL goes.
@@ -37,22 +37,32 @@ def obstacles(names: list[str]) -> dict[str, str]:
     return found
 
 
+def run_together(session: Session, names: list[str]) -> None:
+    suites = [SUITES[name] for name in names]
+    if stages.build_programs(session, suites):
+        stages.run(session, suites)
+
+
 def run(session: Session, arguments: list[str]) -> None:
     names = list(dict.fromkeys(name for argument in arguments for name in GROUPS.get(argument, [argument])))
-    unavailable = obstacles(names)
-    for name in names:
-        if name not in unavailable:
-            SUITES[name].steps(session)
-        elif session.ci or name in arguments or name == "quick":
-            session.fail(f"suite {name} could not run: {unavailable[name]}")
+    for name, reason in obstacles(names).items():
+        names.remove(name)
+        if session.ci or name in arguments or family(name) in arguments or name == "quick":
+            session.fail(f"suite {name} could not run: {reason}")
         else:
-            session.leave_out(name, unavailable[name])
+            session.leave_out(name, reason)
+    run_together(session, [name for name in names if name not in PARTS])
+    for name in filter(PARTS.__contains__, names):
+        parts.run(session, name, again=name in arguments)
 
 
 def main(arguments: list[str]) -> int:
+    if arguments == ["long-status"]:
+        print(parts.status())
+        return 0
     unknown = [name for name in arguments if name not in SUITES and name not in GROUPS]
     if unknown or not arguments:
-        print(*(f"tools/test: there is no suite {name}" for name in unknown), "usage: tools/test NAME...",
+        print(*(f"tools/test: there is no suite {name}" for name in unknown), "usage: tools/test NAME... | long-status",
               f"suites: {' '.join(SUITES)}", f"groups: {' '.join(GROUPS)}", sep="\n", file=sys.stderr)
         return 2
     os.chdir(machine.ROOT)
@@ -60,7 +70,9 @@ def main(arguments: list[str]) -> int:
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True)
     ignore_overrides()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # engines and data directories are removed on the way out
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):  # engines and data directories are removed on the way out
+        if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # as nohup sets it
+            signal.signal(number, signal.default_int_handler)
     summary = machine.ROOT / "build" / "test-summary.txt"
     summary.parent.mkdir(exist_ok=True)
     summary.unlink(missing_ok=True)

@@ -40,8 +40,15 @@ class Schedules:
         return list(dict.fromkeys(entry.suite for entry in self.entries))
 
     def files(self, suites: list[str]) -> list[str]:
-        """The files that these suites draw from, relative to tests/, in the order in which they start."""
-        return list(dict.fromkeys(entry.file for suite in suites for entry in self.entries if entry.suite == suite))
+        """The files that these suites draw from, relative to tests/, in the order in which they start.
+
+        Each schedule lists its slow files first, so the schedules are interleaved."""
+        lists = [list(dict.fromkeys(entry.file for entry in self.entries if entry.suite == suite)) for suite in suites]
+        return list(dict.fromkeys(file for _, file in sorted((index / len(files), file) for files in lists for index, file in enumerate(files))))
+
+    def selection(self, suites: list[str]) -> list[str]:
+        """The arguments with which pytest runs these suites."""
+        return [*(f"--suite={name}" for name in suites), *self.files(suites)]
 
     def suite_of(self, test: str) -> str:
         """The suite of the most specific entry that matches this pytest node id."""

@@ -1,12 +1,13 @@
-"""One run of the runner: executes steps to the end whatever fails, and prints the summary."""
+"""One run of the runner: executes steps, which may come from several threads, and prints the summary."""
 from __future__ import annotations
 
 import collections
 import contextlib
-import subprocess
+import threading
 import time
 from typing import Iterator
 
+from . import children
 from .frameworks import Framework
 from .results import Result, may_be_repeated, skip_is_allowed
 from .stalls import StallMonitor
@@ -20,33 +21,35 @@ class Session:
     def __init__(self, ci: bool) -> None:
         self.ci = ci
         self.results: list[Result] = []
-        self._steps: list[str] = []
+        self._steps: list[tuple[float, str]] = []
         self._notes: list[str] = []
         self._stalls = StallMonitor()
         self._started = time.monotonic()
 
     def command(self, title: str, *command: str) -> bool:
         """A step that counts as one test, such as a build."""
-        with self._step(title):
-            succeeded = subprocess.run(command, stdin=subprocess.DEVNULL).returncode == 0
-            self.results.append(Result(title, "passed" if succeeded else "failed"))
-        return succeeded
+        with self._step(title) as results:
+            results.append(Result(title, "passed" if children.run(command) == 0 else "failed"))
+        return results[0].outcome == "passed"
 
     def tests(self, title: str, framework: Framework) -> None:
-        with self._step(title):
-            self.results += [self._check_skip(self._repeat_after_stall(result, framework)) for result in framework.run()]
+        with self._step(title) as results:
+            results += [self._check_skip(self._repeat_after_stall(result, framework)) for result in framework.run()]
 
     def fail(self, description: str) -> None:
         self.results.append(Result(description, "failed"))
 
     def leave_out(self, suite: str, reason: str) -> None:
-        self._notes.append(f"left out: {suite}: {reason}")
+        self.note(f"left out: {suite}: {reason}")
+
+    def note(self, line: str) -> None:
+        self._notes.append(line)
 
     def _repeat_after_stall(self, result: Result, framework: Framework) -> Result:
         stall = self._stalls.longest(result.start, result.end) if result.outcome == "failed" else 0.0
         if not may_be_repeated(result, stall):
             return result
-        print(f"\n-- the machine stalled for {stall:.1f} s during {result.name}; repeating it once")
+        children.say(f"\n-- the machine stalled for {stall:.1f} s during {result.name}; repeating it once")
         passed = [(again.name, again.outcome) for again in framework.repeat(result.name)] == [(result.name, "passed")]
         self._notes.append(f"repeated after a stall of {stall:.1f} s, and {'passed' if passed else 'failed again'}: {result.name}")
         return Result(result.name, "passed") if passed else result
@@ -57,14 +60,19 @@ class Session:
         return result
 
     @contextlib.contextmanager
-    def _step(self, title: str) -> Iterator[None]:
-        started, first = time.monotonic(), len(self.results)
-        print(f"\n== [{clock(started - self._started)}] {title}")
-        yield
-        counts = collections.Counter(result.outcome for result in self.results[first:])
-        outcome = ", ".join(f"{counts[name]} {name}" for name in ("passed", "failed", "skipped") if counts[name])
-        self._steps.append(f"{clock(time.monotonic() - started):>7}  {title}: {outcome}")
-        print(f"-- {self._steps[-1].strip()}")
+    def _step(self, title: str) -> Iterator[list[Result]]:
+        """Only the main thread shows its output as it arrives."""
+        started = time.monotonic()
+        results: list[Result] = []
+        with contextlib.nullcontext() if threading.current_thread() is threading.main_thread() else children.buffered_output():
+            children.say(f"\n== [{clock(started - self._started)}] {title}")
+            yield results
+            self.results += results
+            counts = collections.Counter(result.outcome for result in results)
+            outcome = ", ".join(f"{counts[name]} {name}" for name in ("passed", "failed", "skipped") if counts[name])
+            duration = clock(time.monotonic() - started)
+            self._steps.append((started, f"{clock(started - self._started):>7}{duration:>7}  {title}: {outcome}"))
+            children.say(f"-- {duration}  {title}: {outcome}")
 
     def failed(self) -> bool:
         return any(result.outcome == "failed" for result in self.results)
@@ -74,8 +82,9 @@ class Session:
         counts = collections.Counter(result.outcome for result in self.results)
         skips = collections.Counter(result.detail for result in self.results if result.outcome == "skipped")
         return "\n".join([
-            *self._steps,
-            f"{clock(time.monotonic() - self._started):>7}  total",
+            f"{'start':>7}{'time':>7}",
+            *(line for _, line in sorted(self._steps)),
+            f"{clock(time.monotonic() - self._started):>14}  total",
             *(f"skipped {count}: {reason}" for reason, count in skips.items()),
             *self._notes,
             *(f"failed: {result.name}" for result in self.results if result.outcome == "failed"),

@@ -1,168 +1,145 @@
-"""The steps of each suite, and the suites of each make target."""
+"""What each suite consists of, and the suites of each make target. stages.py decides when each step runs."""
 from __future__ import annotations
 
 import dataclasses
-from typing import Callable
+import re
+from typing import Callable, Sequence
 
-from . import docker, machine
-from .frameworks import CTest, Pytest
+from . import machine
+from .docker import ComposeTests
 from .schedules import Schedules
-from .session import Session
 
 SCHEDULES = Schedules()
 MUTATIONS = r"Mutation\."
 
 
+class Command:
+    """A step that counts as one test."""
+
+    def __init__(self, title: str, *words: str) -> None:
+        self.title, self.words = title, words
+
+
+@dataclasses.dataclass(frozen=True)
+class UnitTests:
+    title: str
+    preset: str
+    selection: list[str] = dataclasses.field(default_factory=list)  # options of CTest
+
+
 @dataclasses.dataclass(frozen=True)
 class Suite:
-    steps: Callable[[Session], object]
     packages: str                                       # the argument for tools/setup
     obstacle: Callable[[], str | None] = lambda: None   # why this machine cannot run it
+    preparations: Sequence[Command] = ()                # nothing else runs unless these succeed
+    schedule: str = ""                                  # the black-box tests of this file in tests/schedules/
+    on_disk: bool = False                               # they use a real disk, and run two files at a time, because some measure or fill it
+    compose: ComposeTests | None = None
+    simulations: Sequence[Command] = ()
+    analyses: Sequence[Command] = ()                    # they only compute, and have no deadline
+    unit_tests: Sequence[UnitTests] = ()
+    commands: Sequence[Command] = ()                    # they run last, and may use the builds of the unit tests
+    runs_manual: bool = False                           # its result also depends on the commands in docs/
+
+    def programs(self) -> list[str]:
+        """What it needs of the release build."""
+        return [*(["pgdba"] if self.schedule or self.compose else []), *(["pgdba-sim"] if self.simulations else [])]
 
 
-_builds: dict[tuple[str, bool], bool] = {}
+def simulation(title: str, options: str, preset: str = "release") -> Command:
+    return Command(title, f"build/{preset}/bin/pgdba-sim", "--jobs", str(machine.JOBS), *options.split())
 
 
-def build(session: Session, preset: str, tests: bool = False) -> bool:
-    """Builds each preset once in a run. A build with tests includes the programs."""
-    if (preset, True) in _builds:
-        return _builds[preset, True]
-    if (preset, tests) not in _builds:
-        _builds[preset, tests] = session.command(f"{preset} build", "tools/build", preset, *(["--tests"] if tests else []))
-    return _builds[preset, tests]
+def toolchain_check(title: str, name: str) -> Command:
+    return Command(title, "tools/check-toolchain", name)
 
 
-def unit_tests(session: Session, title: str, preset: str, *selection: str) -> None:
-    with machine.data_directory(in_memory=True) as directory:
-        session.tests(title, CTest(machine.ROOT / "build" / preset, list(selection), machine.JOBS + 1, {"TMPDIR": directory}))
+def family(name: str) -> str:
+    """long-servers-1 and long-servers-2 are the parts of long-servers."""
+    return re.sub(r"-\d+$", "", name)
 
 
-def simulate(session: Session, title: str, preset: str, *options: str) -> None:
-    session.command(title, f"build/{preset}/bin/pgdba-sim", "--jobs", str(machine.JOBS), *options)
+def lacks_root_or_micromamba() -> str | None:
+    return machine.lacks_root() or machine.lacks_micromamba()
 
 
-def selection(*schedules: str) -> list[str]:
-    return [*(f"--suite={name}" for name in schedules), *SCHEDULES.files(list(schedules))]
-
-
-def black_box(session: Session, *schedules: str) -> None:
-    """The long suites run on a real disk, and fewer files at a time, because several of them measure or fill it."""
-    regular = not any(name.startswith("long-") or name == "peers" for name in schedules)
-    if build(session, "release"):
-        with machine.data_directory(in_memory=regular) as directory:
-            workers = ["-n", str(machine.WORKERS if regular else 2)]
-            session.tests(f"black-box tests: {', '.join(schedules)}", Pytest(selection(*schedules), workers, environment={"PGDBA_TEST_DIR": directory}))
-
-
-def quick(session: Session) -> None:
-    if build(session, "release", tests=True):
-        unit_tests(session, "unit tests, mutations and fuzz corpora", "release")
-        simulate(session, "500 simulator seeds", "release", "--seeds", "500")
-        black_box(session, "quick")
-
-
-def sim(session: Session) -> None:
-    if build(session, "release"):
-        simulate(session, "500 more simulator seeds", "release", "--first", "501", "--seeds", "500")
-        simulate(session, "500 simulator seeds through poolers", "release", "--poolers", "--seeds", "500")
-        simulate(session, "500 simulator seeds with transaction recovery", "release", "--focus", "recovery", "--seeds", "500")
-
-
-def long_sim(session: Session) -> None:
-    if build(session, "release"):
-        simulate(session, "14,000 more simulator seeds", "release", "--first", "1001", "--seeds", "14000")
-        simulate(session, "5,000 simulator seeds with a remote site", "release", "--focus", "standby", "--seeds", "5000")
-        simulate(session, "5,000 simulator seeds with failsafe mode", "release", "--focus", "failsafe", "--seeds", "5000")
-        simulate(session, "2,000 simulator seeds with a remote site and poolers", "release", "--focus", "standby", "--poolers", "--seeds", "2000")
-        simulate(session, "2,000 simulator seeds with Patroni members", "release", "--focus", "patroni", "--seeds", "2000")
-        simulate(session, "10,000 simulator seeds with transaction recovery", "release", "--focus", "recovery", "--seeds", "10000")
-        simulate(session, "100,000 simulator seeds of major upgrades", "release", "--upgrade", "--seeds", "100000")
-
-
-def sanitize(session: Session) -> None:
-    if build(session, "asan", tests=True):
-        unit_tests(session, "unit tests and fuzz corpora under ASan and UBSan", "asan")
-
-
-def long_sanitize(session: Session) -> None:
-    if build(session, "asan-sim", tests=True):
-        unit_tests(session, "unit tests, simulator stories and mutations under ASan and UBSan", "asan-sim")
-        # The release build checks liveness too, over many more seeds.
-        simulate(session, "100 simulator seeds under ASan and UBSan", "asan-sim", "--seeds", "100", "--safety-only")
-
-
-def compose(session: Session) -> None:
-    if build(session, "release"):
-        docker.run_tests(session, "Docker Compose tests", selection("docker"))
-
-
-def long_compose(session: Session) -> None:
-    if build(session, "release"):
-        docker.run_tests(session, "long Docker Compose tests", selection("long-docker"), rivals=True)
-
-
-def compiled_image(session: Session) -> None:
-    if build(session, "release"):
-        docker.run_tests(session, "the Compose guide with an image compiled from source", ["compose/guide_test.py"], binary="compiled")
-
-
-def peers(session: Session) -> None:
-    if session.command("Debian 13 tree", "tools/debian-tree", "13"):
-        black_box(session, "peers")
-
-
-def check(session: Session) -> None:
-    if build(session, "dev", tests=True):
-        unit_tests(session, "unit and golden tests", "dev", "-LE", "slow")
-        simulate(session, "500 simulator seeds, safety only", "dev", "--seeds", "500", "--safety-only")
-
-
-def toolchains(session: Session) -> None:
-    if build(session, "clang", tests=True):
-        unit_tests(session, "unit tests, clang", "clang", "-LE", "slow")
-    if build(session, "tsan", tests=True):
-        unit_tests(session, "unit tests under ThreadSanitizer", "tsan", "-LE", "slow", "-E", MUTATIONS)
-        session.command("the pooler under ThreadSanitizer", "tools/check-toolchain", "tsan-pooler")
-    session.command("the pooler under ASan and UBSan", "tools/check-toolchain", "asan-pooler")
-
-
-def distributions(session: Session) -> None:
-    session.command("Debian 13: build, unit tests, a cluster on PostgreSQL 17", "tools/check-toolchain", "debian-13")
-    session.command("Debian testing: a cluster on PostgreSQL 18", "tools/check-toolchain", "debian-testing")
-    session.command("a fresh Debian 12: setup and build", "tests/fresh_machine.sh", "--build")
-
-
-def scheduled(name: str, packages: str, obstacle: Callable[[], str | None] = lambda: None) -> Suite:
-    return Suite(lambda session: black_box(session, name), packages, obstacle)
-
-
-SUITES = {
-    "quick": Suite(quick, "test"),
-    "sim": Suite(sim, "test"),
-    "faults": scheduled("faults", "faults"),
-    "pooler": scheduled("pooler", "pooler"),
-    "servers": scheduled("servers", "servers", machine.lacks_root),
-    "upgrade": scheduled("upgrade", "test", machine.lacks_micromamba),
-    "docker": Suite(compose, "docker", machine.lacks_docker),
-    "sanitize": Suite(sanitize, "test"),
-    "lint": Suite(lambda session: session.command("lint and formatting", "tools/lint"), "lint"),
-    # Every other tests/schedules/long-NAME.txt is a part of make long.
-    **{name: scheduled(name, "all") for name in SCHEDULES.suites() if name.startswith("long-")},
-    **{name: scheduled(name, "all", machine.lacks_root) for name in ("long-servers", "long-package", "long-released", "long-stress")},
-    "long-upgrade": scheduled("long-upgrade", "all", lambda: machine.lacks_root() or machine.lacks_micromamba()),
-    "long-docker": Suite(long_compose, "all", machine.lacks_docker),
-    "long-image": Suite(compiled_image, "all", machine.lacks_docker),
-    "long-sim": Suite(long_sim, "test"),
-    "long-sanitize": Suite(long_sanitize, "test"),
-    "peers": Suite(peers, "all", machine.lacks_root),
-    "check": Suite(check, "test"),
-    "toolchains": Suite(toolchains, "all"),
-    "distributions": Suite(distributions, "all", machine.lacks_root),
+REGULAR = {
+    "quick": Suite("test", schedule="quick", simulations=[simulation("500 simulator seeds", "--seeds 500")],
+                   unit_tests=[UnitTests("unit tests, mutations and fuzz corpora", "release")]),
+    "sim": Suite("test", simulations=[
+        simulation("500 more simulator seeds", "--first 501 --seeds 500"),
+        simulation("500 simulator seeds through poolers", "--poolers --seeds 500"),
+        simulation("500 simulator seeds with transaction recovery", "--focus recovery --seeds 500")]),
+    "faults": Suite("faults", schedule="faults"),
+    "pooler": Suite("pooler", schedule="pooler"),
+    "servers": Suite("servers", machine.lacks_root, schedule="servers"),
+    "released": Suite("servers", machine.lacks_root, schedule="released"),
+    "upgrade": Suite("test", machine.lacks_micromamba, schedule="upgrade"),
+    "docker": Suite("docker", machine.lacks_docker, compose=ComposeTests("Docker Compose tests", SCHEDULES.selection(["docker"]))),
+    "sanitize": Suite("test", unit_tests=[UnitTests("unit tests and fuzz corpora under ASan and UBSan", "asan")]),
+    "lint": Suite("lint", analyses=[Command("lint and formatting", "tools/lint"), Command("changed files, each compiled alone", "tools/compile-alone")]),
 }
 
-LONG = [name for name in SUITES if name.startswith("long-")]
+LONG_OBSTACLES = {
+    **dict.fromkeys(("long-package", "long-released", "long-servers", "long-stress"), machine.lacks_root),
+    "long-upgrade": lacks_root_or_micromamba,
+}
+LONG_WITH_MANUAL = ("long-docker", "long-monitoring", "long-package", "long-servers", "long-upgrade")
+LONG_SIMULATIONS = [
+    [simulation("14,000 more simulator seeds", "--first 1001 --seeds 14000")],
+    [simulation("5,000 simulator seeds with a remote site", "--focus standby --seeds 5000"),
+     simulation("2,000 simulator seeds with a remote site and poolers", "--focus standby --poolers --seeds 2000")],
+    [simulation("5,000 simulator seeds with failsafe mode", "--focus failsafe --seeds 5000"),
+     simulation("2,000 simulator seeds with Patroni members", "--focus patroni --seeds 2000"),
+     simulation("100,000 simulator seeds of major upgrades", "--upgrade --seeds 100000")],
+    [simulation("10,000 simulator seeds with transaction recovery", "--focus recovery --seeds 10000")],
+]
+
+
+def long_schedule(name: str) -> Suite:
+    if family(name) == "long-docker":
+        tests = ComposeTests(f"Docker Compose tests ({name})", SCHEDULES.selection([name]), rivals=True)
+        return Suite("all", machine.lacks_docker, compose=tests, runs_manual=True)
+    return Suite("all", LONG_OBSTACLES.get(family(name), lambda: None), schedule=name, on_disk=True, runs_manual=family(name) in LONG_WITH_MANUAL)
+
+
+LONG = {
+    "long-lint": Suite("lint", analyses=[Command("lint of all new files", "tools/lint", "--all"),
+                                         Command("all files, each compiled alone", "tools/compile-alone", "--all")]),
+    **{name: long_schedule(name) for name in SCHEDULES.suites() if name.startswith("long-")},
+    "long-image": Suite("all", machine.lacks_docker, runs_manual=True,
+                        compose=ComposeTests("the Compose guide with an image compiled from source", ["compose/guide_test.py"], binary="compiled")),
+    **{f"long-sim-{number}": Suite("test", simulations=steps) for number, steps in enumerate(LONG_SIMULATIONS, 1)},
+    # The release build checks liveness too, over many more seeds.
+    "long-sanitize": Suite("test", unit_tests=[UnitTests("unit tests, simulator stories and mutations under ASan and UBSan", "asan-sim")],
+                           commands=[simulation("100 simulator seeds under ASan and UBSan", "--seeds 100 --safety-only", "asan-sim")]),
+}
+
+# The suites whose results are stored (parts.py). Each runs alone.
+PARTS = {
+    **LONG,
+    "clang": Suite("all", unit_tests=[UnitTests("unit tests, clang", "clang", ["-LE", "slow"])]),
+    "tsan": Suite("all", unit_tests=[UnitTests("unit tests under ThreadSanitizer", "tsan", ["-LE", "slow", "-E", MUTATIONS])],
+                  commands=[toolchain_check("the pooler under ThreadSanitizer", "tsan-pooler")]),
+    "asan-pooler": Suite("all", commands=[toolchain_check("the pooler under ASan and UBSan", "asan-pooler")]),
+    "distributions": Suite("all", machine.lacks_root, commands=[
+        toolchain_check("Debian 13: build, unit tests, a cluster on PostgreSQL 17", "debian-13"),
+        toolchain_check("Debian testing: a cluster on PostgreSQL 18", "debian-testing"),
+        Command("a fresh Debian 12: setup and build", "tests/fresh_machine.sh", "--build")]),
+    "peers": Suite("all", machine.lacks_root, preparations=[Command("Debian 13 tree", "tools/debian-tree", "13")], schedule="peers", on_disk=True,
+                   runs_manual=True),
+}
+
+SUITES = {
+    **REGULAR,
+    **PARTS,
+    "check": Suite("test", unit_tests=[UnitTests("unit and golden tests", "dev", ["-LE", "slow"])],
+                   commands=[simulation("500 simulator seeds, safety only", "--seeds 500 --safety-only", "dev")]),
+}
+
 GROUPS = {
-    "full": ["quick", "sim", "faults", "pooler", "servers", "upgrade", "docker", "sanitize", "lint"],
-    "long": LONG,
-    "check-all": ["toolchains", "distributions", "peers", *LONG],
+    "full": list(REGULAR),
+    "long": list(LONG),
+    **{group: [name for name in LONG if family(name) == group] for group in map(family, LONG) if group not in LONG},
+    "check-all": list(PARTS),
 }

@@ -1,0 +1,86 @@
+"""The stored results of the parts of `make long` and `make check-all`. They are outside the repository, so that all clones share them."""
+from __future__ import annotations
+
+import dataclasses
+import hashlib
+import json
+import os
+import pathlib
+import re
+import subprocess
+import sys
+
+from . import machine
+
+# Variables that say where something is stored or that only add output. Any other PGDBA_ variable can shorten or change a test.
+NEUTRAL_VARIABLES = {"PGDBA_TREES", "PGDBA_VERSIONS", "PGDBA_DEBIAN_MIRROR", "PGDBA_TEST_DIR", "PGDBA_TIMINGS", "PGDBA_PICTURES"}
+DOCUMENTATION = re.compile(r"docs/.*|.*\.md|LICENSE")
+CODE_IN_MARKDOWN = re.compile(rb"^```.*?^```|`[^`]+`", re.M | re.S)
+
+
+@dataclasses.dataclass(frozen=True)
+class Attempt:
+    sources: str    # from source_hash()
+    outcome: str    # passed, failed, or unfinished while it runs and after an interruption
+    commit: str
+    started: str    # UTC
+    seconds: float = 0.0
+    detail: str = ""
+
+
+def git(*arguments: str) -> str:
+    done = subprocess.run(["git", "-c", f"safe.directory={machine.ROOT}", *arguments], cwd=machine.ROOT, capture_output=True, text=True, timeout=60)
+    if done.returncode != 0:
+        sys.exit(f"tools/test: could not identify the sources, which requires a git clone: {done.stderr.strip()}")
+    return done.stdout
+
+
+def commit() -> str:
+    """A plus sign means uncommitted changes."""
+    return git("rev-parse", "--short=7", "HEAD").strip() + ("+" if git("status", "--porcelain") else "")
+
+
+def source_hash(manual: bool = False) -> str:
+    """Covers the files of the working tree except for the documentation. `manual` adds the commands and examples of the manual."""
+    digest = hashlib.sha256()
+    for name in sorted(set(git("ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0"))):
+        path = machine.ROOT / name
+        if not path.is_file():
+            continue
+        if not DOCUMENTATION.fullmatch(name):
+            content = path.read_bytes() + bytes([path.stat().st_mode & 0o100])
+        elif manual and re.fullmatch(r"docs/[^/]*\.md", name):
+            content = b"\0".join(CODE_IN_MARKDOWN.findall(path.read_bytes()))
+        else:
+            continue
+        digest.update(os.fsencode(name) + b"\0" + hashlib.sha256(content).digest())
+    variables = sorted(item for item in os.environ.items() if item[0].startswith("PGDBA_") and item[0] not in NEUTRAL_VARIABLES)
+    digest.update(repr(variables).encode())
+    return digest.hexdigest()[:20]
+
+
+def directory(part: str) -> pathlib.Path:
+    """It has one file for each hash, which holds the latest attempt."""
+    return pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache", "pgdba", "long", part)
+
+
+def store(part: str, attempt: Attempt) -> None:
+    path = directory(part) / f"{attempt.sources}.json"
+    path.parent.mkdir(parents=True, exist_ok=True)
+    temporary = path.with_suffix(f".{os.getpid()}")
+    with open(temporary, "w") as file:
+        print(json.dumps(dataclasses.asdict(attempt)), file=file, flush=True)
+        os.fsync(file.fileno())
+    temporary.replace(path)
+
+
+def read(path: pathlib.Path) -> Attempt | None:
+    """A damaged file counts as no attempt."""
+    try:
+        return Attempt(**json.loads(path.read_text()))
+    except (OSError, ValueError, TypeError):
+        return None
+
+
+def latest(part: str, sources: str = "*") -> Attempt | None:
+    return max(filter(None, map(read, directory(part).glob(f"{sources}.json"))), key=lambda attempt: attempt.started, default=None)

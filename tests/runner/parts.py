@@ -1,0 +1,85 @@
+"""Runs one part of `make long` or `make check-all`, unless it has already passed with the same sources."""
+from __future__ import annotations
+
+import collections
+import contextlib
+import dataclasses
+import datetime
+import signal
+import time
+from typing import Iterator
+
+from . import attempts, stages
+from .attempts import Attempt
+from .session import Session, clock
+from .suites import LONG, PARTS
+
+LIMIT_SECONDS = 40 * 60  # for a part of make long, not counting the release build
+
+
+class TimeLimit(BaseException):
+    pass
+
+
+@contextlib.contextmanager
+def time_limit(seconds: int) -> Iterator[None]:
+    """0 means no limit."""
+    def expire(*_: object) -> None:
+        raise TimeLimit
+
+    previous = signal.signal(signal.SIGALRM, expire)
+    signal.alarm(seconds)
+    try:
+        yield
+    finally:
+        signal.alarm(0)
+        signal.signal(signal.SIGALRM, previous)
+
+
+def sources_of(name: str) -> str:
+    return attempts.source_hash(manual=PARTS[name].runs_manual)
+
+
+def run(session: Session, name: str, again: bool) -> None:
+    sources = sources_of(name)
+    earlier = attempts.latest(name, sources)
+    if earlier and earlier.outcome == "passed" and not again:
+        line = f"not run again: {name} passed with the same sources at {earlier.commit}; tools/test {name} repeats it"
+        print(line)
+        session.note(line)
+        return
+    attempt = Attempt(sources, "unfinished", attempts.commit(), datetime.datetime.now(datetime.timezone.utc).isoformat())
+    attempts.store(name, attempt)
+    print(f"\n==== {name}")
+    first = len(session.results)
+    built = stages.build_programs(session, [PARTS[name]])
+    started = time.monotonic()
+    try:
+        with time_limit(LIMIT_SECONDS if name in LONG else 0):
+            if built:
+                stages.run(session, [PARTS[name]])
+    except TimeLimit:
+        session.fail(f"{name} was stopped after {clock(LIMIT_SECONDS)}; divide it as tests/README.md describes")
+    if sources_of(name) != sources:
+        session.fail(f"the sources changed while {name} ran, so its result does not count")
+    counts = collections.Counter(result.outcome for result in session.results[first:])
+    attempts.store(name, dataclasses.replace(attempt, outcome="failed" if counts["failed"] else "passed", seconds=time.monotonic() - started,
+                                             detail=", ".join(f"{counts[kind]} {kind}" for kind in ("passed", "failed", "skipped") if counts[kind])))
+
+
+def status() -> str:
+    """An attempt with the current sources is shown in preference to a later one with other sources."""
+    current = {manual: attempts.source_hash(manual=manual) for manual in (False, True)}
+    line = "{:21}{:12}{:9}{:10}{:18}{:>5}  {}".format
+    lines, passed = [line("PART", "RESULT", "SOURCES", "COMMIT", "STARTED (UTC)", "TIME", "TESTS")], []
+    for name, suite in PARTS.items():
+        attempt = attempts.latest(name, current[suite.runs_manual]) or attempts.latest(name)
+        if attempt is None:
+            lines.append(line(name, "not run", *[""] * 5))
+            continue
+        is_current = attempt.sources == current[suite.runs_manual]
+        passed += [name] if is_current and attempt.outcome == "passed" else []
+        lines.append(line(name, attempt.outcome, "current" if is_current else "other", attempt.commit, attempt.started[:16].replace("T", " "),
+                          clock(attempt.seconds) if attempt.seconds else "", attempt.detail))
+    total = f"passed with the current sources: {len(LONG.keys() & passed)} of {len(LONG)} parts of make long, {len(passed)} of {len(PARTS)} of make check-all"
+    return "\n".join([*map(str.rstrip, lines), total])

@@ -1,0 +1,98 @@
+"""Runs several suites together, in an order that keeps every core busy without delaying the servers under test.
+
+    stage   in the foreground                                   at idle priority
+    1       the release build of the programs
+    2       tests marked short_lease, one for each core         the simulator
+    3       all other black-box tests, and the Compose tests    the builds of the unit tests, then the analyses
+    4       unit tests, then the remaining commands             what is left of the analyses
+"""
+from __future__ import annotations
+
+import contextlib
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any, Callable, Iterator
+
+from . import children, docker, machine
+from .frameworks import CTest, Pytest
+from .session import Session
+from .suites import SCHEDULES, Command, Suite, UnitTests
+
+Submit = Callable[..., Future[Any]]
+
+
+@contextlib.contextmanager
+def other_threads() -> Iterator[tuple[Submit, Submit]]:
+    """Two queues of steps: one at idle priority and one at normal priority. An interruption stops both."""
+    queues = ThreadPoolExecutor(1, initializer=children.use_idle_priority), ThreadPoolExecutor(1)
+    futures: list[Future[Any]] = []
+
+    def submit_to(queue: ThreadPoolExecutor) -> Submit:
+        def submit(step: Callable[..., Any], *arguments: Any) -> Future[Any]:
+            futures.append(queue.submit(step, *arguments))
+            return futures[-1]
+        return submit
+
+    try:
+        yield submit_to(queues[0]), submit_to(queues[1])
+        for future in futures:
+            future.result()
+    except BaseException:
+        with children.all_stopped():
+            for queue in queues:
+                queue.shutdown(cancel_futures=True)
+        raise
+
+
+def build_programs(session: Session, suites: list[Suite]) -> bool:
+    programs = [program for program in ("pgdba", "pgdba-sim") if any(program in suite.programs() for suite in suites)]
+    return not programs or session.command(f"release build of {' and '.join(programs)}", "tools/build", "release", *programs)
+
+
+def black_box(session: Session, suites: list[Suite], short_lease: bool) -> None:
+    schedules = [suite.schedule for suite in suites if suite.schedule]
+    on_disk = any(suite.on_disk for suite in suites)
+    if not schedules:
+        return
+    workers = min(machine.JOBS, 2) if on_disk else machine.JOBS if short_lease else machine.WORKERS
+    selection = ["-m", "short_lease" if short_lease else "not short_lease", *SCHEDULES.selection(schedules)]
+    with machine.data_directory(in_memory=not on_disk) as directory:
+        tests = Pytest(selection, ["-n", str(workers)], environment={"PGDBA_TEST_DIR": directory})
+        if not tests.selects_nothing():
+            session.tests(f"black-box tests{' with a short lease' if short_lease else ''} ({', '.join(schedules)})", tests)
+
+
+def unit_tests(session: Session, tests: UnitTests) -> None:
+    with machine.data_directory(in_memory=True) as directory:
+        session.tests(tests.title, CTest(machine.ROOT / "build" / tests.preset, tests.selection, machine.JOBS + 1, {"TMPDIR": directory}))
+
+
+def execute(session: Session, command: Command) -> bool:
+    return session.command(command.title, *command.words)
+
+
+def run(session: Session, suites: list[Suite]) -> None:
+    """Stages 2 to 4. The programs are built."""
+    if not all([execute(session, command) for suite in suites for command in suite.preparations]):
+        return
+    with other_threads() as (when_idle, in_parallel):
+        for command in (command for suite in suites for command in suite.simulations):
+            when_idle(execute, session, command)
+        black_box(session, suites, short_lease=True)
+
+        presets = dict.fromkeys(tests.preset for suite in suites for tests in suite.unit_tests)
+        builds = {preset: when_idle(session.command, f"{preset} build of the unit tests", "tools/build", preset, "--tests") for preset in presets}
+        for command in (command for suite in suites for command in suite.analyses):
+            when_idle(execute, session, command)
+        engines = 1 if any(suite.schedule for suite in suites) else 2
+        compose = [in_parallel(docker.run_tests, session, suite.compose, engines) for suite in suites if suite.compose]
+        black_box(session, suites, short_lease=False)
+        for tests in compose:
+            tests.result()
+
+        for suite in suites:
+            for units in suite.unit_tests:
+                if builds[units.preset].result():
+                    unit_tests(session, units)
+            if all(builds[units.preset].result() for units in suite.unit_tests):
+                for command in suite.commands:
+                    execute(session, command)
