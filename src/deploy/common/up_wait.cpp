@@ -9,6 +9,7 @@
 #include "client/write_probe.h"
 #include "deploy/common/etcd_tls.h"
 #include "deploy/common/pooler_login.h"
+#include "deploy/poll_interval.h"
 #include "wire/config_json.h"
 
 namespace pgdba::deploy {
@@ -185,6 +186,7 @@ Failure Waiting::wrong_password(const std::string& why) const {
 }
 
 Outcome<void> Waiting::until(const std::string& what, const std::function<bool()>& holds) {
+  const BootTime began = context_.loop.now();
   while (!holds()) {
     if (auto broken = hopeless_(); broken) return tl::unexpected(*broken);
     if (context_.loop.now() >= deadline_) {
@@ -193,7 +195,7 @@ Outcome<void> Waiting::until(const std::string& what, const std::function<bool()
                      fmt::format("timed out waiting for {}.{} The started processes keep running", what, seen),
                      fmt::format("pgdba status{0}   pgdba logs{0}", deployment_.target().flag()));
     }
-    std::this_thread::sleep_for(kPoll);
+    std::this_thread::sleep_for(poll_interval(context_.loop.now() - began));
   }
   return {};
 }

@@ -17,6 +17,7 @@
 #include "deploy/common/pooler_login.h"
 #include "deploy/common/programs.h"
 #include "deploy/connections.h"
+#include "deploy/poll_interval.h"
 #include "deploy/server/adopt.h"
 #include "deploy/server/join.h"
 #include "deploy/server/servers.h"
@@ -199,7 +200,7 @@ Result<void> mark_half_made(const node::NodeFile& node, bool half) {
 
 Outcome<void> wait_until(Context& context, const node::NodeFile& node, BootTime deadline, const std::string& what,
                          const std::function<Result<void>()>& holds) {
-  for (;;) {
+  for (const BootTime began = context.loop.now();;) {
     auto done = holds();
     if (done) return {};
     if (context.loop.now() >= deadline) {
@@ -209,7 +210,7 @@ Outcome<void> wait_until(Context& context, const node::NodeFile& node, BootTime 
                       done.error().text),
           node::how_to_see_logs(node));
     }
-    std::this_thread::sleep_for(50ms);
+    std::this_thread::sleep_for(std::max<Duration>(50ms, poll_interval(context.loop.now() - began)));
   }
 }
 
