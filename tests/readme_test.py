@@ -68,7 +68,7 @@ def test_blocks_to_copy_run_as_they_stand():
 
     assert blocks("sh"), "README has no block to copy"
     with ports.offset() as offset:
-        cluster = Cluster(fresh_folder(), offset=offset, name="local-ha", profile="fast")
+        cluster = Cluster(fresh_folder(), offset=offset, name="local-ha")
         try:
             cluster.up()
             for number, block in enumerate(blocks("sh")):

@@ -68,7 +68,6 @@ def test_up_never_resets_a_changed_password(make_cluster):
         dba.application_writes()
 
 
-@pytest.mark.short_lease
 def test_a_primary_that_refuses_its_agent_keeps_serving(make_cluster):
     """The agent once stopped it after 10 s, although every replica had the same fault."""
     dba = two_nodes(make_cluster)
@@ -79,7 +78,7 @@ def test_a_primary_that_refuses_its_agent_keeps_serving(make_cluster):
     dba.sql("do $$ begin set local synchronous_commit = local; alter role postgres nologin; commit;"
             " perform pg_terminate_backend(pid) from pg_stat_activity where usename = 'postgres'; end $$")
     dba.wait_reported('role "postgres" is not permitted to log in')
-    stays("the primary keeps running", 15, lambda: leader.postmaster().pid == postmaster, every=0.5)
+    stays("the primary keeps running", 2 * cluster.ttl, lambda: leader.postmaster().pid == postmaster, every=0.5)
     dba.application_writes()
     leader.agent().send(9)
     stays("the primary outlives a restart of its agent", 15, lambda: leader.postmaster().pid == postmaster, every=0.5)

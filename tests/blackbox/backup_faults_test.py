@@ -55,7 +55,6 @@ def test_leader_is_lost_in_a_backup_in_archiving_and_in_a_drill(fresh):
         assert restored.sql("select count(*) from ballast")[0] == "800000"
 
 
-@pytest.mark.short_lease
 def test_a_restore_in_place_survives_the_loss_of_its_command_and_of_all_members(fresh):
     enable(fresh)
     fresh.wait_healthy().sql("create table orders as select 1 as id")
@@ -136,7 +135,6 @@ def test_drill_finds_an_index_that_lacks_a_row_and_restore_a_broken_wal_file(mak
     assert "the WAL can only be read until" in cluster.run("restore", "--to", "latest", "--in-place", "--confirm", cluster.name, code=1, seconds=200).err
 
 
-@pytest.mark.short_lease
 def test_s3_is_encrypted_and_its_silence_holds_up_no_failover(fresh, folder):
     with Store(folder) as store:
         backup(fresh, "enable", *store.options, "--yes", environment=fresh.environment(**{**store.KEYS, "PGDBA_S3_KEY": "another"}), code=1)

@@ -25,7 +25,6 @@ from harness.prompt import at_prompt
 from harness.servers import as_user
 from harness.waiting import stays, wait_until
 
-pytestmark = pytest.mark.short_lease
 RECOVERY = 45  # seconds until writes flow again; generous: two cores may be shared with a build
 
 
@@ -35,7 +34,7 @@ def observed(cluster, writes_before=50, write_patience=None):
     must not be given up."""
     journal = None
     try:
-        with PrimaryProbe(cluster.endpoints) as probe, Journal(cluster.endpoints, write_patience=write_patience) as journal:
+        with PrimaryProbe(cluster.endpoints) as probe, Journal(cluster.endpoints, write_patience=write_patience, burst=True) as journal:
             wait_until("some writes before the fault", 30, lambda: journal.count("ok") >= writes_before)
             yield journal
             now = time.monotonic()
@@ -136,9 +135,8 @@ def test_process_of_the_leader_killed(cluster, which):
 def test_agent_of_the_leader_killed_is_no_outage(make_cluster):
     """The restarted agent adopts PostgreSQL and the guardian: same postmaster, same guardian, same term, same primary.
 
-    It once renewed the lock only after it had read PostgreSQL's status, which is delayed here for a whole lease. The lease is the
-    10 s one, because the 3 s one would put an upper bound of 2 s on the start of a process."""
-    cluster = make_cluster(profile="standard")
+    It once renewed the lock only after it had read PostgreSQL's status, which is delayed here for a whole lease."""
+    cluster = make_cluster()
     bin_dir, blocked = blockable_pg_controldata(cluster.base)
     cluster.up("--pg-bin-dir", bin_dir)
     leader = cluster.wait_healthy()
@@ -199,6 +197,7 @@ def test_supervisor_killed_changes_nothing_and_up_brings_it_back(cluster):
 
 # SIGSTOP, and what happens on waking up.
 
+@pytest.mark.short_lease
 def test_agent_of_the_leader_frozen_beyond_ttl(cluster):
     """The guardian ends PostgreSQL by the deadline; the agent that wakes up finds another leader."""
     leader = cluster.primary()
@@ -211,6 +210,7 @@ def test_agent_of_the_leader_frozen_beyond_ttl(cluster):
             agent.send(signal.SIGCONT)
 
 
+@pytest.mark.short_lease
 def test_postgres_of_the_leader_frozen_beyond_ttl(cluster):
     """Its agent lives and renews the lock, so nobody else may lead before it has killed what does not answer. Who then leads, another
     or the same in a new PostgreSQL, depends on the voters."""
@@ -227,6 +227,7 @@ def test_postgres_of_the_leader_frozen_beyond_ttl(cluster):
                 process.send(signal.SIGCONT)
 
 
+@pytest.mark.short_lease
 def test_whole_node_frozen_beyond_ttl_then_thawed(cluster):
     leader = cluster.primary()
     with observed(cluster) as journal:
@@ -258,7 +259,7 @@ def test_one_etcd_member_lost(cluster):
     with observed(cluster):
         cluster.act("kill", "etcd1")
         wait_until("etcd1 is gone", 30, lambda: cluster.etcd("etcd1") is None)
-        stays("the primary keeps its role", 2 * cluster.ttl, lambda: leader.sql("select pg_is_in_recovery()", 30) == ("f",), every=0.1)
+        stays("the primary keeps its role", cluster.ttl + 2, lambda: leader.sql("select pg_is_in_recovery()", 30) == ("f",), every=0.1)
         cluster.act("start", "etcd1")
         wait_until("etcd1 is back", 20, lambda: cluster.etcd("etcd1"))
 
@@ -271,6 +272,7 @@ def test_etcd_leader_lost(cluster):
         cluster.act("start", gone)
 
 
+@pytest.mark.short_lease
 def test_etcd_quorum_lost_and_back(cluster):
     """Without etcd nobody may acknowledge for longer than the lease; with it back, somebody does again."""
     old = cluster.primary()

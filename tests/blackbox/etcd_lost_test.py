@@ -8,8 +8,6 @@ import pytest
 
 from harness.waiting import wait_until
 
-pytestmark = pytest.mark.short_lease
-
 
 def lose_etcd(cluster):
     """As after a wiped volume: the folders of all etcd members are empty."""

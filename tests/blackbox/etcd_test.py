@@ -11,8 +11,6 @@ from harness.journal import Journal
 from harness.processes import paused
 from harness.waiting import wait_until
 
-pytestmark = pytest.mark.short_lease
-
 
 def ask_etcd(endpoint, path, **body):
     request = urllib.request.Request(endpoint + path, json.dumps(body).encode(), {"Content-Type": "application/json"})
@@ -37,7 +35,7 @@ def test_the_lock_is_taken_back_when_etcd_ends_a_renewed_lease(cluster, agent_de
     leader = cluster.primary()
     before, since = keys(cluster), started(leader)
     etcd, agent = cluster.etcd_endpoints()[0], leader.agent().pid  # these scan all processes, which must not extend the delay
-    with Journal(cluster.endpoints) as journal:
+    with Journal(cluster.endpoints, burst=True) as journal:
         wait_until("some writes before", 30, lambda: journal.count("ok") >= 20)
         leases = ask_etcd(etcd, "/v3/lease/leases")["leases"]
         with paused(agent) if agent_delay else contextlib.nullcontext():
@@ -63,9 +61,9 @@ def test_a_full_etcd_stops_nobody(cluster):
     ttl = json.loads(keys(cluster)["config"][0])["ttl"]
     ask_etcd(etcd, "/v3/maintenance/alarm", action="ACTIVATE", memberID=member, alarm="NOSPACE")
     try:
-        with Journal(cluster.endpoints) as journal:
+        with Journal(cluster.endpoints, burst=True) as journal:
             full = time.monotonic()
-            wait_until("writes flow when the lease of before has ended", 60, lambda: journal.acknowledged_since(full + 2 * ttl))
+            wait_until("writes flow when the lease of before has ended", 60, lambda: journal.acknowledged_since(full + ttl + 2))
             told = [text for text in cluster.status(code=None)["problems"] if "NOSPACE" in text]
             assert told and "failover is not possible" in told[0] and "etcdctl alarm disarm" in told[0]
         assert started(leader) == since

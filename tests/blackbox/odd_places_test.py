@@ -134,7 +134,6 @@ def test_purge_of_what_a_killed_up_left(make_cluster):
     cluster.purge()
 
 
-@pytest.mark.short_lease
 def test_down_without_etcd_stops_cleanly(make_cluster):
     """The agents waited for an etcd that could not answer until they were killed."""
     cluster = make_cluster(nodes=2)

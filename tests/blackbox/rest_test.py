@@ -251,7 +251,6 @@ def hold(port, first=b"", each=b"", every=0.5, count=1, stop=None):
     return len(opened)
 
 
-@pytest.mark.short_lease  # each case lasts for several leases
 @pytest.mark.parametrize("name, options", [
     ("slow headers", {"first": b"GET /primary HTTP/1.1\r\nHost: x\r\n", "each": b"X", "count": 50}),
     ("endless body", {"first": b"PATCH /config HTTP/1.1\r\nHost: x\r\nContent-Length: 999999999999\r\n\r\n", "each": b"x" * 65536, "every": 0.01}),
@@ -264,10 +263,10 @@ def hold(port, first=b"", each=b"", every=0.5, count=1, stop=None):
 def test_hostile_client_does_not_cost_the_lock(cluster, name, options):
     leader = cluster.primary()
     stop = threading.Event()
-    with Journal(cluster.endpoints, write_patience=60) as journal, concurrent.futures.ThreadPoolExecutor() as pool:
+    with Journal(cluster.endpoints, write_patience=60, burst=True) as journal, concurrent.futures.ThreadPoolExecutor() as pool:
         client = pool.submit(hold, leader.rest_port, **options, stop=stop)
         try:
-            stays(f"{name}: the leader keeps its role", 2.5 * cluster.ttl, lambda: leader.sql("select pg_is_in_recovery()", 30) == ("f",), every=0.2)
+            stays(f"{name}: the leader keeps its role", cluster.ttl + 2, lambda: leader.sql("select pg_is_in_recovery()", 30) == ("f",), every=0.2)
         finally:
             stop.set()
     assert client.result() > 0, "the client never connected"

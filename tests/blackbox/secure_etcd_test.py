@@ -186,7 +186,6 @@ class TestLong:
         assert_protected(cluster)
         assert_serves(cluster)
 
-    @pytest.mark.short_lease
     def test_commands_work_on_a_protected_cluster(self, make_cluster):
         cluster = with_table(make_cluster, "--monitoring")
         cluster.up("--secure-etcd")

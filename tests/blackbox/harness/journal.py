@@ -92,10 +92,13 @@ class Write:
 class Journal:
     insert = INSERT
     reconnect_pause = 0.01
+    # Full speed costs half a core or more, and matters only when the fault occurs, not while the cluster recovers.
+    BURST_SECONDS, SLOWDOWN = 1.5, 6
 
-    def __init__(self, endpoints, writers=3, pause=0.004, patience=0.5, write_patience=None, most_slack=10.0, read_write=True):
+    def __init__(self, endpoints, writers=3, pause=0.004, patience=0.5, write_patience=None, most_slack=10.0, read_write=True, burst=False):
         """`pause` between two writes of a thread; `patience` for connecting; `write_patience` for one write (default: the same);
         `read_write`: libpq looks for a primary (behind a pooler there is nothing to choose from).
+        `burst`: slows down after as many writes as take BURST_SECONDS at full speed, until `speed_up` is called.
         `most_slack` 1: patience is what it is, for a measurement (a frozen node is silent, and no sign of a busy machine)."""
         self.endpoints = endpoints
         self.writers = writers
@@ -104,6 +107,8 @@ class Journal:
         self.write_patience = write_patience or patience
         self.most_slack = most_slack
         self.read_write = read_write
+        self.burst = burst
+        self._burst_start = 0
         self.writes = []
         self.refusals = 0  # attempts that found no primary; nothing was sent
         self._ids = itertools.count(1)
@@ -173,9 +178,16 @@ class Journal:
                 slack.failed(write.answered - sent >= self.write_patience * slack.factor)
                 session.close()
                 session = None
-            self._stop.wait(self.pause)
+            self._stop.wait(self._current_pause())
         if session is not None:
             session.close()
+
+    def _current_pause(self):
+        slow = self.burst and len(self.writes) - self._burst_start > self.writers * self.BURST_SECONDS / self.pause
+        return self.pause * (self.SLOWDOWN if slow else 1)
+
+    def speed_up(self):
+        self._burst_start = len(self.writes)
 
     def snapshot(self):
         with self._lock:
