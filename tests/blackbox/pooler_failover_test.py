@@ -74,6 +74,7 @@ def test_the_pool_is_at_the_candidate_before_the_primary_stops(cluster, folder):
 def test_several_switchovers_in_a_row(cluster):
     with traffic(cluster, "three switchovers") as journal:
         for _ in range(3):
+            journal.speed_up()
             switch_over(cluster)
             journal.settle()
             cluster.wait_healthy()

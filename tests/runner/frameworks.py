@@ -39,7 +39,7 @@ def print_slowest_files(results: list[Result]) -> None:
     seconds: dict[str, float] = collections.defaultdict(float)
     for result in results:
         seconds[result.name.partition("::")[0]] += result.end - result.start
-    children.say("slowest files: " + ", ".join(f"{name} {seconds[name]:.0f} s" for name in sorted(seconds, key=lambda name: -seconds[name])[:6]))
+    children.say("slowest files: " + ", ".join(f"{name} {seconds[name]:.0f} s" for name in sorted(seconds, key=lambda name: -seconds[name])[:12]))
 
 
 class Pytest:
@@ -56,7 +56,7 @@ class Pytest:
         # xdist does not say which file is missing.
         if missing := [name for name in self.selection if name.endswith(".py") and not (self.directory / name).exists()]:
             return [Result(f"{name} does not exist", "failed") for name in missing]
-        return self._run([*xdist, "--durations=3", *self.selection])
+        return self._run([*xdist, "--durations=10", *self.selection])
 
     def repeat(self, name: str) -> list[Result]:
         return self._run([name])

@@ -1,8 +1,10 @@
 """The pytest plugin: selects the tests of a suite, and writes each result to a file for the runner."""
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import json
+import os
 import time
 
 import pytest
@@ -17,8 +19,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    # With xdist the controller receives the reports of all workers.
-    if config.getoption("results") and not hasattr(config, "workerinput"):
+    if not config.getoption("results"):
+        return
+    if hasattr(config, "workerinput"):
+        # The kernel divides the processor among sessions (autogroup), and each process of PostgreSQL has its own. In one
+        # common session, all tests and their commands together would receive the share of a single backend.
+        with contextlib.suppress(PermissionError):
+            os.setsid()
+    else:  # with xdist, the controller receives the reports of all workers
         config.pluginmanager.register(Recorder(config.getoption("results")))
 
 

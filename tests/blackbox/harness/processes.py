@@ -46,12 +46,19 @@ def paused(pid):
         os.kill(pid, signal.SIGCONT)
 
 
+def _contents(path):
+    """Tests poll all of /proc, where open() would cost three times as much."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        return b"".join(iter(lambda: os.read(descriptor, 65536), b""))
+    finally:
+        os.close(descriptor)
+
+
 def read(pid):
     try:
-        with open(f"/proc/{pid}/stat") as file:
-            text = file.read()
-        with open(f"/proc/{pid}/cmdline", "rb") as file:
-            arguments = tuple(part.decode(errors="replace") for part in file.read().split(b"\0") if part)
+        text = _contents(f"/proc/{pid}/stat").decode(errors="replace")
+        arguments = tuple(part.decode(errors="replace") for part in _contents(f"/proc/{pid}/cmdline").split(b"\0") if part)
     except (FileNotFoundError, ProcessLookupError, PermissionError):
         return None
     fields = text[text.rindex(")") + 2 :].split()
@@ -94,14 +101,19 @@ def ancestors(table, pid):
     return chain
 
 
+def parent_of(pid):
+    try:
+        return int(_contents(f"/proc/{pid}/stat").rpartition(b")")[2].split(None, 2)[1])
+    except (FileNotFoundError, ProcessLookupError, PermissionError):
+        return None
+
+
 def descendants(pid):
-    table = everything()
+    parents = {int(name): parent_of(name) for name in os.listdir("/proc") if name.isdigit()}
     chosen = {pid}
-    while True:
-        children = {other for other, process in table.items() if process.parent in chosen} - chosen
-        if not children:
-            return [table[other] for other in sorted(chosen) if other in table]
+    while children := {other for other, parent in parents.items() if parent in chosen} - chosen:
         chosen |= children
+    return list(filter(None, map(read, sorted(chosen))))
 
 
 def memory_kib(pid):

@@ -56,7 +56,7 @@ def traffic(cluster, what, probe=True, **options):
     try:
         with contextlib.ExitStack() as stack:
             watched = stack.enter_context(PrimaryProbe(cluster.endpoints)) if probe else None
-            journal = stack.enter_context(Traffic(cluster.pooled(), **options))
+            journal = stack.enter_context(Traffic(cluster.pooled(), burst=True, **options))
             journal.wait_steady()
             began = time.monotonic()
             yield journal
