@@ -12,7 +12,6 @@ from harness.nodes import FOLDER, create, join, listed, running_three, votes, wr
 from harness.releases import Servers, wait_healthy
 from harness.waiting import stays, wait_until
 from nodes_faults_test import etcdctl
-from released_769dd78_test import release  # noqa: F401
 
 pytestmark = [pytest.mark.timeout(1200), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
 STATE = "/var/lib/pgdba/prod"
@@ -229,18 +228,18 @@ def test_a_rejected_join_keeps_the_token_and_a_rebuild_includes_the_newest_serve
     assert_three_voters(db1)
 
 
-def test_the_first_server_of_a_released_version_loses_its_etcd_data(release):  # noqa: F811
+def test_the_first_server_of_a_released_version_loses_its_etcd_data(program):
     with Servers() as servers:
-        servers.unpack(release)
+        servers.unpack(servers.release.original_archives())
         db1, db2, _ = servers.all
         shell(db1, f"grep 'initial-cluster-state: new' {FOLDER}/etcd.yml; rm -r {STATE}/etcd")
         servers.start()
         assert_three_voters(db2)
 
 
-def test_the_first_server_created_a_second_cluster_before_the_update(release):  # noqa: F811
+def test_the_first_server_created_a_second_cluster_before_the_update(program):
     with Servers() as servers:
-        servers.unpack(release)
+        servers.unpack(servers.release.original_archives())
         db1, db2, _ = servers.all
         shell(db1, f"cp {FOLDER}/etcd.yml /run")
         servers.start()

@@ -291,7 +291,7 @@ def test_who_may_do_what(bench):
         psycopg2.connect(bench.dsn(user="pgbouncer"))
     if os.geteuid() == 0:
         program = f"import psycopg2; psycopg2.connect('host={bench.folder} port={bench.port} user=pgbouncer dbname=pgbouncer')"
-        assert subprocess.run(["/usr/bin/python3", "-c", program], capture_output=True, **as_user("nobody")).returncode != 0
+        assert subprocess.run(["/usr/bin/python3", "-c", program], capture_output=True, **as_user("nobody")).returncode == 1
 
 
 def test_who_looks_at_the_console_is_counted_and_limited(bench):

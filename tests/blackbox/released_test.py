@@ -41,16 +41,12 @@ pytestmark = [
 
 
 def each(selected):
-    return pytest.mark.parametrize("release", [pytest.param(release, id=release.commit, marks=pytest.mark.xdist_group(f"{release.commit}-history"))
-                                               for release in selected])
+    return pytest.mark.parametrize("release", selected, ids=lambda release: release.commit)
 
 
-def each_state(selected, archive, sources=("archive", "history")):
-    """The cases from history share the archives that they create, so those of a release form one group."""
-    return pytest.mark.parametrize("release, source", [
-        pytest.param(release, source, id=f"{release.commit}-{source}",
-                     marks=pytest.mark.xdist_group(f"{release.commit}-{archive if source == 'archive' else source}"))
-        for source in sources for release in reversed(selected)])
+def each_state(selected, sources=("archive", "history")):
+    return pytest.mark.parametrize("release, source", [pytest.param(release, source, id=f"{release.commit}-{source}")
+                                                       for source in sources for release in reversed(selected)])
 
 
 @pytest.fixture(scope="module")
@@ -219,7 +215,7 @@ def test_commands_and_flags_are_kept(program, release):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@each_state(ALL, "up")
+@each_state(ALL)
 def test_up_cluster(release, source, archives):
     """One test for all checks, because unpacking and starting the cluster is most of their cost."""
     with UpMachine(release) as machine:
@@ -251,7 +247,7 @@ def test_up_cluster(release, source, archives):
         pgdba(machine, "down", *machine.target)
 
 
-@each_state([release for release in ALL if release.rotated], "up", sources=["history"])
+@each_state([release for release in ALL if release.rotated], sources=["history"])
 def test_restore_in_place_to_before_the_rotation_keeps_the_current_passwords(release, archives):
     with UpMachine(release) as machine:
         machine.unpack(archives)
@@ -265,7 +261,7 @@ def test_restore_in_place_to_before_the_rotation_keeps_the_current_passwords(rel
             wait_until(f"{node['name']} accepts the rotated password", DEADLINE, lambda: machine.command(*login))
 
 
-@each_state([release for release in ALL if any(release.records.glob("pgdba-*.xz"))], "guardians", sources=["archive"])
+@each_state([release for release in ALL if any(release.records.glob("pgdba-*.xz"))], sources=["archive"])
 def test_new_agents_take_over_the_released_guardians(release, archives, workspace):
     """An update replaces the agents one at a time, and does not stop PostgreSQL, even on the leader."""
     def postmaster_pids():
@@ -306,6 +302,7 @@ def test_update_of_a_running_up_cluster(make_cluster, release, program_of):
     before = postmasters(cluster)
     with traffic(cluster, "update", writers=4) as journal:
         install_in_cluster(cluster, PROGRAM)
+        assert cluster.run("cluster", "reload").err.count("cannot confirm the reload") == (0 if release.confirms_reload else len(NODES))
         assert ("too old for an online restart" in cluster.run(*RESTART, seconds=200).err) != release.online_restart
     assert not journal.errors() and postmasters(cluster) == before
     if not release.online_restart:
@@ -361,7 +358,7 @@ def check_sites_swap_roles(servers, site, survivor):
     wait_for_result(servers, survivor, "table swapped", "1001")
 
 
-@each_state(WITH_SERVERS, "servers")
+@each_state(WITH_SERVERS)
 def test_servers(release, source, archives):
     """One test for all checks, because unpacking and starting the servers is most of their cost."""
     with Servers(release) as servers:
@@ -401,7 +398,7 @@ def test_servers(release, source, archives):
             check_sites_swap_roles(servers, site, servers.wait_healthy())
 
 
-@each_state(WITH_SERVERS, "servers", sources=["history"])
+@each_state(WITH_SERVERS, sources=["history"])
 def test_servers_renew_certificates_that_expired_while_they_were_stopped(release, archives):
     with Servers(release) as servers:
         servers.unpack(archives)

@@ -54,6 +54,7 @@ class Release:
     switchover_reason: str = "switchover"  # how the reason of a switchover begins in `cluster history`
     rotated: bool = False  # `cluster rotate-passwords` ran once in each cluster
     online_restart: bool = False  # `cluster restart --pending` can replace all of its services
+    confirms_reload: bool = False  # its agents answer `cluster reload` after the effect
 
     @property
     def records(self):
