@@ -15,7 +15,9 @@ from .frameworks import Pytest
 from .session import Session
 
 ENGINE = "tools/docker-engine"
-BYTES_PER_ENGINE = 10 << 30  # twice what an engine stores, since the other tests use the same memory
+# The deployment has fixed container names and ports, so each parallel test process needs an engine of its own.
+ENGINES = 2
+TMPFS_BYTES = 16 << 30  # the engines store about half of this, and the other tests use the same memory
 
 
 @dataclasses.dataclass(frozen=True)
@@ -27,9 +29,10 @@ class ComposeTests:
 
 
 @contextlib.contextmanager
-def engine_directories(session: Session, count: int) -> Iterator[list[str]]:
+def engine_directories(session: Session) -> Iterator[list[str]]:
     """Directories for engines. Whatever runs in them is stopped at the end."""
-    directories = [os.path.realpath(tempfile.mkdtemp(prefix="pgdba-docker.", dir=machine.temporary_root(count * BYTES_PER_ENGINE))) for _ in range(count)]
+    root = machine.temporary_root(TMPFS_BYTES)
+    directories = [os.path.realpath(tempfile.mkdtemp(prefix="pgdba-docker.", dir=root)) for _ in range(ENGINES)]
     try:
         yield directories
     finally:
@@ -38,20 +41,20 @@ def engine_directories(session: Session, count: int) -> Iterator[list[str]]:
                 session.fail(f"could not stop the Docker engine in {directory}")
 
 
-def run_tests(session: Session, tests: ComposeTests, engines: int) -> None:
-    """The deployment has fixed container names and ports, so each parallel test process needs an engine of its own."""
-    with engine_directories(session, engines) as directories:
-        first, *others = directories
-        images = ["env", f"PGDBA_BINARY={tests.binary}", "tools/docker-images", *(["packages"] if tests.rivals else [])]
-        script = f"{ENGINE} start {shlex.quote(first)} && {shlex.join([ENGINE, 'exec', first, *images])}"
-        if not session.command(f"Docker engine and images ({tests.binary})", "sh", "-c", script):
-            return
-        # An engine that was already running is the only one that tools/docker-engine will use.
-        if not os.path.exists(f"{first}/name"):
-            others = []
-        for other in others:
-            if not session.command("another Docker engine with the same images", ENGINE, "clone", first, other):
-                return
-        engine = os.path.abspath(ENGINE)
-        workers = [f"--tx=popen//python={shlex.join([engine, 'exec', directory, sys.executable])}" for directory in (first, *others)]
-        session.tests(tests.title, Pytest(tests.selection, workers, wrapper=[engine, "exec", first]))
+def start_engines(session: Session, tests: ComposeTests, directories: list[str]) -> list[str]:
+    """Returns the directories of the engines that run and have the images; none after a failure."""
+    first, *others = directories
+    images = ["env", f"PGDBA_BINARY={tests.binary}", "tools/docker-images", *(["packages"] if tests.rivals else [])]
+    script = f"{ENGINE} start {shlex.quote(first)} && {shlex.join([ENGINE, 'exec', first, *images])}"
+    if not session.command(f"Docker engine and images ({tests.binary})", "sh", "-c", script):
+        return []
+    # An engine that was already running is the only one that tools/docker-engine will use.
+    if not os.path.exists(f"{first}/name"):
+        return [first]
+    return directories if all(session.command("another Docker engine with the same images", ENGINE, "clone", first, other) for other in others) else []
+
+
+def run_tests(session: Session, tests: ComposeTests, directories: list[str]) -> None:
+    engine = os.path.abspath(ENGINE)
+    workers = [f"--tx=popen//python={shlex.join([engine, 'exec', directory, sys.executable])}" for directory in directories]
+    session.tests(tests.title, Pytest(tests.selection, workers, wrapper=[engine, "exec", directories[0]]))

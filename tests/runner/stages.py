@@ -1,10 +1,13 @@
 """Runs several suites together, in an order that keeps every core busy without delaying the servers under test.
 
-    stage   in the foreground                                   at idle priority
+    stage   in the foreground                                       at idle priority, in this order
     1       the release build of the programs
-    2       tests marked short_lease, one for each core         the simulator
-    3       all other black-box tests, and the Compose tests    the builds of the unit tests, then the analyses
-    4       unit tests, then the remaining commands             what is left of the analyses
+    2       tests marked short_lease, one for each core             the simulator
+    3       all other black-box tests, and the Docker images        the builds of the unit tests
+    4       the Compose tests                                       the analyses
+    5       unit tests, then the remaining commands
+
+The Compose tests cannot share stage 3: the kernel gives all containers together the processor share of one PostgreSQL backend.
 """
 from __future__ import annotations
 
@@ -71,10 +74,10 @@ def execute(session: Session, command: Command) -> bool:
 
 
 def run(session: Session, suites: list[Suite]) -> None:
-    """Stages 2 to 4. The programs are built."""
+    """Stages 2 to 5. The programs are built."""
     if not all([execute(session, command) for suite in suites for command in suite.preparations]):
         return
-    with other_threads() as (when_idle, in_parallel):
+    with contextlib.ExitStack() as engines, other_threads() as (when_idle, in_parallel):
         for command in (command for suite in suites for command in suite.simulations):
             when_idle(execute, session, command)
         black_box(session, suites, short_lease=True)
@@ -83,11 +86,12 @@ def run(session: Session, suites: list[Suite]) -> None:
         builds = {preset: when_idle(session.command, f"{preset} build of the unit tests", "tools/build", preset, "--tests") for preset in presets}
         for command in (command for suite in suites for command in suite.analyses):
             when_idle(execute, session, command)
-        engines = 1 if any(suite.schedule for suite in suites) else 2
-        compose = [in_parallel(docker.run_tests, session, suite.compose, engines) for suite in suites if suite.compose]
+        compose = next((suite.compose for suite in suites if suite.compose), None)  # only one regular suite has them
+        started = compose and in_parallel(docker.start_engines, session, compose, engines.enter_context(docker.engine_directories(session)))
         black_box(session, suites, short_lease=False)
-        for tests in compose:
-            tests.result()
+        if compose and started and started.result():
+            docker.run_tests(session, compose, started.result())
+        engines.close()
 
         for suite in suites:
             for units in suite.unit_tests:
