@@ -45,6 +45,7 @@ void Core::witness_answered(Server& server) {
 
 void Core::stay_with_tcp(Server& server, const std::string& why) {
   server.pool->times.tcp_until = now_ + kStayWithTcp;
+  server.pool->times.crowded_at = now_;  // both backends count against connection limits until they have exited
   close_server(server, "its unix socket is not used for a minute: " + why);
 }
 

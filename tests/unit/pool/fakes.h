@@ -71,6 +71,12 @@ class FakeHost : public Host {
     server.term = term;
     noted.push_back("> " + peer.name + "! connect" + (server.arrival.ahead ? " to " + server.member : ""));
   }
+  uint16_t connect_nearby(Server& server) override {
+    if (!has_unix_socket) return 0;
+    of(server).conn = nullptr;  // the core no longer sees the TCP connection
+    connect(server);
+    return 50000;
+  }
   void send_cancel(Server& server) override { noted.push_back("> " + of(server).name + "! cancel"); }
   void derive_scram_keys(Conn& whom, std::string_view password, const wire::ScramChallenge& challenge) override {
     derivations.emplace_back(&whom, wire::scram_keys(password, challenge));
@@ -94,6 +100,7 @@ class FakeHost : public Host {
   std::vector<std::pair<Pool*, size_t>> asked;
   std::vector<std::pair<size_t, Transfer>> given;
   uint64_t term = 0;  // of servers from now on
+  bool has_unix_socket = false;
   int servers = 0;
   int sent_to_closed = 0, closed_twice = 0;
   uint32_t seed = 1;
