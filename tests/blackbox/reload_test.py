@@ -6,12 +6,14 @@ import signal
 import pytest
 import yaml
 
+from harness.manual import manual
 from harness.processes import paused
 from harness.waiting import wait_until
 
 
 def reload(cluster, *arguments, code=0):
-    return cluster.run("cluster", "reload", *arguments, "--name", cluster.name, code=code)
+    _, *words = manual("pgdba cluster reload [MEMBER ...]").removesuffix("[MEMBER ...]").split()
+    return cluster.run(*words, *arguments, "--name", cluster.name, code=code)
 
 
 def with_parameters(**parameters):
