@@ -9,6 +9,8 @@ namespace pgdba::deploy {
 
 // Each poll queries every agent and etcd member, which takes processor time from the services on a small machine.
 // The pause therefore grows with the time already waited, and delays the result by at most a sixth of that time.
-constexpr Duration poll_interval(Duration waited) { return std::clamp<Duration>(waited / 6, 20ms, 250ms); }
+constexpr Duration poll_interval(Duration waited) {
+  return std::clamp<Duration>(waited / 6, 20ms, 250ms);
+}
 
 }  // namespace pgdba::deploy
