@@ -143,6 +143,9 @@ def check_newer_keys_are_refused(machine, replica):
     wait_until("the agent logs why it exits", DEADLINE, lambda: f"etcd's {key} has format 2" in log.read_text())
     etcdctl(machine, "put", key, "1")
     wait_healthy(machine, *machine.target)
+    port = next(node["rest_port"] for node in json.loads((machine.directory / "cluster.json").read_text())["nodes"] if node["name"] == replica)
+    wait_until("the new agent has applied the configuration", DEADLINE,
+               lambda: machine.command("curl", "-s", f"http://127.0.0.1:{port}/patroni").json()["pgdba"]["config_revision"])
 
 
 def check_etcd_requires_a_certificate(machine):
