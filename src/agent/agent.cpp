@@ -435,23 +435,27 @@ void Agent::distribute_settings() {
 Result<void> Agent::reload() {
   if (!read_settings_) return {};
   const net::ReloadNotice notice;
-  auto settings = read_settings_();
-  if (!settings) {
-    log::error(kLog, "could not reload the settings; the previous settings remain in effect: {}", settings.error().text);
-    return tl::unexpected(settings.error());
+  auto reading = read_settings_();
+  if (!reading) {
+    log::error(kLog, "could not reload the settings; the previous settings remain in effect: {}", reading.error().text);
+    return tl::unexpected(reading.error());
   }
-  // Who we are and where our data lies cannot change under a running agent.
-  settings->name = settings_.name;
-  settings->scope = settings_.scope;
-  settings->name_space = settings_.name_space;
-  settings->postgresql.data_dir = settings_.postgresql.data_dir;
+  conf::AgentSettings* settings = &reading->settings;
   last_reload_ = {};
+  last_reload_.warnings = reading->warnings;
   auto keep = [this](const char* what, auto& fresh, auto& old) {
     if (fresh == old) return;
     last_reload_.warnings.push_back(fmt::format("{} changed: this requires a restart of the agent", what));
     log::warning(kLog, "{}", last_reload_.warnings.back());
     fresh = old;
   };
+  keep("name", settings->name, settings_.name);
+  keep("scope", settings->scope, settings_.scope);
+  keep("namespace", settings->name_space, settings_.name_space);
+  keep("postgresql.data_dir", settings->postgresql.data_dir, settings_.postgresql.data_dir);
+  // Without use_proxies the agent discovers etcd's members, so their list in the file matters only at the start.
+  if (!settings->etcd.use_proxies) settings->etcd.endpoints = settings_.etcd.endpoints;
+  keep("etcd3", settings->etcd, settings_.etcd);
   keep("postgresql.listen", settings->postgresql.listen_addresses, settings_.postgresql.listen_addresses);
   keep("the port of postgresql.listen", settings->postgresql.port, settings_.postgresql.port);
   keep("postgresql.connect_address", settings->postgresql.connect_address, settings_.postgresql.connect_address);

@@ -38,6 +38,7 @@
 #include "agent/ui/site.h"
 #include "agent/upgrade/upgrade_api.h"
 #include "conf/agent_settings.h"
+#include "conf/patroni_yaml.h"
 #include "dcs/cluster_watch.h"
 #include "dcs/store.h"
 #include "ha/core.h"
@@ -73,7 +74,7 @@ class Agent final : public rest::Node {
   // An earlier agent has left a PostgreSQL, and this one has not begun to look after it, as while etcd is away.
   [[nodiscard]] bool has_untended_server() const;
   Task<void> stop_untended_server();  // after run(); in pause it stays
-  void set_reload(std::function<Result<conf::AgentSettings>()> read) { read_settings_ = std::move(read); }
+  void set_reload(std::function<Result<conf::SettingsReading>()> read) { read_settings_ = std::move(read); }
 
   // rest::Node
   [[nodiscard]] BootTime now() const override { return loop_.now(); }
@@ -193,7 +194,7 @@ class Agent final : public rest::Node {
   std::string rendering_message_;     // why the last rendering failed or wrote nothing
   model::Revision config_shown_ = 0;  // PostgreSQL has the parameters of this revision, and the last reading what it makes of them
   std::optional<int> exit_code_;
-  std::function<Result<conf::AgentSettings>()> read_settings_;
+  std::function<Result<conf::SettingsReading>()> read_settings_;
 };
 
 }  // namespace pgdba::agent

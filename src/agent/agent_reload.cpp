@@ -22,27 +22,42 @@ constexpr Duration kReloadPoll = 20ms;
 constexpr Duration kFileCheckTimeout = 10s;
 constexpr int64_t kMaxReloadWaitMs = 1'000'000'000;
 
-// A setting that waits for a restart is listed with an error, but is not one.
-constexpr const char* kFileErrorsQuery = R"(SELECT pg_catalog.string_agg(message, '; ') FROM (
-  SELECT pg_catalog.concat_ws(': ', sourcefile || ' line ' || sourceline, name, error) AS message
-  FROM pg_catalog.pg_file_settings f
-  WHERE error NOT LIKE '%without restarting%' AND NOT EXISTS (SELECT FROM pg_catalog.pg_settings s
-    WHERE pg_catalog.lower(s.name) = pg_catalog.lower(f.name) AND s.context = 'postmaster')
-  UNION ALL
-  SELECT 'pg_hba.conf line ' || line_number || ': ' || error FROM pg_catalog.pg_hba_file_rules WHERE error IS NOT NULL
-) errors)";
+// A rule that has a type was loaded, and its error is only a remark. "Could not be applied" proves nothing either: it
+// is also reported for a setting that waits for a restart, or that names an object in another database.
+constexpr const char* kFileErrorsQuery = R"(WITH settings AS (
+  SELECT error, pg_catalog.concat_ws(': ', sourcefile || ' line ' || sourceline, name, error) AS message
+  FROM pg_catalog.pg_file_settings WHERE error NOT LIKE '%without restarting%'
+), errors AS (
+  SELECT message FROM settings WHERE error <> 'setting could not be applied'
+  UNION ALL SELECT 'pg_hba.conf line ' || line_number || ': ' || error FROM pg_catalog.pg_hba_file_rules
+    WHERE error IS NOT NULL AND type IS NULL
+  {}
+) SELECT (SELECT pg_catalog.string_agg(message, '; ') FROM errors),
+  (SELECT pg_catalog.string_agg(message, '; ') FROM settings))";
+constexpr const char* kIdentErrors = R"(UNION ALL SELECT 'pg_ident.conf line ' || line_number || ': ' || error
+  FROM pg_catalog.pg_ident_file_mappings WHERE error IS NOT NULL)";
+constexpr int kFirstVersionWithIdentView = 15;
 
 // Rendering alone does not detect an error in a file that pgdba does not write. Errc::invalid: there is one.
-Task<Result<void>> check_postgres_files(net::Loop& loop, net::PgTarget target, BootTime deadline) {
+Task<Result<void>> check_postgres_files(net::Loop& loop, LocalPg& local, SettingsCheck& settings, BootTime deadline) {
   deadline = std::min(deadline, loop.after(kFileCheckTimeout));
   net::PgConnection connection(loop);
-  const auto connected = co_await connection.connect(std::move(target), deadline);
+  const auto connected = co_await connection.connect(local.server().local_target("pgdba_reload"), deadline);
   if (!connected) co_return fail(Errc::unavailable, connected.error().text);
-  const auto rows = co_await connection.query(kFileErrorsQuery, {}, deadline);
+  const std::string query = fmt::format(fmt::runtime(kFileErrorsQuery),
+                                        local.install().major() >= kFirstVersionWithIdentView ? kIdentErrors : "");
+  const auto rows = co_await connection.query(query, {}, deadline);
   if (!rows) co_return fail(Errc::unavailable, rows.error().text);
   if (const auto errors = rows->text(0, 0))
     co_return fail(Errc::invalid, fmt::format("PostgreSQL rejected the configuration: {}", *errors));
-  co_return Result<void>();
+
+  // The server only logs an invalid value or certificate, and keeps the previous one.
+  const auto fault = co_await settings.find_current_fault();
+  if (!fault) co_return fail(Errc::unavailable, fault.error().text);
+  if (!*fault) co_return Result<void>();
+  const auto lines = rows->text(0, 1);
+  co_return fail(Errc::invalid, fmt::format("PostgreSQL rejected the configuration: {}{}{}", (*fault)->text,
+                                            lines ? "; " : "", lines.value_or("")));
 }
 
 }  // namespace
@@ -99,7 +114,7 @@ Task<Result<bool>> Agent::await_reload(std::vector<std::string>& warnings, BootT
 
     const std::string message = rendering_message_;
     if (rendered && !message.empty()) co_return skipped(message);
-    const auto files = co_await check_postgres_files(loop_, local_.server().local_target("pgdba_reload"), deadline);
+    const auto files = co_await check_postgres_files(loop_, local_, settings_check_, deadline);
     if (!files && files.error().code == Errc::invalid) co_return tl::unexpected(files.error());
     if (rendered) {
       if (!files) warnings.push_back("could not check PostgreSQL's configuration files: " + files.error().text);

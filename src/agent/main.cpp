@@ -184,7 +184,7 @@ int run(const std::string& file, conf::AgentSettings settings, std::vector<std::
     log::flush();
     return complain(1, prepared.error().text);
   }
-  agent.set_reload([file, environment, logs = log_settings]() mutable -> Result<conf::AgentSettings> {
+  agent.set_reload([file, environment, logs = log_settings]() mutable -> Result<conf::SettingsReading> {
     auto reading = read_settings(file, environment);
     if (!reading) return tl::unexpected(std::move(reading.error()));
     if (!reading->ok()) return fail(Errc::invalid, fmt::format("{}", fmt::join(reading->errors, "; ")));
@@ -193,7 +193,7 @@ int run(const std::string& file, conf::AgentSettings settings, std::vector<std::
       if (auto logging = log::init(log_options(reading->settings.log)); !logging) return tl::unexpected(std::move(logging.error()));
       logs = reading->settings.log;
     }
-    return std::move(reading->settings);
+    return reading;
   });
   int code = 1;
   bool stopping = false;

@@ -198,6 +198,21 @@ Task<Result<wire::JsonValue>> SettingsCheck::compare(std::optional<model::Dynami
   co_return wire::JsonValue().set("errors", errors).set("warnings", warnings);
 }
 
+Task<void> SettingsCheck::await_request_turn() {
+  while (loop_.now() < request_until_) co_await loop_.sleep_for(20ms);
+  request_until_ = loop_.after(2 * kTrialTimeout);  // also ends the turn of a request that was cancelled
+}
+
+Task<Result<std::optional<pg::SettingFault>>> SettingsCheck::find_current_fault() {
+  if (local_.reading().newcomer.started_elsewhere)
+    co_return fail(Errc::unavailable, "the adopted server has not been restarted yet");
+  co_await await_request_turn();
+  auto verdict = co_await evaluate(local_.server().inputs(), ".trial-request");
+  request_until_ = {};
+  if (!verdict) co_return tl::unexpected(verdict.error());
+  co_return std::move(verdict->fault);
+}
+
 Task<net::Response> SettingsCheck::answer(const net::Request& request, const net::PeerAddress& peer) {
   if (auto refusal = rest::refuse(request, peer, node_.settings().restapi, node_.cluster()))
     co_return std::move(*refusal);
@@ -211,8 +226,7 @@ Task<net::Response> SettingsCheck::answer(const net::Request& request, const net
     if (!reading) co_return failure(400, reading.error().text);
     proposed = std::move(reading->config);
   }
-  while (loop_.now() < request_until_) co_await loop_.sleep_for(20ms);
-  request_until_ = loop_.after(2 * kTrialTimeout);  // also ends the turn of a request that was cancelled
+  co_await await_request_turn();
   auto report = co_await compare(std::move(proposed), request.body);
   request_until_ = {};
   if (!report) co_return failure(503, report.error().text);

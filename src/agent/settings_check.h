@@ -24,6 +24,8 @@ class SettingsCheck {
       : loop_(loop), node_(node), local_(local), access_(access) {}
 
   Task<void> poll();  // every few seconds; runs a trial only if one is due
+  // Runs a trial of the current settings now.
+  Task<Result<std::optional<pg::SettingFault>>> find_current_fault();
   void describe(wire::PgdbaStatus& status) const;
 
   // POST with a complete dynamic configuration, or without a body for the current one. The answer has the lists
@@ -44,6 +46,7 @@ class SettingsCheck {
   void check_access(const model::DynamicConfig& proposed, const std::string& json, wire::JsonValue& errors,
                     wire::JsonValue& warnings) const;
   void check_replaced_keys(const std::string& json, wire::JsonValue& warnings) const;
+  Task<void> await_request_turn();
   Task<void> check_current(pg::FileInputs inputs);
 
   net::Loop& loop_;

@@ -77,6 +77,7 @@ struct EtcdSettings {
   std::string cert;
   std::string key;
   bool use_proxies = false;  // true: these endpoints and no others, no member discovery
+  bool operator==(const EtcdSettings&) const = default;
 };
 
 // The section that bootstrap.method names.

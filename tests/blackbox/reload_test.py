@@ -75,13 +75,54 @@ def test_invalid_agent_file_is_a_failure(cluster):
     assert f"{node.name}: not reloaded: " in together.err and together.err.count("reloaded the agent and PostgreSQL") == 2, together
 
 
-@pytest.mark.parametrize("line, reason", [("work_mem = = 1", "syntax error"), ("geqo_effort = 99", "geqo_effort: setting could not be applied")],
-                         ids=["syntax", "value"])
+@pytest.mark.parametrize("line, reason", [("work_mem = = 1", "syntax error"), ("geqo_effort = 99", "geqo_effort: setting could not be applied"),
+                                          ("max_files_per_process = 1", "max_files_per_process: setting could not be applied")],
+                         ids=["syntax", "value", "value that requires a restart"])
 def test_invalid_postgres_file_is_a_failure(cluster, line, reason):
     node = cluster.replicas()[0]
     with edited(node, lambda text: f"{text}{line}\n", "data/postgresql.base.conf"):
         error = reload(cluster, node.name, code=1).err
     assert f"{node.name}: PostgreSQL rejected the configuration" in error and "postgresql.base.conf line" in error and reason in error, error
+
+
+def test_missing_postgres_certificate_is_a_failure(cluster):
+    """PostgreSQL only logs it, and the command reported success."""
+    node = cluster.replicas()[0]
+    with edited(node, with_parameters(ssl="on", ssl_cert_file="missing.crt")):
+        assert "missing.crt" in reload(cluster, node.name, code=1).err
+
+
+def test_invalid_ident_file_is_a_failure(cluster):
+    node = cluster.replicas()[0]
+    if int(node.sql("show server_version_num")[0]) < 150000:
+        pytest.skip("needs PostgreSQL 15")
+    with edited(node, lambda text: f"{text}incomplete\n", "data/pg_ident.conf"):
+        assert "pg_ident.conf line" in reload(cluster, node.name, code=1).err
+
+
+def test_valid_settings_that_postgres_lists_with_an_error_are_no_failure(cluster):
+    def edit(text):
+        settings = yaml.safe_load(with_parameters(default_text_search_config="public.in_another_database")(text))
+        settings["postgresql"]["pg_hba"].append("hostssl all all 127.0.0.2/32 reject")
+        return yaml.safe_dump(settings)
+
+    node = cluster.replicas()[0]
+    with edited(node, edit):
+        assert "reloaded the agent and PostgreSQL" in reload(cluster, node.name).err
+        assert node.sql("select count(*) from pg_hba_file_rules where error is not null") == ("1",)
+        assert node.sql("select name from pg_file_settings where error is not null") == ("default_text_search_config",)
+
+
+def test_ignored_changes_of_the_agent_file_are_warnings(cluster):
+    def edit(text):
+        settings = yaml.safe_load(text)
+        settings["etcd3"].update(username="another", password="secret")
+        return yaml.safe_dump({**settings, "name": "another", "tagz": {}})
+
+    node = cluster.replicas()[0]
+    with edited(node, edit):
+        error = reload(cluster, node.name).err
+    assert all(f"warning: {node.name}: {key} changed: this requires a restart" in error for key in ("name", "etcd3")) and "tagz" in error, error
 
 
 def test_settings_that_a_reload_does_not_apply_are_no_failure(cluster):

@@ -162,7 +162,8 @@ class Server {
 
  private:
   static constexpr std::string_view kWrongRules =
-      "SELECT string_agg('line ' || line_number || ': ' || error, '; ') FROM pg_hba_file_rules WHERE error IS NOT NULL";
+      "SELECT string_agg('line ' || line_number || ': ' || error, '; ') FROM pg_hba_file_rules "
+      "WHERE error IS NOT NULL AND type IS NULL";  // a rule with a type was loaded, such as hostssl while ssl is off
 
   Task<Result<void>> connected(BootTime deadline);
   void open_probe_session();
