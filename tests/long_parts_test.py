@@ -115,6 +115,17 @@ def test_an_interrupted_run_stops_its_processes_and_resumes(clone, number):
     assert clone.run() == "b"
 
 
+def test_a_part_runs_only_once_at_a_time_and_not_after_the_runner_is_killed(clone):
+    clone.write("../b", HANGS.replace("sleep", "exec sleep"))
+    with clone.start("long-b") as runner:
+        script = clone.hanging_script()
+        clone.run("long-b", code=1)
+        runner.kill()
+    assert "long-b is already running" in clone.output
+    wait_until("the script has exited", 60, lambda: not [process for process in script if process.alive()])
+    assert clone.status()["b"] == "unfinished current"
+
+
 def test_a_part_that_exceeds_the_time_limit_fails_and_the_next_one_runs(clone):
     clone.write("../a", HANGS)
     clone.run(code=1, LIMIT="3")

@@ -11,8 +11,9 @@ import tomllib
 
 import pytest
 
-from runner import children, machine, main
+from runner import children, machine, main, parts, stages
 from runner.frameworks import CTest, Pytest
+from runner.results import Result
 from runner.schedules import ScheduleError, Schedules
 from runner.session import Session
 from runner.suites import GROUPS, SUITES, Command, Suite
@@ -196,13 +197,17 @@ def test_unscheduled_test_fails_a_suite(tmp_path):
 
 
 @pytest.mark.parametrize("ci, argument, line", [
-    (False, "group", "left out: sample: needs root\n0 passed, 0 failed"),
+    (False, "group", "left out: sample: needs root\n1 passed, 0 failed"),
     (False, "sample", "failed: suite sample could not run: needs root\n0 passed, 1 failed"),
-    (True, "group", "failed: suite sample could not run: needs root\n0 passed, 1 failed"),
-], ids=["group", "by name", "in CI"])
+    (True, "group", "failed: suite sample could not run: needs root\n1 passed, 1 failed"),
+    (False, "alone", "failed: no suite can run on this machine\n0 passed, 1 failed"),
+], ids=["group", "by name", "in CI", "whole group"])
 def test_suite_that_cannot_run(monkeypatch, ci, argument, line):
     monkeypatch.setitem(SUITES, "sample", Suite("test", lambda: "needs root", commands=[Command("the suite ran", "false")]))
-    monkeypatch.setitem(GROUPS, "group", ["sample"])
+    monkeypatch.setitem(SUITES, "other", Suite("test", commands=[Command("another suite", "true")]))
+    monkeypatch.setitem(GROUPS, "group", ["sample", "other"])
+    monkeypatch.setitem(GROUPS, "alone", ["sample"])
+    monkeypatch.setattr(main, "install", lambda names: True)
     session = Session(ci=ci)
     main.run(session, [argument])
     assert session.summary().endswith(line)
@@ -234,3 +239,15 @@ def test_steps_at_idle_priority_report_their_result_and_output(capfd):
         thread.submit(session.command, "bad", "sh", "-c", "exit 3").result()
     assert "SCHED_IDLE" in capfd.readouterr().out
     assert session.summary().endswith("failed: bad\n1 passed, 1 failed")
+
+
+def test_a_part_with_a_test_that_this_machine_cannot_run_is_incomplete():
+    assert parts.outcome([Result("a", "passed"), Result("b", "skipped", "needs root")]) == "incomplete"
+    assert parts.outcome([Result("a", "passed"), Result("b", "skipped", "needs PostgreSQL 17")]) == "passed"
+
+
+def test_a_schedule_that_selects_no_test_is_a_failure(monkeypatch):
+    monkeypatch.setattr(stages.SCHEDULES, "selection", lambda schedules: ["--suite=empty", "readme_test.py"])
+    session = Session(ci=False)
+    stages.run(session, [Suite("test", schedule="empty")])
+    assert session.summary().endswith("failed: the schedules select no test\n0 passed, 1 failed")

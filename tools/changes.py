@@ -1,4 +1,4 @@
-"""What differs from the commit in .ci/checked-commit, on which `make long-lint` has passed. Only that needs the slow checks again."""
+"""What differs from the commit in .ci/checked-commit. CI runs the slow checks only on that; `make long-lint` runs them on all files."""
 from __future__ import annotations
 
 import pathlib

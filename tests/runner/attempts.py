@@ -1,7 +1,9 @@
 """The stored results of the parts of `make long` and `make check-all`. They are outside the repository, so that all clones share them."""
 from __future__ import annotations
 
+import contextlib
 import dataclasses
+import fcntl
 import hashlib
 import json
 import os
@@ -9,6 +11,7 @@ import pathlib
 import re
 import subprocess
 import sys
+from typing import Iterator
 
 from . import machine
 
@@ -21,7 +24,7 @@ CODE_IN_MARKDOWN = re.compile(rb"^```.*?^```|`[^`]+`", re.M | re.S)
 @dataclasses.dataclass(frozen=True)
 class Attempt:
     sources: str    # from source_hash()
-    outcome: str    # passed, failed, or unfinished while it runs and after an interruption
+    outcome: str    # passed; failed; incomplete if the machine could not run a test; unfinished while it runs and after an interruption
     commit: str
     started: str    # UTC
     seconds: float = 0.0
@@ -64,9 +67,25 @@ def directory(part: str) -> pathlib.Path:
     return pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache", "pgdba", "long", part)
 
 
+@contextlib.contextmanager
+def locked(part: str) -> Iterator[bool]:
+    """Yields false if another process runs this part. Otherwise the later of two results would replace the other."""
+    try:
+        directory(part).mkdir(parents=True, exist_ok=True)
+        file = open(directory(part) / "lock", "w")
+    except OSError as error:
+        sys.exit(f"tools/test: could not store results: {error}; set XDG_CACHE_HOME to a writable directory")
+    with file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            acquired = True
+        except BlockingIOError:
+            acquired = False
+        yield acquired
+
+
 def store(part: str, attempt: Attempt) -> None:
     path = directory(part) / f"{attempt.sources}.json"
-    path.parent.mkdir(parents=True, exist_ok=True)
     temporary = path.with_suffix(f".{os.getpid()}")
     with open(temporary, "w") as file:
         print(json.dumps(dataclasses.asdict(attempt)), file=file, flush=True)

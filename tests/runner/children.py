@@ -12,7 +12,7 @@ from typing import IO, Any, Iterator, Sequence
 from blackbox.harness.processes import descendants
 
 # The kernel divides the processor among sessions first (autogroup), so the policy of a process alone would not yield to the servers under test.
-IDLE_PRIORITY = ["setsid", "--wait", "sh", "-c", '{ echo 19 > /proc/self/autogroup; } 2> /dev/null; exec chrt --idle 0 "$@"', "sh"]
+IDLE_PRIORITY = ["setsid", "--wait", "setpriv", "--pdeathsig=TERM", "sh", "-c", '{ echo 19 > /proc/self/autogroup; } 2> /dev/null; exec chrt --idle 0 "$@"', "sh"]
 GRACE_SECONDS = 30
 
 
@@ -82,14 +82,17 @@ def run(command: Sequence[str], **options: Any) -> int:
 def _stop(processes: list[subprocess.Popen[str]]) -> None:
     """SIGINT lets pytest run its teardown. Whatever is left after the grace period is killed."""
     family = [member for process in processes if process.poll() is None for member in descendants(process.pid)]
-    for member in family:
-        member.send(signal.SIGINT)
-    for process in processes:
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            process.wait(GRACE_SECONDS)
-    for member in family:
-        with contextlib.suppress(PermissionError):
-            member.kill()
+    try:
+        for member in family:
+            with contextlib.suppress(PermissionError):
+                member.send(signal.SIGINT)
+        for process in processes:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(GRACE_SECONDS)
+    finally:  # a second interruption ends the grace period
+        for member in family:
+            with contextlib.suppress(PermissionError):
+                member.kill()
 
 
 @contextlib.contextmanager

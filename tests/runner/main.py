@@ -51,6 +51,8 @@ def run(session: Session, arguments: list[str]) -> None:
             session.fail(f"suite {name} could not run: {reason}")
         else:
             session.leave_out(name, reason)
+    if not names and not session.failed():
+        session.fail("no suite can run on this machine")
     run_together(session, [name for name in names if name not in PARTS])
     for name in filter(PARTS.__contains__, names):
         parts.run(session, name, again=name in arguments)

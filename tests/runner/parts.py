@@ -11,6 +11,7 @@ from typing import Iterator
 
 from . import attempts, stages
 from .attempts import Attempt
+from .results import Result, skip_is_allowed
 from .session import Session, clock
 from .suites import LONG, PARTS
 
@@ -40,7 +41,21 @@ def sources_of(name: str) -> str:
     return attempts.source_hash(manual=PARTS[name].runs_manual)
 
 
+def outcome(results: list[Result]) -> str:
+    if any(result.outcome == "failed" for result in results):
+        return "failed"
+    return "passed" if all(skip_is_allowed(result.detail, ci=True) for result in results if result.outcome == "skipped") else "incomplete"
+
+
 def run(session: Session, name: str, again: bool) -> None:
+    with attempts.locked(name) as acquired:
+        if acquired:
+            run_locked(session, name, again)
+        else:
+            session.fail(f"{name} is already running in another process; make long-status will show its result")
+
+
+def run_locked(session: Session, name: str, again: bool) -> None:
     sources = sources_of(name)
     earlier = attempts.latest(name, sources)
     if earlier and earlier.outcome == "passed" and not again:
@@ -63,7 +78,7 @@ def run(session: Session, name: str, again: bool) -> None:
     if sources_of(name) != sources:
         session.fail(f"the sources changed while {name} ran, so its result does not count")
     counts = collections.Counter(result.outcome for result in session.results[first:])
-    attempts.store(name, dataclasses.replace(attempt, outcome="failed" if counts["failed"] else "passed", seconds=time.monotonic() - started,
+    attempts.store(name, dataclasses.replace(attempt, outcome=outcome(session.results[first:]), seconds=time.monotonic() - started,
                                              detail=", ".join(f"{counts[kind]} {kind}" for kind in ("passed", "failed", "skipped") if counts[kind])))
 
 

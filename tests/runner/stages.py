@@ -51,17 +51,20 @@ def build_programs(session: Session, suites: list[Suite]) -> bool:
     return not programs or session.command(f"release build of {' and '.join(programs)}", "tools/build", "release", *programs)
 
 
-def black_box(session: Session, suites: list[Suite], short_lease: bool) -> None:
+def black_box(session: Session, suites: list[Suite], short_lease: bool) -> bool:
+    """Returns false if the schedules have no test of this kind."""
     schedules = [suite.schedule for suite in suites if suite.schedule]
     on_disk = any(suite.on_disk for suite in suites)
     if not schedules:
-        return
+        return True
     workers = min(machine.JOBS, 2) if on_disk else machine.JOBS if short_lease else machine.WORKERS
     selection = ["-m", "short_lease" if short_lease else "not short_lease", *SCHEDULES.selection(schedules)]
     with machine.data_directory(in_memory=not on_disk) as directory:
         tests = Pytest(selection, ["-n", str(workers)], environment={"PGDBA_TEST_DIR": directory})
-        if not tests.selects_nothing():
-            session.tests(f"black-box tests{' with a short lease' if short_lease else ''} ({', '.join(schedules)})", tests)
+        if tests.selects_nothing():
+            return False
+        session.tests(f"black-box tests{' with a short lease' if short_lease else ''} ({', '.join(schedules)})", tests)
+    return True
 
 
 def unit_tests(session: Session, tests: UnitTests) -> None:
@@ -80,7 +83,7 @@ def run(session: Session, suites: list[Suite]) -> None:
     with contextlib.ExitStack() as engines, other_threads() as (when_idle, in_parallel):
         for command in (command for suite in suites for command in suite.simulations):
             when_idle(execute, session, command)
-        black_box(session, suites, short_lease=True)
+        ran_short = black_box(session, suites, short_lease=True)
 
         presets = dict.fromkeys(tests.preset for suite in suites for tests in suite.unit_tests)
         builds = {preset: when_idle(session.command, f"{preset} build of the unit tests", "tools/build", preset, "--tests") for preset in presets}
@@ -88,7 +91,8 @@ def run(session: Session, suites: list[Suite]) -> None:
             when_idle(execute, session, command)
         compose = next((suite.compose for suite in suites if suite.compose), None)  # only one regular suite has them
         started = compose and in_parallel(docker.start_engines, session, compose, engines.enter_context(docker.engine_directories(session)))
-        black_box(session, suites, short_lease=False)
+        if not black_box(session, suites, short_lease=False) and not ran_short:
+            session.fail("the schedules select no test")
         if compose and started and started.result():
             docker.run_tests(session, compose, started.result())
         engines.close()

@@ -84,7 +84,8 @@ LONG_OBSTACLES = {
     **dict.fromkeys(("long-package", "long-released", "long-servers", "long-stress"), machine.lacks_root),
     "long-upgrade": lacks_root_or_micromamba,
 }
-LONG_WITH_MANUAL = ("long-docker", "long-monitoring", "long-package", "long-servers", "long-upgrade")
+LONG_WITH_MANUAL = ("long-backup", "long-docker", "long-matrix", "long-monitoring", "long-package", "long-servers", "long-upgrade")
+LONG_COMPILATIONS = ["src", "sim fuzz tests"]
 LONG_SIMULATIONS = [
     [simulation("14,000 more simulator seeds", "--first 1001 --seeds 14000")],
     [simulation("5,000 simulator seeds with a remote site", "--focus standby --seeds 5000"),
@@ -104,8 +105,9 @@ def long_schedule(name: str) -> Suite:
 
 
 LONG = {
-    "long-lint": Suite("lint", analyses=[Command("lint of all new files", "tools/lint", "--all"),
-                                         Command("all files, each compiled alone", "tools/compile-alone", "--all")]),
+    "long-lint-1": Suite("lint", analyses=[Command("lint of all new files", "tools/lint", "--all")]),
+    **{f"long-lint-{number}": Suite("lint", analyses=[Command(f"{directories}, each file compiled alone", "tools/compile-alone", *directories.split())])
+       for number, directories in enumerate(LONG_COMPILATIONS, 2)},
     **{name: long_schedule(name) for name in SCHEDULES.suites() if name.startswith("long-")},
     "long-image": Suite("all", machine.lacks_docker, runs_manual=True,
                         compose=ComposeTests("the Compose guide with an image compiled from source", ["compose/guide_test.py"], binary="compiled")),
