@@ -12,7 +12,8 @@ from typing import IO, Any, Iterator, Sequence
 from blackbox.harness.processes import descendants
 
 # The kernel divides the processor among sessions first (autogroup), so the policy of a process alone would not yield to the servers under test.
-IDLE_PRIORITY = ["setsid", "--wait", "setpriv", "--pdeathsig=TERM", "sh", "-c", '{ echo 19 > /proc/self/autogroup; } 2> /dev/null; exec chrt --idle 0 "$@"', "sh"]
+IDLE_PRIORITY = ["setsid", "--wait", "setpriv", "--pdeathsig=TERM",
+                 "sh", "-c", '{ echo 19 > /proc/self/autogroup; } 2> /dev/null; exec chrt --idle 0 "$@"', "sh"]
 GRACE_SECONDS = 30
 
 
