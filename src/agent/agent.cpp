@@ -456,6 +456,13 @@ Result<void> Agent::reload() {
   // Without use_proxies the agent discovers etcd's members, so their list in the file matters only at the start.
   if (!settings->etcd.use_proxies) settings->etcd.endpoints = settings_.etcd.endpoints;
   keep("etcd3", settings->etcd, settings_.etcd);
+  for (const auto login : {&conf::PostgresqlSettings::superuser, &conf::PostgresqlSettings::replication, &conf::PostgresqlSettings::rewind}) {
+    conf::Login &fresh = settings->postgresql.*login, &old = settings_.postgresql.*login;
+    if (fresh.username != old.username) keep("a username in postgresql.authentication", fresh, old);
+  }
+  keep("ctl.cacert", settings->ctl.cacert, settings_.ctl.cacert);
+  keep("ctl.certfile", settings->ctl.certfile, settings_.ctl.certfile);
+  keep("ctl.keyfile", settings->ctl.keyfile, settings_.ctl.keyfile);
   keep("postgresql.listen", settings->postgresql.listen_addresses, settings_.postgresql.listen_addresses);
   keep("the port of postgresql.listen", settings->postgresql.port, settings_.postgresql.port);
   keep("postgresql.connect_address", settings->postgresql.connect_address, settings_.postgresql.connect_address);

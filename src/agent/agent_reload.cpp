@@ -22,24 +22,32 @@ constexpr Duration kReloadPoll = 20ms;
 constexpr Duration kFileCheckTimeout = 10s;
 constexpr int64_t kMaxReloadWaitMs = 1'000'000'000;
 
-// A rule that has a type was loaded, and its error is only a remark. "Could not be applied" proves nothing either: it
-// is also reported for a setting that waits for a restart, or that names an object in another database.
+// Returns the errors; all settings that could not be applied; and whether only a restart can load the TLS key.
+// A rule that has a type was loaded, and its error is only a remark. "Could not be applied" is also reported for a
+// setting that waits for a restart, and for a built-in string setting that names an object in another database.
 constexpr const char* kFileErrorsQuery = R"(WITH settings AS (
-  SELECT error, pg_catalog.concat_ws(': ', sourcefile || ' line ' || sourceline, name, error) AS message
-  FROM pg_catalog.pg_file_settings WHERE error NOT LIKE '%without restarting%'
+  SELECT pg_catalog.concat_ws(': ', f.sourcefile || ' line ' || f.sourceline, f.name, error) AS message,
+    error <> 'setting could not be applied'
+      OR s.context <> 'postmaster' AND (s.vartype <> 'string' OR s.name LIKE '%.%') AS certain
+  FROM pg_catalog.pg_file_settings f
+    LEFT JOIN pg_catalog.pg_settings s ON pg_catalog.lower(s.name) = pg_catalog.lower(f.name)
+  WHERE error NOT LIKE '%without restarting%'
 ), errors AS (
-  SELECT message FROM settings WHERE error <> 'setting could not be applied'
+  SELECT message FROM settings WHERE certain
   UNION ALL SELECT 'pg_hba.conf line ' || line_number || ': ' || error FROM pg_catalog.pg_hba_file_rules
     WHERE error IS NOT NULL AND type IS NULL
   {}
 ) SELECT (SELECT pg_catalog.string_agg(message, '; ') FROM errors),
-  (SELECT pg_catalog.string_agg(message, '; ') FROM settings))";
+  (SELECT pg_catalog.string_agg(message, '; ') FROM settings),
+  pg_catalog.current_setting('ssl') = 'on' AND pg_catalog.current_setting('ssl_passphrase_command') <> ''
+    AND pg_catalog.current_setting('ssl_passphrase_command_supports_reload') = 'off')";
 constexpr const char* kIdentErrors = R"(UNION ALL SELECT 'pg_ident.conf line ' || line_number || ': ' || error
   FROM pg_catalog.pg_ident_file_mappings WHERE error IS NOT NULL)";
 constexpr int kFirstVersionWithIdentView = 15;
 
 // Rendering alone does not detect an error in a file that pgdba does not write. Errc::invalid: there is one.
-Task<Result<void>> check_postgres_files(net::Loop& loop, LocalPg& local, SettingsCheck& settings, BootTime deadline) {
+Task<Result<void>> check_postgres_files(net::Loop& loop, LocalPg& local, SettingsCheck& settings,
+                                        std::vector<std::string>& warnings, BootTime deadline) {
   deadline = std::min(deadline, loop.after(kFileCheckTimeout));
   net::PgConnection connection(loop);
   const auto connected = co_await connection.connect(local.server().local_target("pgdba_reload"), deadline);
@@ -50,6 +58,9 @@ Task<Result<void>> check_postgres_files(net::Loop& loop, LocalPg& local, Setting
   if (!rows) co_return fail(Errc::unavailable, rows.error().text);
   if (const auto errors = rows->text(0, 0))
     co_return fail(Errc::invalid, fmt::format("PostgreSQL rejected the configuration: {}", *errors));
+  if (rows->text(0, 2) == "t")
+    warnings.emplace_back(
+        "an encrypted TLS key is loaded only by a restart, because ssl_passphrase_command_supports_reload is off");
 
   // The server only logs an invalid value or certificate, and keeps the previous one.
   const auto fault = co_await settings.find_current_fault();
@@ -80,6 +91,7 @@ Task<net::Response> Agent::answer_reload(const net::Request& request, const net:
     co_return rest::json_response(wire::format_json_value(body, JsonStyle::compact),
                                   reloaded.error().code == Errc::timeout ? 504 : 503);
   }
+  std::ranges::copy(merged_.problems, std::back_inserter(warnings));
   std::ranges::copy(dynamic_.refused(), std::back_inserter(warnings));
   std::ranges::copy(dynamic_.access_problems(), std::back_inserter(warnings));
   std::ranges::copy(local_.file_warnings(), std::back_inserter(warnings));
@@ -114,7 +126,7 @@ Task<Result<bool>> Agent::await_reload(std::vector<std::string>& warnings, BootT
 
     const std::string message = rendering_message_;
     if (rendered && !message.empty()) co_return skipped(message);
-    const auto files = co_await check_postgres_files(loop_, local_, settings_check_, deadline);
+    const auto files = co_await check_postgres_files(loop_, local_, settings_check_, warnings, deadline);
     if (!files && files.error().code == Errc::invalid) co_return tl::unexpected(files.error());
     if (rendered) {
       if (!files) warnings.push_back("could not check PostgreSQL's configuration files: " + files.error().text);

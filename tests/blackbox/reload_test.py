@@ -2,12 +2,14 @@
 import contextlib
 import pathlib
 import signal
+import subprocess
 
 import pytest
 import yaml
 
 from harness.manual import manual
 from harness.processes import paused
+from harness.servers import as_user
 from harness.waiting import wait_until
 
 
@@ -117,12 +119,26 @@ def test_ignored_changes_of_the_agent_file_are_warnings(cluster):
     def edit(text):
         settings = yaml.safe_load(text)
         settings["etcd3"].update(username="another", password="secret")
+        settings["postgresql"]["database"] = "template1"
+        settings["postgresql"]["authentication"]["replication"]["username"] = "another"
         return yaml.safe_dump({**settings, "name": "another", "tagz": {}})
 
     node = cluster.replicas()[0]
     with edited(node, edit):
         error = reload(cluster, node.name).err
-    assert all(f"warning: {node.name}: {key} changed: this requires a restart" in error for key in ("name", "etcd3")) and "tagz" in error, error
+    for key in ("name", "etcd3", "postgresql.database", "a username in postgresql.authentication"):
+        assert f"warning: {node.name}: {key} changed: this requires a restart" in error, error
+    assert "tagz" in error, error
+
+
+def test_files_outside_the_data_directory_are_found(cluster):
+    node = cluster.replicas()[0]
+    subprocess.run("umask 077; echo geqo_effort = 7 > site.conf; openssl req -x509 -newkey ed25519 -nodes -subj /CN=db -keyout db.pem -out db.pem", shell=True,
+                   cwd=node.folder, check=True, capture_output=True, **as_user(pathlib.Path(node.data).owner()))
+    tls = with_parameters(ssl="on", ssl_cert_file="../db.pem", ssl_key_file="../db.pem", ssl_passphrase_command="true")
+    with edited(node, tls), edited(node, lambda text: f"{text}include '../site.conf'\n", "data/postgresql.base.conf"):
+        assert "an encrypted TLS key is loaded only by a restart" in reload(cluster, node.name).err
+        assert node.sql("show geqo_effort") == ("7",)
 
 
 def test_settings_that_a_reload_does_not_apply_are_no_failure(cluster):
@@ -165,3 +181,13 @@ def test_unreachable_member_is_a_partial_success(cluster):
     with paused(node.agent().pid):
         error = reload(cluster, code=6).err
     assert f"{node.name} is not reachable" in error and error.count("reloaded the agent and PostgreSQL") == 2, error
+
+
+def test_invalid_setting_of_an_extension_is_a_failure(cluster):
+    """PostgreSQL starts with such a value, so the trial start does not detect it."""
+    node = cluster.replicas()[0]
+    with edited(node, with_parameters(shared_preload_libraries="auto_explain")):
+        reload(cluster, node.name)
+        cluster.run("cluster", "restart", node.name, "--name", cluster.name, "--yes")
+        with edited(node, lambda text: f"{text}auto_explain.log_format = 'bogus'\n", "data/postgresql.base.conf"):
+            assert "auto_explain.log_format" in reload(cluster, node.name, code=1).err

@@ -69,7 +69,7 @@ SettingValues effective_values(const Layout& layout, const FileInputs& inputs) {
   return values;
 }
 
-std::string trial_conf(const FileInputs& inputs) {
+std::string trial_conf(const Layout& layout, const FileInputs& inputs) {
   const auto quoted = [](std::string_view value) {
     std::string out = "'";
     for (char c : value) {
@@ -78,8 +78,9 @@ std::string trial_conf(const FileInputs& inputs) {
     }
     return out + "'";
   };
-  std::string text = fmt::format("include_if_exists {}\n",
-                                 quoted(inputs.custom_conf.empty() ? "postgresql.base.conf" : inputs.custom_conf));
+  // With the absolute path, the includes in that file are relative to the real data directory.
+  const std::string base = inputs.custom_conf.empty() ? "postgresql.base.conf" : inputs.custom_conf;
+  std::string text = fmt::format("include_if_exists {}\n", quoted(resolved_in_data(layout, base)));
   for (const auto& [name, value] : inputs.parameters) {
     if (!is_own_setting(name)) text += fmt::format("{} = {}\n", name, quoted(value));
   }
@@ -111,7 +112,7 @@ Result<void> create_scratch(const Trial& trial) {
     if (!error) entry.increment(error);
   }
   if (error) return fail(Errc::unavailable, fmt::format("could not prepare {}: {}", trial.scratch, error.message()));
-  return os::write_durably(trial.scratch + "/postgresql.conf", trial_conf(trial.inputs));
+  return os::write_durably(trial.scratch + "/postgresql.conf", trial_conf(trial.layout, trial.inputs));
 }
 
 // The trial ends before the postmaster uses these directories.
@@ -145,7 +146,7 @@ Result<TrialFacts> prepare_trial(const Trial& trial) {
 
 // From version 15 on, -C with a computed setting exits just before shared memory is allocated. Older versions
 // allocate a minimal segment and then exit because they have no socket.
-net::ProcessSpec trial_command(const Trial& trial, const std::string& libraries) {
+net::ProcessSpec trial_command(const Trial& trial, const SettingValues& values, const std::string& libraries) {
   std::vector<std::string> settings = {"data_directory=" + trial.scratch,
                                        "listen_addresses=",
                                        "unix_socket_directories=",
@@ -157,6 +158,11 @@ net::ProcessSpec trial_command(const Trial& trial, const std::string& libraries)
                                        "lc_messages=C"};
   for (const auto& [name, value] : trial.inputs.parameters) {
     if (goes_to_command_line(name)) settings.push_back(name + "=" + value);
+  }
+  for (const char* name : {"ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_dh_params_file"}) {
+    // These paths have no link in the scratch directory.
+    if (const std::string path = setting_value(values, name); path.starts_with("../") || path.starts_with("pg_"))
+      settings.push_back(fmt::format("{}={}", name, resolved_in_data(trial.layout, path)));
   }
   if (!libraries.empty()) settings.push_back("shared_preload_libraries=" + libraries);
   net::ProcessSpec spec;
@@ -256,7 +262,7 @@ Task<TrialResult> try_late_libraries(net::Loop& loop, Trial trial, SettingValues
       libraries.push_back(plugin && !mentions(library, "/") ? "$libdir/plugins/" + library : library);
   }
   if (libraries.size() == preloaded) co_return std::optional<SettingFault>();
-  net::ProcessSpec command = trial_command(trial, fmt::format("\"{}\"", join(libraries, "\",\"")));
+  net::ProcessSpec command = trial_command(trial, values, fmt::format("\"{}\"", join(libraries, "\",\"")));
   auto run = co_await run_postmaster(loop, std::move(command), deadline);
   if (!run) co_return tl::unexpected(run.error());
   auto fault = find_library_fault(run->fatal, values,
@@ -269,7 +275,7 @@ Task<TrialResult> try_late_libraries(net::Loop& loop, Trial trial, SettingValues
 }
 
 Task<TrialResult> run_trial(net::Loop& loop, Trial trial, TrialFacts facts, BootTime deadline) {
-  net::ProcessSpec command = trial_command(trial, "");
+  net::ProcessSpec command = trial_command(trial, facts.values, "");
   auto run = co_await run_postmaster(loop, std::move(command), deadline);
   if (!run) co_return tl::unexpected(run.error());
   if (!run->fatal.empty()) {
