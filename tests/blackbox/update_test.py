@@ -127,7 +127,7 @@ def test_servers_apply_programs_and_settings_together(servers):
 
 def test_minor_version_with_witness_and_pooler_host(servers):
     if not shutil.which("micromamba"):
-        pytest.skip("needs PostgreSQL 16.8 and 16.9, which micromamba installs")
+        pytest.skip("needs micromamba to install PostgreSQL 16.8 and 16.9")
     old, new = programs("16.8"), programs("16.9")
     db1, db2, witness, app = servers(4)
     db2.pgdba("node", "join", create(db1, "--pg-bin-dir", old), "--pg-bin-dir", old, seconds=150)

@@ -10,6 +10,7 @@ Outcome = Literal["passed", "failed", "skipped"]
 ALLOWED_SKIPS = {
     "needs root": False,                                        # namespaces, mounts and second users
     "needs a higher open-file limit": False,                    # only root can raise the hard limit
+    "needs micromamba": False,                                  # it installs other PostgreSQL versions
     "needs a Debian tree": False,                               # the tree of Debian testing is optional
     "needs an engine started by tools/docker-engine": True,     # an engine that the test does not own must not be restarted
     "needs CAP_SYS_RESOURCE": True,                             # containers withhold it even from root
