@@ -42,6 +42,10 @@ struct Token {
   [[nodiscard]] std::string value() const;
 };
 
+// Quoting::standard: standard_conforming_strings is on, and no character of the encoding contains an ASCII byte.
+// Lexer::ambiguous() can then be ignored.
+enum class Quoting : uint8_t { unknown, standard };
+
 // Copy it to look ahead.
 class Lexer {
  public:

@@ -387,16 +387,17 @@ std::string without_second_byte_backslashes(std::string_view text) {
 
 }  // namespace
 
-Traces traces_of(std::string_view text, bool cut) {
+Traces traces_of(std::string_view text, bool cut, sql::Quoting quoting) {
   Reading standard(text, Lexer::Strings::standard);
   Traces traces = standard.read();
-  if (!cut && !standard.ambiguous()) return traces;
+  const bool ambiguous = standard.ambiguous() && quoting == sql::Quoting::unknown;
+  if (!cut && !ambiguous) return traces;
   for (const Reset& reset : std::exchange(traces.resets, {})) traces.reset_names.push_back(reset.name);
-  if (standard.ambiguous()) add_reading(traces, text, Lexer::Strings::escapes);
+  if (ambiguous) add_reading(traces, text, Lexer::Strings::escapes);
   const auto may_be_one_character = [](char first, char second) {
     return static_cast<unsigned char>(first) >= 0x80 && second == '\\';
   };
-  if (standard.ambiguous() && std::ranges::adjacent_find(text, may_be_one_character) != text.end()) {
+  if (ambiguous && std::ranges::adjacent_find(text, may_be_one_character) != text.end()) {
     const std::string masked = without_second_byte_backslashes(text);
     add_reading(traces, masked, Lexer::Strings::standard);
     add_reading(traces, masked, Lexer::Strings::escapes);

@@ -91,9 +91,10 @@ bool any_is_suspect(std::string_view sql, size_t at, const std::array<uint64_t, 
 }  // namespace
 
 void Traces::add(const Traces& more) {
+  for (const std::string& name : more.functions) add_function(name);
   kinds |= more.kinds;
+  checks |= more.checks;
   if ((more.kinds & (trace::function | trace::settings)) != 0) guess_all(more.guesses);
-  for (const std::string& name : more.functions) call(name);
   for (const Reset& reset : more.resets) {
     if (!reset.local && std::ranges::count(reset_names, reset.name) == 0) reset_names.push_back(reset.name);
   }
@@ -107,6 +108,10 @@ void Traces::add(const Traces& more) {
 
 void Traces::call(std::string_view name) {
   kinds |= trace::function;
+  add_function(name);
+}
+
+void Traces::add_function(std::string_view name) {
   if (functions.size() < kMostFunctions && std::ranges::find(functions, name) == functions.end())
     functions.emplace_back(name);
 }

@@ -10,6 +10,8 @@
 #include <string_view>
 #include <vector>
 
+#include "base/sql_lexer.h"
+
 namespace pgdba::pool {
 
 namespace trace {
@@ -48,6 +50,7 @@ inline constexpr uint32_t deallocates = 1U << 26;   // DEALLOCATE or DISCARD
 inline constexpr uint32_t writes = 1U << 27;        // calls a built-in function that writes or notifies
 inline constexpr uint32_t unrepeatable = 1U << 28;  // takes a transaction-level advisory lock, or manages the server
 inline constexpr uint32_t sets = 1U << 29;          // as `setting`, but also for parameters that servers report
+inline constexpr uint32_t call = 1U << 30;          // calls a function whose effects are known from the catalog
 
 inline constexpr uint32_t irreversible = library | seed | dblink;
 // What a query on the server can find, and what ties a client to that server.
@@ -70,6 +73,7 @@ struct Traces {
 
   uint32_t kinds = 0;
   uint32_t pins = 0;                    // the kinds for which a successful statement is expected to pin its client
+  uint32_t checks = 0;                  // the kinds of objects that the called functions can create
   std::vector<std::string> functions;   // with trace::function: their names, without the schema
   std::vector<std::string> settings;    // in small letters: PostgreSQL makes no difference
   std::vector<std::string> statements;  // the names behind PREPARE, EXECUTE and DEALLOCATE
@@ -81,6 +85,7 @@ struct Traces {
 
   void add(const Traces& more);
   void call(std::string_view name);
+  void add_function(std::string_view name);  // without changing `kinds`
   // Takes a text that looks like the name of a setting which PostgreSQL does not list.
   void guess(std::string_view text);
   void guess_within(std::string_view value);  // also the elements of an array or of JSON
@@ -98,7 +103,7 @@ bool may_leave_traces(std::string_view sql);
 // The same for a part of a text whose beginning has been looked at.
 bool part_may_leave_traces(std::string_view part);
 // For the few others. `cut`: more of it follows, which may be anything.
-Traces traces_of(std::string_view text, bool cut = false);
+Traces traces_of(std::string_view text, bool cut = false, sql::Quoting quoting = sql::Quoting::unknown);
 // False if the text has the same meaning under all values of the settings that PostgreSQL reads while parsing.
 bool depends_on_settings(std::string_view text);
 // False: by its words it takes no value from a sequence.
