@@ -1,28 +1,57 @@
 """Random programs give the same answers through the pooler as on direct connections. The machinery is in differential/.
 
-PGDBA_POSTGRES_BIN selects the PostgreSQL version.
+After the loss of a server connection, what a client is told agrees with the tables. That mode is in differential/outcomes/.
+
+PGDBA_POSTGRES_BIN selects the PostgreSQL version, except for the tests that name one.
 """
 import itertools
+import os
 import re
+import shutil
 
 import pytest
 
 from differential.allowed import ALLOWED, EXCLUDED_FAMILIES
 from differential.generator import FAMILIES
+from differential.outcomes import search as outcome_search, testbed as outcome_testbed
 from differential.search import search
 from differential.testbed import running_testbed
+from harness.pooler import CHOSEN_BIN
 from harness.tree import ROOT
+from harness.upgrades import programs
+
+FUNCTION_FAMILIES = ("function_writes", "function_reach", "redefinition", "implicit_blocks", "snapshots", "slow_readers", "dying",
+                     "transactions", "prepared", "extended")
 
 
-def check_seeds(seeds, seconds, pooled=True, recovery="off"):
+def binaries_of(major):
+    packaged = f"/usr/lib/postgresql/{major}/bin"
+    if os.path.exists(f"{packaged}/postgres"):
+        return packaged
+    if not shutil.which("micromamba"):
+        pytest.skip(f"needs micromamba to install PostgreSQL {major}")
+    return programs(major)
+
+
+def check_seeds(seeds, seconds, pooled=True, recovery="off", only=None, binaries=CHOSEN_BIN):
     excluded = EXCLUDED_FAMILIES if pooled else ()
-    with running_testbed(pooled=pooled, recovery=recovery) as testbed:
-        findings = search(testbed, seeds, seconds, tuple(family for family in FAMILIES if family not in excluded))
+    with running_testbed(binaries, pooled=pooled, recovery=recovery) as testbed:
+        findings = search(testbed, seeds, seconds, only or tuple(family for family in FAMILIES if family not in excluded))
     if findings.groups:
-        command = "/usr/bin/python3 tests/blackbox/differential --seeds SEED" + (f" --without {','.join(excluded)}" if pooled else " --direct")
+        selection = f"--only {','.join(only)}" if only else f"--without {','.join(excluded)}" if pooled else "--direct"
+        command = f"/usr/bin/python3 tests/blackbox/differential --seeds SEED --postgres {binaries} {selection}"
         pytest.fail(f"{findings}\nTo repeat it: {command} --recovery {recovery}", pytrace=False)
     print(findings.summary())
     assert findings.steps > 0
+
+
+def check_outcomes(seeds, seconds, binaries=CHOSEN_BIN):
+    with outcome_testbed.running_testbed(binaries) as testbed:
+        findings = outcome_search.search(testbed, seeds, seconds)
+    if findings.groups:
+        pytest.fail(f"{findings}\nTo repeat it: /usr/bin/python3 tests/blackbox/differential/outcomes --seeds SEED --postgres {binaries}", pytrace=False)
+    print(findings.summary())
+    assert findings.recoveries["retried"] > 0, "no transaction was recovered"
 
 
 def test_one_minute(program):
@@ -31,6 +60,26 @@ def test_one_minute(program):
 
 def test_with_transaction_recovery(program):
     check_seeds(range(1, 101), 30, recovery="retry")
+
+
+def test_functions_and_hidden_blocks(program):
+    check_seeds(range(1, 61), 25, recovery="retry", only=FUNCTION_FAMILIES)
+
+
+def test_outcomes_after_cuts(program):
+    check_outcomes(range(600), 25)
+
+
+@pytest.mark.timeout(2100)
+@pytest.mark.parametrize("major", [15, 18])
+def test_half_an_hour_with_retry(program, major):
+    check_seeds(itertools.count(major * 1_000_000), 1800, recovery="retry", binaries=binaries_of(major))
+
+
+@pytest.mark.timeout(2100)
+@pytest.mark.parametrize("major", [15, 18])
+def test_half_an_hour_of_cuts(program, major):
+    check_outcomes(range(major * 1_000_000, (major + 1) * 1_000_000), 1800, binaries_of(major))
 
 
 @pytest.mark.timeout(1000)

@@ -6,16 +6,10 @@ import sys
 
 sys.path[0] = str(pathlib.Path(__file__).resolve().parents[1])
 
+from differential.arguments import add_common_arguments  # noqa: E402
 from differential.generator import FAMILIES, generate  # noqa: E402
 from differential.search import search  # noqa: E402
 from differential.testbed import running_testbed  # noqa: E402
-from harness.cluster import PROGRAM  # noqa: E402
-from harness.pooler import CHOSEN_BIN  # noqa: E402
-
-
-def seed_range(text):
-    first, dash, last = text.partition("-")
-    return range(int(first), int(last or sys.maxsize - 1) + 1 if dash else int(first) + 1)
 
 
 def family_list(text):
@@ -28,18 +22,15 @@ def family_list(text):
 def parse_arguments():
     families = "families:\n" + "\n".join(f"  {name:19}{text}" for name, text in FAMILIES.items())
     parser = argparse.ArgumentParser("differential", description=__doc__, epilog=families, formatter_class=argparse.RawDescriptionHelpFormatter)
+    add_common_arguments(parser)
     add = parser.add_argument
-    add("--seeds", type=seed_range, default="1-", help="N, FIRST-LAST or FIRST- (default: 1-)")
-    add("--seconds", type=float, default=60, help="start no program after this time (default: 60)")
-    add("--postgres", default=CHOSEN_BIN, metavar="DIRECTORY", help="PostgreSQL's bin directory (default: $PGDBA_POSTGRES_BIN or the newest installed)")
-    add("--pgdba", default=PROGRAM, metavar="PROGRAM", help="the program to test (default: bin/pgdba)")
     add("--only", type=family_list, default=list(FAMILIES), metavar="FAMILY,...", help="use only these families")
     add("--without", type=family_list, default=[], metavar="FAMILY,...", help="do not use these families")
-    add("--keep-going", action="store_true", help="continue after a failure, and group the failures by their shrunk form")
     add("--shrink-seconds", type=float, default=60, help="time limit for shrinking one failure (default: 60)")
     add("--shrink-limit", type=int, default=3, help="shrink at most this many failures of each kind (default: 3)")
     add("--timeout", type=float, default=10, help="seconds to wait for an answer (default: 10)")
     add("--recovery", choices=("off", "retry", "replay"), default="off", help="the value of transaction_recovery (default: off)")
+    add("--tracking", choices=("catalog", "functions", "server"), help="the value of session_tracking (default: the pooler's)")
     add("--direct", action="store_true", help="compare two direct runs, to check the test itself")
     add("--print", action="store_true", help="print the program of the first seed and exit")
     return parser.parse_args()
@@ -49,7 +40,7 @@ def main():
     options = parse_arguments()
     families = [name for name in options.only if name not in options.without]
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))  # stops the servers
-    with running_testbed(options.postgres, options.pgdba, not options.direct, options.timeout, options.recovery) as testbed:
+    with running_testbed(options.postgres, options.pgdba, not options.direct, options.timeout, options.recovery, options.tracking) as testbed:
         if options.print:
             print(generate(options.seeds[0], families, testbed.catalog))
             return 0

@@ -2,8 +2,8 @@
 import random
 import struct
 
-from . import statements, syntax
-from .program import (FLUSH, SYNC, Administer, Bind, Connect, CopyIn, Disconnect, Parse, Program, Query, Send, close, describe_portal,
+from . import functions, statements, syntax
+from .program import (FLUSH, SYNC, Administer, Bind, Connect, CopyIn, Die, Disconnect, Parse, Program, Query, Send, close, describe_portal,
                       describe_statement, execute, role_of)
 from .schema import DATABASE, LOGIN_ROLES, SUPERUSER, create_role
 
@@ -15,6 +15,11 @@ STEP_FAMILIES = {
     "portals": "named portals that are read in parts",
     "pipelines": "several statements or requests that are sent at once",
     "copy": "COPY FROM STDIN and COPY TO STDOUT",
+    "implicit_blocks": "several commands in one autocommit request: SET LOCAL, SET TRANSACTION and others around a write",
+    "snapshots": "commands that take no snapshot at the start of a block, followed by SET TRANSACTION or by another client's write",
+    "slow_readers": "large results in autocommit that are read slowly, with idle_in_transaction_session_timeout",
+    "dying": "clients whose connection breaks during an autocommit write",
+    "redefinition": "functions, and the objects that they reach, are redefined between calls",
     "ddl": "DDL between statements",
     "alter_role": "ALTER ROLE and ALTER DATABASE between statements, after the affected clients have disconnected",
     "alter_role_live": "the same while they are connected",
@@ -34,7 +39,8 @@ MODIFIERS = {
 FAMILIES = statements.FAMILIES | STEP_FAMILIES | MODIFIERS
 WEIGHTS = {"observe": 5, "write": 1.5, "reconnect": 1.5, "settings": 4, "transactions": 3, "prepared": 5, "roles": 2, "functions": 2, "sequences": 2,
            "locks": 2, "temp": 2, "listen": 2, "cursors": 2, "sql_prepare": 2, "mixed_prepare": 2, "discard": 0.5, "copy": 0.5, "shadowing": 0.5,
-           "login_rights": 0.3, "login_rights_live": 0.3, "alter_role": 0.5, "alter_role_live": 0.5}
+           "login_rights": 0.3, "login_rights_live": 0.3, "alter_role": 0.5, "alter_role_live": 0.5, "function_writes": 2, "function_reach": 4,
+           "slow_readers": 0.1, "dying": 0.3, "redefinition": 0.7}
 ESSENTIAL = ("settings", "transactions", "prepared", "extended")
 DDL = (
     *(f"alter table public.items alter amount type {name} using amount::{name}" for name in ("real", "bigint", "int", "numeric")),
@@ -45,6 +51,13 @@ DDL = (
     "create or replace function public.varying_effect() returns text language sql as $$select set_config('DateStyle', 'German', false)$$",
 )
 INT4 = 23
+# None of these takes the transaction's snapshot.
+WITHOUT_SNAPSHOT = ("notify news", "notify other, 'payload'", "set local work_mem = '9MB'", "set local timezone = 'Europe/Oslo'", "show work_mem",
+                    "lock public.origin in access share mode", "set constraints all immediate", "unlisten other")
+TRANSACTION_MODES = ("set transaction isolation level repeatable read", "set transaction isolation level serializable", "set transaction read only",
+                     "set transaction read write")
+SETTINGS_IN_REQUEST = ("set local timezone = 'Asia/Seoul'", "set local datestyle = 'German'", "set local application_name = 'local'",
+                       "set timezone = 'Africa/Cairo'", "set intervalstyle = 'iso_8601'", "select set_config('TimeZone', 'Asia/Baku', true)")
 
 
 class Generator:
@@ -223,14 +236,80 @@ class Generator:
                                       Query(("copy (select * from public.items order by id) to stdout",))])
         return [Send(client, (message,), "copy")]
 
-    def administer(self, sql, family, disconnects=()):
-        """The runner skips such a step while a transaction is open, so the transactions end first."""
+    def together(self, parts):
+        """The messages of one request with all of these statements."""
+        if self.chance(0.3, "extended") or any(part.values for part in parts):
+            return (*(message for part in parts for message in (*self.parse("", part), *self.run("", part))), SYNC)
+        return (Query(tuple(part.sql for part in parts)),)
+
+    def any_write(self, client):
+        return self.sql.function_writes(client) if self.chance(0.4) else self.sql.write(client)
+
+    def implicit_blocks(self, client):
+        def some(*choices):
+            return [statements.Statement(sql) for sql in self.random.sample(choices, self.random.choice([0, 1, 1, 2]))]
+        before = some(*SETTINGS_IN_REQUEST * 2, *WITHOUT_SNAPSHOT, *TRANSACTION_MODES)
+        after = some(*SETTINGS_IN_REQUEST, "select 1 / 0", "savepoint point", "show timezone", "show transaction_isolation", "notify news", "")
+        return [Send(client, self.together([*before, self.any_write(client), *after]), "implicit_blocks")]
+
+    def snapshots(self, client):
+        other = self.random.choice([each for each in self.clients if each != client])
+        steps = self.end_transactions() + ([] if other in self.connected else [self.connect(other)])
+        texts = [self.random.choice(["begin", "begin isolation level repeatable read"]), *self.random.sample(WITHOUT_SNAPSHOT, self.random.choice([1, 2]))]
+        parts = [statements.Statement(sql) for sql in texts + [self.random.choice(TRANSACTION_MODES)] * self.chance(0.5)]
+        steps += [Send(client, self.together(group), "snapshots") for group in ([parts] if self.chance(0.3) else [[part] for part in parts])]
+        write = statements.Statement(f"insert into public.items (client) values ('{other}')")
+        count = statements.Statement("select count(*) from public.items")
+        script = [(other, write), (client, count), (other, write), (client, count), (client, statements.Statement("commit"))]
+        return steps + [self.send(sender, "snapshots", statement) for sender, statement in script]
+
+    def slow_readers(self, client):
+        """A separate client, because the timeout is short. The pooler's socket buffers hold a part of the result, and the server's the rest."""
+        client, rows = f"{role_of(client)}9", f"repeat('x', 50000) from generate_series(1, {self.random.randrange(70, 130)})"
+        sql = self.random.choice([f"copy (select {rows}) to stdout", f"select public.add_item('{client}', 1), {rows}", f"select {rows}",
+                                  f"with new as (insert into public.items (client) values ('{client}')) select {rows}"])
+        options = ("-c idle_in_transaction_session_timeout=250ms",) * self.chance(0.8)
+        return [Connect(client, options=options), Send(client, self.together([statements.Statement(sql)]), "slow_readers", slow=True), Disconnect(client)]
+
+    def dying(self, client):
+        """A separate client, whose backend has no reason to notice the broken connection before it has committed."""
+        client = f"{role_of(client)}9"
+        insert = f"insert into public.items (client, amount) values ('{client}', 1)"
+        write = self.sql.pick(insert, f"{insert} returning id", f"with new as ({insert} returning id) table new", f"select public.add_item('{client}', 1)",
+                              f"select public.add_or_report('{client}', 2)", statements.Statement("select public.add_item($1, $2)", values=(client, 3)))
+        before, after = self.random.choice([((), ())] * 3 + [(("set local work_mem = '8MB'",), ()), ((), (insert,)), ((), ("select 1 / 0",))])
+        messages = self.together([*map(statements.Statement, before), write, *map(statements.Statement, after)])
+        options = ("-c client_connection_check_interval=0", "-c client_min_messages=error")
+        return [*self.end_transactions(), Connect(client, options=options), Die(client, messages, self.chance(0.5))]
+
+    def redefinition(self, client):
+        effect = self.sql.redefined_effect
+        caller = f"{role_of(client)}1" if effect in functions.PINNING_EFFECTS else client
+        call = statements.Statement(f"select public.redefined_{effect}()", pins=effect in functions.PINNING_EFFECTS)
+        sql = functions.redefinition(self.random.choice(functions.REDEFINITIONS), effect, effect if self.chance(0.7) else "nothing")
+        steps = self.end_transactions() + ([] if caller in self.connected else [self.connect(caller)])
+        steps += [self.send(caller, "redefinition", call)] * 2
+        author = self.random.choice(sorted(self.connected))
+        if self.chance(0.05):
+            steps.append(Administer(sql, "redefinition", redefines=True))
+        else:
+            texts = self.random.choice([[sql], [sql], ["begin", sql, "commit"], [f"do $do$begin {sql}; end$do$"]])
+            steps.append(Send(author, self.together(list(map(statements.Statement, texts))), "redefinition", exclusive=True))
+        observations = [self.send(each, "redefinition", statements.Statement(statements.FUNCTION_EFFECTS)) for each in (author, caller)]
+        return [*steps, self.send(caller, "redefinition", call), *observations]
+
+    def end_transactions(self):
         steps = [Send(client, (Query(("commit",)),), "transactions") for client in sorted(self.in_transaction)]
         self.in_transaction.clear()
+        return steps
+
+    def administer(self, sql, family, disconnects=()):
+        """The runner skips such a step while a transaction is open, so the transactions end first."""
+        steps = self.end_transactions()
         self.connected -= {client for client in self.clients if role_of(client) in disconnects}
         if not disconnects and f"{SUPERUSER}1" in self.connected and self.chance(0.5):
             return [*steps, Send(f"{SUPERUSER}1", (Query((sql,)),), family, exclusive=True)]
-        return [*steps, Administer(sql, family, disconnects)]
+        return [*steps, Administer(sql, family, disconnects, redefines="replace function" in sql)]
 
     def ddl(self, _client):
         return self.administer(self.random.choice(DDL), "ddl")

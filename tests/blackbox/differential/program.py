@@ -166,6 +166,7 @@ class Send:
     family: str = ""
     pins: bool = False       # the client may be pinned from now on
     exclusive: bool = False  # could wait for a lock if any transaction is open
+    slow: bool = False       # the client pauses before it reads the answer
 
     def simpler(self):
         variants = [each for each in without_each(self.messages) if each and ends_request(each[-1])]
@@ -178,7 +179,23 @@ class Send:
         return [dataclasses.replace(self, messages=each) for each in variants]
 
     def __str__(self):
-        return f"{self.client}: " + abbreviated(" | ".join(map(str, self.messages)))
+        return f"{self.client}: " + abbreviated(" | ".join(map(str, self.messages))) + ("  (reads slowly)" if self.slow else "")
+
+
+@frozen
+class Die:
+    """The client sends a request, and its connection breaks while the request waits for a lock on the table `items`."""
+
+    client: str
+    messages: tuple
+    resets: bool  # by RST instead of FIN
+    family = "dying"
+
+    def simpler(self):
+        return []
+
+    def __str__(self):
+        return f"{Send(self.client, self.messages)}  (the connection {'is reset' if self.resets else 'closes'} while it waits for a lock)"
 
 
 @frozen
@@ -188,6 +205,7 @@ class Administer:
     sql: str
     family: str = ""
     disconnects: tuple = ()  # the clients of these roles disconnect first
+    redefines: bool = False  # it changes what a function can do, which the pooler notices within a second
     client = "administrator"
 
     def simpler(self):

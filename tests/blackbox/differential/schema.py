@@ -1,10 +1,12 @@
 """The database objects that programs use. Privileges are granted to PUBLIC, so that DROP ROLE finds no dependencies."""
+from . import functions
 
 DATABASE = "shop"
 LOGIN_ROLES = ("ann", "bob", "boss")
 SUPERUSER = "boss"
 
-# No trigger or view changes the session (indirect-calls), and no sequence has a CACHE (backend-identity).
+# Only a function that the client names reaches a trigger or view that changes the session (indirect-calls), and
+# no sequence has a CACHE (backend-identity).
 SETUP = """
 grant all on schema public to public;
 alter default privileges grant all on tables to public;
@@ -45,7 +47,7 @@ create function draw() returns bigint language plpgsql as $$begin return nextval
 create function last_drawn() returns bigint language plpgsql as $$begin return lastval(); end$$;
 create function reseed() returns void language sql as $$select setseed(0.5)$$;
 create function public.length(name text, value text) returns text language sql as $$select set_config(name, value, false)$$;
-"""
+""" + functions.setup()
 
 
 def create_role(role):
@@ -66,6 +68,7 @@ alter database {DATABASE} connection limit -1;
 create sequence tickets start 1000;
 create table items (id serial, client text, amount int, note text, stamp timestamptz);
 create or replace function varying_effect() returns text language sql as $$select 'none'$$;
+{functions.original_definitions()};
 """
 
 CONTENTS = """

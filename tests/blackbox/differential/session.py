@@ -4,6 +4,7 @@ import dataclasses
 import re
 import socket
 import struct
+import time
 
 from harness import wire
 
@@ -14,6 +15,7 @@ CODECS = {"LATIN1": "latin1", "WIN1252": "cp1252", "SJIS": "shift_jis", "BIG5": 
 NAMES = {"1": "ParseComplete", "2": "BindComplete", "3": "CloseComplete", "n": "NoData", "s": "PortalSuspended", "I": "EmptyQueryResponse",
          "G": "CopyInResponse", "H": "CopyOutResponse", "d": "CopyData", "c": "CopyDone", "C": "CommandComplete", "Z": "ReadyForQuery"}
 CLOSED, TIMEOUT = ("connection closed",), ("no answer",)
+SLOW_READER_PAUSE = 0.5  # twice the idle_in_transaction_session_timeout of a slow reader
 
 
 @dataclasses.dataclass
@@ -21,6 +23,7 @@ class Answer:
     events: list = dataclasses.field(default_factory=list)         # tuples that begin with the kind of message
     notifications: list = dataclasses.field(default_factory=list)  # apart, because their position among the events depends on timing
     parameters: dict = dataclasses.field(default_factory=dict)     # the ParameterStatus values in effect afterwards
+    reports: list = dataclasses.field(default_factory=list)        # the ParameterStatus messages, each with the number of events before it
     held: list = dataclasses.field(default_factory=list)           # after a disconnection: the remaining locks and temporary tables
 
 
@@ -57,7 +60,7 @@ def event(kind, body):
         return "RowDescription", *columns(body)
     if kind == "t":
         return "ParameterDescription", *struct.unpack_from(f"!{len(body) // 4}i", body, 2)
-    if kind in "SKR":
+    if kind in "KR":
         return None
     return NAMES.get(kind, kind), *([printable(body.rstrip(b"\0"))] if body else [])
 
@@ -76,23 +79,31 @@ class Session:
         answer.events = [each for each in answer.events if each[0] != "notice"]  # login-warnings
         if not self.open:
             answer.parameters = {}
+        answer.reports = []  # their order at login differs between PostgreSQL versions
         return answer
 
-    def send(self, step):
-        self.may_be_pinned |= step.pins
+    def encode(self, messages):
         codec = CODECS.get(self.wire.parameters.get("client_encoding"), "utf-8")
-        return self.exchange(b"".join(message.encode(codec) for message in step.messages), sum(map(ends_request, step.messages)))
+        return b"".join(message.encode(codec) for message in messages)
 
-    def exchange(self, data, requests):
+    def send(self, step, pauses=False):
+        self.may_be_pinned |= step.pins
+        return self.exchange(self.encode(step.messages), sum(map(ends_request, step.messages)), SLOW_READER_PAUSE * pauses)
+
+    def exchange(self, data, requests, pause=0):
         answer = Answer()
         try:
             self.wire.send(data)
+            if pause:
+                time.sleep(pause)
             while requests:
                 kind, body = self.wire.next()
                 requests -= kind == "Z"
                 if kind == "A":
                     sender = "own" if body[:4] == self.wire.key[:4] else "foreign"
                     answer.notifications.append((sender, *map(printable, body[4:].split(b"\0")[:2])))
+                elif kind == "S":
+                    answer.reports.append((len(answer.events), *map(printable, body.split(b"\0")[:2])))
                 elif found := event(kind, body):
                     if found[0] == "error" and answer.events and answer.events[-1][0] == "ParameterDescription":
                         answer.events.pop()  # the first half of the answer to a Describe that failed

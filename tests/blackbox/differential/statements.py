@@ -1,7 +1,7 @@
 """Single SQL statements, by feature family. A method that is named in FAMILIES returns one statement of that family."""
 import dataclasses
 
-from . import syntax
+from . import functions, syntax
 from .program import role_of
 from .schema import SUPERUSER
 from .settings import INFLUENTIAL, Setting
@@ -16,6 +16,8 @@ FAMILIES = {
     "errors": "statements that fail or raise a notice",
     "functions": "functions, procedures and DO blocks that change settings, and the state of the other enabled families",
     "function_custom": "a function that sets a custom parameter whose name is not in the SQL text",
+    "function_writes": "functions that write conditionally, handle exceptions or use SET LOCAL, and errors at commit",
+    "function_reach": "functions that leave session state through calls, views, triggers, defaults, policies, domains, operators, casts or EXECUTE",
     "shadowing": "a user-defined function with the name of a built-in one",
     "locks": "advisory locks",
     "temp": "temporary tables",
@@ -36,6 +38,9 @@ SENSITIVE = (
     "select 0.1::float8 + 0.2, 'ab'::bytea", "select to_tsvector('running dogs')", "select * from origin", "select 'origin'::regclass::text",
     "select 'é', octet_length('é')",
 )
+FUNCTION_EFFECTS = ("select current_setting('TimeZone'), current_setting('work_mem'), pg_catalog.to_regclass('pg_temp.scratch') is not null,"
+                    " array(select pg_listening_channels() order by 1),"
+                    " array(select pid = pg_backend_pid() from pg_locks where locktype = 'advisory' and objid = 3)")
 ALL_SETTINGS = ("select name, setting from pg_catalog.pg_settings where context in ('user', 'superuser') and name not like '%.%'"
                 " and setting is distinct from boot_val order by name")
 
@@ -64,6 +69,7 @@ class Statements:
         if "encodings" in families:
             self.focus += [Setting("client_encoding", syntax.MULTIBYTE_ENCODINGS)] * 3
         self.sensitive = [SENSITIVE[0], *random.sample(SENSITIVE, 3)]
+        self.redefined_effect = random.choice(functions.REDEFINED_EFFECTS)
         self.startup_names = set()  # pairs of client and setting
 
     def unless_in_startup(self, client, name, sql):
@@ -125,7 +131,9 @@ class Statements:
 
     def shared(self, client):
         """One of the few texts that all clients of the program prepare."""
-        return self.pick(*self.sensitive, "select * from public.items order by id",
+        calls = [Statement("select public.add_once($1, $2)", values=(client, 1))] * ("function_writes" in self.families)
+        calls += ["select public.redefined_work_mem()"] * 2 * ("redefinition" in self.families)
+        return self.pick(*self.sensitive, *calls, "select * from public.items order by id",
                          Statement("insert into public.items (client, amount) values ($1, $2)", values=(client, 9)),
                          Statement("insert into public.items (client, stamp) values ($1, $2)", values=(client, "01/02/2024 10:00")),
                          Statement("select id, amount from public.items where amount = $1 order by id", values=(9,)),
@@ -193,6 +201,17 @@ class Statements:
         # The name is always a literal of the text (custom-parameters).
         return self.pick(*pinning("select public.enter('a')", "select public.enter('b')", "select set_config(lower('app.tenant'), 'b', false)"),
                          "select * from public.notes order by 1", "select coalesce(current_setting('app.tenant', true), '')")
+
+    def function_writes(self, client):
+        name, number = self.random.choice(functions.WRITER_NAMES), self.random.randrange(3)
+        return self.pick(*[f"select {self.call(f'public.{name}', self.literal(client), str(number))}"] * 3,
+                         Statement(f"select public.{name}($1, $2)", values=(client, number)), f"select * from public.{name}('{client}', {number})",
+                         f"insert into public.checked_at_commit values ({number}) returning n")
+
+    def function_reach(self, _client):
+        effect, path = self.random.choice(list(functions.EFFECTS)), self.random.choice(list(functions.PATHS))
+        call = Statement(f"select {self.call(f'public.{path}_{effect}')}", pins=effect in functions.PINNING_EFFECTS)
+        return self.pick(*[call] * 6, *[FUNCTION_EFFECTS] * 3, "reset work_mem", "reset timezone", "select pg_advisory_unlock_all()")
 
     def shadowing(self, client):
         name, value = self.assignment(client)
