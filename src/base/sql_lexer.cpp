@@ -11,11 +11,6 @@ constexpr bool is_high(char c) {
   return static_cast<unsigned char>(c) >= 0x80;
 }
 
-// In client encodings such as SJIS, the second byte of a character can be ASCII punctuation from '@' on.
-bool continues_word(std::string_view text, size_t at) {
-  return is_word(text[at]) || (is_high(text[at - 1]) && text[at] >= '@');
-}
-
 size_t block_comment_size(std::string_view text) {
   size_t at = 2;
   for (int depth = 1; depth > 0 && at < text.size(); ++at) {
@@ -118,13 +113,19 @@ Token Lexer::next() {
   }
   if (!is_digit(first)) return {Token::Kind::symbol, take(1)};
   size_t size = 1;
-  while (size < rest_.size() && (is_word(rest_[size]) || rest_[size] == '.')) ++size;
+  // Two dots are the range operator of PL/pgSQL.
+  while (size < rest_.size() && (is_word(rest_[size]) || (rest_[size] == '.' && rest_.substr(size, 2) != ".."))) ++size;
   return {Token::Kind::number, take(size)};
+}
+
+// In client encodings such as SJIS, the second byte of a character can be ASCII punctuation from '@' on.
+bool Lexer::continues_word(size_t at) const {
+  return is_word(rest_[at]) || (quoting_ == Quoting::unknown && is_high(rest_[at - 1]) && rest_[at] >= '@');
 }
 
 Token Lexer::word() {
   size_t size = 1;
-  while (size < rest_.size() && continues_word(rest_, size)) ++size;
+  while (size < rest_.size() && continues_word(size)) ++size;
   const Token token{Token::Kind::word, take(size)};
   if (size != 1) return token;
   const char prefix = to_lower(token.text[0]);
@@ -140,13 +141,23 @@ Token Lexer::word() {
   return is_prefix && rest_.starts_with('\'') ? string(prefix == 'e') : token;
 }
 
-// The character of a UESCAPE clause that follows. It does not call next(), which could recurse without a limit.
-char Lexer::unicode_escape() const {
+// Consumes a UESCAPE clause and returns its character. It does not call next(), which could recurse without a limit.
+char Lexer::unicode_escape() {
   Lexer ahead = *this;
   ahead.skip_blanks();
   if (!iequals(ahead.take(7), "uescape")) return '\\';
   ahead.skip_blanks();
-  return ahead.rest_.size() > 1 && ahead.rest_[0] == '\'' ? ahead.rest_[1] : '\\';
+  const bool escapes = ahead.rest_.starts_with("e'") || ahead.rest_.starts_with("E'");
+  if (escapes) ahead.take(1);
+  Token literal;
+  if (ahead.rest_.starts_with('\''))
+    literal = ahead.string(escapes);
+  else if (ahead.rest_.starts_with('$'))
+    literal = ahead.dollar_quoted();
+  const std::string value = literal.value();
+  if (value.size() != 1) return '\\';
+  *this = ahead;
+  return value[0];
 }
 
 Token Lexer::identifier() {
@@ -181,7 +192,7 @@ Token Lexer::string(bool escape_prefix) {
 
 Token Lexer::dollar_quoted() {
   size_t tag = 1;
-  while (tag < rest_.size() && continues_word(rest_, tag) && rest_[tag] != '$') ++tag;
+  while (tag < rest_.size() && continues_word(tag) && rest_[tag] != '$') ++tag;
   if (tag >= rest_.size() || rest_[tag] != '$' || (tag > 1 && is_digit(rest_[1]))) return {};
   const std::string_view mark = take(tag + 1);
   const Token token{Token::Kind::string, take(rest_.find(mark))};

@@ -4,7 +4,9 @@
 // depends on standard_conforming_strings or on the client encoding, ambiguous() is true.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
+#include <initializer_list>
 #include <string>
 #include <string_view>
 
@@ -25,6 +27,18 @@ constexpr char to_lower(char c) {
   return c >= 'A' && c <= 'Z' ? static_cast<char>(c | 0x20) : c;
 }
 
+// Ignores the case of `text`; `word` is in lower case.
+constexpr bool equals_word(std::string_view text, std::string_view word) {
+  if (text.size() != word.size()) return false;
+  for (size_t at = 0; at < word.size(); ++at) {
+    if (to_lower(text[at]) != word[at]) return false;
+  }
+  return true;
+}
+constexpr bool equals_any_word(std::string_view text, std::initializer_list<std::string_view> words) {
+  return std::ranges::any_of(words, [&](std::string_view word) { return equals_word(text, word); });
+}
+
 struct Token {
   enum class Kind : uint8_t { end, word, identifier, string, number, symbol };
   Kind kind = Kind::end;
@@ -33,7 +47,12 @@ struct Token {
   char escape = 0;        // the character that begins an escape; 0: there is none
   bool unicode = false;   // written with U&
 
-  [[nodiscard]] bool is(std::string_view word) const { return kind == Kind::word && iequals(text, word); }
+  [[nodiscard]] bool is(std::string_view word) const {
+    return kind == Kind::word && text.size() == word.size() && iequals(text, word);
+  }
+  [[nodiscard]] bool is_any(std::initializer_list<std::string_view> words) const {
+    return kind == Kind::word && equals_any_word(text, words);
+  }
   [[nodiscard]] bool is(char symbol) const { return kind == Kind::symbol && text[0] == symbol; }
   [[nodiscard]] bool is_name() const { return kind == Kind::word || kind == Kind::identifier; }
   [[nodiscard]] bool is_end() const { return kind == Kind::end; }
@@ -51,7 +70,8 @@ class Lexer {
  public:
   // The value of standard_conforming_strings.
   enum class Strings : uint8_t { standard, escapes };
-  explicit Lexer(std::string_view sql, Strings strings = Strings::standard) : rest_(sql), strings_(strings) {}
+  explicit Lexer(std::string_view sql, Strings strings = Strings::standard, Quoting quoting = Quoting::unknown)
+      : rest_(sql), strings_(strings), quoting_(quoting) {}
 
   Token next();
   [[nodiscard]] Token peek() const { return Lexer(*this).next(); }
@@ -63,13 +83,15 @@ class Lexer {
   std::string_view take(size_t size);
   void skip_blanks();
   Token word();
-  [[nodiscard]] char unicode_escape() const;
+  [[nodiscard]] bool continues_word(size_t at) const;
+  char unicode_escape();
   Token identifier();
   Token string(bool escape_prefix);
   Token dollar_quoted();
 
   std::string_view rest_;
   Strings strings_;
+  Quoting quoting_;
   bool ambiguous_ = false;
 };
 

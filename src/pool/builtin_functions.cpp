@@ -2,6 +2,7 @@
 
 #include <array>
 #include <cstdint>
+#include <utility>
 
 #include "base/sql_lexer.h"
 
@@ -9,16 +10,43 @@ namespace pgdba::pool {
 
 namespace {
 
-// Keywords that can precede a parenthesis and that cannot be the unqualified name of a function.
-constexpr std::string_view kSyntaxWords =
-    "all and any array as between bigint bit both case cast char character check coalesce current_time "
-    "current_timestamp dec decimal default distinct else except exists extract float for foreign from greatest "
-    "group grouping having ilike in int integer intersect interval into join json json_array json_arrayagg "
-    "json_exists json_objectagg json_query json_scalar json_serialize json_table json_value lateral leading least "
-    "like limit localtime localtimestamp nchar not nullif numeric offset on only or overlaps position returning row "
-    "select similar some symmetric then time timestamp to trailing treat trim union unique using values varchar "
-    "variadic when where with xmlattributes xmlconcat xmlelement xmlexists xmlforest xmlnamespaces xmlparse xmlpi "
-    "xmlroot xmlserialize xmltable ";
+constexpr std::string_view kReservedWords =
+    "all analyse analyze and any array as asc asymmetric both case cast check collate column constraint create "
+    "current_catalog current_date current_role current_time current_timestamp current_user default deferrable desc "
+    "distinct do else end except false fetch for foreign from grant group having in initially intersect into lateral "
+    "leading limit localtime localtimestamp not null offset on only or order placing primary references returning "
+    "select session_user some symmetric table then to trailing true union unique user using variadic when where "
+    "window with ";
+
+constexpr std::string_view kColumnNameWords =
+    "between bigint bit boolean char character coalesce dec decimal exists extract float greatest grouping inout int "
+    "integer interval least national nchar none nullif numeric out position precision real row setof smallint time "
+    "timestamp treat trim values varchar xmlattributes xmlconcat xmlelement xmlexists xmlforest xmlnamespaces "
+    "xmlparse xmlpi xmlroot xmlserialize xmltable ";
+
+// Keywords since PostgreSQL 16 or 17. On older servers they count as built in, like the functions of newer releases.
+constexpr std::string_view kNewerColumnNameWords =
+    "json json_array json_arrayagg json_exists json_objectagg json_query json_scalar json_serialize json_table "
+    "json_value merge_action ";
+
+constexpr std::string_view kPrefixWords =
+    "all and array asymmetric both case default distinct else fetch for from having ilike in join lateral leading "
+    "like limit not offset on or placing returning select similar symmetric tablesample then to trailing using "
+    "variadic when where ";
+
+// Most of these belong to PL/pgSQL.
+constexpr std::string_view kUnreservedPrefixWords =
+    "absolute assert backward between by call elseif elsif escape execute forward if move next perform relative "
+    "return reverse while ";
+
+constexpr std::string_view kLocalPrefixWords =
+    "content document first groups passing path range ref rows value version zone ";
+
+constexpr std::string_view kInfixWords =
+    "by escape filter ilike join materialized over repeatable set sets similar varying zone ";
+
+constexpr std::string_view kClauseWords =
+    "by case end from into join loop natural not on order returning select to using where window with ";
 
 // The functions of PostgreSQL 18's pg_catalog that applications call. A name that is missing here only costs a check.
 constexpr std::string_view kStatelessFunctions =
@@ -132,6 +160,13 @@ constexpr std::string_view kStatelessFunctions =
     "websearch_to_tsquery width width_bucket xml xml_is_well_formed xml_is_well_formed_content "
     "xml_is_well_formed_document xmlagg xmlcomment xmltext xmlvalidate xpath xpath_exists ";
 
+// Aggregates, casts and operators in function notation.
+constexpr std::string_view kMoreStatelessFunctions =
+    "array_cat bit bpchar char extract interval json_agg json_agg_strict json_object_agg json_object_agg_strict "
+    "json_object_agg_unique json_object_agg_unique_strict jsonb_agg jsonb_agg_strict jsonb_exists jsonb_exists_all "
+    "jsonb_exists_any jsonb_object_agg jsonb_object_agg_strict jsonb_object_agg_unique jsonb_object_agg_unique_strict "
+    "like numeric overlaps position starts_with time timestamp varbit varchar xmlexists ";
+
 constexpr std::string_view kWritingFunctions =
     "lo_creat lo_create lo_from_bytea lo_import lo_put lo_truncate lo_truncate64 lo_unlink lowrite "
     "pg_current_xact_id pg_logical_emit_message pg_notify setval txid_current ";
@@ -148,43 +183,52 @@ constexpr std::string_view kUnrepeatableFunctions =
 // Open addressing; names are compared without regard to case.
 class NameTable {
  public:
-  NameTable(std::initializer_list<std::string_view> lists) {
-    for (std::string_view list : lists) {
+  NameTable(std::initializer_list<std::pair<std::string_view, uint16_t>> lists) {
+    for (auto [list, classes] : lists) {
       for (size_t end = list.find(' '); end != std::string_view::npos; end = list.find(' ')) {
-        slots_[slot_of(list.substr(0, end))] = list.substr(0, end);
+        Slot& slot = slots_[slot_of(list.substr(0, end))];
+        slot = {list.data(), static_cast<uint16_t>(end), static_cast<uint16_t>(slot.classes | classes)};
         list.remove_prefix(end + 1);
       }
     }
   }
-  [[nodiscard]] bool contains(std::string_view name) const { return !slots_[slot_of(name)].empty(); }
+  [[nodiscard]] uint16_t classes_of(std::string_view name) const { return slots_[slot_of(name)].classes; }
 
  private:
+  struct Slot {
+    const char* name = nullptr;
+    uint16_t size = 0;
+    uint16_t classes = 0;
+  };
+
   [[nodiscard]] size_t slot_of(std::string_view name) const {
     uint32_t hash = 0;
     for (const char c : name) hash = hash * 31 + static_cast<unsigned char>(c | 0x20);
     size_t slot = hash % slots_.size();
-    while (!slots_[slot].empty() && !iequals(slots_[slot], name)) slot = (slot + 1) % slots_.size();
+    while (slots_[slot].size != 0 && !sql::equals_word(name, {slots_[slot].name, slots_[slot].size}))
+      slot = (slot + 1) % slots_.size();
     return slot;
   }
 
-  std::array<std::string_view, 4096> slots_;
+  std::array<Slot, 4096> slots_;
 };
 
 }  // namespace
 
-bool is_stateless_builtin(std::string_view name) {
-  static const NameTable table{kSyntaxWords, kStatelessFunctions};
-  return table.contains(name);
-}
-
-bool is_writing_builtin(std::string_view name) {
-  static const NameTable table{kWritingFunctions};
-  return table.contains(name);
-}
-
-bool is_unrepeatable_builtin(std::string_view name) {
-  static const NameTable table{kUnrepeatableFunctions};
-  return table.contains(name);
+uint16_t classify_word(std::string_view word) {
+  static const NameTable table{{kReservedWords, word_class::reserved},
+                               {kColumnNameWords, word_class::column_name},
+                               {kNewerColumnNameWords, word_class::column_name},
+                               {kPrefixWords, word_class::prefix},
+                               {kUnreservedPrefixWords, word_class::unreserved_prefix},
+                               {kLocalPrefixWords, word_class::local_prefix},
+                               {kInfixWords, word_class::infix},
+                               {kClauseWords, word_class::clause},
+                               {kStatelessFunctions, word_class::stateless},
+                               {kMoreStatelessFunctions, word_class::stateless},
+                               {kWritingFunctions, word_class::writing},
+                               {kUnrepeatableFunctions, word_class::unrepeatable}};
+  return table.classes_of(word);
 }
 
 }  // namespace pgdba::pool

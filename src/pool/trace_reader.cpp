@@ -5,6 +5,8 @@
 
 #include "base/sql_lexer.h"
 #include "pool/builtin_functions.h"
+#include "pool/call_finder.h"
+#include "pool/do_block.h"
 #include "pool/parameters.h"
 #include "pool/traces.h"
 
@@ -12,38 +14,59 @@ namespace pgdba::pool {
 
 namespace {
 
-using sql::is_word;
 using sql::Lexer;
 using sql::Token;
 
-bool is_one_of(std::string_view word, std::initializer_list<std::string_view> words) {
-  return std::ranges::any_of(words, [&](std::string_view each) { return iequals(word, each); });
+// Whether the text has pg_temp where a qualified name, or a list of names, has its schema.
+bool is_temporary_name(std::string_view text) {
+  constexpr std::string_view kSchema = "pg_temp";
+  for (size_t at = text.find(kSchema); at != std::string_view::npos; at = text.find(kSchema, at + 1)) {
+    const size_t before = at == 0 ? std::string_view::npos : text.find_last_not_of("\" \t\n", at - 1);
+    if (before == std::string_view::npos || std::string_view(",.{(").find(text[before]) != std::string_view::npos)
+      return true;
+  }
+  return false;
 }
 
-bool is_keyword(const Token& token, std::initializer_list<std::string_view> words) {
-  return token.kind == Token::Kind::word && is_one_of(token.text, words);
+bool begins_with_word(std::string_view text, std::string_view prefix) {
+  return sql::equals_word(text.substr(0, prefix.size()), prefix);
+}
+
+bool is_object_identifier_type(std::string_view name) {
+  return begins_with_word(name, "reg") &&
+         sql::equals_any_word(name.substr(3), {"class", "collation", "config", "dictionary", "namespace", "oper",
+                                               "operator", "proc", "procedure", "type"});
+}
+
+// Built-in functions that look up an object by a name in an argument.
+bool takes_object_name(std::string_view function) {
+  return sql::equals_any_word(function, {"nextval", "currval", "setval"}) || function.starts_with("to_reg") ||
+         (function.starts_with("pg_") && function != "pg_notify" && function != "pg_logical_emit_message") ||
+         (function.starts_with("has_") && function.ends_with("_privilege"));
 }
 
 class Reading {
  public:
-  Reading(std::string_view text, Lexer::Strings strings) : lexer_(text, strings), size_(text.size()) {}
+  Reading(std::string_view text, Lexer::Strings strings, sql::Quoting quoting)
+      : lexer_(text, strings, quoting), size_(text.size()), quoting_(quoting) {}
 
   [[nodiscard]] bool ambiguous() const { return lexer_.ambiguous(); }
 
   Traces read() {
     bool begins = true;
     for (Token token = lexer_.next(); !token.is_end(); earlier_ = before_, before_ = token, token = lexer_.next()) {
+      if (calls_.advance(token, lexer_)) function(before_);
       if (token.is(';')) {
         begins = true;
+        statement_ = {};
         continue;
       }
       if (begins) ++statements_;
-      if (begins && token.kind == Token::Kind::word) first_word(token.text);
-      if (token.is_name()) any_word(token, before_);
-      if (token.is_name() && !begins && lexer_.peek().is('(')) function(token);
+      if (begins && token.kind == Token::Kind::word) first_word(token);
+      if (token.is_name()) any_name(token);
+      if (token.kind == Token::Kind::word && !before_.is('.')) keyword(token);
       if (token.kind == Token::Kind::string) token.verbatim ? literal(token.text) : literal(token.value());
-      if (token.is('(') && is_keyword(before_, {"on", "operator"})) call_may_follow_parenthesis_ = true;
-      if (token.is_name() && !before_.is('.')) qualified_after_ = before_;
+      if (token.is(')') && calls_.depth() < statement_.name_argument_depth) statement_.name_argument_depth = 0;
       begins = false;
     }
     for (Reset& reset : found_.resets) reset.alone = statements_ == 1;
@@ -51,37 +74,50 @@ class Reading {
   }
 
  private:
-  void first_word(std::string_view word) {
-    const auto is = [&](std::string_view which) { return iequals(word, which); };
-    in_declare_ = is("declare");
-    in_update_ = false;
-    if (is("prepare") || is("deallocate")) statement_name();
-    if (is("discard") || is("deallocate")) found_.kinds |= trace::deallocates;
-    if (is("set") || is("reset")) ++set_commands_;
-    if (is("set"))
+  struct StatementState {
+    bool query = false;              // its remaining words cannot be commands
+    bool updates = false;            // it has the word UPDATE
+    bool declares = false;           // it is a DECLARE
+    bool sets_path = false;          // its remaining literals may be values of search_path
+    bool casts_name = false;         // it names regclass or a similar type
+    bool temporary_name = false;     // a literal could be the name of a temporary object
+    size_t name_argument_depth = 0;  // of the open call whose arguments are names of objects
+  };
+
+  void first_word(const Token& word) {
+    statement_.query = word.is_any({"select", "insert", "update", "delete", "merge", "with", "values", "copy", "call"});
+    if (statement_.query) return;
+    const Token next = lexer_.peek();
+    if (next.is(':') || next.is('=') || next.is('[') || next.is('.')) return;  // an assignment in PL/pgSQL
+    statement_.declares = word.is("declare");
+    if (word.is_any({"prepare", "deallocate"})) statement_name();
+    if (word.is_any({"discard", "deallocate"})) found_.kinds |= trace::deallocates;
+    if (word.is_any({"set", "reset"})) ++set_commands_;
+    if (word.is("set"))
       set();
-    else if (is("reset"))
+    else if (word.is("reset"))
       reset();
-    else if (is("listen"))
+    else if (word.is("listen"))
       pin(trace::channel);
-    else if (is("load"))
-      pin(trace::library);
-    else if (is("prepare"))
-      pin(lexer_.peek().is("transaction") ? 0U : trace::prepared);
-    else if (is("discard"))
+    else if (word.is("load"))
+      pin(next.kind == Token::Kind::string || next.is('%') || next.is_end() ? trace::library : 0U);
+    else if (word.is("prepare"))
+      pin(next.is("transaction") ? 0U : trace::prepared);
+    else if (word.is("discard"))
       discard();
-    else if (is("unlisten") || is("close") || is("deallocate"))
+    else if (word.is_any({"unlisten", "close", "deallocate"}))
       found_.kinds |= trace::releases;
-    else if (is("do"))
-      block();
-    else if (is("drop") || is("alter") || is("create"))
-      definition(word);
+    else if (word.is("do"))
+      read_do_block(lexer_, quoting_, found_);
+    else if (word.is_any({"drop", "alter", "create"}))
+      definition(word.text);
   }
 
   // `ahead` is before the TO, the equals sign or the comma.
   void read_only_value(Lexer ahead) {
     ahead.next();
-    if (!is_one_of(ahead.next().text, {"on", "true", "yes", "1", "default"})) found_.kinds |= trace::writable;
+    if (!sql::equals_any_word(ahead.next().text, {"on", "true", "yes", "1", "default"}))
+      found_.kinds |= trace::writable;
   }
 
   void statement_name() {
@@ -104,8 +140,15 @@ class Reading {
   }
 
   void literal(std::string_view text) {
-    if (text.find("pg_temp") != std::string_view::npos) found_.kinds |= trace::temporary;
     found_.guess_within(text);
+    const auto same = [](char c, char wanted) { return sql::to_lower(c) == wanted; };
+    if (text.find('_') == std::string_view::npos ||
+        std::ranges::search(text, std::string_view("pg_temp"), same).empty())
+      return;
+    statement_.temporary_name = statement_.temporary_name || is_temporary_name(lower(text));
+    if (statement_.sets_path || statement_.name_argument_depth != 0 ||
+        (statement_.casts_name && statement_.temporary_name))
+      found_.kinds |= trace::temporary;
   }
 
   // The one that is made, dropped or changed; its new name; the template.
@@ -124,35 +167,6 @@ class Reading {
         if (name.is('=')) name = ahead.next();
       }
       found_.databases.push_back(name.name());
-    }
-  }
-
-  // Its body is a literal, and may hold any statement.
-  void block() {
-    found_.kinds |=
-        trace::settings | trace::temporary | trace::channel | trace::cursor | trace::prepared | trace::function;
-    Lexer ahead = lexer_;
-    for (Token token = ahead.next(); token.kind != Token::Kind::end && !token.is(';'); token = ahead.next()) {
-      if (token.kind == Token::Kind::string) body(lower(token.value()));
-    }
-  }
-
-  // Word by word, whatever is quoted: it may be the text of an EXECUTE.
-  void body(std::string_view text) {
-    std::string_view before;
-    for (size_t at = 0, end = 0; at < text.size(); at = end + 1) {
-      for (end = at; end < text.size() && (is_word(text[end]) || text[end] == '.');) ++end;
-      const std::string_view word = text.substr(at, end - at);
-      if (word.empty()) continue;
-      if (word.find("advisory") != std::string_view::npos) found_.kinds |= trace::lock;
-      if (word.ends_with("lastval") || word.ends_with("currval")) found_.kinds |= trace::sequence;
-      if (word.ends_with("setseed")) found_.kinds |= trace::seed;
-      if (text.substr(end).starts_with('(') && !is_stateless_builtin(word))
-        found_.call(word.substr(word.rfind('.') + 1));
-      if (word == "reset") goes_back("all");
-      if (word == "load" && text.substr(end).starts_with(" '")) found_.kinds |= trace::library;
-      if (before == "set" || before == "session" || (at > 0 && text[at - 1] == '\'')) found_.guess(word);
-      before = word;
     }
   }
 
@@ -226,6 +240,7 @@ class Reading {
     for (; (token.is("local") || token.is("session")) && !ahead.peek().is('.'); token = ahead.next())
       local = local || token.is("local");
     std::string setting = setting_of(token, ahead);
+    statement_.sets_path = setting == "search_path";
     if (local && moves_names(setting)) found_.kinds |= trace::path;
     if (is_read_by_parser(setting)) found_.kinds |= trace::parser;
     if (setting.ends_with("transaction_read_only")) read_only_value(ahead);
@@ -252,88 +267,114 @@ class Reading {
     return false;
   }
 
-  void any_word(const Token& token, const Token& before) {
-    const std::string_view word = token.text;
-    if (iequals(word, "temp") || iequals(word, "temporary")) {
-      const Token next = lexer_.peek();
-      // "INSERT INTO temp VALUES" has a table of that name.
-      const bool kind_of_table =
-          is_keyword(before, {"create", "replace", "local", "global", "into"}) && next.is_name() &&
-          !is_one_of(next.text, {"values", "select", "default", "overriding", "with", "from", "as"});
-      if (kind_of_table) found_.kinds |= trace::temporary;
-      if (kind_of_table && !drops_on_commit()) pin(trace::temporary);
-    } else if (iequals(word, "pg_temp")) {
-      found_.kinds |= trace::temporary;
-    } else if (token.is("insert")) {
-      found_.kinds |= trace::draws;
-    } else if (token.is("write") && before.is("read")) {
-      found_.kinds |= trace::writable;
-    } else if (iequals(word, "create")) {
-      found_.kinds |= trace::creates;
-    } else if (iequals(word, "execute")) {
-      found_.kinds |= trace::executes;
-      if (!before.is("grant") && !before.is("revoke")) statement_name();
-    } else if (iequals(word, "update")) {
-      in_update_ = true;
-    } else if (in_update_ && iequals(word, "pg_settings")) {
+  // Quoted or not.
+  void any_name(const Token& token) {
+    if (is_object_identifier_type(token.text)) {
+      statement_.casts_name = true;
+      if (statement_.temporary_name) found_.kinds |= trace::temporary;
+    } else if (begins_with_word(token.text, "pg_temp")) {
+      const bool schema = token.text.find_first_not_of("_0123456789", 7) == std::string_view::npos;
+      if (schema && (lexer_.peek().is('.') || statement_.sets_path || before_.is("schema")))
+        found_.kinds |= trace::temporary;
+    } else if (sql::equals_word(token.text, "search_path")) {
+      if (!statement_.query && before_.is("set")) statement_.sets_path = true;
+    } else if (sql::equals_word(token.text, "pg_settings") && is_update_target(calls_.before_name())) {
       found_.kinds |= trace::settings;
-    } else if (iequals(word, "hold") && in_declare_ && before.is("with")) {
+      statement_.sets_path = true;
+    }
+  }
+
+  // `before` precedes the name of a table.
+  [[nodiscard]] bool is_update_target(const Token& before) const {
+    return statement_.updates && (before.is_any({"update", "only"}) || before.is('('));
+  }
+
+  // A word that is neither quoted nor qualified.
+  void keyword(const Token& word) {
+    if (word.is_any({"temp", "temporary"})) {
+      if (!begins_temporary_object()) return;
+      found_.kinds |= trace::temporary;
+      if (!drops_on_commit()) pin(trace::temporary);
+    } else if (word.is("insert")) {
+      if (before_.is("then") || lexer_.peek().is("into")) found_.kinds |= trace::draws;
+    } else if (word.is("update")) {
+      statement_.updates = true;
+    } else if (word.is("loop")) {
+      statement_.query = false;  // FOR r IN SELECT ... LOOP
+    } else if (!statement_.query) {
+      command_word(word);
+    }
+    if (calls_.depth() == 0 && word.is_any({"select", "insert", "update", "delete", "values"})) statement_.query = true;
+  }
+
+  void command_word(const Token& word) {
+    if (word.is("write") && before_.is("read")) {
+      found_.kinds |= trace::writable;
+    } else if (calls_.depth() != 0) {
+      return;
+    } else if (word.is("create")) {
+      found_.kinds |= trace::creates;
+    } else if (word.is("execute")) {
+      if (before_.is(',') || before_.is_any({"grant", "revoke", "column", "add", "table"})) return;
+      found_.kinds |= trace::executes;
+      statement_name();
+    } else if (word.is("hold") && statement_.declares && before_.is("with") && !earlier_.is("for")) {
       pin(trace::cursor);
     }
   }
 
-  // False if the name before a parenthesis is a table, an alias, a type or a keyword that is not reserved.
-  [[nodiscard]] bool is_call(const Token& token) const {
-    if (before_.is('.')) return !is_keyword(qualified_after_, {"into", "table", "references", "copy"});
-    if (before_.is(')')) return call_may_follow_parenthesis_ && !is_keyword(token, {"over", "filter"});
-    if (is_keyword(before_, {"into", "as", "table", "exists", "references", "copy", "with", "recursive", "prepare"}))
+  // The current word is TEMP or TEMPORARY, which can also be the name of a table or column.
+  [[nodiscard]] bool begins_temporary_object() const {
+    const bool scoped = before_.is_any({"local", "global"});
+    const Token& command = scoped ? earlier_ : before_;
+    if (!command.is_any({"create", "replace", "into"}) || (!scoped && earlier_.is_any({"insert", "merge"})))
       return false;
-    if (before_.is(':') && earlier_.is(':')) return false;
-    if (before_.is("execute") && earlier_.is_end()) return false;
-    if (token.is("conflict")) return !before_.is("on");
-    if (token.is("by")) return !is_keyword(before_, {"order", "group", "partition"});
-    if (token.is("key")) return !is_keyword(before_, {"primary", "foreign"});
-    if (token.is("varying")) return !is_keyword(before_, {"character", "char", "bit"});
-    return !token.is("operator") && !(token.is("set") && in_update_);
+    const Token next = lexer_.peek();
+    if (command.is("replace")) return next.is_any({"view", "recursive"});
+    return next.kind == Token::Kind::identifier || next.is("table") ||
+           (next.kind == Token::Kind::word && (classify_word(next.text) & word_class::reserved) == 0);
   }
 
+  // The lexer is behind the opening parenthesis.
   void function(const Token& token) {
-    if (!is_call(token)) return;
     const std::string word = token.name();
-    const bool foreign = (before_.is('.') && earlier_.name() != "pg_catalog") || word != lower(word);
     if (word == "dblink_connect" || word == "dblink_connect_u") pin(trace::dblink);
-    if (foreign) return found_.call(token.name());
-    if (iequals(word, "set_config"))
+    if (!calls_.may_be_builtin()) return add_call(token, word, found_);
+    if (statement_.name_argument_depth == 0 && takes_object_name(word)) statement_.name_argument_depth = calls_.depth();
+    const uint16_t classes = classify_word(word);
+    if ((classes & word_class::stateless) != 0) return;
+    if (word == "set_config")
       set_config();
-    else if (is_one_of(word, {"currval", "lastval"}))
+    else if (sql::equals_any_word(word, {"currval", "lastval"}))
       found_.kinds |= trace::sequence;
-    else if (is_one_of(word, {"pg_cancel_backend", "pg_terminate_backend"}))
+    else if (sql::equals_any_word(word, {"pg_cancel_backend", "pg_terminate_backend"}))
       found_.kinds |= trace::signals;
-    else if (iequals(word, "nextval"))
+    else if (word == "nextval")
       found_.kinds |= trace::draws;
-    else if (iequals(word, "pg_export_snapshot"))
+    else if (word == "pg_export_snapshot")
       found_.kinds |= trace::snapshot;
-    else if (iequals(word, "setseed"))
+    else if (word == "setseed")
       pin(trace::seed);
-    else if (is_one_of(word, {"pg_advisory_lock", "pg_advisory_lock_shared", "pg_try_advisory_lock",
-                              "pg_try_advisory_lock_shared"}))
+    else if (sql::equals_any_word(word, {"pg_advisory_lock", "pg_advisory_lock_shared", "pg_try_advisory_lock",
+                                         "pg_try_advisory_lock_shared"}))
       pin(trace::lock);
-    else if (is_one_of(word, {"pg_advisory_unlock", "pg_advisory_unlock_shared", "pg_advisory_unlock_all"}))
+    else if (sql::equals_any_word(word, {"pg_advisory_unlock", "pg_advisory_unlock_shared", "pg_advisory_unlock_all"}))
       found_.kinds |= trace::releases;
-    else if (is_writing_builtin(word))
+    else if ((classes & word_class::writing) != 0)
       found_.kinds |= trace::writes;
-    else if (is_unrepeatable_builtin(word))
+    else if ((classes & word_class::unrepeatable) != 0)
       found_.kinds |= trace::unrepeatable;
-    else if (!is_stateless_builtin(word))
-      found_.call(token.name());
+    else
+      add_call(token, word, found_);
   }
 
   // set_config(name, value, is_local)
   void set_config() {
     Lexer ahead = lexer_;
-    ahead.next();
     const Token setting = ahead.next();
     const bool named = setting.kind == Token::Kind::string && setting.verbatim && ahead.peek().is(',');
+    if (statement_.name_argument_depth == 0 && (!named || sql::equals_word(setting.text, "search_path")))
+      statement_.name_argument_depth = calls_.depth();
     Lexer value = ahead;
     value.next();
     if (lower(setting.text).ends_with("transaction_read_only")) read_only_value(ahead);
@@ -361,17 +402,16 @@ class Reading {
 
   Lexer lexer_;
   size_t size_;
+  sql::Quoting quoting_;
   size_t statements_ = 0, set_commands_ = 0;
   Traces found_;
-  Token before_, earlier_;                    // the two tokens before the current one
-  Token qualified_after_;                     // the token before the current qualified name
-  bool call_may_follow_parenthesis_ = false;  // as in DISTINCT ON (a) f(b)
-  bool in_declare_ = false;
-  bool in_update_ = false;
+  CallFinder calls_;
+  Token before_, earlier_;  // the two tokens before the current one
+  StatementState statement_;
 };
 
 void add_reading(Traces& traces, std::string_view text, Lexer::Strings strings) {
-  const Traces other = Reading(text, strings).read();
+  const Traces other = Reading(text, strings, sql::Quoting::unknown).read();
   traces.add(other);
   traces.statements.insert(traces.statements.end(), other.statements.begin(), other.statements.end());
 }
@@ -388,7 +428,7 @@ std::string without_second_byte_backslashes(std::string_view text) {
 }  // namespace
 
 Traces traces_of(std::string_view text, bool cut, sql::Quoting quoting) {
-  Reading standard(text, Lexer::Strings::standard);
+  Reading standard(text, Lexer::Strings::standard, quoting);
   Traces traces = standard.read();
   const bool ambiguous = standard.ambiguous() && quoting == sql::Quoting::unknown;
   if (!cut && !ambiguous) return traces;
@@ -415,7 +455,7 @@ bool depends_on_settings(std::string_view text) {
   bool analyzed = false, constants = false;
   Lexer lexer(text);
   for (Token before, token = lexer.next(); !token.is_end(); before = token, token = lexer.next()) {
-    analyzed = analyzed || is_keyword(token, {"select", "insert", "update", "delete", "merge", "values", "call"});
+    analyzed = analyzed || token.is_any({"select", "insert", "update", "delete", "merge", "values", "call"});
     const bool compares_null = (token.is("null") && (before.is('=') || before.is('('))) || before.is("null");
     constants = constants || token.kind == Token::Kind::string || (compares_null && text.find('=') != text.npos);
   }

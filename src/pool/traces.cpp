@@ -4,6 +4,7 @@
 #include <array>
 #include <bit>
 #include <cstring>
+#include <optional>
 
 #include "base/sql_lexer.h"
 #include "pool/builtin_functions.h"
@@ -51,42 +52,105 @@ auto is_of_interest(Bytes here, Bytes next) {
   return (here == '(') | (here == ';') | (((here | 0x20) == 'm') & ((next | 0x20) == 'p'));
 }
 
-bool is_suspect(std::string_view sql, size_t at) {
-  if (sql[at] == ';')
-    return std::any_of(sql.begin() + static_cast<std::ptrdiff_t>(at) + 1, sql.end(),
-                       [](char c) { return !is_space(c) && c != '\0'; });
-  if (sql[at] != '(')
-    return at >= 2 && at + 1 < sql.size() && to_lower(sql[at - 2]) == 't' && to_lower(sql[at - 1]) == 'e' &&
-           to_lower(sql[at + 1]) == 'p';
-  bool new_line = false;
-  for (; at > 0 && is_space(sql[at - 1]); --at) new_line = new_line || sql[at - 1] == '\n' || sql[at - 1] == '\r';
-  // A comment may stand between a function's name and its bracket.
-  for (size_t back = at; new_line && back >= 2 && sql[back - 1] != '\n' && sql[back - 1] != '\r'; --back) {
-    if (sql[back - 1] == '-' && sql[back - 2] == '-') return true;
-  }
-  if (at == 0) return false;
-  if (sql[at - 1] == '"' || sql.substr(0, at).ends_with("*/")) return true;
-  const size_t end = at;
-  while (at > 0 && is_word(sql[at - 1])) --at;
-  if (at > 0 && static_cast<unsigned char>(sql[at - 1 - (at > 1 ? 1 : 0)]) >= 0x80) return true;  // part of a character
-  if (at == end) return false;
-  const std::string_view name = sql.substr(at, end - at);
-  while (at > 0 && sql[at - 1] == ' ') --at;
-  if (at >= 5 && iequals(sql.substr(at - 5, 5), " into")) return false;
-  return (at > 0 && sql[at - 1] == '.') || !is_stateless_builtin(name);
-}
+// Decides about the places of interest of one text, from left to right. It reads backward from each, and does not know
+// whether the place is quoted: in a literal or a comment either answer is correct.
+class TextFilter {
+ public:
+  explicit TextFilter(std::string_view sql) : sql_(sql) {}
 
-// `found` has a byte of ones for each place from `at` on that is of interest.
-bool any_is_suspect(std::string_view sql, size_t at, const std::array<uint64_t, 2>& found) {
-  for (const uint64_t half : found) {
-    const uint64_t in_order = std::endian::native == std::endian::little ? half : __builtin_bswap64(half);
-    for (uint64_t bits = in_order & 0x0101'0101'0101'0101; bits != 0; bits &= bits - 1) {
-      if (is_suspect(sql, at + static_cast<size_t>(std::countr_zero(bits)) / 8)) return true;
-    }
-    at += sizeof half;
+  bool is_suspect(size_t at) {
+    if (sql_[at] == '(') return may_be_call(at);
+    if (sql_[at] == ';')
+      return std::ranges::any_of(sql_.substr(at + 1), [](char c) { return !is_space(c) && c != '\0'; });
+    return at >= 2 && sql::equals_word(sql_.substr(at - 2, 4), "temp");
   }
-  return false;
-}
+
+  // `found` has a byte of ones for each place from `at` on that is of interest.
+  bool any_is_suspect(size_t at, const std::array<uint64_t, 2>& found) {
+    for (const uint64_t half : found) {
+      const uint64_t in_order = std::endian::native == std::endian::little ? half : __builtin_bswap64(half);
+      for (uint64_t bits = in_order & 0x0101'0101'0101'0101; bits != 0; bits &= bits - 1) {
+        if (is_suspect(at + static_cast<size_t>(std::countr_zero(bits)) / 8)) return true;
+      }
+      at += sizeof half;
+    }
+    return false;
+  }
+
+ private:
+  static constexpr size_t kUnknown = std::string_view::npos;
+
+  // The end of the token before `at`; kUnknown if a comment may be in between.
+  [[nodiscard]] size_t previous_end(size_t at) const {
+    bool new_line = false;
+    for (; at > 0 && is_space(sql_[at - 1]); --at) new_line = new_line || sql_[at - 1] == '\n' || sql_[at - 1] == '\r';
+    for (size_t back = at; new_line && back >= 2 && sql_[back - 1] != '\n' && sql_[back - 1] != '\r'; --back) {
+      if (sql_[back - 1] == '-' && sql_[back - 2] == '-') return kUnknown;
+    }
+    return at >= 2 && sql_[at - 1] == '/' && sql_[at - 2] == '*' ? kUnknown : at;
+  }
+
+  [[nodiscard]] std::string_view word_before(size_t end) const {
+    size_t at = end;
+    while (at > 0 && is_word(sql_[at - 1])) --at;
+    return {sql_.data() + at, end - at};
+  }
+
+  // The beginning of the name that ends at `end`, with its qualifiers.
+  [[nodiscard]] size_t name_begin(size_t end) const {
+    for (;; --end) {
+      const size_t at = end >= 2 && sql_[end - 1] == '"' ? sql_.rfind('"', end - 2) : end - word_before(end).size();
+      if (at == end || at == kUnknown || (at > 0 && sql_[at - 1] == '"')) return kUnknown;
+      if (at == 0 || sql_[at - 1] != '.') return at;
+      end = at;
+    }
+  }
+
+  bool may_be_call(size_t parenthesis) {
+    const size_t end = previous_end(parenthesis);
+    if (end == kUnknown) return true;
+    if (end == 0) return false;
+    if (sql_[end - 1] == '"') return may_begin_expression(name_begin(end), false);
+    const std::string_view name = word_before(end);
+    const size_t at = end - name.size();
+    if (at > 0 && static_cast<unsigned char>(sql_[at - (at > 1 ? 2 : 1)]) >= 0x80) return true;  // part of a character
+    if (name.empty()) return sql_[end - 1] == '\'' && has_unicode_name();  // U&"f" UESCAPE '!' (1)
+    const size_t before = previous_end(at);
+    if (before == kUnknown) return true;
+    if (before > 0 && sql_[before - 1] == '.') return may_begin_expression(name_begin(end), false);
+    const uint16_t classes = classify_word(name);
+    if ((classes & (word_class::syntax | word_class::stateless)) == 0)
+      return sql::equals_word(name, "operator") || may_begin_expression(at, (classes & word_class::infix) != 0);
+    if (sql::equals_word(name, "with") ||
+        (sql::equals_word(name, "on") && sql::equals_word(word_before(before), "distinct")))
+      call_may_follow_parenthesis_ = true;
+    return false;
+  }
+
+  // False if the name at `at` can only be a table, an alias, a type or a keyword.
+  [[nodiscard]] bool may_begin_expression(size_t at, bool infix) const {
+    const size_t end = at == kUnknown ? at : previous_end(at);
+    if (end == kUnknown || end == 0) return true;
+    const char last = sql_[end - 1];
+    if (last == ')') return call_may_follow_parenthesis_;
+    if (last == ':') return end < 2 || sql_[end - 2] != ':';
+    if (!is_word(last)) return last != '\'' && last != '"';
+    const std::string_view word = word_before(end);
+    if (!infix) return !sql::equals_any_word(word, {"into", "as", "with", "recursive", "ordinality"});
+    // A keyword can follow a number or a dollar-quoted string without a space.
+    if (!is_letter(word[0]) || word.find('$') != std::string_view::npos) return is_letter(last);
+    return (classify_word(word) & word_class::any_prefix) != 0;
+  }
+
+  bool has_unicode_name() {
+    if (!unicode_name_) unicode_name_ = sql_.find("&\"") != std::string_view::npos;
+    return *unicode_name_;
+  }
+
+  std::string_view sql_;
+  bool call_may_follow_parenthesis_ = false;  // after DISTINCT ON (...) or RETURNING WITH (...)
+  std::optional<bool> unicode_name_;
+};
 
 }  // namespace
 
@@ -171,9 +235,10 @@ bool may_leave_traces(std::string_view sql) {
 bool part_may_leave_traces(std::string_view part) {
   using Block = char __attribute__((vector_size(16)));
   const size_t size = part.size();
+  TextFilter filter(part);
   if (size <= sizeof(Block)) {
     for (size_t at = 0; at < size; ++at) {
-      if (is_of_interest(part[at], 'p') != 0 && is_suspect(part, at)) return true;
+      if (is_of_interest(part[at], 'p') != 0 && filter.is_suspect(at)) return true;
     }
     return false;
   }
@@ -183,8 +248,8 @@ bool part_may_leave_traces(std::string_view part) {
     std::memcpy(&here, part.data() + at, sizeof here);
     std::memcpy(&next, part.data() + at + 1, sizeof next);
     const auto found = std::bit_cast<std::array<uint64_t, 2>>(is_of_interest(here, next));
-    if ((found[0] | found[1]) != 0 && any_is_suspect(part, at, found)) return true;
-    if (at == last) return part.back() == '(' && is_suspect(part, size - 1);
+    if ((found[0] | found[1]) != 0 && filter.any_is_suspect(at, found)) return true;
+    if (at == last) return part.back() == '(' && filter.is_suspect(size - 1);
   }
 }
 
