@@ -11,6 +11,12 @@ foreach(folder base model wire conf ha pool doctor guardian os net dcs pg agent 
     if(folder STREQUAL "pg")  # its servers run under the real guardian
       target_link_libraries(unit_${folder} PRIVATE pgdba_guardian)
     endif()
+    if(folder STREQUAL "pool")  # PostgreSQL's parser is the oracle for the SQL scanner
+      find_library(PG_QUERY_LIBRARY pg_query REQUIRED)
+      find_file(PG_QUERY_PROTO pg_query/pg_query.proto REQUIRED)
+      target_link_libraries(unit_${folder} PRIVATE ${PG_QUERY_LIBRARY})
+      target_compile_definitions(unit_${folder} PRIVATE PG_QUERY_PROTO="${PG_QUERY_PROTO}")
+    endif()
     if(folder STREQUAL "sim")  # optimized: the simulator would otherwise be linked with the tests' slow template instances
       pgdba_precompiled(unit_${folder} pure)
       pgdba_together(unit_${folder} 8)

@@ -153,6 +153,105 @@ TEST(Traces, SayWhichStatementIsDeallocated) {
   EXPECT_EQ(deallocated_name("select 1"), "");
 }
 
+uint32_t kinds_of(std::string_view sql) {
+  return traces_of(sql, false, sql::Quoting::standard).kinds;
+}
+
+TEST(Traces, TemporarySchemaCountsOnlyWhereItIsAName) {
+  for (const char* sql :
+       {"set search_path = 'pg_temp'", "set local search_path to public, pg_temp", "set schema 'pg_temp'",
+        "select set_config('search_path', 'a, ' || 'PG_TEMP', true)", "select set_config($1, 'pg_temp', true)",
+        "select 'pg_temp.t'::regclass", "select cast('\"pg_temp\".f' as pg_catalog.regproc)",
+        "select regclass 'pg_temp.t'", "select ('pg_temp.' || a)::regclass from t", "select nextval('pg_temp.s')",
+        "select pg_relation_size(lower('pg_temp.t'))", "select * from pg_temp_3.t", "select \"pg_temp\".f()",
+        "alter table t set schema pg_temp", "update pg_settings set setting = 'pg_temp' where name = 'search_path'"}) {
+    EXPECT_TRUE(may_leave_traces(sql)) << sql;
+    EXPECT_NE(kinds_of(sql) & trace::temporary, 0U) << sql;
+  }
+  for (const char* sql :
+       {"insert into notes values ('about pg_temp')", "insert into notes values (nextval('s'), 'pg_temp.t')",
+        "select 't'::regclass, 'about pg_temp'", "select 't'::regclass; select 'pg_temp.t'",
+        "select 1 from pg_namespace where nspname like 'pg_temp%'", "set application_name = 'pg_temp'",
+        "select set_config('app.note', 'pg_temp', true)", "comment on table t is 'pg_temp'",
+        "select pg_notify('c', 'pg_temp')", "select 1 as pg_temp", "update t set search_path = 'pg_temp'",
+        "raise exception 'pg_temp is missing'"})
+    EXPECT_EQ(kinds_of(sql) & trace::temporary, 0U) << sql;
+}
+
+TEST(Traces, NamesAndValuesAreNotCommands) {
+  for (const char* sql :
+       {"select execute, t.create, 1 as create, \"create\", insert, read write, local temp from t",
+        "explain select execute, read write from t", "select 1 into temp where true", "select global temp into t",
+        "select replace temp from t", "merge into temp t using u on true when matched then delete",
+        "declare c cursor for with hold as (select 1) select * from hold", "update t set execute = 1",
+        "update t set a = (select setting from pg_settings limit 1)", "load the van", "load := 1", "listen := 1",
+        "grant usage, execute on all functions in schema s to r", "raise exception 'Load not found'"})
+    EXPECT_EQ(kinds_of(sql), 0U) << sql;
+  for (const char* sql :
+       {R"(insert into notes values ('D:\'), ('park; load the van'))", R"(insert into notes values ('C:;D:\'))",
+        R"(insert into notes values ('D:\'), ('; listen x; select f('))", "insert into temp table t"})
+    EXPECT_EQ(kinds_of(sql), trace::draws) << sql;
+  EXPECT_EQ(traces_of(R"(insert into notes values ('D:\'), ('park; load the van'))").kinds, trace::draws);
+}
+
+TEST(Traces, CommandsAreFoundAmongSimilarNames) {
+  const std::pair<const char*, uint32_t> rows[] = {
+      {"load %L", trace::library},
+      {"load ", trace::library},
+      {"load $$x$$", trace::library},
+      {"explain (analyze) execute p(1)", trace::executes},
+      {"create table t as execute p", trace::executes},
+      {"explain analyze create table t as select 1", trace::creates},
+      {"begin read write", trace::writable},
+      {"select 1 into local temp values", trace::temporary},
+      {"select 1 into temporary table t", trace::temporary},
+      {"create or replace temp view v as select 1", trace::temporary},
+      {"update only pg_settings set setting = 1", trace::settings},
+      {"if exists (select 1) then create table t ()", trace::creates},
+      {"for r in select 1 loop execute r.a", trace::executes},
+      {"merge into t using u on true when not matched then insert default values", trace::draws}};
+  for (const auto& [sql, kind] : rows) EXPECT_NE(kinds_of(sql) & kind, 0U) << sql;
+}
+
+TEST(Traces, MessagesAndCommentsOfDoBlocksAreNotCommands) {
+  const uint32_t empty = kinds_of("do $$begin end$$");
+  for (const char* body :
+       {"raise notice 'load ''x''; reset all; create f(1), advisory, setseed(1)'",
+        "if true then raise exception using message = format('load %s', 1), hint = 'execute f(1)'; end if",
+        "-- load 'x'; perform f(1)\n /* execute pg_advisory_lock(1) */ null",
+        "insert into t (reset, advisory) values ('load ''x''', 'f(1)')"}) {
+    const Traces traces = traces_of(std::string("do $$begin ") + body + "; end$$");
+    EXPECT_EQ(traces.kinds, empty) << body;
+    EXPECT_TRUE(traces.functions.empty()) << body;
+  }
+  EXPECT_EQ(kinds_of("do $$begin execute 'select 1'; raise 'load %', 1; perform 'heavy load'; end$$"),
+            empty | trace::creates);
+}
+
+TEST(Traces, CommandsOfDoBlocksAreFound) {
+  const std::pair<const char*, uint32_t> rows[] = {{"load 'x'", trace::library},
+                                                   {"if true then LOAD\n'x'; end if", trace::library},
+                                                   {"execute 'load ''x'''", trace::library},
+                                                   {"execute format('load %L', a)", trace::library},
+                                                   {"a := 'load ' || quote_literal(b); execute a", trace::library},
+                                                   {"perform run('select setseed(0)')", trace::seed},
+                                                   {"raise notice '%', pg_try_advisory_lock (1)", trace::lock},
+                                                   {"raise notice '%', run('select setseed(0)')", trace::seed},
+                                                   {"do 'begin perform setseed(0); end'", trace::seed},
+                                                   {"reset work_mem", trace::resets},
+                                                   {"a := lastval()", trace::sequence},
+                                                   {"create table t ()", trace::creates},
+                                                   {"alter table t add a int", trace::creates},
+                                                   {"execute a", trace::creates}};
+  for (const auto& [body, kind] : rows)
+    EXPECT_NE(kinds_of(std::string("do $$begin ") + body + "; end$$") & kind, 0U) << body;
+  EXPECT_NE(kinds_of("do $$ # don't\n plpy.execute('select setseed(0)') $$ language plpython3u") & trace::seed, 0U);
+  using Names = std::vector<std::string>;
+  EXPECT_EQ(traces_of("do $$begin execute f (1); execute 'select g (1)'; end$$").functions, (Names{"f", "g"}));
+  EXPECT_EQ(traces_of("do $$begin set app.x = 1; perform set_config('App.y', '2', false); end$$").guesses,
+            (Names{"app.x", "app.y"}));
+}
+
 // A text that is cut anywhere is read to its end and no further.
 TEST(Traces, OfPartsOfTextsAreRead) {
   const std::string sql =
