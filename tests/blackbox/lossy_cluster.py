@@ -23,6 +23,7 @@ from harness.wire import Wire
 
 TO_SERVER, TO_POOLER = "to server", "to pooler"
 DATABASES = {"postgres": "role=primary", "postgres_ro": "dbname=postgres role=replica"}
+CATALOG_COMMENT = b"/* pgdba catalog */"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -31,6 +32,9 @@ class Message:
     kind: str
     body: bytes
     member: str
+    link: "Link" = dataclasses.field(repr=False)
+    sql: bytes = dataclasses.field(repr=False)  # the statement of a Query, Parse or Bind
+    catalog: bool  # part of a periodic catalog query of the pooler, which can occur at any time
 
 
 class Cut:
@@ -47,7 +51,7 @@ class Cut:
         return self.message is not None
 
     def triggered_by(self, message):
-        if self.direction in (None, message.direction) and self.when(message):
+        if not message.catalog and self.direction in (None, message.direction) and self.when(message):
             self.remaining -= 1
             if self.remaining == 0:
                 self.message = message
@@ -73,7 +77,8 @@ class Link:
 
     def __init__(self, relay, member, pooler, server):
         self.relay, self.member, self.pooler, self.server = relay, member, pooler, server
-        self.logged_in = self.severed = False
+        self.logged_in = self.severed = self.in_catalog_query = False
+        self.statements = {}
         self.sending = {TO_SERVER: threading.Lock(), TO_POOLER: threading.Lock()}
 
     def run(self):
@@ -94,6 +99,17 @@ class Link:
             while queue and queue[0][0] <= time.monotonic():
                 yield queue.popleft()[1]
 
+    def describe(self, direction, kind, body):
+        sql = b""
+        if direction == TO_SERVER and kind in "QPB":
+            first, second = body.split(b"\0", 2)[:2]
+            if kind == "P":
+                self.statements[first] = second
+            sql = {"Q": first, "P": second, "B": self.statements.get(second, b"")}[kind]
+        catalog = self.in_catalog_query or CATALOG_COMMENT in sql
+        self.in_catalog_query = catalog and (direction, kind) != (TO_POOLER, "Z")
+        return Message(direction, kind, body, self.member, self, sql, catalog)
+
     def take_messages(self, direction, buffer):
         """Removes complete messages from the buffer. Returns the bytes to deliver, and the Cut if one fired."""
         end, cut = 0, None
@@ -102,8 +118,9 @@ class Link:
         while len(buffer) >= end + 5 and len(buffer) >= (following := end + 1 + int.from_bytes(buffer[end + 1:end + 5], "big")):
             if not self.logged_in:
                 self.logged_in = buffer[end] == ord("Z")
-            elif self.relay.armed:
-                cut = self.relay.inspect(self, Message(direction, chr(buffer[end]), bytes(buffer[end + 5:following]), self.member))
+            else:
+                message = self.describe(direction, chr(buffer[end]), bytes(buffer[end + 5:following]))
+                cut = self.relay.inspect(self, message) if self.relay.armed else None
             if self.severed:
                 break
             end = following
@@ -160,7 +177,8 @@ class Relay:
     def arm(self, direction=None, number=1, when=lambda message: True, before_close=None, all_connections=False, keep_server=False):
         """Cuts once, in place of delivering the number-th message in this direction (None: either) for which when(message) is true.
 
-        Messages after login count, on all connections, including the pooler's own queries. With number=0, messages are only recorded.
+        Messages after login count, on all connections, including the pooler's own queries except those of the catalog.
+        With number=0, messages are only recorded.
         The connection is silent while before_close() runs, which may arm the next cut. With keep_server, the backend stays connected until disconnect().
         """
         cut = Cut(direction, number, when, before_close, all_connections, keep_server)
@@ -265,15 +283,16 @@ class LossyCluster:
         self.etcd = etcd_proxy(cluster.etcd_endpoints()[0], self.relay)
 
     @contextlib.contextmanager
-    def pooler(self, databases=DATABASES, relayed=True, **settings):
-        """A running pooler in transaction mode. It trusts the user postgres, and the user admin on the console."""
+    def pooler(self, databases=DATABASES, relayed=True, roles=(), **settings):
+        """A running pooler in transaction mode. It trusts the user postgres, the user admin on the console, and `roles`, whose password is "secret"."""
         with open(self.cluster.endpoints.passfile) as file:
             password = re.search(r"^(?:[^:\n]*:){3}postgres:(.*)", file.read(), re.M)[1]
         etcd = f"127.0.0.1:{self.etcd.port}" if relayed else self.cluster.etcd_endpoints()[0].removeprefix("http://")
         defaults = {"cluster_dcs": f"etcd://{etcd}", "cluster_scope": self.cluster.name, "pool_mode": "transaction", "max_prepared_statements": 200,
                     "server_tls_sslmode": "disable", "admin_users": "admin"}
         with open_folder() as folder:
-            pooler = LossyPooler(folder, dict(databases), f'"postgres" "{password}"\n"admin" ""\n', **{**defaults, **settings})
+            users = f'"postgres" "{password}"\n"admin" ""\n' + "".join(f'"{role}" "secret"\n' for role in roles)
+            pooler = LossyPooler(folder, dict(databases), users, **{**defaults, **settings})
             try:
                 pooler.start()
                 wait_until("the pooler reaches the cluster", 30, lambda: pooler.value(database=next(iter(databases))))

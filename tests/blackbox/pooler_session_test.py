@@ -326,7 +326,7 @@ def test_what_a_function_does_is_seen_where_the_server_is_asked(pooler, postgres
         with two(pooler(session_tracking="text")) as (a, b):
             a.execute("select hidden()")
             assert shown(b, "work_mem") == "5MB"  # the limit that the manual names
-        for tracking in ("functions", "server"):
+        for tracking in ("catalog", "functions", "server"):
             with two(pooler(session_tracking=tracking)) as (a, b):
                 a.execute("select hidden()")
                 assert [shown(b, "work_mem"), shown(a, "work_mem")] == ["4MB", "5MB"]

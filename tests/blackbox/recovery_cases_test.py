@@ -81,7 +81,7 @@ def test_a_transaction_that_cannot_be_replayed_fails_like_any_other(lossy, poole
     client.sql(statement)
     lossy.relay.disconnect()
     assert [error_of(client, sql) for sql in (WRITE, WRITE, "rollback to s")] == ["40001", "25P02", "40001"] and client.status == "E"
-    client.send(query("commit"))
+    client.send(query("rollback"))
     assert client.finish()[0] == ("C", b"ROLLBACK\0")
     assert client.rows(bind("kept"), execute(), SYNC) == [("5",)]
     assert client.parameters["TimeZone"] == client.value("show timezone") != "Asia/Tokyo"
