@@ -1,9 +1,11 @@
 #!/usr/bin/python3
 """The pooler beside PgBouncer 1.24.1 on the same PostgreSQL, in one run. See bench/README.md.
 
-    bench/pooler.py [--only syscalls,instructions,cpu,kinds,workers,latency,memory,connect,functions] [--repeat 3] [--seconds 5] [--json FILE]
+    bench/pooler.py [--only syscalls,instructions,cpu,kinds,workers,latency,memory,connect,functions,workloads] [--repeat 3] [--seconds 5] [--json FILE]
                     [--kinds WORD,…] [--released PROGRAM]
+    bench/pooler.py --only workloads [--repeat 3] [--seconds 5] [--workloads WORD,…] [--released PROGRAM]
 
+`workloads` measures the throughput of typical transactions on a cluster of `pgdba up`. It needs neither strace nor valgrind.
 Needs root, strace, valgrind, and a tree for the rival: tools/debian-tree 13 --packages "peers valgrind". Counts are exact; times are medians with their spread.
 """
 import argparse
@@ -28,6 +30,7 @@ import psycopg
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT / "tests" / "blackbox"))
+import pooler_workloads  # noqa: E402
 from harness import tree  # noqa: E402
 
 PG = "/usr/lib/postgresql/15/bin"
@@ -353,11 +356,12 @@ def spread(values, digits=1):
 
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--only", default="syscalls,instructions,cpu,kinds,workers,latency,memory,connect,functions")
+    parser.add_argument("--only", default="syscalls,instructions,cpu,kinds,workers,latency,memory,connect,functions,workloads")
     parser.add_argument("--repeat", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=5)
     parser.add_argument("--systems", default="pgdba,pgbouncer")
     parser.add_argument("--kinds", default="", help="only the rows of `kinds` with one of these words in their name")
+    parser.add_argument("--workloads", default="", help="only the rows of `workloads` with one of these words in their name")
     parser.add_argument("--released", metavar="PROGRAM", help="an earlier pgdba, for a column of its own")
     parser.add_argument("--json")
     return parser.parse_args()
@@ -384,6 +388,12 @@ def main():
         say(f"{title}: {system} {value}")
 
     try:
+        if "workloads" in only:
+            for title, rounds in pooler_workloads.measure(systems, folder, options):
+                for system in systems:
+                    row(f"transactions per second, {title}", system, spread([each[system] for each in rounds], 0))
+                    if "pgbouncer" in systems:
+                        row(f"throughput, PgBouncer = 1, {title}", system, spread([each[system] / each["pgbouncer"] for each in rounds], 2))
         if "syscalls" in only:
             for mode in ("simple", "prepared"):
                 for clients in (16, 200):
