@@ -11,10 +11,13 @@ import shutil
 
 import pytest
 
+from differential import exhaustive
 from differential.allowed import ALLOWED, EXCLUDED_FAMILIES
+from differential.functions import EFFECTS, REDEFINED_EFFECTS
 from differential.generator import FAMILIES
 from differential.outcomes import search as outcome_search, testbed as outcome_testbed
 from differential.search import search
+from differential.shrinker import shrink
 from differential.testbed import running_testbed
 from harness.pooler import CHOSEN_BIN
 from harness.tree import ROOT
@@ -45,6 +48,14 @@ def check_seeds(seeds, seconds, pooled=True, recovery="off", only=None, binaries
     assert findings.steps > 0
 
 
+def check_programs(fixed_programs):
+    with running_testbed() as testbed:
+        for each in fixed_programs:
+            if failure := testbed.check(each):
+                pytest.fail(str(shrink(testbed.check, failure, 30)), pytrace=False)
+    assert testbed.compared_steps > sum(len(each.steps) for each in fixed_programs), "steps were skipped"
+
+
 def check_outcomes(seeds, seconds, binaries=CHOSEN_BIN):
     with outcome_testbed.running_testbed(binaries) as testbed:
         findings = outcome_search.search(testbed, seeds, seconds)
@@ -64,6 +75,15 @@ def test_with_transaction_recovery(program):
 
 def test_functions_and_hidden_blocks(program):
     check_seeds(range(1, 61), 25, recovery="retry", only=FUNCTION_FAMILIES)
+
+
+def test_every_way_to_leave_session_state(program):
+    redefinitions = [exhaustive.every_redefinition(effect, through_pooler=True) for effect in REDEFINED_EFFECTS]
+    check_programs([*map(exhaustive.every_path, EFFECTS), *redefinitions])
+
+
+def test_every_redefinition_from_elsewhere(program):
+    check_programs([exhaustive.every_redefinition(effect, through_pooler=False) for effect in REDEFINED_EFFECTS])
 
 
 def test_outcomes_after_cuts(program):

@@ -4,5 +4,5 @@ generator.py turns a seed into a program (program.py), with SQL from statements.
 schema.py and functions.py. testbed.py starts the servers, runner.py executes a program, and comparison.py finds the first difference that allowed.py
 does not permit. shrinker.py reduces a failing program, and search.py combines these steps for a range of seeds.
 
-outcomes/ is the second mode, which cuts the server connections.
+exhaustive.py has fixed programs. outcomes/ is the second mode, which cuts the server connections.
 """
