@@ -28,9 +28,11 @@ class Processes : public ServiceControl {
   [[nodiscard]] Outcome<std::string> resolve(const std::string& name) const override {
     if (name != "etcd-leader") return name;
     Rest rest(context_.loop, deployment_.target().credentials, deployment_.target().tls);
-    const FullSight full = deployment_.status(rest, 400ms);
-    for (const EtcdSight& member : full.machine->etcd) {
-      if (member.leader) return member.name;
+    for (const auto timeout : {400ms, 5000ms}) {  // a slow response is not a missing leader
+      const FullSight full = deployment_.status(rest, timeout);
+      for (const EtcdSight& member : full.machine->etcd) {
+        if (member.leader) return member.name;
+      }
     }
     return give_up(Exit::failed, "etcd has no leader now", "pgdba status" + flag_);
   }
