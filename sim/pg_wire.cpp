@@ -284,7 +284,7 @@ void Session::end_batch() {
   ready();
 }
 
-// "INSERT tag", "SELECT tag", "DIVIDE tag" (by zero), or with ? the tag is the parameter; a comment names whose text it is.
+// "INSERT tag", "SELECT tag", "DIVIDE tag" (by zero), "(book) tag" (an INSERT that looks like a read), or with ? the tag is the parameter; a comment names whose text it is.
 bool Session::execute(const std::string& sql, std::string_view parameter, bool describe) {
   if (sql == "COMMIT" || sql == "ROLLBACK") return end_block(sql == "COMMIT", describe), true;
   if (status_ == 'E') {
@@ -292,7 +292,7 @@ bool Session::execute(const std::string& sql, std::string_view parameter, bool d
     return false;
   }
   if (const auto succeeded = transaction_statement(sql, describe)) return *succeeded;
-  const std::string_view verb = std::string_view(sql).substr(0, 7);
+  const std::string_view verb = sql.starts_with("(book) ") ? "INSERT " : std::string_view(sql).substr(0, 7);
   std::string_view rest = std::string_view(sql).substr(std::min<size_t>(7, sql.size()));
   const std::string_view tag = rest.starts_with('?') ? parameter : rest;
   if (verb != "INSERT " && verb != "SELECT " && verb != "DIVIDE ") {

@@ -69,6 +69,7 @@ class Session : public std::enable_shared_from_this<Session> {
   bool assign_xid();
   void abort_transaction();
   void end_block(bool commits, bool simple);
+  void read_catalog(std::string_view sql);
   bool transaction_status(std::string_view id);
   std::optional<bool> transaction_statement(std::string_view sql, bool simple);  // as execute(); nothing: it is another statement
   bool fails_at(Boundary boundary);
@@ -89,7 +90,6 @@ class Session : public std::enable_shared_from_this<Session> {
   std::map<std::string, std::pair<std::string, std::string>> portals_;  // text and parameter
   std::vector<std::pair<std::string, std::string>> reads_;              // tags and values of the open transaction's volatile reads
   Xid xid_ = 0;
-  bool read_only_ = false;
   bool began_on_standby_ = false;
   bool stalled_ = false, silent_ = false;  // after a MessageFault, it reads nothing or sends nothing
   std::string application_name_;

@@ -3,6 +3,7 @@
 
 #include "base/text.h"
 #include "pg_wire.h"
+#include "pool/query_block.h"
 #include "pool/recovery.h"
 #include "wire/pg_build.h"
 #include "world.h"
@@ -16,7 +17,7 @@ void Session::result(std::initializer_list<wire::Value> row, bool describe) {
 }
 
 bool Session::assign_xid() {
-  if (pg_.phase() != Postgres::Phase::primary || read_only_) {
+  if (pg_.phase() != Postgres::Phase::primary) {
     error("ERROR", "25006", "cannot write in a read-only transaction");
     return false;
   }
@@ -27,7 +28,6 @@ bool Session::assign_xid() {
 void Session::abort_transaction() {
   if (xid_ != 0 && pg_.server.life() == life_) pg_.abort_xid(xid_);
   xid_ = 0;
-  read_only_ = false;
   writes_.clear();
   reads_.clear();
 }
@@ -51,16 +51,24 @@ bool Session::transaction_status(std::string_view id) {
   return true;
 }
 
+// The only definition is that of "book", which writes. Names and texts are in hexadecimal.
+void Session::read_catalog(std::string_view sql) {
+  constexpr std::string_view kName = "626f6f6b", kBody = "696e7365727420696e746f2074";  // insert into t
+  if (sql.find("E'book'") != std::string_view::npos) return result({kName, "f", "s", kBody}, true);
+  wire::append_data_row(out_, std::array<wire::Value, 3>{kName, "f", "1"});
+  result({std::nullopt, std::nullopt, "1"}, false);
+}
+
 std::optional<bool> Session::transaction_statement(std::string_view sql, bool simple) {
   constexpr std::string_view kStatus = "SELECT pg_catalog.pg_xact_status('";
-  if (sql == "BEGIN" || sql == "BEGIN READ ONLY" || sql == pool::kFailedBlock) {
+  if (sql == "BEGIN" || sql == pool::kFailedBlock) {
     status_ = 'T';
-    read_only_ = sql != "BEGIN";
     wire::append_command_complete(out_, "BEGIN");
     if (sql == pool::kFailedBlock) error("ERROR", "22P02", "invalid input syntax");
-  } else if (sql == pool::kSetReadOnly) {
-    read_only_ = true;
+  } else if (sql == pool::kNoIdleTimeout) {
     wire::append_command_complete(out_, "SET");
+  } else if (sql.starts_with(pool::kCatalogComment)) {
+    read_catalog(sql);
   } else if (sql == pool::kAssignId || sql == pool::kReadId) {
     if (sql == pool::kAssignId && !assign_xid()) return false;
     const std::string id = std::to_string(xid_);

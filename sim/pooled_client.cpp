@@ -167,6 +167,7 @@ void PooledClient::begin_work() {
     unit->block = block;
     unit->reads = reader_ || with_recovery(0.2);
     unit->divides = !unit->reads && world_.pooled_random.chance(0.04);
+    unit->hides_write = with_recovery(0.15);
     units_.push_back(unit);
     return unit;
   };

@@ -43,11 +43,12 @@ class PooledClient {
     std::vector<std::string> tags;
     bool reads = false;
     bool divides = false;   // by zero: it fails
+    bool hides_write = false;  // its text looks like a read
     bool end_sent = false;  // the server may have been told to commit
     bool failed = false;
     bool block = false;     // between BEGIN and COMMIT
     std::string why;
-    [[nodiscard]] std::string verb() const { return reads ? "SELECT" : divides ? "DIVIDE" : "INSERT"; }
+    [[nodiscard]] std::string verb() const { return reads ? "SELECT" : divides ? "DIVIDE" : hides_write ? "(book)" : "INSERT"; }
   };
   // A message that is owed.
   struct Want {

@@ -127,7 +127,7 @@ void read_max_lag(Values& values, const std::string& value, DatabaseEntry& entry
 
 void read_tracking(Values& values, const std::string& value, DatabaseEntry& entry) {
   SessionTracking tracking{};
-  if (read_value(value, tracking)) return values.bad("session_tracking", value, "functions, text, server or off");
+  if (read_value(value, tracking)) return values.bad("session_tracking", value, "catalog, functions, text, server or off");
   entry.session_tracking = tracking;
 }
 

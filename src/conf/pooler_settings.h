@@ -28,7 +28,7 @@ using std::chrono::seconds;
 enum class PoolMode { session, transaction, statement };
 enum class AuthType { any, trust, plain, md5, cert, hba, scram_sha_256, pam, ldap };
 enum class SslMode { disable, allow, prefer, require, verify_ca, verify_full };
-enum class SessionTracking { off, text, functions, server };
+enum class SessionTracking { off, text, catalog, functions, server };
 enum class SessionPinning { keep, refuse };
 enum class TransactionRecovery { off, retry, replay };
 
@@ -201,7 +201,7 @@ struct FollowingSettings {
 
 // Not PgBouncer's: what a session has, in transaction mode.
 struct SessionSettings {
-  SessionTracking session_tracking = SessionTracking::functions;
+  SessionTracking session_tracking = SessionTracking::catalog;
   SessionPinning session_pinning = SessionPinning::keep;  // what happens to a client that needs one server for itself
   int32_t max_pinned_servers = 0;                         // in each pool; 0: twice its size, at least 20
   bool server_give_way = false;                           // to DROP DATABASE and its kin

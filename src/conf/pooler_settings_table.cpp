@@ -196,7 +196,7 @@ constexpr SettingRow kRows[] = {
     row<&S::server_tls_protocols>("server_tls_protocols", "secure", Y, U, "TLS versions for server connections."),
     row<&S::server_tls_sslmode>("server_tls_sslmode", "prefer", Y, E, "Whether server connections use TLS and verify certificates."),
     row<&S::session_pinning>("session_pinning", "keep", Y, U, "Whether a client can pin a server connection or receives an error instead."),
-    row<&S::session_tracking>("session_tracking", "functions", Y, E, "How the pooler detects a client's session state."),
+    row<&S::session_tracking>("session_tracking", "catalog", Y, E, "How the pooler detects a client's session state."),
     row<&S::so_reuseport>("so_reuseport", "0", N, E, "Several processes may listen on the same port."),
     row<&S::stats_period, 1>("stats_period", "60", Y, U, "Interval for computing and logging average statistics."),
     row<&S::stats_users>("stats_users", "", Y, E, "Users allowed to run read-only admin console commands."),

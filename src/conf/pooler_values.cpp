@@ -32,7 +32,8 @@ constexpr std::pair<std::string_view, SslMode> kSslModes[] = {
     {"disable", SslMode::disable}, {"allow", SslMode::allow},         {"prefer", SslMode::prefer},
     {"require", SslMode::require}, {"verify-ca", SslMode::verify_ca}, {"verify-full", SslMode::verify_full}};
 constexpr std::pair<std::string_view, SessionTracking> kTrackings[] = {
-    {"functions", SessionTracking::functions}, {"text", SessionTracking::text}, {"server", SessionTracking::server}, {"off", SessionTracking::off}};
+    {"catalog", SessionTracking::catalog}, {"functions", SessionTracking::functions},
+    {"text", SessionTracking::text}, {"server", SessionTracking::server}, {"off", SessionTracking::off}};
 constexpr std::pair<std::string_view, SessionPinning> kPinnings[] = {{"keep", SessionPinning::keep}, {"refuse", SessionPinning::refuse}};
 constexpr std::pair<std::string_view, TransactionRecovery> kRecoveryModes[] = {
     {"off", TransactionRecovery::off}, {"retry", TransactionRecovery::retry}, {"replay", TransactionRecovery::replay}};

@@ -181,6 +181,8 @@ void Core::link(Server& server, Client& client) {
   if (client.session.role.contradicts(server.role)) [[unlikely]]
     return close_client(client, {.sqlstate = "28000", .text = "the role of this session has been dropped: connect again"});
   if (client.recovery && recoveries_.inquires(server)) [[unlikely]] return;
+  if (!server.catalog) [[unlikely]] catalog_reader_.catalog_of(server);
+  if (!client.session.has_baseline && catalog_reader_.reads_baseline(server)) return;
   if (client.reader && replica_reads_.checks_position(server)) return;
   if (client.session.greeting.unchecked && server.start) [[unlikely]] return login_checks_.check_before_first_statement(server);
   if (server.parameters != client.session.parameters && settings_.rules.own_parameters && session_settings_.fit_settings(server, client)) return;
@@ -227,7 +229,10 @@ void Core::unlink(Server& server) {
   if (server.naming.changed) [[unlikely]] server.naming.changed = nullptr;
   server.ours.preface.clear();
   server.guard.journal.reset();
-  if (server.left.traces.kinds != 0) [[unlikely]] server.left.traces = {};
+  if (server.left.traces.kinds != 0) [[unlikely]] {
+    server.left.traces = {};
+    server.left.runs_plans = false;
+  }
   if (!server.ours.portal_resets.empty()) [[unlikely]] server.ours.portal_resets.clear();
   want_input(*client, true);
   want_input(server, true);
@@ -247,7 +252,7 @@ void Core::let_go(Server& server) {
   server.left.draw = 0;
   server.check.has_served = true;
   if (server.left.exports_snapshot) [[unlikely]] replica_reads_.snapshot_ended(server);
-  if (server.outdated) return close_server(server, "the defaults of its role or database have changed");
+  if (server.outdated) return close_server(server, server.close_reason.empty() ? "the defaults of its role or database have changed" : server.close_reason);
   if (server.close_when_free || server.pool->database->server_lifetime.value_or(settings_.server_lifetime).count() == 0) {
     close_server(server, server.close_reason.empty() ? "server lifetime over" : server.close_reason);
     return;
@@ -268,6 +273,7 @@ void Core::let_go(Server& server) {
 void Core::now_free(Server& server) {
   Pool& pool = *server.pool;
   move(server, ServerState::idle, pool.idle);
+  if (pool.catalog.polls && catalog_reader_.refreshes(server)) return;
   publish(pool);  // before the others' sides are looked at, see share.h
   if (!pool.newcomers.empty()) [[unlikely]] login_checks_.serve_newcomers(pool);
   if (!hand_over(pool) && !pool.waiting.empty()) {
@@ -434,13 +440,16 @@ bool Core::evict_for(const Pool& pool) {
 }
 
 void Core::start_chore(Server& server, Chore chore, std::string_view sql) {
-  server.chore = chore;
   server.naming.own_unnamed = false;  // a Query ends it
-  if (server.client == nullptr) move(server, ServerState::busy, server.pool->busy);
   std::string message;
   wire::append_query(message, sql);
-  const Slice slice{message.data(), message.size()};
-  server.backlog = !host_.send(server, {&slice, 1});
+  send_chore(server, chore, message);
+}
+
+void Core::send_chore(Server& server, Chore chore, std::string_view messages) {
+  server.chore = chore;
+  if (server.client == nullptr) move(server, ServerState::busy, server.pool->busy);
+  send(server, messages);
 }
 
 void Core::chore_done(Server& server) {
@@ -454,6 +463,8 @@ void Core::chore_done(Server& server) {
     return;
   }
   if (chore == Chore::verify) return server.arrival.witness_port != 0 ? witness_answered(server) : verify_answered(server);
+  if (chore == Chore::identify) return verify(server);
+  if (server.reading) return catalog_reader_.answered(server);
   if (chore == Chore::connect_query) return connect_query_done(server);
   if (chore == Chore::session) return tracker_.session_known(server);
   if (chore == Chore::position) return replica_reads_.position_answered(server);
@@ -469,6 +480,7 @@ void Core::chore_done(Server& server) {
 }
 
 void Core::chore_failed(Server& server, std::string_view error_body) {
+  if (server.chore == Chore::identify) return server_kind_.rejected(server, error_body);
   const auto fields = wire::parse_error_response(error_body);
   const std::string said = fields ? ": " + std::string(fields->message) : std::string();
   const std::string why = "internal query failed" + said;

@@ -76,6 +76,7 @@ Transfer Core::take_out(Server& server) {
   --pool.servers;
   Transfer transfer{&server, pool.database->name, pool.user, pool.welcome.reported, *server.parameters, *pool.welcome.defaults};
   server.parameters = nullptr;
+  server.catalog = nullptr;
   server.pool = nullptr;
   return transfer;
 }
@@ -87,6 +88,7 @@ void Core::adopt(Transfer transfer, Pool& pool) {
   server.parameters = parameters_.intern(std::move(transfer.parameters));
   ++pool.servers;
   server.left.reserved_until = 0;
+  catalog_reader_.adopted(server);
   if (server.left.temp_buffers) pool.has_used_temp_tables = true;
   if (!pool.welcome.known) {
     pool.welcome.reported = std::move(transfer.welcome);
@@ -103,7 +105,7 @@ void Core::adopt(Transfer transfer, Pool& pool) {
     close_server(server, "database configuration changed");
     return;
   }
-  if (server.close_when_free) {
+  if (server.close_when_free || server.outdated) {
     close_server(server, server.close_reason);
     return;
   }

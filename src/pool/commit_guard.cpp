@@ -6,6 +6,7 @@
 #include "base/sql_lexer.h"
 #include "pool/core.h"
 #include "pool/recovery.h"
+#include "pool/relay_text.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {
@@ -13,10 +14,6 @@ namespace pgdba::pool {
 namespace {
 
 constexpr uint32_t kWritingTraces = trace::function | trace::draws | trace::writes;
-
-bool repeats_read_only(const Client& client) {
-  return client.recovery && client.recovery->runs_read_only();
-}
 
 // A statement of the protocol can be a COMMIT; one of PREPARE cannot.
 Effect resolve_execute(const Client& client, std::string_view text, Effect effect) {
@@ -31,8 +28,8 @@ Effect resolve_execute(const Client& client, std::string_view text, Effect effec
 }  // namespace
 
 RecoveryMode CommitGuard::session_choice(Client& client, RecoveryMode configured) const {
-  const std::string* value = find_setting(client.session.parameters->own, "pgdba.transaction_recovery");
-  if (value == nullptr || value->empty()) return configured;
+  const std::string* value = session_value(*client.server, "pgdba.transaction_recovery", &SessionStart::transaction_recovery);
+  if (value == nullptr) return configured;
   if (iequals(*value, "retry")) return RecoveryMode::retry;
   if (iequals(*value, "replay")) return RecoveryMode::replay;
   if (!iequals(*value, "off") && !std::exchange(client.session.warned_of_mode, true)) {
@@ -63,7 +60,7 @@ bool CommitGuard::can_resolve(const Server& server) {
   return !server.starts.empty() && server.pool->access.transaction_ids;
 }
 
-// Reads that cannot be repeated read-only are treated as writes.
+// Reads whose texts are not all in the journal are treated as writes.
 bool CommitGuard::needs_id(const Server& server) {
   const GuardedTransaction& guard = server.guard;
   if (guard.access != Access::read) return guard.access != Access::none;
@@ -72,15 +69,13 @@ bool CommitGuard::needs_id(const Server& server) {
 
 // NOTIFY assigns an ID only while it commits.
 std::string_view CommitGuard::id_query(const Server& server) {
-  return (server.left.traces.kinds & trace::writes) != 0 ? kAssignId : kReadId;
+  return server.guard.notifies || (server.left.traces.kinds & trace::writes) != 0 ? kAssignId : kReadId;
 }
 
-void CommitGuard::run_hidden(Server& server, Walk& walk, std::initializer_list<std::string_view> statements) {
+void CommitGuard::run_hidden(Server& server, Walk& walk, std::string_view sql) {
   std::string messages;
-  for (const std::string_view sql : statements) {
-    InternalRequests::open_portal(server, messages, sql);
-    InternalRequests::execute_portal(server, messages, 0);
-  }
+  InternalRequests::open_portal(server, messages, sql);
+  InternalRequests::execute_portal(server, messages, 0);
   InternalRequests::close_portal(server, messages);
   core_.pass_before(walk);
   core_.batch_.own(messages);
@@ -114,8 +109,10 @@ bool CommitGuard::stops_at_barrier(Client& client, Walk& walk) {
   }
 }
 
-Effect CommitGuard::in_context(const Server& server, Effect effect, bool simple) {
-  if (effect.access == Access::read && (server.left.traces.kinds & kWritingTraces) != 0)
+// The evidence that a lost read wrote nothing does not cover its repetition.
+Effect CommitGuard::in_context(const Client& client, Effect effect, bool simple) {
+  const Server& server = *client.server;
+  if (effect.access == Access::read && ((server.left.traces.kinds & kWritingTraces) != 0 || (client.recovery && can_resolve(server))))
     effect.access = Access::may_write;
   if (server.pool->database->route == Route::replica) effect.access = std::min(effect.access, Access::read);
   if (server.guard.in_block) {
@@ -131,14 +128,21 @@ Effect CommitGuard::in_context(const Server& server, Effect effect, bool simple)
 Step CommitGuard::statement(Client& client, Walk& walk, Effect effect, bool simple) {
   Server& server = *client.server;
   GuardedTransaction& guard = server.guard;
-  effect = guard.commit == CommitState::unguarded ? kOpaque : in_context(server, effect, simple);
+  if (effect.commits && guard.savepoints_lost) [[unlikely]] {
+    if (waits(client, walk)) return Step::incomplete;
+    if (server.transaction.failed()) {
+      core_.part_with(client, walk, kCommitAfterLoss);
+      return Step::lost;
+    }
+  }
+  effect = guard.commit == CommitState::unguarded ? kOpaque : in_context(client, effect, simple);
+  guard.notifies = guard.notifies || effect.notifies;
   const bool only_reads = effect.control == Control::none && effect.access <= Access::read;
-  const bool alone = !only_reads || (simple && repeats_read_only(client));
-  if (alone && guard.commit == CommitState::sent && waits(client, walk)) return Step::incomplete;
+  if (!only_reads && guard.commit == CommitState::sent && waits(client, walk)) return Step::incomplete;
   guard.complex = guard.complex || !only_reads;
   if (effect.ends_transaction()) return end_block(client, walk, effect.control, simple);
   if (effect.control == Control::opaque) {
-    if (client.recovery && !client.recovery->allows_unguarded()) return Step::incomplete;
+    if (client.recovery && !client.recovery->allows_commit()) return Step::incomplete;
     guard.commit = CommitState::unguarded;
   }
   if (effect.copies || effect.control == Control::opaque) guard.journal.abandon();
@@ -151,8 +155,6 @@ Step CommitGuard::statement(Client& client, Walk& walk, Effect effect, bool simp
   // Until the server has answered, it is not known whether later batches run in a block.
   guard.barrier = simple ? Barrier::closed : Barrier::closes_at_sync;
   if (effect.control == Control::begin) guard.in_block = true;
-  if (effect.access == Access::read && server.pool->database->route != Route::replica)
-    guard.access = Access::may_write;  // "BEGIN; SELECT" cannot be repeated read-only
   return Step::passed;
 }
 
@@ -160,17 +162,16 @@ Step CommitGuard::statement(Client& client, Walk& walk, Effect effect, bool simp
 void CommitGuard::prepare_statement(Client& client, Walk& walk, Effect effect, bool simple) {
   Server& server = *client.server;
   GuardedTransaction& guard = server.guard;
-  const bool read_only = effect.access != Access::none && repeats_read_only(client);
   if (simple && !guard.in_block) {
-    if (read_only || effect.access > Access::read) return core_.query_block_.open(client, walk, effect, read_only);
+    if (effect.access > Access::read) return core_.query_block_.open(client, walk, effect);
     guard.commit = CommitState::sent;
     return;
   }
   const bool assigns =
       guard.in_block && effect.access == Access::write && guard.id == 0 && !guard.id_requested && can_resolve(server);
-  if ((!read_only && !assigns) || server.transaction.failed()) return;
-  run_hidden(server, walk, {read_only ? kSetReadOnly : kAssignId});
-  guard.id_requested = !read_only;
+  if (!assigns || server.transaction.failed()) return;
+  run_hidden(server, walk, kAssignId);
+  guard.id_requested = true;
   if (!simple) return;
   guard.query_prefixed = true;
   guard.barrier = Barrier::closed;
@@ -182,7 +183,7 @@ bool CommitGuard::release_commit(Client& client, Walk& walk) {
   GuardedTransaction& guard = server.guard;
   const bool lacks_id = guard.id == 0 && !guard.id_checked && needs_id(server);
   if (lacks_id && can_resolve(server)) {
-    run_hidden(server, walk, {id_query(server)});
+    run_hidden(server, walk, id_query(server));
     guard.id_checked = guard.unanswered = true;
   }
   const bool holds = guard.id_checked && guard.unanswered && settings_.rules.id_before_commit;
@@ -233,7 +234,9 @@ Step CommitGuard::query(Client& client, Walk& walk, std::string_view text, bool 
   }
   const bool mixes_protocols = server.requests.unsynced() && !guard.query_held;
   if (!walk.whole() || mixes_protocols) return statement(client, walk, kOpaque, true);
-  return statement(client, walk, resolve_execute(client, text, effect_of(text)), true);
+  Effect effect = effect_of(text);
+  if (effect.control == Control::opaque) effect = effect_of(text, quoting_of(core_.parameters_, server));
+  return statement(client, walk, resolve_execute(client, text, effect), true);
 }
 
 Step CommitGuard::function_call(Client& client, Walk& walk) {
@@ -271,7 +274,7 @@ Step CommitGuard::sync(Client& client, Walk& walk) {
   return Step::passed;
 }
 
-// An autocommit SELECT is not lexed. If it writes after all, its read-only repetition fails.
+// An autocommit SELECT is not lexed. If it can write after all, recovery finds no evidence for it.
 void CommitGuard::parse_unnamed(Server& server, std::string_view text, const Statement* kept) {
   GuardedTransaction& guard = server.guard;
   guard.parsed_unnamed = true;
@@ -300,19 +303,28 @@ void CommitGuard::bind(Client& client, std::string_view portal, const Statement*
   if (!portal.empty()) guard.complex = true;
 }
 
-void CommitGuard::client_left(Client& client) {
-  Server& server = *client.server;
+// With client_connection_check_interval, or with results that it cannot send, PostgreSQL would cancel the statement.
+std::string CommitGuard::held_commit(const Client& client) {
+  const Server& server = *client.server;
   const GuardedTransaction& guard = server.guard;
-  if (client.recovery || client.pass != 0 || guard.commit != CommitState::unsent) return;
+  const std::string* interval =
+      session_value(server, "client_connection_check_interval", &SessionStart::client_connection_check_interval);
+  if (client.recovery || client.pass != 0 || client.backlog || guard.commit != CommitState::unsent || guard.batch_failed ||
+      server.chore != Chore::none || server.pass != 0 || server.being_canceled || server.requests.in_copy() ||
+      (interval != nullptr && *interval != "0"))
+    return {};
   std::string commit;
-  wire::Message held;
   if (guard.block_step != BlockStep::none) {
-    wire::append_query(commit, "COMMIT");
-  } else if (guard.waiting && wire::read_message(client.held, held) == wire::Scan::complete &&
-             (guard.id_checked || guard.withholds)) {
-    commit = client.held.substr(0, held.size());
+    if (guard.block_step != BlockStep::end) wire::append_query(commit, "COMMIT");
+    return commit;
   }
-  if (!commit.empty() && !server.copying) core_.send(server, commit);
+  wire::Message held;
+  if (!guard.waiting || wire::read_message(client.held, held) != wire::Scan::complete) return {};
+  const std::string_view text = held.body.substr(0, held.body.find('\0'));
+  const bool commits = held.type == wire::frontend::query     ? effect_of(text).control == Control::commit
+                       : held.type == wire::frontend::execute ? guard.portals.of(text).control == Control::commit
+                                                              : held.type == wire::frontend::sync && !guard.in_block;
+  return commits ? client.held.substr(0, held.size()) : std::string();
 }
 
 }  // namespace pgdba::pool

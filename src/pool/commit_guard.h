@@ -16,7 +16,6 @@ class Core;
 
 inline constexpr std::string_view kAssignId = "SELECT 'pgdba',pg_catalog.pg_current_xact_id()";
 inline constexpr std::string_view kReadId = "SELECT 'pgdba',pg_catalog.pg_current_xact_id_if_assigned()";
-inline constexpr std::string_view kSetReadOnly = "SET transaction_read_only=on";
 
 // Apart from mode_of() and requests_begin(), the functions require an active GuardedTransaction.
 class CommitGuard {
@@ -24,9 +23,11 @@ class CommitGuard {
   CommitGuard(Core& core, const Settings& settings, StatementTable::Digest hash)
       : core_(core), settings_(settings), hash_(hash) {}
 
+  // For a client that has a server.
   RecoveryMode mode_of(Client& client) const {
     RecoveryMode mode = client.pool->database->transaction_recovery.value_or(settings_.transaction_recovery);
-    if (!client.session.parameters->own.empty()) [[unlikely]]
+    const SessionStart* start = client.server->start.get();
+    if (!client.session.parameters->own.empty() || (start != nullptr && !start->transaction_recovery.empty())) [[unlikely]]
       mode = session_choice(client, mode);
     if (mode == RecoveryMode::off) return client.recovery ? RecoveryMode::retry : mode;
     const bool movable = client.rewrite && !client.session_mode && client.session.tracking != Tracking::off;
@@ -34,7 +35,7 @@ class CommitGuard {
   }
 
   // Requests. Step::incomplete means that the request waits, and is presented again.
-  [[gnu::always_inline]] void requests_begin(Client& client, Server& server) const {
+  [[gnu::always_inline]] void requests_begin(Client& client, Server& server, Moment now) const {
     GuardedTransaction& guard = server.guard;
     if (guard.active() ? guard.commit != CommitState::ended
                        : server.transaction.status() != 'I' || !server.requests.clean()) {
@@ -45,6 +46,7 @@ class CommitGuard {
     static_cast<TransactionProgress&>(guard) = {};
     if (mode == RecoveryMode::off) return;
     guard.mode = mode;
+    guard.began_at = now;
     guard.journal.reset();
     if (client.recovery || client.session.unnamed || server.left.traces.kinds != 0) [[unlikely]]
       note_initial_state(client);
@@ -58,8 +60,8 @@ class CommitGuard {
   static void parse_unnamed(Server& server, std::string_view text, const Statement* kept);
   static void bind(Client& client, std::string_view portal, const Statement* statement, bool unnamed);
   static void name_changes(Client& client, std::string_view name);  // also without an active guard
-  // A client that disconnects after sending its commit does not expect a rollback.
-  void client_left(Client& client);
+  // For a client that has disconnected: the messages that would have committed its transaction. Empty: there are none.
+  [[nodiscard]] static std::string held_commit(const Client& client);
 
   // Responses (commit_guard_responses.cpp).
   static bool read_id(Server& server, std::string_view row);
@@ -73,12 +75,12 @@ class CommitGuard {
   void release_slow_output(Server& server);
 
   [[nodiscard]] static std::string_view id_query(const Server& server);
-  void run_hidden(Server& server, Walk& walk, std::initializer_list<std::string_view> statements);
 
  private:
+  void run_hidden(Server& server, Walk& walk, std::string_view sql);
   RecoveryMode session_choice(Client& client, RecoveryMode configured) const;
   static void note_initial_state(Client& client);
-  [[nodiscard]] static Effect in_context(const Server& server, Effect effect, bool simple);
+  [[nodiscard]] static Effect in_context(const Client& client, Effect effect, bool simple);
   [[nodiscard]] static bool can_resolve(const Server& server);
   [[nodiscard]] static bool needs_id(const Server& server);
   bool waits(Client& client, Walk& walk);

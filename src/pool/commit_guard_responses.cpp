@@ -44,7 +44,7 @@ std::string CommitGuard::failed(Server& server, Walk& walk) {
   if (client.recovery) {
     core_.pass_before(walk);
     core_.send_batch(client);
-    client.recovery->statement_failed(fields.sqlstate);
+    client.recovery->statement_failed();
   }
   return guard.savepoints_lost && fields.sqlstate == "3B001" ? lost_transaction_error(false) : std::string();
 }

@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "base/secret.h"
+#include "pool/catalog_reading.h"
 #include "pool/commits.h"
 #include "pool/guarded_transaction.h"
 #include "pool/host.h"
@@ -70,7 +71,7 @@ enum class ClientState : uint8_t {
 enum class ServerState : uint8_t { connecting, login, idle, busy, active };
 
 // What a busy server, or one just lent, is doing for us. Its answers are hidden; an error closes it.
-enum class Chore : uint8_t { none, verify, connect_query, check, reset, parameters, session, login, position, inquiry };
+enum class Chore : uint8_t { none, verify, connect_query, check, reset, parameters, session, login, position, inquiry, catalog, identify };
 
 struct Conn {
   explicit Conn(bool client) : is_client(client) {}
@@ -197,6 +198,12 @@ struct Leftovers {
   Traces traces;                          // what the client's statements may have left since it was last known
   std::unique_ptr<SessionQuery> query;    // with Chore::session
   Traces asked;                           // the traces that have caused this query
+  References wanted;                      // names whose definitions are read before that query
+  UncheckedCalls unchecked;
+  bool runs_plans = false;                // its transaction has made an unchecked call of a function that caches plans
+  bool defines = false;                   // its transaction has run DDL
+  bool hinders_queries = false;           // the session query has to override settings
+  std::vector<std::string> prepared_checks;  // the texts of the session queries that it has prepared
   std::vector<Setting> kept;              // the settings that this query does not read
 };
 
@@ -217,6 +224,13 @@ struct Parting {
   bool said_goodbye = false;  // its FATAL has been passed on
   bool terminated = false;    // by an administrator or a PANIC, so its transaction is not recovered
   bool cut_off = false;       // has the beginning of a message whose end is not sent any more
+};
+
+// Of a server whose client has left (orphans.h).
+struct Orphan {
+  std::string commit;
+  size_t output = 0;
+  int notices = 0;
 };
 
 // What has happened since a server was last known to answer.
@@ -242,6 +256,7 @@ struct Server : Conn {
   bool cancel_again = false;    // another one came meanwhile
   Naming naming;
   bool replication = false;     // for one client only, with which it ends
+  bool utf8 = false;            // the encoding of its database
   Leftovers left;
   OwnQueries ours;
   Pool* pool = nullptr;
@@ -251,6 +266,9 @@ struct Server : Conn {
   std::vector<std::pair<std::string, std::string>> reported;  // the current value of each ParameterStatus
   std::unique_ptr<SessionStart> start;                        // null without login checks
   std::unique_ptr<LoginQuery> login_query;                    // with Chore::login
+  std::shared_ptr<Catalog> catalog;                           // null until CatalogReader::catalog_of()
+  std::unique_ptr<CatalogReading> reading;                    // with Chore::catalog or Chore::session
+  std::unique_ptr<Orphan> orphan;
   RoleIdentity role;
   bool outdated = false;                                      // a new session of its role would begin differently
   ServerStatements statements;
@@ -320,6 +338,8 @@ struct Welcome {
 struct PoolAccess {
   bool setting_functions = true;  // set_config(), current_setting() and pg_show_all_settings()
   bool transaction_ids = true;    // pg_current_xact_id() and pg_current_xact_id_if_assigned()
+  bool doubts_server = false;     // server_kind.h: a new connection begins with SELECT 1
+  size_t other_server = 0;        // a hash of its version if it is not PostgreSQL; with several workers, see PoolShare
 
   [[nodiscard]] CatalogAccess catalogs(Moment now) const { return now < reduced_until ? reduced_to : CatalogAccess::tables; }
   // False: nothing is left to do without.
@@ -334,6 +354,15 @@ struct PoolAccess {
   CatalogAccess reduced_to = CatalogAccess::tables;
   Moment reduced_until = 0;
   Moment plain_session_query_until = 0;
+};
+
+// A pool's part in reading catalogs (catalog_reader.h).
+struct PoolCatalog {
+  bool polls = false;
+  bool keeps_baseline = false;    // for transaction recovery
+  uint64_t assignments = 0;       // at the last tick
+  Moment unreadable_until = 0;
+  std::shared_ptr<Catalog> last;  // outlives the servers of a lost primary
 };
 
 // What a pool's share says of this worker.
@@ -367,6 +396,7 @@ struct Pool {
   int servers = 0;               // in all four lists
   int connecting = 0;            // of these, in `arriving`
   int clients = 0;
+  int orphans = 0;
   Welcome welcome;
   PoolAccess access;
   KnownDefaults defaults;
@@ -374,7 +404,8 @@ struct Pool {
   Readers readers;
   std::vector<uint32_t> followed_draws;  // statements behind which clients have called lastval() or currval()
   bool has_used_temp_tables = false;
-  FunctionCatalog functions;
+  CustomParameters custom_parameters;
+  PoolCatalog catalog;
   std::optional<Failure> failure;  // of the last attempt to connect, when it failed
   std::vector<LoggedFailure> logged_failures;  // of the last seconds
   std::map<std::string, Moment> gated_since;   // by address: pg_hba.conf has rejected each login there

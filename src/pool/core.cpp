@@ -150,7 +150,9 @@ size_t Core::idle_input(Client& client, std::string_view in) {
 }
 
 void Core::client_gone(Client& client) {
-  if (client.server != nullptr && client.server->guard.active()) guard_.client_left(client);
+  if (client.server != nullptr && client.server->guard.active()) {
+    if (std::string commit = guard_.held_commit(client); !commit.empty()) orphans_.adopt(*client.server, std::move(commit));
+  }
   if (!client.dead) close_client(client, {.text = {}, .reason = "client unexpected eof"});
 }
 
@@ -215,6 +217,7 @@ void Core::close_client(Client& client, const Farewell& farewell) {
 
 void Core::close_server(Server& server, std::string_view why) {
   if (server.dead) return;
+  if (server.orphan) return orphans_.close(server, why);
   Pool& pool = *server.pool;
   if (!server.arrival.failed_as_before) {
     log_arrivals_of(server);
@@ -228,7 +231,8 @@ void Core::close_server(Server& server, std::string_view why) {
   if (server.state == ServerState::connecting || server.state == ServerState::login) --pool.connecting;
   ledger_.give_server(pool);
   Client* client = server.client;
-  const bool unsent = client != nullptr && (server.chore == Chore::login || server.chore == Chore::position || server.chore == Chore::inquiry);  // of its requests
+  const bool unsent = client != nullptr && (server.chore == Chore::login || server.chore == Chore::position || server.chore == Chore::inquiry ||
+                                            server.chore == Chore::catalog);  // of its requests
   server.client = nullptr;
   if (client != nullptr && client->pass != 0) server.parting.cut_off = true;
   // Behind half a message it would be taken for more of that: a Query that lacks two bytes would be carried out.
@@ -270,6 +274,7 @@ Farewell Core::farewell_of(const Server& server) const {
 
 void Core::server_lost(Server& server, std::string_view why) {
   if (server.dead) return;
+  if (server.orphan) return orphans_.close(server, why);
   if (server.login || server.state == ServerState::connecting) {  // not accepted yet
     login_failed(server, {.text = std::string(why), .sqlstate = "08006", .at = now_, .from_server = false});
     return;

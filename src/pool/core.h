@@ -25,16 +25,20 @@
 
 #include "pool/backend_signals.h"
 #include "pool/batch.h"
+#include "pool/catalog_reader.h"
 #include "pool/commit_guard.h"
 #include "pool/conn.h"
 #include "pool/directory.h"
+#include "pool/function_calls.h"
 #include "pool/host.h"
 #include "pool/internal_requests.h"
 #include "pool/login_checks.h"
+#include "pool/orphans.h"
 #include "pool/query_block.h"
 #include "pool/recovery_driver.h"
 #include "pool/replica_reads.h"
 #include "pool/sequence_values.h"
+#include "pool/server_kind.h"
 #include "pool/server_picker.h"
 #include "pool/session_settings.h"
 #include "pool/session_tracker.h"
@@ -62,8 +66,11 @@ class Ledger {
   virtual bool claim_pid(uint32_t /*pid*/, size_t /*worker*/) { return true; }
   virtual void release_pid(uint32_t /*pid*/) {}
   virtual std::optional<size_t> worker_of(uint32_t /*pid*/) { return std::nullopt; }
+  // Of the transactions with DDL in databases of this name. Names can share a counter.
+  std::atomic<uint64_t>& ddl_count(std::string_view database) { return ddl_counts_[std::hash<std::string_view>{}(database) % ddl_counts_.size()]; }
 
  private:
+  std::array<std::atomic<uint64_t>, 1021> ddl_counts_{};
   std::atomic<uint64_t> last_id_{0};
 };
 
@@ -79,6 +86,9 @@ struct Farewell {
 };
 
 inline constexpr Farewell kCommitUnknown{.sqlstate = "08007", .text = "server connection lost: whether the transaction was committed is not known"};
+
+// A client that commits a lost transaction after its error has not noticed that error, and must not go on.
+inline constexpr Farewell kCommitAfterLoss{.sqlstate = "08006", .text = "server connection lost: the transaction was rolled back, and cannot be committed"};
 
 inline constexpr const char* kSwitchover = "a switchover";  // as RouteState::why
 
@@ -215,13 +225,17 @@ class Core {
 
  private:
   friend class BackendSignals;
+  friend class CatalogReader;
   friend class CommitGuard;
+  friend class FunctionCalls;
   friend class InternalRequests;
   friend class LoginChecks;
+  friend class Orphans;
   friend class QueryBlock;
   friend class RecoveryDriver;
   friend class ReplicaReads;
   friend class SequenceValues;
+  friend class ServerKind;
   friend class ServerPicker;
   friend class SessionSettings;
   friend class SessionTracker;
@@ -310,6 +324,7 @@ class Core {
   void find_keys(Server& server, const wire::ScramChallenge& challenge);
   void answer_challenge(Server& server, const wire::ScramKeys& keys);
   void logged_in(Server& server);
+  void verify(Server& server);
   void verify_answered(Server& server);
   void accepted(Server& server);
   void probe_done(Server& server);
@@ -331,7 +346,7 @@ class Core {
   Step take_traced_query(Client& client, Walk& walk, Step step);
   Step take_execute(Client& client, Walk& walk);
   Step take_sync(Client& client, Walk& walk);
-  bool suspect_query(Client& client, Traces traces);
+  bool suspect_query(Client& client, std::string_view text, Traces traces);
   Step rewrite_named(Client& client, Walk& walk);
   void pass_before(Walk& walk);
   void part_with(Client& client, const Walk& walk, const Farewell& farewell);
@@ -364,7 +379,9 @@ class Core {
   bool chore_survives(Server& server, std::string_view message);
   bool ends_server(Server& server, const wire::Message& message);
 
-  [[nodiscard]] Tracking tracking_of(const Pool& pool) const { return pool.database->session_tracking.value_or(settings_.session_tracking); }
+  [[nodiscard]] Tracking tracking_of(const Pool& pool) const {
+    return ServerKind::is_postgresql(pool) ? pool.database->session_tracking.value_or(settings_.session_tracking) : Tracking::off;
+  }
   static int pinned_servers(const Pool& pool) { return pool.share != nullptr ? pool.share->pinned.load() : pool.pinned; }
 
   // assign.cpp: who gets which server.
@@ -398,6 +415,7 @@ class Core {
   Server& add_server(Pool& pool);
   bool evict_for(const Pool& pool);
   void start_chore(Server& server, Chore chore, std::string_view sql);
+  void send_chore(Server& server, Chore chore, std::string_view messages);
   void chore_done(Server& server);
   void chore_failed(Server& server, std::string_view error_body);
   void move(Server& server, ServerState state, ServerList& list);
@@ -446,6 +464,10 @@ class Core {
   SequenceValues sequences_{*this};
   SessionSettings session_settings_{*this};
   SessionTracker tracker_{*this};
+  CatalogReader catalog_reader_{*this};
+  FunctionCalls calls_{*this};
+  ServerKind server_kind_{*this};
+  Orphans orphans_{*this};
   std::vector<std::unique_ptr<Pool>> pools_;
   ClientList clients_;
   std::unordered_map<uint64_t, Client*> keys_;  // of clients that may be cancelled

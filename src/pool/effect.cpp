@@ -22,17 +22,25 @@ bool statement_has(sql::Lexer lexer, Words words) {
   return false;
 }
 
+Effect opaque(bool commits) {
+  Effect effect = kOpaque;
+  effect.commits = commits;
+  return effect;
+}
+
 // `rest` is behind COMMIT, END, ROLLBACK or ABORT.
 Effect effect_of_ending(Control control, sql::Lexer rest) {
   sql::Token token = rest.next();
   if (matches(token, {"work", "transaction"})) token = rest.next();
   if (token.is("to") && control == Control::rollback) return {Control::standalone};
-  return token.is_end() || token.is(';') ? Effect{control} : kOpaque;
+  Effect effect = token.is_end() || token.is(';') ? Effect{control} : kOpaque;
+  effect.commits = control == Control::commit;
+  return effect;
 }
 
 Effect effect_of_statement(const sql::Token& first, const sql::Lexer& rest) {
-  if (matches(first, {"insert", "update", "delete", "merge", "notify", "truncate"}))
-    return {Control::none, Access::write};
+  if (matches(first, {"insert", "update", "delete", "merge", "truncate"})) return {Control::none, Access::write};
+  if (first.is("notify")) return {.access = Access::may_write, .notifies = true};  // it takes no snapshot
   if (first.is('(') || matches(first, {"select", "with", "values", "table", "fetch", "move", "explain", "declare"})) {
     if (first.is("explain") && statement_has(rest, {"execute", "create", "refresh", "declare"}))
       return {Control::standalone, Access::may_write};
@@ -42,7 +50,7 @@ Effect effect_of_statement(const sql::Token& first, const sql::Lexer& rest) {
   if (matches(first, {"begin", "start"})) return {Control::begin};
   if (matches(first, {"commit", "end"})) return effect_of_ending(Control::commit, rest);
   if (matches(first, {"rollback", "abort"})) return effect_of_ending(Control::rollback, rest);
-  if (first.is("prepare")) return rest.peek().is("transaction") ? kOpaque : Effect{};
+  if (first.is("prepare")) return rest.peek().is("transaction") ? opaque(true) : Effect{};
   if (first.is("execute")) return {Control::execute, Access::may_write};
   if (first.is("lock")) return {Control::standalone, Access::read};  // its success is a result
   if (matches(first, {"savepoint", "release"})) return {Control::standalone};
@@ -58,9 +66,9 @@ Effect effect_of_statement(const sql::Token& first, const sql::Lexer& rest) {
 Effect combine(Effect earlier, Effect later) {
   const auto either = [&](Control control) { return earlier.control == control || later.control == control; };
   Effect both{Control::none, std::max(earlier.access, std::min(later.access, Access::may_write)),
-              earlier.copies || later.copies};
+              earlier.copies || later.copies, earlier.notifies || later.notifies};
   if (earlier.ends_transaction() || later.ends_transaction() || either(Control::opaque) || either(Control::execute))
-    return kOpaque;
+    return opaque(earlier.commits);
   if (either(Control::standalone)) both.control = Control::standalone;
   if (either(Control::begin)) both.control = Control::begin;
   return both;
@@ -70,7 +78,7 @@ constexpr size_t kMostPortals = 1024;
 
 }  // namespace
 
-Effect effect_of(std::string_view text) {
+Effect effect_of(std::string_view text, sql::Quoting quoting) {
   text = text.substr(0, text.find_last_not_of("; \n\r\t") + 1);
   const bool single = text.find(';') == std::string_view::npos;
   sql::Lexer lexer(text);
@@ -84,7 +92,7 @@ Effect effect_of(std::string_view text) {
     first = false;
     while (!token.is_end() && !token.is(';')) token = lexer.next();
   }
-  return lexer.ambiguous() ? kOpaque : effect;
+  return lexer.ambiguous() && quoting == sql::Quoting::unknown ? opaque(effect.commits) : effect;
 }
 
 void PortalEffects::bind_named(std::string_view portal, Effect effect) {

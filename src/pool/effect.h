@@ -9,6 +9,8 @@
 #include <string>
 #include <string_view>
 
+#include "base/sql_lexer.h"
+
 namespace pgdba::pool {
 
 enum class Control : uint8_t {
@@ -32,6 +34,8 @@ struct Effect {
   Control control = Control::none;
   Access access = Access::none;
   bool copies = false;
+  bool notifies = false;  // which needs a transaction ID only while it commits
+  bool commits = false;   // its first statement asks for a commit
 
   [[nodiscard]] bool ends_transaction() const { return control == Control::commit || control == Control::rollback; }
   bool operator==(const Effect&) const = default;
@@ -39,7 +43,7 @@ struct Effect {
 inline constexpr Effect kOpaque{Control::opaque, Access::may_write}, kRead{Control::none, Access::read};
 
 // The text can contain several statements.
-Effect effect_of(std::string_view text);
+Effect effect_of(std::string_view text, sql::Quoting quoting = sql::Quoting::unknown);
 
 inline bool begins_with_select(std::string_view text) {
   return text.size() > 6 && (text[0] | 0x20) == 's' && (text[2] | 0x20) == 'l';

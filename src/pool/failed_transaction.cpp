@@ -53,46 +53,49 @@ Effect FailedTransaction::effect_of_request(const wire::Message& request, const 
   return portals.of(bind->portal);
 }
 
-bool FailedTransaction::answer_request(const wire::Message& request, ClientStatements* statements,
+FailedTransaction::Next FailedTransaction::answer_request(const wire::Message& request, ClientStatements* statements,
                                        std::string& responses) {
   switch (request.type) {
     case wire::frontend::flush:
     case wire::frontend::copy_data:
     case wire::frontend::copy_done:
-    case wire::frontend::copy_fail: return true;
+    case wire::frontend::copy_fail: return Next::input;
     case wire::frontend::sync:
       if (!state_.in_block) report(false, responses);
       end_batch(responses);
-      return true;
+      return Next::input;
     case wire::frontend::close:
-      if (state_.skipping) return true;
+      if (state_.skipping) return Next::input;
       if (const auto target = wire::parse_describe_or_close(request.body); target && target->kind == 'S' && statements)
         statements->remove(target->name);
-      return wire::append_close_complete(responses);
+      wire::append_close_complete(responses);
+      return Next::input;
     default: break;
   }
   const bool simple = ends_batch(request.type);
-  if (simple && state_.skipping) return true;
+  if (simple && state_.skipping) return Next::input;
   const Effect effect = effect_of_request(request, statements);
+  const bool runs = simple || request.type == wire::frontend::execute;
+  if (runs && effect.commits && state_.in_block && state_.reported && !state_.skipping) return Next::disconnect;
   const bool begins_with_rollback =
       request.type == wire::frontend::query && effect.control == Control::opaque &&
       effect_of(request.body.substr(0, request.body.find(';'))).control == Control::rollback;
-  if (begins_with_rollback && state_.in_block) return false;
+  if (begins_with_rollback && state_.in_block) return Next::failed_block;
   const bool rolls_back = effect.control == Control::rollback && state_.in_block && !state_.skipping;
   if (rolls_back && simple) {
     wire::append_command_complete(responses, "ROLLBACK");
     state_.reported = true;
   } else if ((rolls_back && request.type != wire::frontend::execute) || (state_.reported && !state_.skipping)) {
-    return false;
+    return Next::failed_block;
   } else {
     report(false, responses);
   }
-  if (simple || request.type == wire::frontend::execute) {
+  if (runs) {
     if (effect.ends_transaction()) state_.in_block = false;
     if (effect.control == Control::begin) state_.in_block = true;
   }
   if (simple) end_batch(responses);
-  return true;
+  return Next::input;
 }
 
 FailedTransaction::Next FailedTransaction::answer(std::string_view& input, ClientStatements* statements,
@@ -111,7 +114,7 @@ FailedTransaction::Next FailedTransaction::answer(std::string_view& input, Clien
       return Next::idle;
     if (input.size() < std::min(head.size(), kCollect)) return Next::input;
     const wire::Message request{head.type, input.substr(wire::kHeadSize, head.body_size())};
-    if (!answer_request(request, statements, responses)) return Next::failed_block;
+    if (const Next next = answer_request(request, statements, responses); next != Next::input) return next;
     state_.unread = head.size();
   }
 }

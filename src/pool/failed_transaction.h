@@ -30,6 +30,7 @@ class FailedTransaction {
     input,         // more requests are needed
     idle,          // the transaction has ended
     failed_block,  // the next request needs a server that is in a failed transaction block
+    disconnect,    // the next request is a COMMIT that follows the error
   };
 
   explicit FailedTransaction(State state) : state_(std::move(state)) {}
@@ -40,8 +41,8 @@ class FailedTransaction {
 
  private:
   Effect effect_of_request(const wire::Message& request, const ClientStatements* statements);
-  // False: only a server can answer it.
-  bool answer_request(const wire::Message& request, ClientStatements* statements, std::string& responses);
+  // Next::input: it has been answered.
+  Next answer_request(const wire::Message& request, ClientStatements* statements, std::string& responses);
   void report(bool canceled, std::string& responses);
   void end_batch(std::string& responses);
 

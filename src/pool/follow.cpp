@@ -3,10 +3,12 @@
 #include <algorithm>
 #include <array>
 
+#include "model/published_settings.h"
+
 namespace pgdba::pool {
 
 std::span<const RuleName> rule_names() {
-  static constexpr std::array<RuleName, 16> names{{{"newest_term_only", &Rules::newest_term_only},
+  static constexpr std::array<RuleName, 17> names{{{"newest_term_only", &Rules::newest_term_only},
                                                    {"fresh_view_only", &Rules::fresh_view_only},
                                                    {"supported_leader_only", &Rules::supported_leader_only},
                                                    {"hold_in_switchover", &Rules::hold_in_switchover},
@@ -21,6 +23,7 @@ std::span<const RuleName> rule_names() {
                                                    {"id_before_commit", &Rules::id_before_commit},
                                                    {"id_boundary", &Rules::id_boundary},
                                                    {"replicated_commit", &Rules::replicated_commit},
+                                                   {"proven_read", &Rules::proven_read},
                                                    {"identical_results", &Rules::identical_results}}};
   return names;
 }
@@ -113,10 +116,10 @@ RouteState reader_route(const ClusterState& state) {
 }
 
 std::string_view verify_question() {
-  return "SELECT pg_catalog.pg_is_in_recovery(), (SELECT system_identifier FROM pg_catalog.pg_control_system()),"
-         " pg_catalog.current_setting('pgdba.term', true),"
-         " pg_catalog.current_setting('pgdba.ha_config', true) OPERATOR(pg_catalog.~~) '% gate=closed %',"
-         " pg_catalog.current_setting('pgdba.starts', true)";
+  static const std::string text = "SELECT pg_catalog.pg_is_in_recovery(), (SELECT system_identifier FROM pg_catalog.pg_control_system()), " +
+                                  model::published_setting("pgdba.term") + ", " + model::published_setting("pgdba.ha_config") +
+                                  " OPERATOR(pg_catalog.~~) '% gate=closed %', " + model::published_setting("pgdba.starts");
+  return text;
 }
 
 std::string starts_of(const std::vector<std::optional<std::string>>& row) {

@@ -26,6 +26,7 @@ enum class BlockStep : uint8_t { none, statement, id, end };
 // Small and trivial, because it is reset for each transaction.
 struct TransactionProgress {
   uint64_t id = 0;
+  int64_t began_at = 0;
   RecoveryMode mode = RecoveryMode::off;
   Access access = Access::none;  // the maximum of its statements
   CommitState commit = CommitState::unsent;
@@ -33,6 +34,7 @@ struct TransactionProgress {
   Barrier barrier = Barrier::open;
   BlockStep block_step = BlockStep::none;
   bool complex = false;         // it is more than autocommit reads, so the inline paths do not apply
+  bool notifies = false;
   bool in_block = false;        // a block of the client, once all sent requests have succeeded
   bool id_requested = false;    // together with a statement
   bool id_checked = false;      // after the last statement, so that `id` is final
@@ -66,6 +68,7 @@ struct GuardedTransaction : TransactionProgress {
   Parameters parameters_before;  // null: no ParameterStatus has changed them
   std::string withheld;          // responses that the client has not received
   std::string last_tag;          // the CommandComplete that follows the commit of a simple query
+  std::vector<Setting> reported;  // the earlier values of parameters that have changed in the pooler's block
   std::string deferred;          // internal requests that wait for the end of the client's current message
 };
 

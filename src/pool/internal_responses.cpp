@@ -66,14 +66,13 @@ bool Core::chore_survives(Server& server, std::string_view message) {
   const std::string_view body = message.substr(wire::kHeadSize);
   const wire::ErrorFields fields = wire::parse_error_response(body).value_or(wire::ErrorFields{});
   if (server.chore == Chore::session) {
-    server.left.query->failed = true;  // it is asked again after the next transaction
-    server.left.query->denied = fields.sqlstate.starts_with("42");
+    if (!server.reading) server.left.query->read_error(fields.sqlstate);
     if (fields.severity != "FATAL" || server.client == nullptr) return true;
     send(*server.client, message);
     server.parting.said_goodbye = true;
   } else if (server.chore == Chore::login) {
     server.login_query->read_error(body);
-  } else if (server.chore != Chore::position && server.chore != Chore::inquiry) {
+  } else if (server.chore != Chore::position && server.chore != Chore::inquiry && server.chore != Chore::catalog) {
     chore_failed(server, body);
     return false;
   }
@@ -98,7 +97,12 @@ size_t Core::chore_responses(Server& server, std::string_view in) {
       return in.size();
     }
     if (in.size() - done < size) {
-      if (size <= kMaxSeen) return done;
+      const bool reads_catalog = server.reading || server.chore == Chore::inquiry;
+      if (size <= (reads_catalog ? kLargestCatalogRow : kMaxSeen)) return done;
+      if (reads_catalog) {
+        close_server(server, "a definition in the catalog is too large");
+        return in.size();
+      }
       if (server.chore == Chore::session) server.left.query->failed = true;  // a value that is not seen is still there
       server.pass = static_cast<uint32_t>(size - (in.size() - done));
       return in.size();
@@ -112,7 +116,10 @@ size_t Core::chore_responses(Server& server, std::string_view in) {
     // It may have come to listen just now.
     if (type == wire::backend::notification_response && server.client != nullptr)
       send_notification(server, in.substr(done - size, size));
-    if (server.chore == Chore::session && type == wire::backend::data_row) server.left.query->read_row(body);
+    if (server.reading)
+      server.reading->query.read({type, body});
+    else if (server.chore == Chore::session && type == wire::backend::data_row)
+      server.left.query->read_row(body);
     if (server.chore == Chore::login && type == wire::backend::data_row) server.login_query->read_row(body);
     if (type == wire::backend::data_row && (server.chore == Chore::verify || server.chore == Chore::position)) {
       server.arrival.row.clear();

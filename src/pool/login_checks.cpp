@@ -65,7 +65,7 @@ LoginQuery LoginChecks::new_query(const Pool& pool) const {
 
 void LoginChecks::probe(Server& server) {
   server.login_query = std::make_unique<LoginQuery>(new_query(*server.pool));
-  core_.start_chore(server, Chore::login, server.login_query->sql() + LoginQuery::start_sql());
+  core_.start_chore(server, Chore::login, server.login_query->sql() + server.login_query->start_sql());
 }
 
 // The startup parameters are applied to the state in which the server began: a value such as DateStyle = 'ISO' takes
@@ -135,7 +135,7 @@ void LoginChecks::serve_newcomers(Pool& pool) {
   }
   while (usable && !checking && !pool.idle.empty() && pool.idle.front().close_when_free)
     core_.close_server(pool.idle.front(), pool.idle.front().close_reason);  // which opens another one
-  const auto queried = [](const Server& server) { return server.chore == Chore::session; };
+  const auto queried = [](const Server& server) { return server.chore == Chore::session || server.chore == Chore::catalog; };
   // After PostgreSQL has refused a connection, the next attempt decides the login.
   const bool retries = pool.failure && pool.failure->from_server && !pool.failure->sqlstate.starts_with("57P") &&
                        !core_.moving(pool, *pool.failure) &&
@@ -192,6 +192,7 @@ void LoginChecks::probe_answered(Server& server, const LoginQuery& query) {
   }
   server.start = std::make_unique<SessionStart>();
   query.read_start(*server.start);
+  server.left.hinders_queries = query.has_planner_default();
   server.start->quotes_all = query.has_default("quote_all_identifiers");
   const Database& database = *server.pool->database;
   const size_t cluster = database.route == Route::fixed ? std::hash<std::string>{}(server.address) : 0;

@@ -60,7 +60,8 @@ std::string LoginQuery::sql() const {
     return "SELECT 1,true,false,-1,true,-1,pg_catalog.has_database_privilege(" + user +
            ",pg_catalog.current_database()::pg_catalog.text,'connect')," + std::string(kSettingFunctions) + ",NULL;";
   }
-  return "SELECT r.oid,r.rolcanlogin,r.rolsuper,r.rolconnlimit,d.datallowconn,d.datconnlimit,"
+  return "SET LOCAL statement_timeout=0;SET LOCAL jit=off;"
+         "SELECT r.oid,r.rolcanlogin,r.rolsuper,r.rolconnlimit,d.datallowconn,d.datconnlimit,"
          "pg_catalog.has_database_privilege(r.oid,d.oid,'connect')," +
          std::string(kSettingFunctions) + ',' + hex_expression(std::string(kDefaults)) +
          " FROM pg_catalog.pg_database d LEFT JOIN pg_catalog.pg_roles r ON r.rolname OPERATOR(pg_catalog.=) " + user +
@@ -69,16 +70,22 @@ std::string LoginQuery::sql() const {
          "WHERE d.datname OPERATOR(pg_catalog.=) pg_catalog.current_database();";
 }
 
-std::string LoginQuery::start_sql() {
+std::string LoginQuery::start_sql() const {
   std::string text = "SHOW role;";
   for (const std::string_view name : kParserSettings) text.append("SHOW ").append(name).append(";");
-  return text;
+  if (access_ == CatalogAccess::none) return text;
+  // It comes last, because it fails without the privilege to call the function.
+  return text + "SELECT pg_catalog.current_setting('pgdba.transaction_recovery',true),pg_catalog.current_setting("
+                "'pgdba.restore_listen',true),pg_catalog.current_setting('client_connection_check_interval',true)";
 }
 
 void LoginQuery::read_row(std::string_view body) {
   const auto row = wire::parse_data_row(body);
   if (!row) return;
   if (row->size() == 1) shown_.emplace_back((*row)[0].value_or(""));
+  if (row->size() == 3) {
+    for (const wire::Value& value : *row) defaults_.emplace_back(value.value_or(""));
+  }
   if (row->size() != login_columns) return;
   rows_.emplace_back();
   for (const wire::Value& value : *row) rows_.back().emplace_back(value.value_or(""));
@@ -121,6 +128,12 @@ bool LoginQuery::has_default(std::string_view name) const {
   });
 }
 
+bool LoginQuery::has_planner_default() const {
+  return has_default("_cost") || std::ranges::any_of(rows_, [](const auto& row) {
+           return decode_hex(row[default_settings]).find("enable_") != std::string::npos;
+         });
+}
+
 uint32_t LoginQuery::role() const {
   const std::string& digits = rows_.front()[role_oid];
   uint32_t oid = 0;
@@ -131,6 +144,13 @@ uint32_t LoginQuery::role() const {
 void LoginQuery::read_start(SessionStart& start) const {
   start.fingerprint = fingerprint();
   start.superuser = rows_.front()[role_is_superuser] == "t";
+  if (defaults_.size() == 3) {
+    start.transaction_recovery = defaults_[0];
+    start.restore_listen = defaults_[1];
+    start.client_connection_check_interval = defaults_[2];
+  } else if (has_default("pgdba.transaction_recovery")) {
+    start.transaction_recovery = "off";  // its value cannot be read
+  }
   if (shown_.size() != 1 + kParserSettings.size()) return;
   start.role = shown_[0];
   for (size_t i = 0; i < kParserSettings.size(); ++i)

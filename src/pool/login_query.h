@@ -26,6 +26,8 @@ struct SessionStart {
   ParameterSet parameters;      // after connect_query
   std::string role = "none";    // what RESET ROLE returns to
   std::vector<Setting> parser;  // the settings of kParserSettings
+  // Empty: there is no default.
+  std::string transaction_recovery, restore_listen, client_connection_check_interval;
 };
 
 // The fingerprint that a pool has read last. A backend loads the defaults before its first query can read them, so
@@ -62,10 +64,10 @@ class LoginQuery {
   LoginQuery(std::string user, std::string database, CatalogAccess access)
       : user_(std::move(user)), database_(std::move(database)), access_(access) {}
 
-  // One statement, which returns at least one row.
+  // Returns at least one row.
   [[nodiscard]] std::string sql() const;
   // Statements that follow it on a new connection, for read_start().
-  static std::string start_sql();
+  [[nodiscard]] std::string start_sql() const;
   void read_row(std::string_view body);
   void read_error(std::string_view body);
 
@@ -74,6 +76,7 @@ class LoginQuery {
   [[nodiscard]] std::string fingerprint() const;
   [[nodiscard]] bool may_call_setting_functions() const;
   [[nodiscard]] bool has_default(std::string_view name) const;
+  [[nodiscard]] bool has_planner_default() const;
   [[nodiscard]] uint32_t role() const;  // its OID; 0: not known
   void read_start(SessionStart& start) const;
 
@@ -84,7 +87,7 @@ class LoginQuery {
   std::string user_, database_;
   CatalogAccess access_;
   std::vector<std::vector<std::string>> rows_;
-  std::vector<std::string> shown_;
+  std::vector<std::string> shown_, defaults_;
 };
 
 }  // namespace pgdba::pool

@@ -3,7 +3,9 @@
 #include <algorithm>
 
 #include "base/text.h"
+#include "pool/function_calls.h"
 #include "pool/primary_starts.h"
+#include "pool/relay_text.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {
@@ -49,9 +51,9 @@ std::string completion_of(const GuardedTransaction& guard, const std::vector<Req
   return responses;
 }
 
-bool restores_listen(const Session& session, const Settings& settings) {
-  const std::string* value = find_setting(session.parameters->own, "pgdba.restore_listen");
-  if (value == nullptr || value->empty()) return settings.restore_listen;
+bool restores_listen(const Server& server, const Settings& settings) {
+  const std::string* value = session_value(server, "pgdba.restore_listen", &SessionStart::restore_listen);
+  if (value == nullptr) return settings.restore_listen;
   return iequals(*value, "on") || iequals(*value, "true") || iequals(*value, "yes") || *value == "1";
 }
 
@@ -64,8 +66,9 @@ bool describe_session(const Server& server, const ParameterSpace& space, const S
   const uint32_t kinds = traces.kinds;
   if ((session.pins & ~kRestorable) != 0 || (kinds & kNeverRestored) != 0) return false;
   if ((kinds & kNeverRepeated) != 0 && guard.commit != CommitState::ended) return false;
-  if (((session.pins | kinds) & trace::channel) != 0 && !restores_listen(session, settings)) return false;
-  if (traces.functions.size() >= Traces::kMostFunctions || !std::ranges::all_of(traces.functions, is_plain))
+  if (((session.pins | kinds) & trace::channel) != 0 && !restores_listen(server, settings)) return false;
+  lost.subject.calls = references_to(traces.functions, has_utf8_session(server));
+  if (traces.functions.size() >= Traces::kMostFunctions || lost.subject.calls.size() != traces.functions.size())
     return false;
   if (session.pins != 0) {
     const size_t parser = space.parser_settings(*lost.parameters)->hash;
@@ -73,7 +76,6 @@ bool describe_session(const Server& server, const ParameterSpace& space, const S
     if (!commands) return false;
     wire::append_query(lost.restore_requests, *commands);
   }
-  lost.functions = traces.functions;
   lost.follows_commit = guard.follows_commit;
   lost.commit_changes_session = (kinds & kSessionChanges) != 0 || (session.pins != 0 && (kinds & trace::releases) != 0);
   // PREPARE, DEALLOCATE and DISCARD ALL are not transactional.
@@ -86,6 +88,18 @@ bool describe_session(const Server& server, const ParameterSpace& space, const S
     lost.commit_changes_session = false;
   }
   return true;
+}
+
+// The transaction that follows the last batch of a pipeline is not in doubt, and may be about to write.
+std::string_view requests_in_doubt(const GuardedTransaction& guard) {
+  const std::string_view all = guard.journal.requests();
+  if (guard.ending != Control::none) return all;
+  size_t end = 0;
+  wire::Message message;
+  for (size_t at = 0; wire::read_message(all.substr(at), message) == wire::Scan::complete; at += message.size()) {
+    if (ends_batch(message.type)) end = at + message.size();
+  }
+  return all.substr(0, end);
 }
 
 }  // namespace
@@ -130,6 +144,15 @@ std::optional<LostTransaction> describe_loss(const Server& server, const Paramet
                   .portals = guard.portals};
   lost.names_if_completed = names_of(session);
   lost.names_before = guard.journal.names_before(lost.names_if_completed);
+  lost.ignores_errors = session.ignores_errors;
+  lost.subject.catalog = server.catalog;
+  lost.subject.began_at = guard.began_at;
+  lost.subject.utf8 = server.utf8;
+  if (lost.outcome == Outcome::presumed_read && guard.journal.complete()) {
+    const bool changes_parser = (server.left.traces.kinds & trace::parser) != 0;
+    const sql::Quoting quoting = changes_parser ? sql::Quoting::unknown : space.parser_settings(*lost.parameters)->quoting;
+    lost.subject.statements = source_of(requests_in_doubt(guard), lost.names_before, quoting, has_utf8_session(server));
+  }
   return lost;
 }
 

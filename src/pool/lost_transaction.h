@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "pool/conn.h"
+#include "pool/evidence.h"
 #include "pool/failed_transaction.h"
 
 namespace pgdba::pool {
@@ -24,7 +25,7 @@ enum class Outcome : uint8_t {
   completed,      // it has ended as the client requested, or no transaction was open
   no_effect,      // it wrote nothing and its results are known, so it can count as either
   commit_sent,    // its ID decides
-  presumed_read,  // its commit was sent without an ID, because the text shows no write
+  presumed_read,  // its commit was sent without an ID, because nothing suggested a write; Evidence decides
   unknown,
 };
 
@@ -49,7 +50,8 @@ struct LostTransaction {
   Parameters parameters;  // before the transaction
   StatementNames names_before, names_if_completed, names_if_failed;
   std::string restore_requests;        // create the session's objects on another server
-  std::vector<std::string> functions;  // user-defined ones that it has called
+  Evidence::Subject subject;           // has the functions that it has called
+  bool ignores_errors = false;         // as in Session
   bool follows_commit = false;         // some of these calls may belong to earlier, committed transactions
   bool commit_changes_session = false, rollback_changes_session = false;  // in a way that is not known
 };

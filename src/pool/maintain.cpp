@@ -30,10 +30,12 @@ void Core::tick() {
   for (size_t i = 0; i < pools_.size(); ++i) tick_pool(*pools_[i]);  // a pool may be added meanwhile
   tick_clients();
   tick_cancels();
+  orphans_.tick();
   if (now_ - swept_at_ > 10'000'000) {
     swept_at_ = now_;
     statement_relay_.sweep();
     parameters_.sweep();
+    catalog_reader_.sweep();
   }
 }
 
@@ -42,6 +44,7 @@ void Core::tick_pool(Pool& pool) {
   tick_servers(pool);
   tick_lent(pool);
   if (!pool.idle.empty() && !pool.waiting.empty()) serve_queue(pool);  // a reservation may have expired
+  if (pool.catalog.polls) catalog_reader_.tick(pool);
   publish(pool);
   open_servers(pool);
   login_checks_.serve_newcomers(pool);

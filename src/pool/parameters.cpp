@@ -129,16 +129,15 @@ bool sets_what_may_be_refused(const std::vector<Setting>& from, const std::vecto
   });
 }
 
-// A limit so short that our own statement may run into it.
-bool is_short(const std::vector<Setting>& own) {
+}  // namespace
+
+bool has_short_timeout(const std::vector<Setting>& own) {
   const std::string* limit = find_setting(own, "statement_timeout");
   constexpr size_t kTwoDigits = 2;
   const size_t digits = limit == nullptr ? std::string::npos : limit->find_first_not_of("0123456789");
   if (limit == nullptr || *limit == "0") return false;
   return digits == std::string::npos ? limit->size() <= kTwoDigits : digits <= kTwoDigits && limit->ends_with("ms");
 }
-
-}  // namespace
 
 bool is_plain(std::string_view value) {
   return std::all_of(value.begin(), value.end(), [](char c) { return c >= ' ' && c <= '~'; });
@@ -171,6 +170,10 @@ void ParserSettings::make_key() {
   key.clear();
   for (const auto& value : values) key += value ? '=' + *value + '\0' : std::string(1, '\0');
   hash = std::hash<std::string>{}(key) | 1;
+  // In these encodings, the second byte of a character can be a backslash.
+  static constexpr std::string_view unsafe[] = {"", "BIG5", "GB18030", "GBK", "JOHAB", "SHIFT_JIS_2004", "SJIS", "UHC"};
+  const bool standard = values[1] == "on" && std::ranges::find(unsafe, values[0].value_or("")) == std::end(unsafe);
+  quoting = standard ? sql::Quoting::standard : sql::Quoting::unknown;
 }
 
 const std::shared_ptr<const ParserSettings>& ParameterSpace::parser_settings(const ParameterSet& set) const {
@@ -363,7 +366,7 @@ std::string ParameterSpace::restore_query(const ParameterSet& wishes, const Para
 }
 
 bool ParameterSpace::may_fail(const ParameterSet& from, const ParameterSet& to) {
-  if (is_short(from.own)) return true;
+  if (has_short_timeout(from.own)) return true;
   return (!same_identity(from.own, to.own) && has_identity(to.own)) || sets_what_may_be_refused(from.own, to.own);
 }
 

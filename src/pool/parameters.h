@@ -16,6 +16,8 @@
 #include <unordered_map>
 #include <vector>
 
+#include "base/sql_lexer.h"
+
 namespace pgdba::pool {
 
 struct Setting {
@@ -38,6 +40,7 @@ struct ParserSettings {
   std::array<std::optional<std::string>, kParserSettings.size()> values;  // nothing: the server's default
   std::string key;                                                        // equal for equal values
   size_t hash = 0;                                                        // of the key; odd
+  sql::Quoting quoting = sql::Quoting::unknown;
   void make_key();
 };
 
@@ -104,6 +107,8 @@ bool is_plain(std::string_view value);  // printable ASCII
 std::string set_statement(const Setting& setting, bool local, bool functions, bool quotes_all);
 // PostgreSQL can list these as the session's own.
 bool ends_with_transaction(std::string_view name);
+// A statement_timeout below 100 ms, which the pooler's own statements may exceed.
+bool has_short_timeout(const std::vector<Setting>& own);
 // role or session_authorization.
 bool is_identity(std::string_view name);
 // Whether the same names may mean other tables when this setting changes: search_path may hold "$user".

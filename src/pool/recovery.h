@@ -27,7 +27,6 @@ class Recovery {
     inquire,           // inquiry() has to be answered
     complete,          // the client receives the success that it was waiting for
     repeat,            // the requests are sent again
-    repeat_read_only,  // the same, to find out whether they write
     abort,             // the client receives 40001
     disconnect,
   };
@@ -38,6 +37,7 @@ class Recovery {
   [[nodiscard]] Action next_action() const;
   [[nodiscard]] bool in_doubt() const;
   [[nodiscard]] bool completed() const;
+  [[nodiscard]] bool rolled_back() const { return lost_.outcome == Outcome::not_committed; }
   [[nodiscard]] bool suspected() const { return suspected_; }
   [[nodiscard]] bool canceled() const { return canceled_; }
 
@@ -52,18 +52,16 @@ class Recovery {
 
   // A run sends requests through the relay while the client's own input waits. Only a repetition has visible output.
   void begin_hidden_run();
-  // Returns the requests to send now. `rest` receives those that follow as ordinary input if the repetition succeeds.
-  std::string begin_repetition(bool read_only, std::string& rest);
+  // Returns the requests to send now. `rest` receives the beginning of a message, which follows as ordinary input.
+  std::string begin_repetition(std::string& rest);
   // Returns the part of the responses that the client receives.
   std::string_view filter(std::string_view responses, StatementTable::Digest hash);
-  void statement_failed(std::string_view sqlstate);
-  // These end a repetition that has not reproduced all results by now.
+  void statement_failed();
+  // Ends a repetition that has not reproduced all results by now.
   bool allows_commit();
-  bool allows_unguarded();
-  // After a repetition that was not verified. `answered`: all of its requests were.
-  void end_repetition(bool answered);
+  // After a repetition that was not verified.
+  void end_repetition() { output_ = Output::hidden; }
 
-  [[nodiscard]] bool runs_read_only() const { return read_only_; }
   [[nodiscard]] bool verified() const { return output_ == Output::visible; }
   [[nodiscard]] bool run_failed() const { return run_failed_; }
 
@@ -85,10 +83,13 @@ class Recovery {
 
   [[nodiscard]] bool may_run_again() const;
   void read_status(const std::optional<std::string>& status);
+  bool evidence_answered();
+  void weigh_evidence();
   void diverge();
 
   LostTransaction lost_;
   const Rules& rules_;
+  std::optional<Evidence> evidence_;             // until it is complete
   IdValidity validity_ = IdValidity::unknown;    // on the server of the running inquiry
   bool seen_committed_ = false;                  // under the same start
   bool confirms_ = false;                        // the running inquiry is kSynchronousCommit
@@ -97,7 +98,7 @@ class Recovery {
   bool holds_objects_ = false, holds_transaction_lock_ = false;
   bool suspected_ = false, canceled_ = false;
   Output output_ = Output::hidden;
-  bool read_only_ = false, run_failed_ = false;
+  bool run_failed_ = false;
   StreamDigest repeated_;
 };
 

@@ -21,6 +21,7 @@ constexpr Farewell kSuspected{.sqlstate = "08006",
                               .text =
                                   "server connection lost: the transaction was rolled back, and is not repeated "
                                   "because it may have caused the crash"};
+constexpr Farewell kScriptStopped{.sqlstate = "08006", .text = "server connection lost: the transaction was rolled back"};
 constexpr Farewell kSessionLost{.sqlstate = "08006",
                                 .text = "server connection lost: the state of this session cannot be restored"};
 
@@ -40,7 +41,7 @@ bool run_has_ended(const Client& client) {
 }
 
 bool continues_normally(const Recovery& recovery) {
-  return recovery.progress.phase == Phase::repetition && recovery.verified() && !recovery.runs_read_only();
+  return recovery.progress.phase == Phase::repetition && recovery.verified();
 }
 
 }  // namespace
@@ -80,7 +81,7 @@ bool RecoveryDriver::take_over(Server& server, LossCause cause, std::string_view
     // A repetition that has crashed a second server must not be followed by the application's own.
     if (recovery.verified() || (recovery.progress.phase == Phase::repetition && cause == LossCause::closed))
       return false;
-    recovery.end_repetition(false);
+    recovery.end_repetition();
     recovery.progress.phase = recovery.progress.failure ? Phase::failure : Phase::decide;
     leave_server(client, why);
     return true;
@@ -248,8 +249,12 @@ void RecoveryDriver::decide(Client& client) {
     recovery.progress.phase = Phase::inquiry;
     return core_.request_server(client, {});
   }
-  if (action == Recovery::Action::disconnect)
-    return core_.close_client(client, recovery.suspected() && !recovery.completed() ? kSuspected : kSessionLost);
+  if (action == Recovery::Action::disconnect) {
+    const bool stops_script = lost.ignores_errors && recovery.rolled_back();
+    return core_.close_client(client, recovery.suspected() && !recovery.completed() ? kSuspected
+                                      : stops_script                                ? kScriptStopped
+                                                                                    : kSessionLost);
+  }
   set_names(client.session, lost.names_before);
   if (restores(client)) return;
   if (action == Recovery::Action::complete) {
@@ -262,7 +267,7 @@ void RecoveryDriver::decide(Client& client) {
     finish(client);
     return resume(client);
   }
-  if (action != Recovery::Action::abort) return repeat(client, action == Recovery::Action::repeat_read_only);
+  if (action != Recovery::Action::abort) return repeat(client);
   set_names(client.session, lost.names_if_failed);
   std::string responses = lost.withheld;
   recovery.progress.failure.emplace(lost.failure).answer_outstanding(lost.outstanding, recovery.canceled(), responses);
@@ -287,11 +292,11 @@ bool RecoveryDriver::restores(Client& client) {
   return true;
 }
 
-void RecoveryDriver::repeat(Client& client, bool read_only) {
+void RecoveryDriver::repeat(Client& client) {
   Recovery& recovery = *client.recovery;
   recovery.progress.phase = Phase::repetition;
   client.session.repeated = true;
-  const std::string requests = recovery.begin_repetition(read_only, recovery.progress.rest);
+  const std::string requests = recovery.begin_repetition(recovery.progress.rest);
   if (!continues_normally(recovery)) return run(client, requests);
   client.held = requests;
   accept_repetition(client);
@@ -301,16 +306,15 @@ void RecoveryDriver::repeat(Client& client, bool read_only) {
 bool RecoveryDriver::advance_repetition(Client& client) {
   Recovery& recovery = *client.recovery;
   const bool ended = run_has_ended(client);
-  if (continues_normally(recovery) || (ended && recovery.verified())) {
+  if (continues_normally(recovery)) {
     accept_repetition(client);
     resume(client);
     return true;
   }
   if (!ended && !recovery.run_failed() && !recovery.canceled()) return false;
-  const bool clean = ended && recovery.runs_read_only();
-  recovery.end_repetition(ended);
+  recovery.end_repetition();
   recovery.progress.phase = Phase::decide;
-  if (!clean) leave_server(client, "a repeated transaction cannot continue");
+  leave_server(client, "a repeated transaction cannot continue");
   return true;
 }
 
@@ -324,6 +328,10 @@ bool RecoveryDriver::advance_failure(Client& client) {
   if (next == FailedTransaction::Next::input) {
     core_.want_input(client, !client.backlog);
     return false;
+  }
+  if (next == FailedTransaction::Next::disconnect) {
+    core_.close_client(client, kCommitAfterLoss);
+    return true;
   }
   if (next == FailedTransaction::Next::idle) {
     finish(client);

@@ -46,7 +46,7 @@ class RecoveryDriver {
   void decide(Client& client);
   void run(Client& client, std::string_view requests);
   bool restores(Client& client);
-  void repeat(Client& client, bool read_only);
+  void repeat(Client& client);
   bool advance_repetition(Client& client);
   bool advance_failure(Client& client);
   void count(Client& client, uint64_t RecoveryCounters::*counter, std::string_view result);

@@ -82,7 +82,7 @@ void Core::pace(Conn& source, const Conn& sink) {
   Server& server = *client.server;
   server.transaction.requests_begin(server.requests.unsynced());
   const bool continues = std::exchange(server.guard.waiting, false) && server.guard.commit != CommitState::ended;
-  guard_.requests_begin(client, server);
+  guard_.requests_begin(client, server, now_);
   if (continues) [[unlikely]] return true;
   if ((client.session_mode || client.session.pins != 0) && starts_here && session_waits(client, {walk.at, walk.have()})) return false;
   client.request_at = now_;
@@ -151,7 +151,7 @@ Step Core::take_traced_query(Client& client, Walk& walk, Step step) {
   Server& server = *client.server;
   const bool whole = walk.whole();
   const std::string_view text = text_of(walk.seen());
-  Traces traces = traces_of(text, !whole);
+  Traces traces = traces_of(text, !whole, quoting_of(parameters_, server));
   if (whole && tracker_.refuses(client, traces)) {
     internal_.append_query("statement refused by the pooler");  // PostgreSQL's syntax error also aborts the transaction
     server.requests.push(Request::query, Show::refused);
@@ -166,7 +166,7 @@ Step Core::take_traced_query(Client& client, Walk& walk, Step step) {
   const auto translated = signals ? signals_.translate(client, text, {}) : std::nullopt;
   const bool changed = translated && translated->text != text;
   const std::vector<Reset> resets = changed ? std::vector<Reset>() : std::exchange(traces.resets, {});
-  if ((signals && !translated) || !suspect_query(client, std::move(traces))) return Step::incomplete;
+  if ((signals && !translated) || !suspect_query(client, text, std::move(traces))) return Step::incomplete;
   if (server.guard.active()) {
     if (const Step guarded = guard_.query(client, walk, text, step == Step::taken); guarded != Step::passed) return guarded;
   }
@@ -187,8 +187,8 @@ Step Core::take_traced_query(Client& client, Walk& walk, Step step) {
     if (only_reads(server) && walk.body().starts_with('\0') && guard.portals.of({}) == kRead) {
       guard.access = Access::read;
       guard.unanswered = true;
-    } else if (guard_.execute(client, walk) == Step::incomplete) {
-      return Step::incomplete;
+    } else if (const Step guarded = guard_.execute(client, walk); guarded != Step::passed) {
+      return guarded;
     }
   }
   if (!server.ours.portal_resets.empty()) [[unlikely]] return startup_resets_.execute(client, walk);
@@ -283,7 +283,7 @@ size_t Core::forward_requests(Client& client, std::string_view in) {
 }
 
 // False: a Query of ours has to go first, and that waits until what is under way has been answered.
-bool Core::suspect_query(Client& client, Traces traces) {
+bool Core::suspect_query(Client& client, std::string_view text, Traces traces) {
   Server& server = *client.server;
   if (sequences_.may_read(client, traces)) {
     if (server.left.stranger && !server.requests.empty()) {
@@ -293,7 +293,9 @@ bool Core::suspect_query(Client& client, Traces traces) {
     }
     if (server.left.stranger) sequences_.discard(server);
   }
-  tracker_.suspect(client, std::move(traces));
+  const bool calls = (traces.kinds & (trace::function | trace::settings)) == trace::function && client.session.tracking != Tracking::text;
+  const std::optional<References> references = calls ? references_of(text, quoting_of(parameters_, server)) : std::nullopt;
+  tracker_.suspect(client, std::move(traces), references ? &*references : nullptr);
   return true;
 }
 

@@ -38,6 +38,8 @@ void Core::server_input(Server& server, std::string_view bytes) {
   size_t done = 0;
   if (server.state == ServerState::login) {
     done = server_login_input(server, bytes);
+  } else if (server.orphan) [[unlikely]] {
+    done = orphans_.responses(server, bytes);
   } else if (server.chore != Chore::none) {
     done = chore_responses(server, bytes);
   } else if (server.client != nullptr) {
@@ -84,6 +86,7 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
       guard_.ready(server, walk);
     }
   }
+  if ((server.left.defines || (server.left.traces.kinds & trace::call) != 0) && walk.at[5] == 'I') calls_.transaction_ends(server);
   if (server.left.undone && session_settings_.restore_startup(server)) [[unlikely]] return Response::hidden;
   // Between transactions the server goes back; in session mode, and with a replication connection, never.
   const bool lent_by_transaction = !client.session_mode && !client.replication;
@@ -341,6 +344,7 @@ void Core::on_error(Server& server, std::string_view body, bool expected) {
 
 void Core::on_complete_tag(Server& server, std::string_view body) {
   server.transaction.command_completed();
+  if (body.starts_with('C') || body.starts_with('A') || body.starts_with("DO")) return calls_.command_completed(server, body);
   if (!body.starts_with('D') && !body.starts_with('R')) return;
   const bool reads_texts = server.client != nullptr && server.client->session.tracking != Tracking::off;
   if (!reads_texts && (body.starts_with("RESET") || body.starts_with("DISCARD ALL"))) server.left.undone = true;
@@ -356,6 +360,7 @@ void Core::on_complete_tag(Server& server, std::string_view body) {
   if (body != deallocate && body != discard) return;
   if (body == discard && server.client == nullptr) server.parameters = parameters_.with_own(server.parameters, {});
   server.statements.clear();
+  server.left.prepared_checks.clear();
   ClientStatements* names = server.client != nullptr ? server.client->session.statements.get() : nullptr;
   if (names != nullptr) {
     names->for_each_name([&](std::string_view name) { CommitGuard::name_changes(*server.client, name); });

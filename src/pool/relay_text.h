@@ -27,6 +27,25 @@ inline std::string settings_sql(const ParameterSpace& space, const Server& serve
   return space.set_query(from, to, server.pool->access.setting_functions, server.start && server.start->role != "none");
 }
 
+// The client's own value of a parameter, or else the default of its role or database. Null: there is neither.
+inline const std::string* session_value(const Server& server, std::string_view name, std::string SessionStart::*initial) {
+  const std::string* value = find_setting(server.client->session.parameters->own, name);
+  if ((value == nullptr || value->empty()) && server.start) value = &((*server.start).*initial);
+  return value == nullptr || value->empty() ? nullptr : value;
+}
+
+// Names have the same bytes in the client's texts as in the catalogs.
+inline bool has_utf8_session(const Server& server) {
+  const Parameters& parameters = server.client != nullptr ? server.client->session.parameters : server.parameters;
+  return server.utf8 && parameters->values[0] == "UTF8";
+}
+
+// For the client's next request. An unanswered one may be changing the settings.
+inline sql::Quoting quoting_of(const ParameterSpace& space, const Server& server) {
+  const bool changes = !server.requests.empty() && (server.left.traces.kinds & (trace::parser | trace::function)) != 0;
+  return changes ? sql::Quoting::unknown : space.parser_settings(*server.client->session.parameters)->quoting;
+}
+
 // PostgreSQL fixes temp_buffers when a session first uses a temporary table.
 inline bool is_caused_by_earlier_client(const Server& server, std::string_view error_message) {
   return server.check.has_served && error_message.find("\"temp_buffers\"") != std::string_view::npos;

@@ -24,6 +24,7 @@ struct Rules {
   bool id_before_commit = true;   // a commit is sent only after its transaction ID has arrived
   bool id_boundary = true;        // the status of an ID that a later start may have reused is not trusted
   bool replicated_commit = true;  // a recovered commit is reported only after the synchronous standbys have it
+  bool proven_read = true;        // a commit without an ID is resolved only if the catalogs show that nothing can have written
   bool identical_results = true;  // a replayed transaction continues only if its results are the same
 };
 

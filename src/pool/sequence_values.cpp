@@ -24,13 +24,13 @@ void SequenceValues::note_call(Client& client) const {
 
 // A function whose definition has not been read yet may call them too.
 bool SequenceValues::may_read(Client& client, const Traces& traces) const {
-  const FunctionCatalog& functions = client.pool->functions;
-  if ((traces.kinds & trace::sequence) != 0 || functions.read_sequences(traces.functions)) {
+  const bool calls = !traces.functions.empty() && client.session.tracking != Tracking::text;
+  const std::optional<uint32_t> called = calls ? core_.calls_.current_kinds(*client.server, traces.functions) : 0;
+  if (((traces.kinds | called.value_or(0)) & trace::sequence) != 0) {
     note_call(client);
     return true;
   }
-  return client.server->left.drawn && client.session.tracking != Tracking::text &&
-         !functions.unknown(traces.functions, core_.now_).empty();
+  return client.server->left.drawn && !called;
 }
 
 // Of one that has not asked yet. The clients of a pool mostly run the same program, and with a connection for each

@@ -213,8 +213,13 @@ void Core::logged_in(Server& server) {
   server.state = ServerState::busy;
   server.transaction.ready('I');
   if (server.arrival.witness_port != 0) return ask_for_witness(server);
-  const bool physical = server.replication && server.client->physical;  // takes no SQL
-  const std::string question = physical ? std::string() : directory_.verify_query(*server.pool);
+  if (!server_kind_.identifies(server)) verify(server);
+}
+
+void Core::verify(Server& server) {
+  const bool takes_sql = !(server.replication && server.client->physical) && ServerKind::is_postgresql(*server.pool);
+  const std::string question = takes_sql ? directory_.verify_query(*server.pool) : std::string();
+  server.login->checked = !server.replication && (!question.empty() || checks_logins(*server.pool));
   if (!question.empty()) return start_chore(server, Chore::verify, question);
   if (expects_primary(*server.pool) && settings_.rules.verify_first) {
     for (const auto& [name, value] : server.login->welcome) {
@@ -249,12 +254,14 @@ void Core::accepted(Server& server) {
   if (go_nearby(server)) return;
   pool.times.crowded_at = 0;
   server.reported = server.login->welcome;
+  server.utf8 = std::ranges::count(server.reported, std::pair<std::string, std::string>("server_encoding", "UTF8")) != 0;
   if (checks_logins(pool)) return login_checks_.probe(server);
   probe_done(server);
 }
 
 void Core::probe_done(Server& server) {
-  const Pool& pool = *server.pool;
+  Pool& pool = *server.pool;
+  server.login->checked = pool.access.doubts_server = false;
   if (!pool.database->connect_query.empty()) {
     start_chore(server, Chore::connect_query, pool.database->connect_query);
     return;
@@ -282,6 +289,7 @@ void Core::new_server(Server& server) {
 void Core::login_failed(Server& server, Failure failure) {
   if (server.dead) return;
   if (server.arrival.witness_port != 0) return stay_with_tcp(server, failure.text);
+  if (server_kind_.doubts(server, failure)) return;
   Pool& pool = *server.pool;
   if (server.arrival.ahead) {  // no warning: a standby may refuse what it takes as the primary
     pool.to_trade = 0;

@@ -13,6 +13,7 @@ struct ServerLogin {
   wire::ScramChallenge challenge;
   std::optional<KnownKeys> keys;  // that the answer was made from
   bool authenticated = false;
+  bool checked = false, identified = false;  // it has been sent a check, or SELECT 1 (server_kind.h)
   bool reads_date_style = false;  // see LoginChecks::learn_date_style()
   std::vector<std::pair<std::string, std::string>> welcome;
 };

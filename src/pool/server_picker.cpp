@@ -73,6 +73,11 @@ Server* ServerPicker::pick(Pool& pool, const Client& client) const {
   if (client.session.draw != 0 || (client.session.unlisted != 0 && !round_robin)) {
     Server* last = last_server(client);
     if (last != nullptr && fits(*last, client) && (!round_robin || is_reserved(*last))) return last;
+    const auto returns_soon = [&](const Server& server) {
+      return server.chore == Chore::catalog && server.id == client.last_server && server.left.last_client == client.id;
+    };
+    if (last == nullptr && (client.session.asks_sequences || pool.waiting.size() <= 1) && std::ranges::any_of(pool.busy, returns_soon))
+      return nullptr;
   }
   Server *available = nullptr, *reserved = nullptr;
   for (Server& server : pool.idle) {

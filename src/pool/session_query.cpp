@@ -1,5 +1,7 @@
 #include "pool/session_query.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <array>
 #include <utility>
@@ -12,8 +14,9 @@ namespace pgdba::pool {
 
 namespace {
 
-constexpr int64_t kDefinitionLifetime = 5'000'000;
-constexpr size_t kMostFunctions = 4096, kMostParameters = 256;
+// Without jit_expressions nothing is compiled, and few sessions set it.
+constexpr std::array<std::pair<std::string_view, std::string_view>, 2> kOverrides{
+    {{"statement_timeout", "0"}, {"jit_expressions", "off"}}};
 
 // Each row has a letter for its kind, the name of a setting and its value.
 struct ObjectQuery {
@@ -51,30 +54,6 @@ std::string values_list(const std::vector<std::string>& names) {
   return list;
 }
 
-std::string definition_matches(std::string_view pattern) {
-  return " FROM called,pg_catalog.pg_proc p,pg_catalog.regexp_matches(COALESCE(pg_catalog.pg_get_function_sqlbody("
-         "p.oid),p.prosrc) COLLATE pg_catalog.\"C\"," +
-         string_literal(pattern) +
-         ",'gi') m WHERE p.proname OPERATOR(pg_catalog.=) f AND p.oid OPERATOR(pg_catalog.>=) 16384";
-}
-
-// These functions and those that they call.
-std::string with_called(const std::vector<std::string>& functions) {
-  return "WITH RECURSIVE called(caller,f) AS (SELECT f,f::pg_catalog.name COLLATE pg_catalog.\"C\" FROM (" +
-         values_list(functions) + ") v(f) UNION SELECT caller,pg_catalog.lower(m[1])::pg_catalog.name" +
-         definition_matches(R"re((\w+)"?\s*\()re") + ')';
-}
-
-// What their definitions mention: custom parameters ('g'), setseed() ('r'), LOAD ('d'), and lastval() or currval()
-// ('v').
-std::string mentions(const std::vector<std::string>& functions) {
-  return '(' + with_called(functions) + " SELECT 'g',m[1] COLLATE pg_catalog.\"default\"," + value_of_setting("m[1]") +
-         definition_matches(R"re((?:'|\mset\s+(?:session\s+)?"?)([a-z_]\w*(?:\.[a-z_]\w*)+))re") +
-         " UNION SELECT CASE WHEN m[1] IS NOT NULL THEN 'r' WHEN m[2] IS NOT NULL THEN 'd' ELSE 'v' END,"
-         "caller COLLATE pg_catalog.\"default\",NULL" +
-         definition_matches(R"re(\m(?:(setseed)|lastval|currval)\s*\(|(?:^|;|\mbegin)\s*(load)\s+')re") + ')';
-}
-
 // Returns no rows.
 std::string become_locally(const std::string& user) {
   return "SELECT WHERE CASE WHEN SESSION_USER OPERATOR(pg_catalog.<>) " + string_literal(user) +
@@ -82,67 +61,22 @@ std::string become_locally(const std::string& user) {
          ",true) IS NULL END;SET LOCAL ROLE NONE;";
 }
 
-// Languages 12 and 13 are "internal" and "c".
-std::string stateless_among(const std::vector<std::string>& functions) {
-  return "(SELECT 'f',f,NULL FROM (" + values_list(functions) +
-         ") v(f) WHERE (SELECT pg_catalog.bool_and(prolang OPERATOR(pg_catalog.<=) 13 AND provolatile "
-         "OPERATOR(pg_catalog.<>) 'v') FROM pg_catalog.pg_proc WHERE proname OPERATOR(pg_catalog.=) "
-         "f::pg_catalog.name))";
+// Each setting gives two rows with one column: its value and its default.
+std::string override_settings() {
+  std::string sql;
+  for (const auto& [name, value] : kOverrides)
+    sql += fmt::format("SHOW {0};SET LOCAL {0} TO DEFAULT;SHOW {0};SET LOCAL {0}={1};", name, value);
+  return sql;
 }
 
 }  // namespace
 
-std::string session_effects_query(const std::vector<std::string>& functions) {
-  const std::string command = R"re((?:^|[;'$]|\("|\m(?:begin|then|else|loop))(?:\s|--[^\n]*\n|/\*.*\*/)*)re";
-  const auto exists = [](const std::string& pattern) { return "EXISTS(SELECT" + definition_matches(pattern) + ')'; };
-  return '(' + with_called(functions) + " SELECT " +
-         exists(R"re(advisory_lock|\mtemp(?:orary)?\s+(?:table|view|sequence)|pg_temp|\mwith\s+hold|)re"
-                "dblink_connect|setseed|" +
-                command + R"re((?:prepare|deallocate|load)\s)re") +
-         ',' + exists("advisory_xact_lock") + ',' +
-         exists("set_config|" + command + R"re((?:set(?!\s+(?:local|constraints)\M)|reset|(?:un)?listen)\s)re") + ") e";
+bool affects_plans(std::string_view name) {
+  return name.starts_with("jit_") || name.starts_with("enable_") || name.ends_with("_cost");
 }
 
-bool FunctionCatalog::are_stateless(const std::vector<std::string>& names, int64_t now) const {
-  return !names.empty() && std::ranges::all_of(names, [&](const std::string& name) {
-    const auto known = functions_.find(name);
-    return known != functions_.end() && known->second.facts.stateless && now < known->second.valid_until;
-  });
-}
-
-std::vector<std::string> FunctionCatalog::unknown(const std::vector<std::string>& names, int64_t now) const {
-  std::vector<std::string> missing;
-  for (const std::string& name : names) {
-    const auto known = functions_.find(name);
-    if (is_plain(name) && (known == functions_.end() || now >= known->second.valid_until)) missing.push_back(name);
-  }
-  return missing;
-}
-
-uint32_t FunctionCatalog::irreversible(const std::vector<std::string>& names, int64_t now) const {
-  uint32_t kinds = 0;
-  for (const std::string& name : names) {
-    const auto known = functions_.find(name);
-    if (known != functions_.end() && now < known->second.valid_until) kinds |= known->second.facts.irreversible;
-  }
-  return kinds;
-}
-
-bool FunctionCatalog::read_sequences(const std::vector<std::string>& names) const {
-  return std::ranges::any_of(names, [&](const std::string& name) {
-    const auto known = functions_.find(name);
-    return known != functions_.end() && known->second.facts.reads_sequences;
-  });
-}
-
-void FunctionCatalog::learn(const std::string& name, FunctionFacts facts, int64_t now) {
-  if (functions_.size() >= kMostFunctions) functions_.clear();
-  functions_[name] = {facts, now + kDefinitionLifetime};
-}
-
-void FunctionCatalog::learn_parameter(const std::string& name) {
-  if (name.find('.') != std::string::npos && is_plain(name) && parameters_.size() < kMostParameters)
-    parameters_.insert(name);
+void CustomParameters::learn(const std::string& name) {
+  if (name.find('.') != std::string::npos && is_plain(name) && names_.size() < kMost) names_.insert(name);
 }
 
 std::string SessionQuery::sql() const {
@@ -159,10 +93,6 @@ std::string SessionQuery::sql() const {
   }
   if (!request_.guesses.empty())
     add("SELECT 'g',n," + value_of_setting("n") + " FROM (" + values_list(request_.guesses) + ") v(n)");
-  if (!request_.functions.empty() && request_.catalogs) {
-    add(mentions(request_.functions));
-    add(stateless_among(request_.functions));
-  }
   // The list comes last and takes precedence: an extension's setting has a value even if the session has not set it.
   if ((request_.kinds & trace::settings) != 0) {
     add("SELECT 's',name,CASE WHEN source OPERATOR(pg_catalog.=) 'session' THEN " + value_of_setting("name") +
@@ -176,11 +106,24 @@ std::string SessionQuery::sql() const {
     else
       add(query.kind == trace::temporary && !request_.catalogs ? kAnyTemporarySchema : query.sql);
   }
-  return before + text;
+  return (request_.overrides ? override_settings() : "") + before + text;
+}
+
+void SessionQuery::read_error(std::string_view sqlstate) {
+  failed = true;
+  error_state = sqlstate;
+}
+
+std::vector<SessionQuery::Overridden> SessionQuery::overridden() const {
+  std::vector<Overridden> all;
+  for (size_t i = 0; i < kOverrides.size() && 2 * i + 1 < shown_.size(); ++i)
+    all.push_back({std::string(kOverrides[i].first), shown_[2 * i], shown_[2 * i + 1]});
+  return all;
 }
 
 void SessionQuery::read_row(std::string_view body) {
   const auto row = wire::parse_data_row(body);
+  if (row && row->size() == 1 && request_.overrides) return shown_.push_back(std::string((*row)[0].value_or("")));
   if (!row || row->size() != 3 || !(*row)[0] || (*row)[0]->size() != 1) {
     failed = true;
     return;
@@ -199,10 +142,6 @@ void SessionQuery::read_row(std::string_view body) {
       found |= trace::prepared;
       prepared.emplace(name, (*row)[2].value_or(""));
       return;
-    case 'f': functions[std::string(name)].stateless = true; return;
-    case 'v': functions[std::string(name)].reads_sequences = true; return;
-    case 'r':
-    case 'd': found |= functions[std::string(name)].irreversible |= kind == 'r' ? trace::seed : trace::library; return;
     default: values.push_back({lower(name), std::nullopt, kind == 'g'});
   }
   if ((*row)[2]) values.back().value = decode_hex(*(*row)[2]);

@@ -6,6 +6,7 @@
 #include "base/text.h"
 #include "pool/client_login.h"
 #include "pool/core.h"
+#include "pool/relay_text.h"
 #include "pool/server_login.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
@@ -34,18 +35,18 @@ std::string pins_text(uint32_t pins) {
 }
 
 // What a text on its way may leave is asked for when its transaction has ended.
-void SessionTracker::suspect(Client& client, Traces traces) {
+void SessionTracker::suspect(Client& client, Traces traces, const References* references) {
   Server& server = *client.server;
   // Whatever else has run a prepared statement, it is known before DEALLOCATE lets the server go.
-  if (client.session.prepared_traces && (traces.kinds & (trace::executes | trace::releases)) != 0)
+  if (client.session.prepared_traces && (traces.kinds & (trace::executes | trace::releases)) != 0) {
     traces.add(*client.session.prepared_traces);
+    references = nullptr;
+  }
   if ((traces.kinds & trace::deallocates) != 0 && client.rewrite) server.naming.forgets = true;
-  FunctionCatalog& functions = client.pool->functions;
-  if ((traces.kinds & trace::creates) != 0) functions.forget_functions();
-  if ((traces.kinds & trace::settings) == 0 &&
-      (client.session.tracking == Tracking::text || functions.are_stateless(traces.functions, core_.now_)))
-    traces.kinds &= ~trace::function, traces.functions.clear();
-  for (const std::string& name : traces.settings) functions.learn_parameter(name);
+  if ((traces.kinds & trace::function) != 0)
+    core_.calls_.resolve(client, traces, (traces.kinds & trace::prepared) == 0 ? references : nullptr);
+  if (server.left.runs_plans) note_plans(server, *client.session.parameters, traces.kinds | server.left.traces.kinds);
+  for (const std::string& name : traces.settings) client.pool->custom_parameters.learn(name);
   if ((traces.kinds & trace::settings) != 0)
     traces.settings.insert(traces.settings.end(), traces.guesses.begin(), traces.guesses.end());
   if (std::any_of(traces.settings.begin(), traces.settings.end(), moves_names)) traces.kinds |= trace::path;
@@ -87,9 +88,18 @@ void SessionTracker::suspect(Client& client, Traces traces) {
   server.left.traces.add(traces);
 }
 
+// PL/pgSQL caches its statements with their constants (SessionSettings::check_function_plans()).
+void SessionTracker::note_plans(Server& server, const ParameterSet& settings, uint32_t kinds) const {
+  constexpr size_t kSeveral = 2;
+  const size_t current = core_.parameters_.parser_settings(settings)->hash;
+  size_t& plans = server.left.function_plans;
+  plans = (plans == 0 || plans == current) && (kinds & trace::parser) == 0 ? current : kSeveral;
+}
+
 // The same for a Bind, whose values may hold the name of a setting.
-void SessionTracker::suspect_bound(Client& client, Traces traces, std::string_view values) {
-  if ((traces.kinds & (trace::settings | trace::function | trace::path)) != 0) {
+void SessionTracker::suspect_bound(Client& client, Traces traces, const Statement* statement, std::string_view values) {
+  if ((traces.kinds & (trace::settings | trace::function | trace::path)) != 0 &&
+      ((traces.kinds & trace::path) != 0 || values.find('.') != std::string_view::npos)) {
     const wire::BindValues bound = wire::parse_bind_values(values).value_or(wire::BindValues{});
     for (const wire::Value& value : bound.values) {
       if (value) traces.guess_within(*value);
@@ -98,7 +108,7 @@ void SessionTracker::suspect_bound(Client& client, Traces traces, std::string_vi
     }
   }
   traces.resets.clear();  // StartupResets handles them
-  suspect(client, std::move(traces));
+  suspect(client, std::move(traces), statement != nullptr && statement->references ? &*statement->references : nullptr);
 }
 
 // With pg_temp in search_path a table may be temporary without saying so; where it comes first, even that of a SELECT
@@ -127,9 +137,11 @@ uint32_t SessionTracker::unknown_state(const Server& server) const {
   const Client& client = *server.client;
   if (client.session.tracking == Tracking::off) return 0;
   const uint32_t seen = server.left.traces.kinds;
-  if (client.session.tracking == Tracking::server || (seen & trace::function) != 0)
-    return trace::settings | trace::objects | (seen & trace::irreversible);
-  uint32_t unknown = seen & (kPins | trace::setting | trace::settings);
+  const uint32_t possible = (seen & kPins) | server.left.traces.checks;
+  if (client.session.tracking == Tracking::server) return trace::settings | trace::objects | possible;
+  if ((seen & trace::function) != 0)
+    return trace::settings | trace::temporary | possible | (client.session.pins & trace::objects);
+  uint32_t unknown = possible | (seen & (trace::setting | trace::settings));
   if ((seen & trace::resets) != 0 && !client.session.parameters->own.empty()) unknown |= trace::settings;
   if ((seen & trace::listed) != 0) unknown |= trace::settings;
   if ((seen != 0 || !client.session.parameters->own.empty()) && (client.session.pins & trace::temporary) == 0 &&
@@ -166,18 +178,33 @@ std::vector<std::string> SessionTracker::unlisted_settings(const Server& server,
   return names;
 }
 
+// The definitions of the called functions show which custom parameters have to be read.
 void SessionTracker::ask_session(Server& server, uint32_t unknown) {
   const Traces& traces = server.left.asked = std::exchange(server.left.traces, {});
+  References wanted = std::exchange(server.left.wanted, {});
+  server.left.runs_plans = false;
+  if ((traces.kinds & trace::function) != 0 && !traces.functions.empty() && server.client != nullptr) {
+    const References calls = references_to(traces.functions, has_utf8_session(server));
+    wanted.insert(wanted.end(), calls.begin(), calls.end());
+    if (core_.catalog_reader_.reads_definitions(server, std::move(wanted), unknown)) return;
+  }
+  send_check(server, unknown);
+}
+
+void SessionTracker::send_check(Server& server, uint32_t unknown) {
+  const Traces& traces = server.left.asked;
   Pool& pool = *server.pool;
   SessionQuery::Request request;
-  request.kinds = unknown | pool.functions.irreversible(traces.functions, core_.now_);
+  request.kinds = unknown;
   request.settings = traces.settings;
   request.lists_objects = server.client != nullptr && server.guard.active();
+  Behavior called;
   if ((traces.kinds & trace::function) != 0) {
-    constexpr size_t kSeveral = 2;
-    const size_t current = core_.parameters_.parser_settings(*server.parameters)->hash;
-    size_t& plans = server.left.function_plans;
-    plans = (plans == 0 || plans == current) && (traces.kinds & trace::parser) == 0 ? current : kSeveral;
+    note_plans(server, *server.parameters, traces.kinds);
+    called = core_.calls_.behavior_of(server, traces.functions);
+    request.kinds |= called.kinds & (trace::library | trace::seed);
+    if (called.defines) core_.calls_.note_ddl(server);
+    if ((called.kinds & trace::sequence) != 0 && server.client != nullptr) core_.sequences_.note_call(*server.client);
   }
   request.catalogs = core_.now_ >= pool.access.plain_session_query_until;
   server.left.kept = server.parameters->own;
@@ -193,18 +220,62 @@ void SessionTracker::ask_session(Server& server, uint32_t unknown) {
       server.left.kept = {
           {std::string(kUnlisted), std::to_string(client->id) + '.' + std::to_string(++client->session.unlisted)}};
       request.guesses = traces.guesses;
-      request.guesses.insert(request.guesses.end(), pool.functions.parameters().begin(),
-                             pool.functions.parameters().end());
-      request.functions = pool.functions.unknown(traces.functions, core_.now_);
+      for (const std::string& name : called.parameters) {
+        pool.custom_parameters.learn(name);
+        if (request.guesses.size() < CustomParameters::kMost && !pool.custom_parameters.names().contains(name))
+          request.guesses.push_back(name);
+      }
+      request.guesses.insert(request.guesses.end(), pool.custom_parameters.names().begin(),
+                             pool.custom_parameters.names().end());
     }
   }
+  request.overrides = server.left.hinders_queries || has_short_timeout(server.parameters->own) ||
+                      std::ranges::any_of(traces.settings, affects_plans) ||
+                      std::ranges::any_of(server.parameters->own, affects_plans, &Setting::name);
   send_session_query(server, std::move(request));
 }
 
+// A query for a few names is prepared, because planning it takes longer than running it.
 void SessionTracker::send_session_query(Server& server, SessionQuery::Request request) {
+  constexpr size_t kMostPrepared = 32;
+  const bool small = (request.kinds & trace::settings) == 0 && !request.overrides;
   server.left.query = std::make_unique<SessionQuery>(std::move(request));
   core_.want_input(server, true);  // also when its client reads slowly
-  core_.start_chore(server, Chore::session, server.left.query->sql());
+  const std::string sql = server.left.query->sql();
+  std::vector<std::string>& prepared = server.left.prepared_checks;
+  const auto index = static_cast<size_t>(std::ranges::find(prepared, sql) - prepared.begin());
+  if (!small || sql.empty() || server.client == nullptr || !server.client->rewrite || index == kMostPrepared)
+    return core_.start_chore(server, Chore::session, sql);
+  const std::string name = "PGDBA_check_" + std::to_string(index);
+  std::string messages;
+  if (index == prepared.size()) {
+    prepared.push_back(sql);
+    wire::append_close(messages, 'S', name);
+    wire::append_parse(messages, name, sql, {});
+  }
+  wire::append_bind(messages, "", name, {});
+  wire::append_execute(messages, "");
+  wire::append_sync(messages);
+  core_.send_chore(server, Chore::session, messages);
+}
+
+// True: the query has failed, and has been sent in another form.
+bool SessionTracker::retries(Server& server, const SessionQuery& query) {
+  constexpr int kMostAttempts = 5;
+  if (!query.failed) return false;
+  server.left.prepared_checks.clear();
+  SessionQuery::Request request = query.request();
+  if (++request.attempts == kMostAttempts) return false;
+  if (query.error_state == "57014") {
+    request.overrides = server.left.hinders_queries = true;
+  } else if (query.error_state.starts_with("42") && request.catalogs) {
+    server.pool->access.plain_session_query_until = core_.now_ + PoolAccess::kRemembered;
+    request.catalogs = false;
+  } else if (query.error_state != "26000") {  // a function has deallocated it
+    return false;
+  }
+  send_session_query(server, std::move(request));
+  return true;
 }
 
 // The settings that the session has of its own, according to the result.
@@ -217,7 +288,7 @@ std::vector<Setting> SessionTracker::own_settings(Server& server, const SessionQ
     if (ends_with_transaction(name)) continue;
     const bool unset = !value || value->empty();  // empty is what remains of another client's
     if (guessed && (!unset || std::ranges::count(query.request().guesses, name) == 0))
-      server.pool->functions.learn_parameter(name);
+      server.pool->custom_parameters.learn(name);
     if (guessed && unset) continue;
     // SET SESSION AUTHORIZATION also changes the role, so that has to follow it in any case.
     const bool initial =
@@ -225,6 +296,13 @@ std::vector<Setting> SessionTracker::own_settings(Server& server, const SessionQ
         (name == "session_authorization" && value == server.pool->user);
     std::erase_if(own, [&name = name](const Setting& known) { return known.name == name; });
     if (value && !initial) own.push_back({name, *value});
+  }
+  // The query has set these itself, so it cannot tell a default from the same value of the session.
+  const Traces& asked = server.left.asked;
+  for (const auto& [name, value, initial] : query.overridden()) {
+    const bool was_set = find_setting(server.parameters->own, name) != nullptr || std::ranges::count(asked.settings, name) != 0;
+    std::erase_if(own, [&name = name](const Setting& known) { return known.name == name; });
+    if (value != initial || (was_set && (asked.kinds & trace::resets) == 0)) own.push_back({name, value});
   }
   return own;
 }
@@ -242,28 +320,19 @@ void SessionTracker::remember_objects(Client& client, const SessionQuery& query,
 // The server has answered. Its client may have left meanwhile.
 void SessionTracker::session_known(Server& server) {
   const std::unique_ptr<SessionQuery> query = std::move(server.left.query);
-  SessionQuery::Request request = query->request();
-  if (query->denied && request.catalogs) {
-    server.pool->access.plain_session_query_until = core_.now_ + PoolAccess::kRemembered;
-    request.catalogs = false;
-    return send_session_query(server, std::move(request));
-  }
+  if (retries(server, *query)) return;
+  const SessionQuery::Request& request = query->request();
   Client* client = server.client;
   uint32_t pins =
       (client == nullptr ? 0 : client->session.pins & ~request.kinds) | (request.kinds & trace::irreversible);
   pins |= query->failed ? (request.kinds & kPins) | trace::settings : query->found;
-  if (!query->failed) {
-    for (const std::string& name : request.functions)
-      server.pool->functions.learn(name, query->functions[name], core_.now_);
-    server.parameters = core_.parameters_.with_own(server.parameters, own_settings(server, *query));
-  }
+  if (!query->failed) server.parameters = core_.parameters_.with_own(server.parameters, own_settings(server, *query));
   if (client == nullptr) {
     if (server.login) return core_.new_server(server);
     leave_behind(server, pins);
     return core_.let_go(server);
   }
   remember_objects(*client, *query, pins);
-  if (server.pool->functions.read_sequences(request.functions)) core_.sequences_.note_call(*client);
   if (client->session.signal_holds != 0) pins |= trace::signaled;
   if (!query->failed)
     client->session.parameters = core_.parameters_.with_own(client->session.parameters, server.parameters->own);

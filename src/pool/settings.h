@@ -20,8 +20,8 @@ using namespace std::chrono_literals;
 enum class PoolMode : uint8_t { session, transaction, statement };
 
 // How it is known, outside session mode, what a client has in its session: not at all, by what protocol and SQL text show,
-// also by asking the server after a transaction that calls a function, or by asking it after each transaction.
-enum class Tracking : uint8_t { off, text, functions, server };
+// also by asking the server after a call of a function that can leave state, after a call of any function, or after each transaction.
+enum class Tracking : uint8_t { off, text, catalog, functions, server };
 
 // What happens to a transaction whose server is lost (docs/design/transaction-recovery.md).
 enum class RecoveryMode : uint8_t { off, retry, replay };
@@ -68,7 +68,7 @@ struct Settings : Sizes, Timeouts {
   bool server_fast_close = false;
   bool application_name_add_host = false;
   std::string login_notify_message;
-  Tracking session_tracking = Tracking::functions;
+  Tracking session_tracking = Tracking::catalog;
   RecoveryMode transaction_recovery = RecoveryMode::off;
   size_t transaction_recovery_size = 1 << 20;  // bytes per transaction
   bool restore_listen = false;

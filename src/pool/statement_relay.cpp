@@ -242,11 +242,11 @@ Step StatementRelay::pass_parse(Client& client, std::string_view message, size_t
   if (!server.requests.skipping()) server.transaction.parse(message);
   const std::string_view text = text_of(message);
   if (client.session.tracking != Tracking::off && (message.size() < whole || may_leave_traces(text))) {
-    const Traces traces = traces_of(text, message.size() < whole);
+    const Traces traces = traces_of(text, message.size() < whole, quoting_of(core_.parameters_, server));
     if (!client.session.prepared_traces) client.session.prepared_traces = std::make_unique<Traces>();
     client.session.prepared_traces->add(traces);
     core_.sequences_.discard_before(server, traces);
-    core_.tracker_.suspect(client, traces);
+    core_.tracker_.suspect(client, traces, nullptr);
   }
   note_use(server, text);
   server.requests.push({Request::parse, Show::forward, {}, {}});
@@ -268,7 +268,7 @@ Step StatementRelay::parse_unnamed(Client& client, std::string_view message, siz
     kept->traces = traces_of(text, true);
   } else if (suspicious || (tracked && next != wire::frontend::bind)) {
     kept = make_unnamed(message.substr(wire::kHeadSize + 1),
-                        core_.parameters_.parser_settings(*client.session.parameters));
+                        core_.parameters_.parser_settings(*client.session.parameters), quoting_of(core_.parameters_, server));
   }
   const std::string_view other = cut || !client.rewrite ? "" : deallocate(client, text);
   if (kept) core_.sequences_.discard_before(server, kept->traces);
@@ -312,7 +312,7 @@ Step StatementRelay::rewrite_parse(Client& client, std::string_view message, siz
   if (!client.session.statements) client.session.statements = std::make_unique<ClientStatements>();
   const StatementRef statement =
       statements_.intern(message.substr(wire::kHeadSize + parsed->name.size() + 1), scope_of(client),
-                         core_.parameters_.parser_settings(*client.session.parameters));
+                         core_.parameters_.parser_settings(*client.session.parameters), quoting_of(core_.parameters_, server));
   if (client.session.tracking != Tracking::off) core_.sequences_.discard_before(server, statement->traces);
   const bool duplicate = client.session.statements->find(parsed->name) != nullptr;
   hand_over_statements(client, statement->traces);  // which can include the statement of that name
@@ -362,7 +362,7 @@ Step StatementRelay::bind_signal(Client& client, const Statement& statement, con
   messages.append(wire::kHeadSize, wire::frontend::bind).append(parsed.portal).append(1, '\0');
   messages.append(kInternalName).append(1, '\0').append(translated->values);
   wire::store_u32(messages.data() + bind + 1, static_cast<uint32_t>(messages.size() - bind - 1));
-  core_.tracker_.suspect_bound(client, statement.traces, parsed.rest);
+  core_.tracker_.suspect_bound(client, statement.traces, &statement, parsed.rest);
   server.requests.push(Request::bind);
   core_.internal_.send(server, messages);
   return Step::taken;
@@ -412,7 +412,7 @@ Step StatementRelay::rewrite_bind(Client& client, std::string_view message, size
                                         : use_server_name(client, parsed->statement);
   if (use == Step::incomplete) return use;
   if (use == Step::taken) return send_bind(server, *parsed, whole, kNobody, Show::outdated);
-  if (traces != nullptr) core_.tracker_.suspect_bound(client, *traces, parsed->rest);
+  if (traces != nullptr) core_.tracker_.suspect_bound(client, *traces, bound, parsed->rest);
   if (traces != nullptr || !server.ours.portal_resets.empty())
     core_.startup_resets_.bind(client, parsed->portal, traces);
   if (statement == nullptr) {

@@ -17,15 +17,16 @@ std::array<char, kServerNameSize + 1> server_name_of(const StatementId& id) {
 
 namespace {
 
-std::shared_ptr<Statement> make_statement(std::string key, size_t body_size) {
+std::shared_ptr<Statement> make_statement(std::string key, size_t body_size, sql::Quoting quoting) {
   auto made = std::make_shared<Statement>();
   made->key = std::move(key);
   made->body_size = body_size;
   const std::string_view text = made->text();
   made->ending = ending_of_statement(text);
-  made->effect = effect_of(text);
+  made->effect = effect_of(text, quoting);
   made->draws = may_draw(text);
-  if (may_leave_traces(text)) made->traces = traces_of(text);
+  if (may_leave_traces(text)) made->traces = traces_of(text, false, quoting);
+  if ((made->traces.kinds & trace::function) != 0) made->references = references_of(text, quoting);
   return made;
 }
 
@@ -37,21 +38,23 @@ void Statement::describe(size_t new_shape, std::string_view parameter_descriptio
   if (parameter_description.size() > 2) typed_body = std::string(text()).append(1, '\0').append(parameter_description);
 }
 
-std::shared_ptr<Statement> make_unnamed(std::string_view body, std::shared_ptr<const ParserSettings> parser) {
-  auto made = make_statement(std::string(body), body.size());
+std::shared_ptr<Statement> make_unnamed(std::string_view body, std::shared_ptr<const ParserSettings> parser, sql::Quoting quoting) {
+  auto made = make_statement(std::string(body), body.size(), quoting);
   if (parser && depends_on_settings(made->text())) made->parser = std::move(parser);
   return made;
 }
 
-StatementRef StatementTable::intern(std::string_view body, std::string_view scope, const std::shared_ptr<const ParserSettings>& parser) {
+StatementRef StatementTable::intern(std::string_view body, std::string_view scope, const std::shared_ptr<const ParserSettings>& parser,
+                                    sql::Quoting quoting) {
   std::string key = std::string(body).append(scope);
   if (auto found = by_key_.find(key); found != by_key_.end()) return found->second;
   const bool depends = parser && depends_on_settings(body.substr(0, body.find('\0')));
   if (depends) {
     key.append(1, '\0').append(parser->key);
+    if (quoting != parser->quoting && body.find('\\') != std::string_view::npos) key += '?';
     if (auto found = by_key_.find(key); found != by_key_.end()) return found->second;
   }
-  auto made = make_statement(std::move(key), body.size());
+  auto made = make_statement(std::move(key), body.size(), quoting);
   made->id = {digest_(made->key)};
   made->server_name = server_name_of(made->id);
   made->scope_size = scope.size();

@@ -22,6 +22,7 @@
 #include <string_view>
 #include <unordered_map>
 
+#include "pool/behavior.h"
 #include "pool/commits.h"
 #include "pool/effect.h"
 #include "pool/parameters.h"
@@ -53,6 +54,7 @@ struct Statement {
   Ending ending = Ending::commit;  // what it does to a transaction block
   Effect effect = kOpaque;
   Traces traces;                   // what it leaves in the session
+  std::optional<References> references;  // if it calls a function
   bool draws = true;               // it may take a value from a sequence
   bool complete = true;            // false: an unnamed one whose text was too long to keep
   std::shared_ptr<const ParserSettings> parser;  // at its Parse; null: its meaning depends on none of them
@@ -71,7 +73,8 @@ using StatementRef = std::shared_ptr<const Statement>;
 std::array<char, kServerNameSize + 1> server_name_of(const StatementId& id);
 
 // One that is in no table and has no name on servers.
-std::shared_ptr<Statement> make_unnamed(std::string_view body, std::shared_ptr<const ParserSettings> parser);
+std::shared_ptr<Statement> make_unnamed(std::string_view body, std::shared_ptr<const ParserSettings> parser,
+                                        sql::Quoting quoting = sql::Quoting::unknown);
 
 class StatementTable {
  public:
@@ -80,7 +83,8 @@ class StatementTable {
 
   // The one Statement for this Parse body (what follows the name). `scope`: where its names are looked up, if not where most
   // clients' are: the same text means other tables there.
-  StatementRef intern(std::string_view body, std::string_view scope = {}, const std::shared_ptr<const ParserSettings>& parser = {});
+  StatementRef intern(std::string_view body, std::string_view scope = {}, const std::shared_ptr<const ParserSettings>& parser = {},
+                      sql::Quoting quoting = sql::Quoting::unknown);
   // The same text has other parameter types or columns by now: whoever prepares it from now on gets this one, under another name on
   // servers. Clients that hold the old one keep its parameter types, as on a direct connection.
   StatementRef renew(const StatementRef& old, size_t shape, std::string_view parameter_description);

@@ -80,6 +80,7 @@ void Core::admit(Client& client, Pool& pool) {
 // `bytes`: what has to be said before.
 void Core::welcome_client(Client& client, std::string bytes) {
   Pool& pool = *client.pool;
+  if (!ServerKind::is_postgresql(pool)) client.session.tracking = Tracking::off;
   if (tracking_of(pool) != Tracking::off) client.session.startup = parameters_.unreported_as_own(pool.welcome.defaults, client.session.startup);
   client.session.parameters = parameters_.overlay_known(pool.welcome.defaults, client.session.startup);
   client.session.greeting.unproved = client.session.parameters != pool.welcome.defaults;

@@ -43,6 +43,7 @@ std::optional<pool::PoolMode> core_mode(const std::optional<conf::PoolMode>& mod
 
 pool::Tracking core_tracking(conf::SessionTracking tracking) {
   switch (tracking) {
+    case conf::SessionTracking::catalog: return pool::Tracking::catalog;
     case conf::SessionTracking::functions: return pool::Tracking::functions;
     case conf::SessionTracking::off: return pool::Tracking::off;
     case conf::SessionTracking::text: return pool::Tracking::text;

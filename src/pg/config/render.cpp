@@ -8,6 +8,7 @@
 
 #include "base/text.h"
 #include "model/names.h"
+#include "model/published_settings.h"
 #include "pg/config/config_files.h"
 #include "pg/config/hba.h"
 #include "pg/config/own_files.h"
@@ -123,6 +124,9 @@ std::string ha_conf(const Settings& settings, const FileInputs& inputs, const Pg
   set(out, "pgdba.config_generation", generation);
   set(out, "pgdba.term", std::to_string(config.term));
   set(out, "pgdba.starts", config.starts);
+  set(out, model::protected_name("pgdba.ha_config"), format_ha_config(config));
+  set(out, model::protected_name("pgdba.term"), std::to_string(config.term));
+  set(out, model::protected_name("pgdba.starts"), config.starts);
   if (!inputs.timeline_marks.empty()) set(out, "pgdba.timelines", inputs.timeline_marks);
   // Only the agent restarts PostgreSQL, through the gate (H3).
   set(out, "restart_after_crash", "off");

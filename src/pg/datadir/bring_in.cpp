@@ -7,6 +7,7 @@
 #include <memory>
 
 #include "base/text.h"
+#include "model/published_settings.h"
 #include "net/log.h"
 #include "os/durable.h"
 #include "pg/config/hba.h"
@@ -30,11 +31,14 @@ constexpr std::string_view kHbaEnds = "# pgdba: end\n";
 // ---- configuration of a server that runs on files of its own
 
 std::string own_lines(const model::PgConfig& config, const std::string& generation) {
-  const std::pair<std::string_view, std::string> lines[] = {
+  const std::pair<std::string, std::string> lines[] = {
       {"lc_messages", "C"},  // the reading of its log for a PANIC goes by these words (H4)
       {"pgdba.config_generation", generation},
       {"pgdba.ha_config", format_ha_config(config)},
       {"pgdba.term", std::to_string(config.term)},
+      {model::protected_name("pgdba.ha_config"), format_ha_config(config)},
+      {model::protected_name("pgdba.term"), std::to_string(config.term)},
+      {model::protected_name("pgdba.starts"), ""},
       {"primary_conninfo", ""},
       {"restart_after_crash", "off"},  // only the agent restarts it (H3)
       {"synchronous_standby_names", format_sync_names(config.sync_names)}};

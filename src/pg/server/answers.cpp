@@ -5,6 +5,7 @@
 #include <charconv>
 
 #include "base/text.h"
+#include "model/published_settings.h"
 #include "pg/config/config_files.h"
 #include "pg/config/start_settings.h"
 #include "pg/conninfo.h"
@@ -133,10 +134,10 @@ std::string observation_query(int major, const Settings& settings) {
       "   AND p.proconfig = ARRAY['search_path=' || {3}] AND NOT has_function_privilege('public', p.oid, 'EXECUTE')"
       "   AND has_function_privilege(o.oid, p.oid, 'EXECUTE') AND has_schema_privilege(o.oid, n.oid, 'USAGE')) AS "
       "pooler_auth,"
-      " current_setting('pgdba.ha_config', true) AS ha_config,"
+      " {5} AS ha_config,"
       " current_setting('pgdba.config_generation', true) AS generation,"
-      " current_setting('pgdba.term', true) AS term,"
-      " current_setting('pgdba.starts', true) AS starts,"
+      " {6} AS term,"
+      " {7} AS starts,"
       " current_setting('synchronous_standby_names') AS sync_names,"
       " current_setting('primary_conninfo') AS conninfo,"
       " current_setting('restore_command') AS restore_command"
@@ -151,7 +152,8 @@ std::string observation_query(int major, const Settings& settings) {
       "   FROM (SELECT backend_type, wait_event, xact_start, application_name LIKE 'pgdba%' AND usename = current_user "
       "AS ours FROM pg_stat_activity) b) a",
       has_pause_state ? "pg_get_wal_replay_pause_state() <> 'not paused'" : "pg_is_wal_replay_paused()",
-      net::quote_literal(settings.pooler.user), net::quote_literal(kLookupBody), net::quote_literal(kLookupSearchPath), slots_query(major));
+      net::quote_literal(settings.pooler.user), net::quote_literal(kLookupBody), net::quote_literal(kLookupSearchPath), slots_query(major),
+      model::published_setting("pgdba.ha_config"), model::published_setting("pgdba.term"), model::published_setting("pgdba.starts"));
 }
 
 std::optional<RawAnswers> read_answers(const net::Rows& rows, BootTime asked_at, int server_version) {

@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "pg/archive/archive_gap.h"
+#include "model/published_settings.h"
 #include "pg/config/config_files.h"
 #include "pg/datadir/marks.h"
 #include "pg/server/server.h"
@@ -14,9 +15,9 @@ namespace {
 
 constexpr Duration kCheckpointerAnswers = 200ms;  // then readers lose their sessions, so that writers wait no longer
 
-constexpr const char* kReadyQuestion =
-    "SELECT pg_is_in_recovery(), current_setting('pgdba.ha_config', true) = $1 AND current_setting('pgdba.term', true) "
-    "= $2 "
+const std::string kReadyQuestion =
+    "SELECT pg_is_in_recovery(), " + model::published_setting("pgdba.ha_config") + " = $1 AND " +
+    model::published_setting("pgdba.term") + " = $2 "
     "AND current_setting('synchronous_standby_names') = $3 AND current_setting('primary_conninfo') = '' "
     "AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver), "
     "(SELECT max(('x' || substr(name, 1, 8))::bit(32)::int) FROM pg_ls_waldir() WHERE name ~ "

@@ -120,7 +120,7 @@ TEST(PoolRecovery, continues_only_behind_identical_results) {
   for (const std::string& again : {received + "new", "x" + received, received.substr(1)}) {
     Recovery recovery = recovery_of(Outcome::not_committed, received);
     std::string rest, shown;
-    recovery.begin_repetition(false, rest);
+    recovery.begin_repetition(rest);
     for (size_t at = 0; at < again.size(); at += 777)
       shown += recovery.filter(std::string_view(again).substr(at, 777), test_hash);
     EXPECT_EQ(shown, again.starts_with(received) ? "new" : "");

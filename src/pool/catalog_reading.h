@@ -1,0 +1,40 @@
+// What a server connection holds for CatalogReader and FunctionCalls.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <unordered_map>
+
+#include "pool/catalog.h"
+#include "pool/catalog_query.h"
+
+namespace pgdba::pool {
+
+// A series of catalog queries on one server: first the versions, then the definitions that `wanted` reaches.
+struct CatalogReading {
+  explicit CatalogReading(std::shared_ptr<Catalog> of) : catalog(std::move(of)) { ++catalog->schedule.running; }
+  ~CatalogReading() { --catalog->schedule.running; }
+  CatalogReading(const CatalogReading&) = delete;
+  CatalogReading& operator=(const CatalogReading&) = delete;
+
+  std::shared_ptr<Catalog> catalog;
+  References wanted;
+  uint32_t unknown = 0;  // of traces.h: the session query that follows
+  int queries = 0;
+  CatalogQuery query;
+  int64_t sent_at = 0;
+  uint64_t ddl_count = 0, generation = 0;  // of the catalog at that time
+};
+
+// The calls that a server has run without a session check, until a later query confirms their definitions.
+struct UncheckedCalls {
+  struct Call {
+    SummaryRef summary;
+    std::optional<int64_t> ended_before;
+  };
+  std::unordered_map<VersionKey, Call> calls;
+  uint64_t generation = 0;  // of the catalog against which they were compared
+  uint64_t ddl_count = 0;   // at the first call of the running transaction
+};
+
+}  // namespace pgdba::pool

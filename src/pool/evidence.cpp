@@ -1,0 +1,101 @@
+#include "pool/evidence.h"
+
+#include <algorithm>
+#include <map>
+#include <set>
+#include <utility>
+
+#include "wire/pg_parse.h"
+
+namespace pgdba::pool {
+
+namespace {
+
+void read_statement(Source& source, std::string_view text, sql::Quoting quoting, bool utf8) {
+  read_source(source, text, Language::sql, utf8);
+  if (!references_of(text, quoting)) source.behavior.dynamic = true;
+}
+
+// `body` is that of a Parse, after the name. A parameter can have a domain with a constraint.
+void read_prepared(Source& source, std::string_view body, sql::Quoting quoting, bool utf8) {
+  constexpr uint32_t kFirstUserType = 16384;
+  const size_t end = std::min(body.find('\0'), body.size());
+  for (size_t at = end + 3; at + 4 <= body.size(); at += 4) {
+    if (const uint32_t type = wire::load_u32(body.data() + at); type >= kFirstUserType)
+      source.references.push_back({name_of_type(type), Use::read, true});
+  }
+  read_statement(source, body.substr(0, end), quoting, utf8);
+}
+
+}  // namespace
+
+Source source_of(std::string_view requests, const StatementNames& names, sql::Quoting quoting, bool utf8) {
+  Source source;
+  // An error can skip a Parse, so a name can stand for any of its texts.
+  std::multimap<std::string_view, std::string_view> parsed;
+  std::set<std::string_view> texts, bodies;
+  wire::Message message;
+  for (; wire::read_message(requests, message) == wire::Scan::complete; requests.remove_prefix(message.size())) {
+    const std::string_view first = message.body.substr(0, message.body.find('\0'));
+    if (message.type == wire::frontend::query) texts.insert(first);
+    if (message.type == wire::frontend::function_call) source.behavior.dynamic = true;
+    if (message.type == wire::frontend::parse && first.size() < message.body.size())
+      parsed.emplace(first, message.body.substr(first.size() + 1));
+    const auto bind = message.type == wire::frontend::bind ? wire::parse_bind(message.body) : std::nullopt;
+    if (!bind) continue;
+    const auto [begin, end] = parsed.equal_range(bind->statement);
+    for (auto each = begin; each != end; ++each) bodies.insert(each->second);
+    const StatementRef* earlier = bind->statement.empty() ? &names.unnamed : names.named.find(bind->statement);
+    const bool existed = earlier != nullptr && *earlier;
+    if (begin == end && (!existed || !(*earlier)->complete)) source.behavior.dynamic = true;
+    if (existed && (begin == end || !bind->statement.empty())) bodies.insert((*earlier)->body_to_prepare());
+  }
+  for (const std::string_view text : texts) read_statement(source, text, quoting, utf8);
+  for (const std::string_view body : bodies) read_prepared(source, body, quoting, utf8);
+  return source;
+}
+
+Evidence::Evidence(Subject subject) : subject_(std::move(subject)) {
+  next_query();
+}
+
+void Evidence::restart_query() {
+  query_ = unsent_;
+}
+
+void Evidence::next_query() {
+  constexpr int kMostQueries = 64;
+  static const Versions kNone;
+  const Catalog* catalog = subject_.catalog.get();
+  const bool provable = subject_.statements && !subject_.statements->behavior.may_write() && catalog != nullptr;
+  References roots = subject_.calls;
+  if (provable)
+    roots.insert(roots.end(), subject_.statements->references.begin(), subject_.statements->references.end());
+  unsent_.reset();
+  query_.reset();
+  if (!provable && roots.empty()) return;
+  reach_ = reach_of(roots, definitions_, catalog != nullptr ? catalog->versions() : kNone);
+  kinds_ = reach_.behavior.kinds;
+  if (++queries_ > kMostQueries)
+    kinds_ = trace::anything;
+  else if (!reach_.missing.empty())
+    unsent_ = CatalogQuery::for_definitions(reach_.missing, subject_.utf8);
+  else if (provable && !reach_.behavior.may_write() && !reach_.behavior.unverifiable &&
+           catalog->predates(reach_, subject_.began_at))
+    unsent_ = CatalogQuery::for_versions(catalog->versions().total);
+  query_ = unsent_;
+}
+
+bool Evidence::answered() {
+  if (query_->failed()) return false;
+  if (query_->reads_versions()) {
+    proves_read_ = query_->unchanged() || reach_.holds_for(query_->versions);
+    query_.reset();
+    return true;
+  }
+  definitions_.merge(query_->definitions);
+  next_query();
+  return true;
+}
+
+}  // namespace pgdba::pool

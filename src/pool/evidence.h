@@ -1,0 +1,54 @@
+// Finds out from the catalogs what a lost transaction can have done, after the loss. It uses no cached definition.
+//
+// Invariant: proves_read() is true only if nothing that the transaction's statements can reach is able to write, and
+// if all of that had the same versions before the transaction began as after its definitions were read.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "pool/catalog.h"
+#include "pool/catalog_query.h"
+#include "pool/journal.h"
+
+namespace pgdba::pool {
+
+// The statements that these requests have run. `names`: the prepared statements before them.
+Source source_of(std::string_view requests, const StatementNames& names, sql::Quoting quoting, bool utf8);
+
+class Evidence {
+ public:
+  struct Subject {
+    std::shared_ptr<const Catalog> catalog;  // provides the versions from before the transaction
+    int64_t began_at = 0;
+    bool utf8 = false;                 // the encoding of the database
+    References calls;                  // what they do to the session has to be known
+    std::optional<Source> statements;  // whether they can write has to be known
+  };
+  explicit Evidence(Subject subject);
+
+  [[nodiscard]] bool complete() const { return !query_; }
+  [[nodiscard]] const std::string& sql() const { return query_->sql(); }
+  void read(const wire::Message& message) { query_->read(message); }
+  void restart_query();
+  // False: the query has failed, and can be sent again.
+  bool answered();
+
+  [[nodiscard]] bool proves_read() const { return proves_read_; }
+  [[nodiscard]] uint32_t kinds() const { return kinds_; }  // of traces.h, as the definitions spell them out
+
+ private:
+  void next_query();
+
+  Subject subject_;
+  Definitions definitions_;
+  Reach reach_;
+  std::optional<CatalogQuery> query_, unsent_;
+  int queries_ = 0;
+  uint32_t kinds_ = 0;
+  bool proves_read_ = false;
+};
+
+}  // namespace pgdba::pool
