@@ -463,12 +463,19 @@ Result<void> Agent::reload() {
   keep("ctl.cacert", settings->ctl.cacert, settings_.ctl.cacert);
   keep("ctl.certfile", settings->ctl.certfile, settings_.ctl.certfile);
   keep("ctl.keyfile", settings->ctl.keyfile, settings_.ctl.keyfile);
+  keep("ctl.keyfile_password", settings->ctl.keyfile_password, settings_.ctl.keyfile_password);
   keep("postgresql.listen", settings->postgresql.listen_addresses, settings_.postgresql.listen_addresses);
   keep("the port of postgresql.listen", settings->postgresql.port, settings_.postgresql.port);
   keep("postgresql.connect_address", settings->postgresql.connect_address, settings_.postgresql.connect_address);
   keep("postgresql.pgpass", settings->postgresql.pgpass, settings_.postgresql.pgpass);
   keep("restapi.listen", settings->restapi.listen, settings_.restapi.listen);
   keep("restapi.connect_address", settings->restapi.connect_address, settings_.restapi.connect_address);
+  keep("restapi.http_extra_headers or https_extra_headers", settings->restapi.extra_headers, settings_.restapi.extra_headers);
+  keep("restapi.server_tokens", settings->restapi.server_tokens, settings_.restapi.server_tokens);
+  if (pg_settings(*settings).log_file != local_.settings().log_file) {
+    last_reload_.warnings.emplace_back("log.dir changed: postgresql.log moves only after a restart of the agent and of PostgreSQL");
+    log::warning(kLog, "{}", last_reload_.warnings.back());
+  }
   if (settings->restapi.certfile.empty() != settings_.restapi.certfile.empty()) {
     keep("whether REST uses TLS (restapi.certfile)", settings->restapi.certfile, settings_.restapi.certfile);
   }

@@ -1,8 +1,8 @@
 // POST /reload with `wait_ms` in its body, which is answered when the reload has taken effect.
 //
-// 200 has `postgres` (whether PostgreSQL has reloaded as well) and `warnings`; 503 is a failure, and 504 a timeout.
-// Patroni and older agents ignore the body and answer 202. Each request waits for a reload that began after it arrived,
-// so concurrent requests cannot confirm each other too early.
+// 200 has `postgres` (whether PostgreSQL has reloaded as well) and `warnings`; 503 is a failure, 504 a timeout, and
+// 400 an invalid `wait_ms`. Patroni and older agents ignore the body and answer 202. Each request waits for a reload
+// that began after it arrived, so concurrent requests cannot confirm each other too early.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -12,6 +12,7 @@
 #include "agent/agent.h"
 #include "model/names.h"
 #include "net/pq.h"
+#include "pg/config/member_files.h"
 #include "wire/json_value.h"
 
 namespace pgdba::agent {
@@ -22,7 +23,8 @@ constexpr Duration kReloadPoll = 20ms;
 constexpr Duration kFileCheckTimeout = 10s;
 constexpr int64_t kMaxReloadWaitMs = 1'000'000'000;
 
-// Returns the errors; all settings that could not be applied; and whether only a restart can load the TLS key.
+// Returns the errors; all settings that could not be applied; whether only a restart can load the TLS key; and the
+// settings that require a restart. PostgreSQL keeps pending_restart set after such a line is removed again.
 // A rule that has a type was loaded, and its error is only a remark. "Could not be applied" is also reported for a
 // setting that waits for a restart, and for a built-in string setting that names an object in another database.
 constexpr const char* kFileErrorsQuery = R"(WITH settings AS (
@@ -40,44 +42,76 @@ constexpr const char* kFileErrorsQuery = R"(WITH settings AS (
 ) SELECT (SELECT pg_catalog.string_agg(message, '; ') FROM errors),
   (SELECT pg_catalog.string_agg(message, '; ') FROM settings),
   pg_catalog.current_setting('ssl') = 'on' AND pg_catalog.current_setting('ssl_passphrase_command') <> ''
-    AND pg_catalog.current_setting('ssl_passphrase_command_supports_reload') = 'off')";
+    AND pg_catalog.current_setting('ssl_passphrase_command_supports_reload') = 'off',
+  (SELECT pg_catalog.string_agg(name, ', ') FROM pg_catalog.pg_settings
+    WHERE pending_restart AND (source = 'configuration file'
+      OR pg_catalog.lower(name) IN (SELECT pg_catalog.lower(name) FROM pg_catalog.pg_file_settings WHERE error IS NOT NULL))))";
 constexpr const char* kIdentErrors = R"(UNION ALL SELECT 'pg_ident.conf line ' || line_number || ': ' || error
   FROM pg_catalog.pg_ident_file_mappings WHERE error IS NOT NULL)";
 constexpr int kFirstVersionWithIdentView = 15;
 
-// Rendering alone does not detect an error in a file that pgdba does not write. Errc::invalid: there is one.
-Task<Result<void>> check_postgres_files(net::Loop& loop, LocalPg& local, SettingsCheck& settings,
-                                        std::vector<std::string>& warnings, BootTime deadline) {
-  deadline = std::min(deadline, loop.after(kFileCheckTimeout));
+// A check that could not run has not passed.
+tl::unexpected<Error> unconfirmed(const Error& error) {
+  return fail(error.code == Errc::timeout ? Errc::timeout : Errc::unavailable,
+              "could not confirm the reload of PostgreSQL: " + error.text);
+}
+
+Task<Result<net::Rows>> query_file_errors(net::Loop& loop, pg::Server& server, BootTime deadline) {
   net::PgConnection connection(loop);
-  const auto connected = co_await connection.connect(local.server().local_target("pgdba_reload"), deadline);
-  if (!connected) co_return fail(Errc::unavailable, connected.error().text);
+  const auto connected = co_await server.connect(connection, server.local_target("pgdba_reload"), deadline);
+  if (!connected) co_return tl::unexpected(connected.error());
   const std::string query = fmt::format(fmt::runtime(kFileErrorsQuery),
-                                        local.install().major() >= kFirstVersionWithIdentView ? kIdentErrors : "");
-  const auto rows = co_await connection.query(query, {}, deadline);
-  if (!rows) co_return fail(Errc::unavailable, rows.error().text);
+                                        server.install().major() >= kFirstVersionWithIdentView ? kIdentErrors : "");
+  co_return co_await connection.query(query, {}, deadline);
+}
+
+// Rendering alone does not detect an error in a file that pgdba does not write, and only a new connection proves that
+// the postmaster has handled the signal. Returns warnings. Errc::invalid: a file has an error.
+Task<Result<std::vector<std::string>>> check_postgres_files(net::Loop& loop, LocalPg& local, SettingsCheck& settings,
+                                                            BootTime deadline) {
+  const auto rows = co_await query_file_errors(loop, local.server(), std::min(deadline, loop.after(kFileCheckTimeout)));
+  if (!rows) co_return unconfirmed(rows.error());
   if (const auto errors = rows->text(0, 0))
     co_return fail(Errc::invalid, fmt::format("PostgreSQL rejected the configuration: {}", *errors));
+  std::vector<std::string> warnings;
   if (rows->text(0, 2) == "t")
     warnings.emplace_back(
         "an encrypted TLS key is loaded only by a restart, because ssl_passphrase_command_supports_reload is off");
+  if (const auto names = rows->text(0, 3))
+    warnings.push_back(fmt::format("a restart of PostgreSQL is required for {}", *names));
+  if (local.reading().newcomer.started_elsewhere) {
+    warnings.emplace_back(
+        "parameters and pg_ident take effect at the first restart of this adopted server; until then it uses its own "
+        "configuration files, whose values and certificates are not fully validated");
+    co_return warnings;
+  }
 
   // The server only logs an invalid value or certificate, and keeps the previous one.
-  const auto fault = co_await settings.find_current_fault();
-  if (!fault) co_return fail(Errc::unavailable, fault.error().text);
-  if (!*fault) co_return Result<void>();
-  const auto lines = rows->text(0, 1);
-  co_return fail(Errc::invalid, fmt::format("PostgreSQL rejected the configuration: {}{}{}", (*fault)->text,
-                                            lines ? "; " : "", lines.value_or("")));
+  const auto verdict = co_await settings.evaluate_current(deadline);
+  if (!verdict) co_return unconfirmed(verdict.error());
+  if (verdict->fault) {
+    const auto lines = rows->text(0, 1);
+    co_return fail(Errc::invalid, fmt::format("PostgreSQL rejected the configuration: {}{}{}", verdict->fault->text,
+                                              lines ? "; " : "", lines.value_or("")));
+  }
+  const auto inputs = pg::inputs_for_role(local.server().inputs(), pg::role_of_config(local.reading().on_disk));
+  for (const auto& [name, value] : verdict->altered) {
+    if (const auto own = inputs.parameters.find(name); own != inputs.parameters.end() && own->second != value)
+      warnings.push_back(
+          fmt::format("{0} has no effect, because ALTER SYSTEM overrides it; run ALTER SYSTEM RESET {0}", name));
+  }
+  co_return warnings;
 }
 
 }  // namespace
 
 Task<net::Response> Agent::answer_reload(const net::Request& request, const net::PeerAddress& peer) {
-  net::Response scheduled = co_await api_.answer(request, peer);
-  if (scheduled.status != 202) co_return scheduled;
+  if (auto refusal = api_.refuse_early(request, peer)) co_return std::move(*refusal);
   const int64_t wait_ms = wire::parse_json_value(request.body).value_or(wire::JsonValue()).integer("wait_ms", -1);
-  if (wait_ms < 0) co_return scheduled;
+  if (wait_ms < 0 && request.body.find("wait_ms") != std::string::npos)
+    co_return rest::json_response(R"({"message":"wait_ms must be a non-negative integer in a JSON object"})", 400);
+  net::Response scheduled = co_await api_.answer(request, peer);
+  if (scheduled.status != 202 || wait_ms < 0) co_return scheduled;
 
   const BootTime deadline = loop_.after(std::chrono::milliseconds(std::min(wait_ms, kMaxReloadWaitMs)));
   std::vector<std::string> warnings = last_reload_.warnings;
@@ -92,8 +126,8 @@ Task<net::Response> Agent::answer_reload(const net::Request& request, const net:
                                   reloaded.error().code == Errc::timeout ? 504 : 503);
   }
   std::ranges::copy(merged_.problems, std::back_inserter(warnings));
-  std::ranges::copy(dynamic_.refused(), std::back_inserter(warnings));
-  std::ranges::copy(dynamic_.access_problems(), std::back_inserter(warnings));
+  std::ranges::copy(dynamic_.warnings(), std::back_inserter(warnings));
+  hooks_.add_warnings(warnings);
   std::ranges::copy(local_.file_warnings(), std::back_inserter(warnings));
   body.set("message", "reloaded").set("postgres", *reloaded);
   body.set("warnings", wire::JsonValue::List(warnings.begin(), warnings.end()));
@@ -112,7 +146,14 @@ Task<Result<bool>> Agent::await_reload(std::vector<std::string>& warnings, BootT
     co_await loop_.sleep_for(kReloadPoll);
     if (dynamic_.computed_reloads() < reload) continue;
     const std::optional<model::PgState> state = status().state;
-    const bool rendered = state && rendering_.seen_by(local_.reading().measured_at);
+    if (state == model::PgState::running && !local_.guarded() && !local_.reading().newcomer.started_elsewhere) {
+      warnings.emplace_back(
+          "PostgreSQL was started outside pgdba, so its reload cannot be confirmed; the agent restarts it unless the "
+          "cluster is paused");
+      co_return false;
+    }
+    const bool rendered =
+        (state || local_.reading().access_refused) && rendering_.seen_by(local_.reading().measured_at);
     if (!rendered && rendering_.seen_by(loop_.now())) local_.observe_now();  // only the reading is missing
     if (state && *state != model::PgState::running) {
       // The files are written only after a clone, a rewind or a start, which can take hours.
@@ -126,10 +167,12 @@ Task<Result<bool>> Agent::await_reload(std::vector<std::string>& warnings, BootT
 
     const std::string message = rendering_message_;
     if (rendered && !message.empty()) co_return skipped(message);
-    const auto files = co_await check_postgres_files(loop_, local_, settings_check_, warnings, deadline);
+    const auto files = co_await check_postgres_files(loop_, local_, settings_check_, deadline);
     if (!files && files.error().code == Errc::invalid) co_return tl::unexpected(files.error());
     if (rendered) {
-      if (!files) warnings.push_back("could not check PostgreSQL's configuration files: " + files.error().text);
+      if (!files && files.error().code == Errc::timeout) continue;
+      if (!files) co_return tl::unexpected(files.error());
+      std::ranges::copy(*files, std::back_inserter(warnings));
       co_return true;
     }
     // A single failure can be caused by load or by a change of role. The rendering is then repeated.

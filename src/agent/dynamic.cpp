@@ -11,9 +11,11 @@
 #include "net/log.h"
 #include "os/durable.h"
 #include "pg/config/config_files.h"
+#include "pg/config/member_files.h"
 #include "pg/config/own_settings.h"
 #include "wire/archive_settings.h"
 #include "wire/config_json.h"
+#include "wire/json_value.h"
 
 namespace pgdba::agent {
 
@@ -22,13 +24,17 @@ namespace {
 constexpr std::string_view kConfigLog = "config";
 constexpr std::string_view kCopy = "patroni.dynamic.json";
 
-pg::RoleInputs role_inputs(conf::AgentSettings local, const conf::RoleSettings& role, const model::DynamicConfig& dynamic, int version) {
+pg::RoleInputs role_inputs(conf::AgentSettings local, const conf::RoleSettings& role, const model::DynamicConfig& dynamic, int version,
+                           std::vector<std::string>& warnings) {
   local.postgresql.roles.clear();
   for (const auto& [name, value] : role.parameters) local.postgresql.parameters[name] = value;
   if (!role.pg_hba.empty()) local.postgresql.pg_hba = role.pg_hba;
   if (!role.pg_ident.empty()) local.postgresql.pg_ident = role.pg_ident;
-  std::vector<std::string> repeated;
-  const pg::FileInputs inputs = file_inputs(local, dynamic, version, repeated);
+  std::vector<std::string> own;
+  const pg::FileInputs inputs = file_inputs(local, dynamic, version, own);
+  for (const std::string& warning : own) {
+    if (std::ranges::count(warnings, warning) == 0) warnings.push_back(warning);
+  }
   return {inputs.parameters, inputs.recovery, inputs.pg_hba, inputs.pg_ident};
 }
 
@@ -54,12 +60,12 @@ pg::FileInputs file_inputs(const conf::AgentSettings& local, const model::Dynami
   inputs.config_base_name = local.postgresql.config_base_name;
   inputs.custom_conf = local.postgresql.custom_conf;
   if (inputs.custom_conf.empty() && !inputs.config_base_name.empty()) inputs.custom_conf = inputs.config_base_name + ".base.conf";
-  for (const auto& [name, role] : local.postgresql.roles) inputs.roles[name] = role_inputs(local, role, dynamic, version);
   inputs.use_slots = dynamic.postgresql.use_slots;
   if (!inputs.use_slots && dynamic.synchronous_mode != model::SyncMode::off && dynamic.synchronous_node_count > 1) {
     warnings.push_back(fmt::format("synchronous_node_count {} counts as 1 with use_slots: false, where a standby that reconnects may count twice",
                                    dynamic.synchronous_node_count));
   }
+  for (const auto& [name, role] : local.postgresql.roles) inputs.roles[name] = role_inputs(local, role, dynamic, version, warnings);
   return inputs;
 }
 
@@ -106,6 +112,9 @@ pg::FileInputs Dynamic::current_inputs(std::vector<std::string>& warnings) {
   for (auto& role : inputs.roles) wire::enforce_archive_settings(json_, local_.install().version, role.second.parameters);
   access_problems_ = access_.apply(json_, inputs);
   warnings.insert(warnings.end(), access_problems_.begin(), access_problems_.end());
+  const wire::JsonValue config = wire::parse_json_value(json_).value_or(wire::JsonValue());
+  if (inputs.pg_ident.empty() && (settings_.postgresql.pg_ident || config["postgresql"]["pg_ident"].as_list() != nullptr))
+    inputs.pg_ident = {std::string(pg::kEmptyIdentList)};
   return inputs;
 }
 
@@ -225,20 +234,22 @@ Task<std::optional<bool>> Dynamic::compute_inputs() {
   std::vector<std::string> warnings;
   pg::FileInputs inputs = current_inputs(warnings);
   pg::FileInputs before = local_.server().inputs();
-  if (inputs_before_check_ && *inputs_before_check_ == inputs) co_return false;
+  const bool unchanged = inputs_before_check_ == inputs;  // an omitted value changes only the warnings
   pg::FileInputs unchecked = inputs;
-  auto checked = co_await remove_invalid_parameters(loop_, local_, inputs, loop_.after(20s));
-  if (checked) {
-    warnings.insert(warnings.end(), checked->begin(), checked->end());
+  if (!unchanged) {
+    auto checked = co_await remove_invalid_parameters(loop_, local_, inputs, loop_.after(20s));
+    if (!checked) {
+      log::warning(kConfigLog, "could not validate the parameters; the previous values remain in effect: {}", checked.error().text);
+      co_return std::nullopt;
+    }
     refused_ = *checked;
-  } else {
-    log::warning(kConfigLog, "could not validate the parameters; the previous values remain in effect: {}", checked.error().text);
-    co_return std::nullopt;
   }
+  warnings.insert(warnings.end(), refused_.begin(), refused_.end());
   for (const std::string& warning : warnings) {
     if (std::find(warned_.begin(), warned_.end(), warning) == warned_.end()) log::warning(kConfigLog, "{}", warning);
   }
   warned_ = std::move(warnings);
+  if (unchanged) co_return false;
   inputs_before_check_ = std::move(unchecked);
   if (in_force_.standby_cluster) inputs.standby_cluster = *in_force_.standby_cluster;  // it may have changed during the check
   const bool differs = !(before == inputs);

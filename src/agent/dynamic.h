@@ -52,6 +52,8 @@ class Dynamic {
   [[nodiscard]] const std::vector<std::string>& refused() const { return refused_; }
   // A message for each access rule that cannot be applied.
   [[nodiscard]] const std::vector<std::string>& access_problems() const { return access_problems_; }
+  // Both of these, and a message for each value that the agent omits or replaces.
+  [[nodiscard]] const std::vector<std::string>& warnings() const { return warned_; }
 
  private:
   Task<std::optional<bool>> compute_inputs();  // whether they differ from those before; nullopt: they could not be checked

@@ -29,8 +29,9 @@ constexpr const char* kReadOnlySetting = "default_transaction_read_only";
 
 }  // namespace
 
-Task<Result<SettingsCheck::Verdict>> SettingsCheck::evaluate(pg::FileInputs inputs, std::string scratch) {
-  const BootTime deadline = loop_.after(kTrialTimeout);
+Task<Result<SettingsCheck::Verdict>> SettingsCheck::evaluate(pg::FileInputs inputs, std::string scratch,
+                                                             BootTime deadline) {
+  deadline = std::min(deadline, loop_.after(kTrialTimeout));
   const pg::Layout layout = local_.settings().layout;
   const pg::Install install = local_.install();
   auto rejected = co_await remove_invalid_parameters(loop_, local_, inputs, deadline);
@@ -198,19 +199,19 @@ Task<Result<wire::JsonValue>> SettingsCheck::compare(std::optional<model::Dynami
   co_return wire::JsonValue().set("errors", errors).set("warnings", warnings);
 }
 
-Task<void> SettingsCheck::await_request_turn() {
-  while (loop_.now() < request_until_) co_await loop_.sleep_for(20ms);
+Task<bool> SettingsCheck::await_request_turn(BootTime deadline) {
+  while (loop_.now() < std::min(request_until_, deadline)) co_await loop_.sleep_for(20ms);
+  if (loop_.now() >= deadline) co_return false;
   request_until_ = loop_.after(2 * kTrialTimeout);  // also ends the turn of a request that was cancelled
+  co_return true;
 }
 
-Task<Result<std::optional<pg::SettingFault>>> SettingsCheck::find_current_fault() {
-  if (local_.reading().newcomer.started_elsewhere)
-    co_return fail(Errc::unavailable, "the adopted server has not been restarted yet");
-  co_await await_request_turn();
-  auto verdict = co_await evaluate(local_.server().inputs(), ".trial-request");
+Task<Result<SettingsCheck::Verdict>> SettingsCheck::evaluate_current(BootTime deadline) {
+  const bool ready = co_await await_request_turn(deadline);
+  if (!ready) co_return fail(Errc::timeout, "another check is running");
+  auto verdict = co_await evaluate(local_.server().inputs(), ".trial-request", deadline);
   request_until_ = {};
-  if (!verdict) co_return tl::unexpected(verdict.error());
-  co_return std::move(verdict->fault);
+  co_return verdict;
 }
 
 Task<net::Response> SettingsCheck::answer(const net::Request& request, const net::PeerAddress& peer) {
@@ -226,7 +227,7 @@ Task<net::Response> SettingsCheck::answer(const net::Request& request, const net
     if (!reading) co_return failure(400, reading.error().text);
     proposed = std::move(reading->config);
   }
-  co_await await_request_turn();
+  (void)co_await await_request_turn(BootTime::max());
   auto report = co_await compare(std::move(proposed), request.body);
   request_until_ = {};
   if (!report) co_return failure(503, report.error().text);

@@ -20,12 +20,18 @@ namespace pgdba::agent {
 
 class SettingsCheck {
  public:
+  struct Verdict {
+    std::vector<std::string> rejected;  // a message for each parameter that would be left out
+    std::optional<pg::SettingFault> fault;
+    std::map<std::string, std::string> altered;  // by ALTER SYSTEM
+  };
+
   SettingsCheck(net::Loop& loop, rest::Node& node, LocalPg& local, const ClientAccess& access)
       : loop_(loop), node_(node), local_(local), access_(access) {}
 
   Task<void> poll();  // every few seconds; runs a trial only if one is due
   // Runs a trial of the current settings now.
-  Task<Result<std::optional<pg::SettingFault>>> find_current_fault();
+  Task<Result<Verdict>> evaluate_current(BootTime deadline);
   void describe(wire::PgdbaStatus& status) const;
 
   // POST with a complete dynamic configuration, or without a body for the current one. The answer has the lists
@@ -36,17 +42,12 @@ class SettingsCheck {
   Task<net::Response> answer(const net::Request& request, const net::PeerAddress& peer);
 
  private:
-  struct Verdict {
-    std::vector<std::string> rejected;  // a message for each parameter that would be left out
-    std::optional<pg::SettingFault> fault;
-    std::map<std::string, std::string> altered;  // by ALTER SYSTEM
-  };
-  Task<Result<Verdict>> evaluate(pg::FileInputs inputs, std::string scratch);
+  Task<Result<Verdict>> evaluate(pg::FileInputs inputs, std::string scratch, BootTime deadline = BootTime::max());
   Task<Result<wire::JsonValue>> compare(std::optional<model::DynamicConfig> proposed, std::string json);
   void check_access(const model::DynamicConfig& proposed, const std::string& json, wire::JsonValue& errors,
                     wire::JsonValue& warnings) const;
   void check_replaced_keys(const std::string& json, wire::JsonValue& warnings) const;
-  Task<void> await_request_turn();
+  Task<bool> await_request_turn(BootTime deadline);  // false: timed out
   Task<void> check_current(pg::FileInputs inputs);
 
   net::Loop& loop_;

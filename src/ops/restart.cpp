@@ -376,6 +376,13 @@ Done reload(Context& context, const MembersOptions& options) {
   if (!begun) return tl::unexpected(begun.error());
   auto names = chosen(**begun, options, true);
   if (!names) return tl::unexpected(names.error());
+  if (names->empty()) {
+    // As in patronictl, this is an error only if members were named.
+    if (!options.members.empty())
+      return give_up(Exit::refused, fmt::format("no member to reload: none of the specified members has the role {}", options.role), (*begun)->status_command());
+    context.progress.warn(fmt::format("no member to reload: none has the role {}", options.role));
+    return Exit::done;
+  }
   if (context.progress.dry_run()) {
     context.progress.plan(fmt::format("would reload {}\n", join(*names, ", ")));
     return Exit::done;

@@ -211,6 +211,21 @@ def test_running_server_leads_without_a_restart(site):
     assert ask(f"host={site.folder} port={site.ports['node1']} user=postgres dbname=postgres", "select 1")[0] == "1", "its socket has moved"
 
 
+def test_reload_before_the_first_restart(site):
+    site.initdb("node1", ports.free_ports(1)[0])
+    site.start("node1")
+    agent = site.agent("node1")
+    site.wait_leader("node1")
+    reload = lambda: http(f"http://127.0.0.1:{agent.rest}/reload", "POST", '{"wait_ms": 50000}', seconds=60)
+    code, text = reload()
+    assert code == 200 and "take effect at the first restart" in text, text
+
+    # The agent's open connection survives this rule, and must not count as a confirmation.
+    site.write(os.path.join(site.data("node1"), "pg_hba.conf"), "local all all reject\n")
+    code, text = reload()
+    assert code == 503 and "pg_hba.conf rejects" in text, text
+
+
 def test_stopped_data_leads_and_an_empty_member_clones(site):
     """The empty member made a database of its own and led, and those with the data ended with "system ID mismatch"."""
     site.initdb("node1", ports.free_ports(1)[0])

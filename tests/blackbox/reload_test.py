@@ -1,5 +1,7 @@
 """`pgdba cluster reload` returns when the reload has taken effect, and reports each member where it has not."""
 import contextlib
+import json
+import os
 import pathlib
 import signal
 import subprocess
@@ -7,6 +9,7 @@ import subprocess
 import pytest
 import yaml
 
+from harness.client import ask
 from harness.manual import manual
 from harness.processes import paused
 from harness.servers import as_user
@@ -22,6 +25,14 @@ def with_parameters(**parameters):
     def edit(text):
         settings = yaml.safe_load(text)
         settings["postgresql"].setdefault("parameters", {}).update(parameters)
+        return yaml.safe_dump(settings)
+    return edit
+
+
+def with_ident(lines):
+    def edit(text):
+        settings = yaml.safe_load(text)
+        settings["postgresql"]["pg_ident"] = lines
         return yaml.safe_dump(settings)
     return edit
 
@@ -121,14 +132,17 @@ def test_ignored_changes_of_the_agent_file_are_warnings(cluster):
         settings["etcd3"].update(username="another", password="secret")
         settings["postgresql"]["database"] = "template1"
         settings["postgresql"]["authentication"]["replication"]["username"] = "another"
-        return yaml.safe_dump({**settings, "name": "another", "tagz": {}})
+        settings["restapi"].update(http_extra_headers={"X-Site": "a"}, server_tokens="minimal")
+        settings["log"]["dir"] = node.folder
+        return yaml.safe_dump({**settings, "name": "another", "tagz": {}, "watchdog": {"mode": "required", "device": f"{node.folder}/missing"}})
 
     node = cluster.replicas()[0]
     with edited(node, edit):
         error = reload(cluster, node.name).err
-    for key in ("name", "etcd3", "postgresql.database", "a username in postgresql.authentication"):
+    for key in ("name", "etcd3", "postgresql.database", "a username in postgresql.authentication", "restapi.server_tokens",
+                "restapi.http_extra_headers or https_extra_headers"):
         assert f"warning: {node.name}: {key} changed: this requires a restart" in error, error
-    assert "tagz" in error, error
+    assert "tagz" in error and "postgresql.log moves only after a restart" in error and "/missing is not usable" in error, error
 
 
 def test_files_outside_the_data_directory_are_found(cluster):
@@ -147,11 +161,75 @@ def test_settings_that_a_reload_does_not_apply_are_no_failure(cluster):
         error = reload(cluster, node.name).err
         assert node.sql("select pending_restart from pg_settings where name = 'max_files_per_process'") == ("t",)
     assert f"warning: {node.name}: " in error and "geqo_effort" in error, error
+    assert "a restart of PostgreSQL is required for max_files_per_process" in error, error
+    assert "warning" not in reload(cluster, node.name).err
 
 
-def test_postgres_that_does_not_respond_is_a_timeout(cluster):
+def test_omitted_parameter_is_a_warning(cluster):
+    """It is the only change, so the files of PostgreSQL stay the same."""
     node = cluster.replicas()[0]
-    with edited(node, with_parameters(work_mem="13MB")), paused(node.postmaster().pid):
+    with edited(node, with_parameters(superuser_reserved_connections=5000)):
+        assert f"warning: {node.name}: postgresql.parameters.superuser_reserved_connections" in reload(cluster, node.name).err
+
+
+def test_parameter_that_alter_system_overrides_is_a_warning(cluster):
+    node = cluster.replicas()[0]
+    with edited(node, with_parameters(work_mem="14MB")), edited(node, lambda text: f"{text}work_mem = '15MB'\n", "data/postgresql.auto.conf"):
+        assert "work_mem has no effect, because ALTER SYSTEM overrides it" in reload(cluster, node.name).err
+        assert node.sql("show work_mem") == ("15MB",)
+
+
+def test_empty_ident_list_removes_only_the_mappings_that_pgdba_wrote(cluster):
+    node = cluster.replicas()[0]
+    ident = pathlib.Path(node.data, "pg_ident.conf")
+    with edited(node, with_ident(["staff ann app"])):
+        reload(cluster, node.name)
+    assert "its previous mappings still apply" in reload(cluster, node.name).err and "staff" in ident.read_text()
+    with edited(node, with_ident([])):
+        assert "warning" not in reload(cluster, node.name).err and "staff" not in ident.read_text()
+        with edited(node, lambda text: f"{text}manual bob app\n", "data/pg_ident.conf"):
+            assert "mappings that pgdba did not write" in reload(cluster, node.name).err and "manual" in ident.read_text()
+
+
+def test_selection_without_a_member_is_refused(cluster):
+    assert "no member to reload" in reload(cluster, cluster.replicas()[0].name, "--role", "primary", code=3).err
+    assert "warning: no member to reload" in reload(cluster, "--role", "standby-leader").err
+
+
+def test_malformed_wait_ms_is_rejected(cluster):
+    node = cluster.replicas()[0]
+    for value in ("1e4", "5000.5", '"5000"', "-1", "5000,"):
+        assert node.rest("/reload", "POST", f'{{"wait_ms": {value}}}')[0] == 400, value
+    assert node.rest("/reload", "POST", '{"wait_ms": -1}', login=False)[0] == 401
+
+
+def test_error_is_detected_while_the_database_rejects_connections(cluster):
+    node = cluster.primary()
+    template = cluster.endpoints.conninfo([node.port], name="test") + " dbname=template1"
+    with edited(node, lambda text: f"{text}work_mem = = 1\n", "data/postgresql.base.conf"):
+        ask(template, "alter database postgres allow_connections false")
+        try:
+            assert "syntax error" in reload(cluster, node.name, code=1).err
+        finally:
+            ask(template, "alter database postgres allow_connections true")
+
+
+def test_trial_start_ends_at_the_timeout(cluster):
+    """Only the trial loads the library, and opening the FIFO blocks it."""
+    node = cluster.replicas()[0]
+    fifo = pathlib.Path(node.folder, "blocked.so")
+    os.mkfifo(fifo, 0o666)
+    with edited(node, lambda text: f"{text}shared_preload_libraries = '{fifo}'\n", "data/postgresql.base.conf"):
+        assert node.rest("/reload", "POST", {"wait_ms": 1000}, seconds=60)[0] == 504
+    fifo.unlink()
+
+
+@pytest.mark.parametrize("edit, name", [(with_parameters(work_mem="13MB"), "patroni.yml"),
+                                        (lambda text: f"{text}geqo_effort = 7\n", "data/postgresql.base.conf")],
+                         ids=["parameters", "included file"])
+def test_postgres_that_does_not_respond_is_a_timeout(cluster, edit, name):
+    node = cluster.replicas()[0]
+    with edited(node, edit, name), paused(node.postmaster().pid):
         assert f"{node.name} did not confirm the reload within 1 s" in reload(cluster, node.name, "--timeout", 1, code=4).err
 
 
@@ -167,13 +245,21 @@ def test_agent_that_exits_before_it_confirms_is_a_failure(cluster):
     assert command.returncode == 5 and f"{node.name} did not confirm the reload" in error, error
 
 
-def test_stopped_postgres_is_a_warning(cluster):
+def test_stopped_or_manually_started_postgres_is_a_warning(cluster):
     node = cluster.replicas()[0]
+    pg_ctl = pathlib.Path(node.postmaster().arguments[0]).with_name("pg_ctl")
     with maintenance_mode(cluster):
         node.postmaster().send(signal.SIGINT)
         wait_until("PostgreSQL has stopped", 60, lambda: node.postmaster() is None)
         error = reload(cluster, node.name).err
-    assert f"{node.name}: reloaded the agent\n" in error and f"warning: {node.name}: PostgreSQL was not reloaded" in error, error
+        assert f"{node.name}: reloaded the agent\n" in error and f"warning: {node.name}: PostgreSQL was not reloaded" in error, error
+        subprocess.run([pg_ctl, "start", "-w", "-D", node.data, "-l", f"{node.folder}/manual.log"], cwd="/", check=True, capture_output=True,
+                       **as_user(pathlib.Path(node.data).owner()))
+        manual_pid = node.postmaster().pid
+        wait_until("the agent reports the server", 60, lambda: json.loads(node.rest("/patroni")[1])["state"] == "running")
+        error = reload(cluster, node.name).err
+        assert f"{node.name}: reloaded the agent\n" in error and f"warning: {node.name}: PostgreSQL was started outside pgdba" in error, error
+    wait_until("the agent has restarted the server", 60, lambda: '"streaming"' in node.rest("/patroni")[1] and node.postmaster().pid != manual_pid)
 
 
 def test_unreachable_member_is_a_partial_success(cluster):

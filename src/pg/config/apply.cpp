@@ -100,6 +100,7 @@ Task<Result<void>> Server::confirm_reload(std::string generation, BootTime deadl
     auto seen = co_await query("SELECT current_setting('pgdba.config_generation', true)", {}, deadline);
     if (!seen && (!kept || seen.error().code == Errc::timeout)) co_return tl::unexpected(std::move(seen.error()).context("while confirming a reload"));
     if (seen && seen->text(0, 0).value_or("") == generation) break;
+    if (seen && !seen->text(0, 0)) co_return fail(Errc::conflict, "PostgreSQL was started outside pgdba and does not read pgdba.ha.conf");
     if (seen && loop_.now() + 5ms >= deadline) co_return tl::unexpected(co_await why_not_loaded());
     if (!seen || loop_.now() >= patience) {
       db_.reset();

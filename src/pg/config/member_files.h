@@ -2,6 +2,7 @@
 #pragma once
 
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "base/error.h"
@@ -21,5 +22,9 @@ Result<std::vector<std::string>> prepare_included_files(const Settings& settings
 // The text of pg_ident.conf for a role without configured lines. While only other roles have lines, the original is
 // stored in pg_ident.base.conf. Call it before each write of pg_ident.conf. Blocking.
 Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& inputs);
+
+// The only line of FileInputs::pg_ident for `pg_ident: []`. It is never written: write_files() treats the list as not
+// configured, but removes the mappings that pgdba wrote.
+inline constexpr std::string_view kEmptyIdentList = "# postgresql.pg_ident is empty";
 
 }  // namespace pgdba::pg

@@ -1,6 +1,8 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <algorithm>
+
 #include "base/text.h"
 #include "net/log.h"
 #include "net/process.h"
@@ -53,6 +55,19 @@ Result<std::vector<std::string>> first_hba(const Layout& layout) {
   return split(*text, '\n');
 }
 
+// pg_ident.conf without configured lines. As in Patroni, deleting the key keeps the file: its mappings may have come
+// with a clone of another member.
+std::string remaining_ident(const std::string& text, bool empty_list, std::vector<std::string>& warnings) {
+  const bool ours = is_our_conf(text);
+  if (ours && empty_list) return {};
+  const auto is_mapping = [](const std::string& line) { return !setting_name(line).empty(); };
+  if ((ours || empty_list) && std::ranges::any_of(split(with_agent_map(text, "", ""), '\n'), is_mapping)) {
+    warnings.emplace_back(ours ? "postgresql.pg_ident is not set, but its previous mappings still apply; set it to [] to remove them"
+                               : "postgresql.pg_ident is empty, but pg_ident.conf has mappings that pgdba did not write, which still apply");
+  }
+  return text;
+}
+
 }  // namespace
 
 Result<bool> clean_auto_conf(const Layout& layout) {
@@ -79,6 +94,7 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   const bool found = !os::target_exists(layout.base_conf()) && !os::target_exists(layout.initdb_mark()) && !os::target_exists(layout.unusable_mark());
   const auto problems = prepare_included_files(settings, inputs);
   if (!problems) return tl::unexpected(problems.error());
+  const bool empty_ident_list = std::erase(inputs.pg_ident, kEmptyIdentList) > 0;
   const auto ident = unconfigured_ident(layout, inputs);
   const bool keeps_hba = inputs.pg_hba.empty();  // at least for the roles without a list
   inputs = inputs_for_role(std::move(inputs), role_of_config(config));
@@ -93,7 +109,7 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   if (!marks) return tl::unexpected(marks.error());
   inputs.timeline_marks = std::move(*marks);
   RenderedFiles files = render(settings, inputs, config, install, peer_user);
-  if (files.pg_ident.empty()) files.pg_ident = *ident;
+  if (files.pg_ident.empty()) files.pg_ident = remaining_ident(*ident, empty_ident_list, files.warnings);
   files.pg_ident = with_agent_map(files.pg_ident, peer_user, settings.superuser.user);
   Written out;
   out.needs_agent_role = files.needs_agent_role;
