@@ -65,7 +65,7 @@ std::optional<bool> Session::transaction_statement(std::string_view sql, bool si
     status_ = 'T';
     wire::append_command_complete(out_, "BEGIN");
     if (sql == pool::kFailedBlock) error("ERROR", "22P02", "invalid input syntax");
-  } else if (sql == pool::kNoIdleTimeout) {
+  } else if (sql.starts_with(pool::kSetIdleTimeout)) {
     wire::append_command_complete(out_, "SET");
   } else if (sql.starts_with(pool::kCatalogComment)) {
     read_catalog(sql);

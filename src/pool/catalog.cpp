@@ -17,9 +17,12 @@ VersionKey name_key(VersionKey key) {
 }  // namespace
 
 bool Catalog::predates(const Reach& reach, int64_t time) const {
+  const auto is_older = [&](VersionKey key, bool may_be_new) {
+    const auto found = changes_.find(key);
+    return found == changes_.end() || found->second.at <= time || (may_be_new && found->second.is_first);
+  };
   return known() && unchanged_since_ <= time && std::ranges::all_of(reach.basis, [&](const auto& each) {
-           const auto found = changed_at_.find(each.first);
-           return found == changed_at_.end() || found->second <= time;
+           return is_older(each.first, false) && is_older(identity_key(each.first), true);
          });
 }
 
@@ -37,11 +40,12 @@ void Catalog::replace_versions(Versions versions, int64_t now) {
   for (const auto& [key, version] : versions_.by_key) {
     if (!versions.by_key.contains(key)) changed.push_back(key);
   }
-  if (!known() || changed_at_.size() + changed.size() > kMostChanges) {
-    changed_at_.clear();
+  if (!known() || changes_.size() + changed.size() > kMostChanges) {
+    changes_.clear();
     unchanged_since_ = now;
   } else {
-    for (const VersionKey key : changed) changed_at_[key] = now;
+    for (const VersionKey key : changed)
+      changes_.insert_or_assign(key, Change{now, versions_.of(key) == 0 && !changes_.contains(key)});
   }
   versions_ = std::move(versions);
   ++generation_;

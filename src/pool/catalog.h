@@ -35,7 +35,7 @@ class Catalog {
   [[nodiscard]] int64_t confirmed_at() const { return confirmed_at_; }
   [[nodiscard]] uint64_t generation() const { return generation_; }  // grows when the versions change
   [[nodiscard]] const Versions& versions() const { return versions_; }
-  // True if these keys had their versions at that time already.
+  // True if these keys had their versions at that time already, and no table of their names has been replaced since.
   [[nodiscard]] bool predates(const Reach& reach, int64_t time) const;
 
   // The result of a query that was sent at `sent_at`, when ddl_count() was `ddl`.
@@ -65,8 +65,12 @@ class Catalog {
   uint64_t seen_ddl_ = 0, generation_ = 0;
   int64_t confirmed_at_ = 0;
   Versions versions_;
-  int64_t unchanged_since_ = 0;  // for keys that are not in changed_at_
-  std::unordered_map<VersionKey, int64_t> changed_at_;
+  int64_t unchanged_since_ = 0;  // for keys that are not in changes_
+  struct Change {
+    int64_t at = 0;
+    bool is_first = false;  // the key had never been seen before
+  };
+  std::unordered_map<VersionKey, Change> changes_;
   Definitions definitions_;
   std::unordered_map<VersionKey, SummaryRef> summaries_;
 };

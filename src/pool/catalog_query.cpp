@@ -20,7 +20,8 @@ constexpr std::string_view kCatalogSettings =
     "SET LOCAL standard_conforming_strings=on;SET LOCAL client_min_messages=error;";
 
 // One row for each catalog row that belongs to a name n:
-//   w: it applies only to writes;  x, i: the transaction that wrote it, and what it refers to;
+//   w: it applies only to writes; null: it identifies a table, whose row type changes with its name;
+//    x, i: the transaction that wrote it, and what it refers to;
 //   a, b: expression trees;  p: a function;  r: a relation that is used in the same way;  y: a type.
 // User-defined objects have OIDs from 16384. 1247 and 1259 are pg_type and pg_class. The triggers 1646 to 1653, without
 // 1648 and 1649, carry out the actions of foreign keys. Languages up to 13 are "internal" and "c".
@@ -41,6 +42,8 @@ SELECT c.relname n,w,x,i,a,b,p,r,y FROM pg_class c JOIN(
  )d ON t=c.oid AND k WHERE c.oid>=16384 AND relpersistence<>'t' AND(w OR relkind<>'m')
 UNION ALL SELECT relname,relkind<>'f','0',oid,NULL,NULL,0,0,0 FROM pg_class
  WHERE oid>=16384 AND relpersistence<>'t' AND relkind IN('r','p','v','f','c')
+UNION ALL SELECT typname,NULL,xmin,oid,NULL,NULL,0,0,0 FROM pg_type t
+ WHERE typrelid>=16384 AND typnamespace NOT IN(SELECT oid FROM pg_namespace WHERE starts_with(nspname,'pg_temp_'))
 UNION ALL SELECT c.relname,h.relkind='r',e.xmin,inhrelid,NULL,NULL,0,inhrelid,0 FROM pg_inherits e
  JOIN pg_class c ON c.oid=inhparent JOIN pg_class h ON h.oid=inhrelid AND h.relkind IN('r','p','f') AND h.relpersistence<>'t'
 UNION ALL SELECT proname,false,xmin,oid,proargdefaults,NULL,0,0,0 FROM pg_proc WHERE oid>=16384
@@ -170,7 +173,8 @@ void CatalogQuery::read_row(std::string_view body) {
   const std::optional<int64_t> version = parse_int(value);
   if (!version) return fail();
   if ((*row)[0]) {
-    versions.by_key[version_key(name, use)] = *version == 0 ? 1 : *version;
+    const VersionKey key = version_key(name, use);
+    versions.by_key[(*row)[1] ? key : identity_key(key)] = *version == 0 ? 1 : *version;
     return;
   }
   versions.total = *version;

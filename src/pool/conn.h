@@ -401,6 +401,7 @@ struct Pool {
   PoolAccess access;
   KnownDefaults defaults;
   ConfiguredDateStyle date_style;
+  std::string idle_timeout;  // the default of idle_in_transaction_session_timeout at the last login; empty: not known
   Readers readers;
   std::vector<uint32_t> followed_draws;  // statements behind which clients have called lastval() or currval()
   bool has_used_temp_tables = false;

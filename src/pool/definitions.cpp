@@ -9,6 +9,10 @@ VersionKey version_key(std::string_view name, Use use) {
   return (static_cast<VersionKey>(std::hash<std::string_view>{}(name)) << 1U) | static_cast<VersionKey>(use);
 }
 
+VersionKey identity_key(VersionKey key) {
+  return ~(key | 1U);
+}
+
 int64_t Versions::of(VersionKey key) const {
   const auto found = by_key.find(key);
   return found == by_key.end() ? 0 : found->second;

@@ -26,6 +26,9 @@ using Definitions = std::unordered_map<std::string, Definition>;
 using VersionKey = uint64_t;
 VersionKey version_key(std::string_view name, Use use);
 
+// For the key of a use: the one that changes when a table of that name is renamed or replaced.
+VersionKey identity_key(VersionKey key);
+
 // Checksums of the catalog rows. A name that has no key runs no user-defined code.
 struct Versions {
   int64_t total = 0;

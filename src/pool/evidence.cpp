@@ -27,6 +27,14 @@ void read_prepared(Source& source, std::string_view body, sql::Quoting quoting, 
   read_statement(source, body.substr(0, end), quoting, utf8);
 }
 
+// A table that has been replaced may have been a view in between. A new one is no reason for doubt.
+void add_identities(Reach& reach, const Versions& versions) {
+  for (size_t i = reach.basis.size(); i-- > 0;) {
+    const VersionKey key = identity_key(reach.basis[i].first);
+    if (const int64_t version = versions.of(key); version != 0) reach.basis.emplace_back(key, version);
+  }
+}
+
 }  // namespace
 
 Source source_of(std::string_view requests, const StatementNames& names, sql::Quoting quoting, bool utf8) {
@@ -83,6 +91,7 @@ void Evidence::next_query() {
   else if (provable && !reach_.behavior.may_write() && !reach_.behavior.unverifiable &&
            catalog->predates(reach_, subject_.began_at))
     unsent_ = CatalogQuery::for_versions(catalog->versions().total);
+  if (unsent_ && unsent_->reads_versions()) add_identities(reach_, catalog->versions());
   query_ = unsent_;
 }
 

@@ -44,7 +44,7 @@ class Evidence {
 
   Subject subject_;
   Definitions definitions_;
-  Reach reach_;
+  Reach reach_;  // with the identities of its tables once it is complete
   std::optional<CatalogQuery> query_, unsent_;
   int queries_ = 0;
   uint32_t kinds_ = 0;

@@ -155,9 +155,12 @@ void FunctionCalls::command_completed(Server& server, std::string_view tag) cons
 void FunctionCalls::transaction_ends(Server& server) const {
   if (std::exchange(server.left.defines, false)) note_ddl(server);
   Traces& traces = server.left.traces;
-  if ((traces.kinds & trace::call) == 0 || server.left.unchecked.ddl_count == server.catalog->ddl_count()) return;
+  if ((traces.kinds & trace::call) == 0) return;
+  const uint64_t ddl_count = server.catalog->ddl_count();
+  if (std::exchange(server.left.unchecked.ddl_count, ddl_count) == ddl_count) return;
+  // SessionSettings::restore_startup() causes another ReadyForQuery, and must not run again for it.
+  if ((traces.kinds & trace::function) == 0 && server.pool->access.setting_functions) server.left.undone = true;
   check_everything(traces);
-  if (server.pool->access.setting_functions) server.left.undone = true;
 }
 
 }  // namespace pgdba::pool

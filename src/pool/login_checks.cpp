@@ -226,6 +226,7 @@ void LoginChecks::retire_outdated(Pool& pool, const std::string& fingerprint) {
 
 void LoginChecks::answered(Server& server) {
   const std::unique_ptr<LoginQuery> query = std::move(server.login_query);
+  if (query->answered()) server.pool->idle_timeout = query->idle_timeout;
   if (server.login) return probe_answered(server, *query);
   Pool& pool = *server.pool;
   std::optional<LoginRefusal> refusal = query->answered() ? query->refusal() : std::nullopt;

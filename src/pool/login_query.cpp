@@ -61,6 +61,7 @@ std::string LoginQuery::sql() const {
            ",pg_catalog.current_database()::pg_catalog.text,'connect')," + std::string(kSettingFunctions) + ",NULL;";
   }
   return "SET LOCAL statement_timeout=0;SET LOCAL jit=off;"
+         "SET LOCAL idle_in_transaction_session_timeout TO DEFAULT;SHOW idle_in_transaction_session_timeout;"
          "SELECT r.oid,r.rolcanlogin,r.rolsuper,r.rolconnlimit,d.datallowconn,d.datconnlimit,"
          "pg_catalog.has_database_privilege(r.oid,d.oid,'connect')," +
          std::string(kSettingFunctions) + ',' + hex_expression(std::string(kDefaults)) +
@@ -82,7 +83,8 @@ std::string LoginQuery::start_sql() const {
 void LoginQuery::read_row(std::string_view body) {
   const auto row = wire::parse_data_row(body);
   if (!row) return;
-  if (row->size() == 1) shown_.emplace_back((*row)[0].value_or(""));
+  if (row->size() == 1 && !rows_.empty()) shown_.emplace_back((*row)[0].value_or(""));
+  if (row->size() == 1 && rows_.empty() && access_ == CatalogAccess::tables) idle_timeout = (*row)[0].value_or("");
   if (row->size() == 3) {
     for (const wire::Value& value : *row) defaults_.emplace_back(value.value_or(""));
   }

@@ -81,6 +81,7 @@ class LoginQuery {
   void read_start(SessionStart& start) const;
 
   std::string error_state, error_message;  // empty: there was no error
+  std::string idle_timeout;                // as in Pool
   Parameters wanted;                       // the settings that are applied behind it
 
  private:

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/text.h"
 #include "pool/core.h"
 #include "pool/recovery.h"
 #include "wire/pg_build.h"
@@ -24,6 +25,24 @@ bool has_several_statements(std::string_view body) {
   return body.find(';') < body.find_last_not_of(std::string_view("; \n\r\t\0", 6));
 }
 
+// Less than ten seconds, in PostgreSQL's units.
+bool is_brief(std::string_view timeout) {
+  const size_t digits = std::min(timeout.find_first_not_of("0123456789"), timeout.size());
+  const std::string_view unit = trim(timeout.substr(digits));
+  return unit == "s" ? digits <= 1 : (unit.empty() || unit == "ms") ? digits <= 4 : unit == "us" || unit[0] == '.';
+}
+
+// PostgreSQL would count the pooler's round trip, and the time in which a slow client reads the end of a result.
+// Without results a limit remains, so that the locks are released if the pooler vanishes. Empty: the session's value
+// applies.
+std::string_view idle_timeout_for(const Client& client, std::string_view text, bool plain_write) {
+  const std::string* own = find_setting(client.session.parameters->own, "idle_in_transaction_session_timeout");
+  const std::string& timeout = own != nullptr ? *own : client.pool->idle_timeout;
+  if (timeout == "0" || mentions(text, "idle_in_transaction") || mentions(text, "pg_settings")) return {};
+  if (!plain_write || client.backlog || mentions(text, "returning") || has_several_statements(text)) return "0";
+  return !timeout.empty() && is_brief(timeout) ? "10000" : "";
+}
+
 // The Query that follows would destroy the unnamed statement anyway.
 void append_unnamed(Server& server, std::string& messages, std::string_view sql) {
   wire::append_parse(messages, "", sql, {});
@@ -37,16 +56,14 @@ void append_unnamed(Server& server, std::string& messages, std::string_view sql)
 
 }  // namespace
 
-// The timeout remains for a statement without results, so that PostgreSQL releases its locks if the pooler vanishes.
 void QueryBlock::open(Client& client, Walk& walk, Effect effect) {
   Server& server = *client.server;
   GuardedTransaction& guard = server.guard;
   const bool writes = effect.access == Access::write;
   std::string messages;
   append_unnamed(server, messages, "BEGIN");
-  if ((!writes || client.backlog || mentions(walk.body(), "returning") || has_several_statements(walk.body())) &&
-      !mentions(walk.body(), "idle_in_transaction") && !mentions(walk.body(), "pg_settings"))
-    append_unnamed(server, messages, kNoIdleTimeout);
+  if (const std::string_view timeout = idle_timeout_for(client, walk.body(), writes); !timeout.empty())
+    append_unnamed(server, messages, std::string(kSetIdleTimeout).append(timeout));
   if (writes) append_unnamed(server, messages, kAssignId);
   core_.pass_before(walk);
   core_.batch_.own(messages);

@@ -11,8 +11,7 @@ namespace pgdba::pool {
 
 class Core;
 
-// PostgreSQL would count the time in which a slow client reads the end of a result.
-inline constexpr std::string_view kNoIdleTimeout = "SET LOCAL idle_in_transaction_session_timeout=0";
+inline constexpr std::string_view kSetIdleTimeout = "SET LOCAL idle_in_transaction_session_timeout=";
 
 class QueryBlock {
  public:

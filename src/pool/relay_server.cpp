@@ -328,6 +328,7 @@ void Core::on_error(Server& server, std::string_view body, bool expected) {
     server.parting.said_goodbye = true;
     note_loss(*server.pool);  // its client may be back before the connection's end is here
   }
+  if (fields->sqlstate == "25P03") server.pool->idle_timeout.clear();  // a reload has changed it
   // A primary that turns out to be read-only is none: it is not lent again.
   if (fields->sqlstate == "25006" && expects_primary(*server.pool)) {
     server.close_when_free = true;

@@ -219,7 +219,7 @@ void Core::logged_in(Server& server) {
 void Core::verify(Server& server) {
   const bool takes_sql = !(server.replication && server.client->physical) && ServerKind::is_postgresql(*server.pool);
   const std::string question = takes_sql ? directory_.verify_query(*server.pool) : std::string();
-  server.login->checked = !server.replication && (!question.empty() || checks_logins(*server.pool));
+  server.login->checked = !server.replication && !question.empty();
   if (!question.empty()) return start_chore(server, Chore::verify, question);
   if (expects_primary(*server.pool) && settings_.rules.verify_first) {
     for (const auto& [name, value] : server.login->welcome) {
@@ -233,6 +233,7 @@ void Core::verify(Server& server) {
 
 // A login costs the new primary more than the first commit does, so one that has succeeded waits for the promotion.
 void Core::verify_answered(Server& server) {
+  server.login->checked = false;
   if (!is_for_readers(*server.pool)) server.starts = starts_of(server.arrival.row);
   std::string why = directory_.judge(server, std::exchange(server.arrival.row, {}));
   if (server.arrival.ahead) return trade_servers(*server.pool);  // it has only been asked so that its next answer is quick
@@ -255,7 +256,8 @@ void Core::accepted(Server& server) {
   pool.times.crowded_at = 0;
   server.reported = server.login->welcome;
   server.utf8 = std::ranges::count(server.reported, std::pair<std::string, std::string>("server_encoding", "UTF8")) != 0;
-  if (checks_logins(pool)) return login_checks_.probe(server);
+  server.login->checked = checks_logins(pool);
+  if (server.login->checked) return login_checks_.probe(server);
   probe_done(server);
 }
 

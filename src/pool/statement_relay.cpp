@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/text.h"
 #include "pool/core.h"
 #include "pool/relay_text.h"
 #include "pool/statement_messages.h"
@@ -165,7 +166,11 @@ bool StatementRelay::settings_unknown(const Server& server, const Statement& sta
 
 // Behind a client's Parse.
 void StatementRelay::describe_parsed(Server& server, const Statement& statement, std::string_view name) {
-  if (refreshes(server) && settings_unknown(server, statement) && server.pool->access.setting_functions) {
+  // Behind our query, a procedure could not commit.
+  const bool must_be_first = statement.effect.control == Control::standalone && server.transaction.status() == 'I' &&
+                             iequals(trim(statement.text()).substr(0, 4), "call");
+  if (refreshes(server) && settings_unknown(server, statement) && server.pool->access.setting_functions &&
+      !must_be_first) {
     std::string sql, messages;
     for (const std::string_view setting : kParserSettings)
       sql += (sql.empty() ? "SELECT pg_catalog.current_setting(" : ",pg_catalog.current_setting(") +
@@ -267,8 +272,9 @@ Step StatementRelay::parse_unnamed(Client& client, std::string_view message, siz
     kept->complete = false;
     kept->traces = traces_of(text, true);
   } else if (suspicious || (tracked && next != wire::frontend::bind)) {
-    kept = make_unnamed(message.substr(wire::kHeadSize + 1),
-                        core_.parameters_.parser_settings(*client.session.parameters), quoting_of(core_.parameters_, server));
+    kept =
+        make_unnamed(message.substr(wire::kHeadSize + 1), core_.parameters_.parser_settings(*client.session.parameters),
+                     quoting_of(core_.parameters_, server));
   }
   const std::string_view other = cut || !client.rewrite ? "" : deallocate(client, text);
   if (kept) core_.sequences_.discard_before(server, kept->traces);
@@ -310,9 +316,9 @@ Step StatementRelay::rewrite_parse(Client& client, std::string_view message, siz
   if (server.requests.skipping()) return Step::taken;  // PostgreSQL would not look at it either
   ++server.pool->stats.client_parses;
   if (!client.session.statements) client.session.statements = std::make_unique<ClientStatements>();
-  const StatementRef statement =
-      statements_.intern(message.substr(wire::kHeadSize + parsed->name.size() + 1), scope_of(client),
-                         core_.parameters_.parser_settings(*client.session.parameters), quoting_of(core_.parameters_, server));
+  const StatementRef statement = statements_.intern(
+      message.substr(wire::kHeadSize + parsed->name.size() + 1), scope_of(client),
+      core_.parameters_.parser_settings(*client.session.parameters), quoting_of(core_.parameters_, server));
   if (client.session.tracking != Tracking::off) core_.sequences_.discard_before(server, statement->traces);
   const bool duplicate = client.session.statements->find(parsed->name) != nullptr;
   hand_over_statements(client, statement->traces);  // which can include the statement of that name

@@ -280,7 +280,7 @@ def test_a_connection_that_ran_a_redefined_function_unchecked_is_closed(postgres
             return not measure(relay, caller, {call: query(call)}).checks
 
         wait_until("an unchecked call of the new definition", 60, call_after_ddl)
-        wait_until("the lock is released, without any further request", 30, lambda: not postgres.sql("select from pg_locks where locktype = 'advisory'"))
+        wait_until("the lock is released, without any further request", 30, lambda: not postgres.sql("select 1 from pg_locks where locktype = 'advisory'"))
         assert not has(other, "lock") and caller.value("select 1") == "1"
 
 

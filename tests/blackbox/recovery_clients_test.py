@@ -204,13 +204,13 @@ def test_a_slow_reader_in_autocommit_is_not_idle_in_a_transaction(direct, connec
 def test_idle_in_transaction_session_timeout_applies_only_to_the_blocks_of_the_client(lossy, direct, connect):
     """The round trip between the pooler and the server takes longer than the timeout."""
     client = connect(idle_in_transaction_session_timeout="50ms")
-    sql = "insert into writes values (current_setting('idle_in_transaction_session_timeout'))"
     lossy.relay.delay = 0.06
     try:
-        assert [answer_of(client, form(sql)) for form in (query, extended)] == ["success", "success"]
+        assert [answer_of(client, form(WRITE)) for form in (query, extended)] == ["success", "success"]
     finally:
         lossy.relay.delay = 0
-    assert stored(direct) == ["50ms", "50ms"]
+    assert len(stored(direct)) == 2
+    assert client.value("show idle_in_transaction_session_timeout") == "50ms"
     client.sql(f"begin; {WRITE}")
     with pytest.raises(Failed, match="25P03"):
         client.until("Z")

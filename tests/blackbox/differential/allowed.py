@@ -33,6 +33,10 @@ ALLOWED = {
         "setting such as `DateStyle` since its Parse, the statement's constants can follow either value. A statement can see a new temporary "
         "table sooner. Once SQL has named a driver's statement, `EXECUTE` can return changed columns instead of error 0A000. If its table no "
         "longer exists, the error comes as soon as SQL names it.",
+    "hidden-block":
+        "With transaction recovery, an autocommit write runs in a transaction block of the pooler. It can see a later `statement_timestamp()`, "
+        "another `current_query()` in deferred triggers, an assigned transaction ID and another `idle_in_transaction_session_timeout`. It "
+        "commits only when the pooler has received its results.",
     "extra-errors":
         "An unnamed statement that was bound together with its Parse does not exist in the next transaction. In a failed transaction, any use of"
         " a prepared statement can return 25P02. A Bind with the wrong number of parameters can return another error. Whether `SET temp_buffers`"

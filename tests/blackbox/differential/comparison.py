@@ -71,8 +71,6 @@ def compare_events(direct, pooled):
 
 
 def difference_of_reports(direct, pooled):
-    if sorted(direct) == sorted(pooled):
-        return "different order of ParameterStatus messages"
     if sorted(each[1:] for each in direct) == sorted(each[1:] for each in pooled):
         return "different position of a ParameterStatus message"
     return "additional ParameterStatus messages" if len(pooled) > len(direct) else "different ParameterStatus messages"
@@ -86,7 +84,7 @@ def compare(direct, pooled):
         names = sorted(name for name in direct.parameters | pooled.parameters if direct.parameters.get(name) != pooled.parameters.get(name))
         shown = (tuple(f"ParameterStatus {name} = {answer.parameters.get(name)!r}" for name in names) for answer in (direct, pooled))
         return Difference(f"different ParameterStatus {names[0]}", *shown)
-    if direct.reports != pooled.reports:
+    if sorted(direct.reports) != sorted(pooled.reports):  # adjacent ones have no defined order
         shown = (tuple(f"ParameterStatus {name} = {value!r} after {count} messages" for count, name, value in answer.reports) for answer in (direct, pooled))
         return Difference(difference_of_reports(direct.reports, pooled.reports), *shown)
     if direct.notifications != pooled.notifications:

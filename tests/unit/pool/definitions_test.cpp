@@ -31,7 +31,7 @@ Versions versions_of(std::initializer_list<std::pair<std::string_view, int64_t>>
 }
 
 Definitions function(const std::string& name, std::string_view body) {
-  return {{name, Definition{.read = source_of_body(body)}}};
+  return {{name, Definition{source_of_body(body), {}}}};
 }
 
 TEST(PoolBehavior, finds_commands_behind_the_keywords_of_plpgsql) {

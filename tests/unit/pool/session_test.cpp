@@ -194,8 +194,10 @@ TEST(PoolSession, is_the_clients_own) {
        a: Q(select take(7))
        > 1: Q(select take(7))
        1: D(a1) C(SELECT 1) Z(I)
-       > 1: ask(settings,temporary,channel,cursor,lock,prepared)
+       > 1: catalog
        > a: D(a1) C(SELECT 1) Z(I)
+       1: E(42501,permission denied) Z(I)
+       > 1: ask(settings,temporary,channel,cursor,lock,prepared)
        1: has(l) C(SELECT 1) Z(I)
        tick 1
        a: Q(select 1)

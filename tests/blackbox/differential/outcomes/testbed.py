@@ -61,6 +61,11 @@ class Lane:
         if case.changing and (phase == 0 or case.states[phase] != case.states[phase - 1]):
             self.administrator.sql(schema.DEFINITIONS[case.changing][case.states[phase]])
 
+    def show_definitions(self, port):
+        """The pooler cannot notice an object that is created and dropped between two of its catalog queries. DDL causes such a query."""
+        with wire.Wire(port, schema.ROLE, self.database, seconds=SECONDS) as connection:
+            connection.sql("alter role current_user reset work_mem")
+
     def interfere(self, case):
         if case.rival:
             self.administrator.sql("update requests set taken = true")
@@ -111,6 +116,8 @@ class Lane:
         if verdict.kind:
             return dataclasses.replace(verdict, kind=f"without a cut, {verdict.kind}")
         self.define(case, 1)
+        if schema.DROPPED in case.states or case.changing == "relation":
+            self.show_definitions(port)
         actions = (lambda: self.interfere(case), lambda: None)
         cuts = [Cut(cut.direction, cut.kinds, int(cut.position * sum(counts_for(cut, *each) for each in messages)), cut.manner, action)
                 for cut, action in zip(case.cuts, actions)]
