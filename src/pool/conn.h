@@ -19,6 +19,7 @@
 #include "pool/guarded_transaction.h"
 #include "pool/host.h"
 #include "pool/login_query.h"
+#include "pool/parameter_reports.h"
 #include "pool/parameters.h"
 #include "pool/requests.h"
 #include "pool/session.h"
@@ -177,6 +178,7 @@ struct OwnQueries {
   std::string refusal;     // of the preface
   std::unique_ptr<Insertions> insertions;  // into the running Query
   PortalResets portal_resets;
+  ParameterReports reports;
   bool restoring = false;  // the hidden Query sets that again, and its ReadyForQuery is the client's
 };
 

@@ -68,7 +68,6 @@ struct GuardedTransaction : TransactionProgress {
   Parameters parameters_before;  // null: no ParameterStatus has changed them
   std::string withheld;          // responses that the client has not received
   std::string last_tag;          // the CommandComplete that follows the commit of a simple query
-  std::vector<Setting> reported;  // the earlier values of parameters that have changed in the pooler's block
   std::string deferred;          // internal requests that wait for the end of the client's current message
 };
 

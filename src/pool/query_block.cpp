@@ -69,7 +69,6 @@ void QueryBlock::open(Client& client, Walk& walk, Effect effect) {
   core_.batch_.own(messages);
   if (!writes && !effect.copies) defer_query(server, CommitGuard::id_query(server));
   guard.id_checked = false;
-  guard.reported.clear();
   guard.block_step = BlockStep::statement;
   guard.barrier = Barrier::closed;
   guard.query_prefixed = guard.complex = true;
@@ -91,41 +90,13 @@ void QueryBlock::send_tag(Server& server, Walk& walk) {
   if (core_.batch_.full()) core_.send_batch(*server.client);
 }
 
-void QueryBlock::note_parameter(Server& server, std::string_view body) {
-  const auto status = wire::parse_parameter_status(body);
-  if (!status) return;
-  auto known = std::ranges::find_if(server.reported, [&](const auto& each) { return each.first == status->name; });
-  if (known == server.reported.end()) known = server.reported.emplace(known, status->name, std::string(1, '\0'));
-  if (find_setting(server.guard.reported, known->first) == nullptr)
-    server.guard.reported.push_back({known->first, known->second});
-  core_.on_parameter(server, body);
-}
-
-void QueryBlock::send_parameters(Server& server, Walk& walk) {
-  std::string messages;
-  for (const Setting& before : std::exchange(server.guard.reported, {})) {
-    for (const auto& [name, value] : server.reported) {
-      if (name == before.name && value != before.value) wire::append_parameter_status(messages, name, value);
-    }
-  }
-  if (messages.empty()) return;
-  core_.pass_before(walk);
-  core_.batch_.pass(messages);
-  core_.send_batch(*server.client);
-}
-
 Step QueryBlock::response(Server& server, Walk& walk) {
   GuardedTransaction& guard = server.guard;
   const char type = *walk.at;
   const BlockStep step = guard.block_step;
   const bool is_report = type == wire::backend::error_response || type == wire::backend::notice_response;
   if (is_report && core_.ends_server(server, walk)) return Step::lost;
-  if (type == wire::backend::parameter_status) {
-    if (!walk.whole() || walk.size > kMaxSeen) return Step::passed;
-    note_parameter(server, walk.body());
-    return Step::taken;
-  }
-  if (server.requests.hides_next()) return Step::passed;
+  if (server.requests.hides_next() || type == wire::backend::parameter_status) return Step::passed;
   const bool is_tag = type == wire::backend::command_complete && walk.size <= Batch::kMaxOwn;
   if (step == BlockStep::statement && !is_tag && type != wire::backend::ready_for_query) {
     send_tag(server, walk);
@@ -160,7 +131,6 @@ Step QueryBlock::ready(Server& server, Walk& walk) {
   Client& client = *server.client;
   if (walk.body() != "T" && walk.body() != "E") {
     guard.block_step = BlockStep::none;
-    if (!guard.reported.empty()) send_parameters(server, walk);
     return Step::passed;
   }
   server.requests.ready();

@@ -25,8 +25,6 @@ class QueryBlock {
 
  private:
   Step ready(Server& server, Walk& walk);
-  void note_parameter(Server& server, std::string_view body);
-  void send_parameters(Server& server, Walk& walk);
   void send_tag(Server& server, Walk& walk);
 
   Core& core_;

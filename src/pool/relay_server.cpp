@@ -88,6 +88,12 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
   }
   if ((server.left.defines || (server.left.traces.kinds & trace::call) != 0) && walk.at[5] == 'I') calls_.transaction_ends(server);
   if (server.left.undone && session_settings_.restore_startup(server)) [[unlikely]] return Response::hidden;
+  if (!server.ours.reports.empty()) [[unlikely]] {
+    const std::string reports = server.ours.reports.release(server.reported);
+    pass_before(walk);
+    batch_.pass(reports);
+    send_batch(client);
+  }
   // Between transactions the server goes back; in session mode, and with a replication connection, never.
   const bool lent_by_transaction = !client.session_mode && !client.replication;
   Stats& stats = server.pool->stats;
@@ -209,8 +215,9 @@ bool Core::ends_server(Server& server, Walk& walk) {
     case wire::backend::parameter_status:
       if (walk.size > kMaxSeen) return give_up(server, walk, "server sent a parameter that is too long");
       if (!walk.whole()) return Response::incomplete;
+      if (server.left.undone || server.guard.block_step != BlockStep::none) server.ours.reports.hold(walk.body(), server.reported);
       on_parameter(server, walk.body());
-      return Response::shown;
+      return server.left.undone || server.guard.block_step != BlockStep::none ? Response::hidden : Response::shown;
     case wire::backend::notification_response:
       if (!walk.whole()) return walk.size < kMaxSeen ? Response::incomplete : Response::shown;
       // Notifications are not part of a transaction's results, and arrive only between transactions.

@@ -179,8 +179,9 @@ size_t SessionSettings::hidden_responses(Server& server, std::string_view in) {
       return done;
     }
     if (core_.ends_server(server, message)) return in.size();
-    const bool news = message.type == wire::backend::parameter_status || message.type == wire::backend::error_response;
-    if (server.ours.restoring && news) {
+    if (server.ours.restoring && message.type == wire::backend::parameter_status)
+      server.ours.reports.hold(message.body, server.reported);
+    if (server.ours.restoring && message.type == wire::backend::error_response) {
       core_.batch_.pass(in.substr(done, message.size()));
       core_.send_batch(*server.client);
     }

@@ -68,7 +68,9 @@ class Oracle:
         # A block survives an error in the Parse or Bind of its COMMIT, but not one in the execution.
         # The pooler's 40001 also ends a block whose COMMIT is in the same request.
         ends_block = any(each.sql in ("commit", "rollback") for each in [command] + skipped * (exchange.error == "40001"))
-        if self.status == "I" or ends_block and exchange.status == "I":
+        # It fails a block whose BEGIN was lost, so that the following statements do not commit by themselves.
+        begins_block = exchange.error == "40001" and command.sql.startswith("begin") and not ends_block
+        if self.status == "I" and not begins_block or ends_block and exchange.status == "I":
             self.end_transaction(False)
         else:
             self.status = "E"
