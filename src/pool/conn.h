@@ -205,6 +205,7 @@ struct Leftovers {
   bool runs_plans = false;                // its transaction has made an unchecked call of a function that caches plans
   bool defines = false;                   // its transaction has run DDL
   bool hinders_queries = false;           // the session query has to override settings
+  size_t session_queries = 0;
   std::vector<std::string> prepared_checks;  // the texts of the session queries that it has prepared
   std::vector<Setting> kept;              // the settings that this query does not read
 };

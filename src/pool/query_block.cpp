@@ -143,6 +143,10 @@ Step QueryBlock::ready(Server& server, Walk& walk) {
     if (commits && client.recovery) {
       core_.pass_before(walk);
       core_.send_batch(client);
+      if (!client.recovery->verified()) {  // the first run of a read may have delivered its tag
+        send_tag(server, walk);
+        core_.send_batch(client);
+      }
       commits = client.recovery->allows_commit();
     }
     if (commits) guard.commit = CommitState::sent;

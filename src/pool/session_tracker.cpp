@@ -235,10 +235,12 @@ void SessionTracker::send_check(Server& server, uint32_t unknown) {
   send_session_query(server, std::move(request));
 }
 
-// A query for a few names is prepared, because planning it takes longer than running it.
+// A query for a few names is prepared, because planning it takes longer than running it. It then appears in
+// pg_prepared_statements, which is not worthwhile for an occasional SET.
 void SessionTracker::send_session_query(Server& server, SessionQuery::Request request) {
-  constexpr size_t kMostPrepared = 32;
-  const bool small = (request.kinds & trace::settings) == 0 && !request.overrides;
+  constexpr size_t kMostPrepared = 32, kFrequent = 100;
+  const bool frequent = ++server.left.session_queries > kFrequent || (server.left.asked.kinds & trace::call) != 0;
+  const bool small = frequent && (request.kinds & trace::settings) == 0 && !request.overrides;
   server.left.query = std::make_unique<SessionQuery>(std::move(request));
   core_.want_input(server, true);  // also when its client reads slowly
   const std::string sql = server.left.query->sql();

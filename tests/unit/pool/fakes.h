@@ -23,7 +23,6 @@ struct Peer {
   Conn* conn = nullptr;  // null: closed
   std::string out;       // what was sent to it and not looked at yet
   std::string all;       // everything that was ever sent to it
-  std::map<std::string, std::string> checks;  // of decode()
   bool slow = false;     // takes nothing in: send() says that not all has left
   bool wanted = true;
   bool fresh = false;  // a server that is still to get its startup packet

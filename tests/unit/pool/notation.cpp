@@ -245,19 +245,14 @@ std::string encode(std::string_view text, bool from_client) {
   return out;
 }
 
-std::string decode(std::string& bytes, bool from_client, std::map<std::string, std::string>* checks) {
+std::string decode(std::string& bytes, bool from_client) {
   std::string text;
   std::string_view rest = bytes;
   wire::Message message;
   while (wire::read_message(rest, message) == wire::Scan::complete) {
-    rest.remove_prefix(message.size());
-    const size_t at = checks != nullptr && from_client ? message.body.find("PGDBA_check_") : std::string_view::npos;
-    const std::string name = at <= 1 ? message.body.data() + at : "";
-    if (!name.empty() && message.type == 'P') (*checks)[name] = asked(message.body);
-    if (!name.empty() && message.type != 'B') continue;
     if (!text.empty()) text += ' ';
-    text += name.empty() ? show(message.type, message.body, from_client) : checks->at(name);
-    if (!name.empty()) rest.remove_prefix(encode("E S", true).size());
+    text += show(message.type, message.body, from_client);
+    rest.remove_prefix(message.size());
   }
   bytes.erase(0, bytes.size() - rest.size());
   return text;

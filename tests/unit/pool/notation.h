@@ -9,7 +9,6 @@
 // its text.
 #pragma once
 
-#include <map>
 #include <string>
 #include <string_view>
 
@@ -17,8 +16,7 @@ namespace pgdba::pool::testing {
 
 std::string encode(std::string_view text, bool from_client);
 
-// The whole messages at the front of `bytes`, which they are taken out of. A prepared session query looks like a
-// simple one; `checks` keeps their texts by name.
-std::string decode(std::string& bytes, bool from_client, std::map<std::string, std::string>* checks = nullptr);
+// The whole messages at the front of `bytes`, which they are taken out of.
+std::string decode(std::string& bytes, bool from_client);
 
 }  // namespace pgdba::pool::testing

@@ -175,7 +175,7 @@ std::string Rig::outputs() {
       continue;
     }
     const bool client = peer->name[0] >= 'a';
-    if (std::string messages = decode(peer->out, !client, &peer->checks); !messages.empty()) said[peer->name] = messages;
+    if (std::string messages = decode(peer->out, !client); !messages.empty()) said[peer->name] = messages;
   }
   for (const auto& [name, messages] : said) text += "> " + name + ": " + messages + "\n";
   for (const std::string& decision : host.noted) text += decision + "\n";
