@@ -110,7 +110,8 @@ void Core::read_startup(Client& client, const wire::FirstPacket& packet) {
   const std::optional<std::string>& program = wishes.values[*parameters_.index_of("application_name")];
   const std::string* in_packet = packet.find("application_name");
   for (const std::string_view name : {"psql", "pg_restore"})
-    client.session.ignores_errors = client.session.ignores_errors || program == name || (in_packet != nullptr && *in_packet == name);
+    client.session.ignores_errors =
+        client.session.ignores_errors || program == name || (in_packet != nullptr && *in_packet == name);
   if (settings_.application_name_add_host) {
     const std::string* given = packet.find("application_name");
     const std::string name = (given == nullptr ? "app" : *given) + " - " + host_.peer_text(client);

@@ -28,7 +28,8 @@ Effect resolve_execute(const Client& client, std::string_view text, Effect effec
 }  // namespace
 
 RecoveryMode CommitGuard::session_choice(Client& client, RecoveryMode configured) const {
-  const std::string* value = session_value(*client.server, "pgdba.transaction_recovery", &SessionStart::transaction_recovery);
+  const std::string* value =
+      session_value(*client.server, "pgdba.transaction_recovery", &SessionStart::transaction_recovery);
   if (value == nullptr) return configured;
   if (iequals(*value, "retry")) return RecoveryMode::retry;
   if (iequals(*value, "replay")) return RecoveryMode::replay;
@@ -112,7 +113,8 @@ bool CommitGuard::stops_at_barrier(Client& client, Walk& walk) {
 // The evidence that a lost read wrote nothing does not cover its repetition.
 Effect CommitGuard::in_context(const Client& client, Effect effect, bool simple) {
   const Server& server = *client.server;
-  if (effect.access == Access::read && ((server.left.traces.kinds & kWritingTraces) != 0 || (client.recovery && can_resolve(server))))
+  if (effect.access == Access::read &&
+      ((server.left.traces.kinds & kWritingTraces) != 0 || (client.recovery && can_resolve(server))))
     effect.access = Access::may_write;
   if (server.pool->database->route == Route::replica) effect.access = std::min(effect.access, Access::read);
   if (server.guard.in_block) {
@@ -309,9 +311,9 @@ std::string CommitGuard::held_commit(const Client& client) {
   const GuardedTransaction& guard = server.guard;
   const std::string* interval =
       session_value(server, "client_connection_check_interval", &SessionStart::client_connection_check_interval);
-  if (client.recovery || client.pass != 0 || client.backlog || guard.commit != CommitState::unsent || guard.batch_failed ||
-      server.chore != Chore::none || server.pass != 0 || server.being_canceled || server.requests.in_copy() ||
-      (interval != nullptr && *interval != "0"))
+  if (client.recovery || client.pass != 0 || client.backlog || guard.commit != CommitState::unsent ||
+      guard.batch_failed || server.chore != Chore::none || server.pass != 0 || server.being_canceled ||
+      server.requests.in_copy() || (interval != nullptr && *interval != "0"))
     return {};
   std::string commit;
   if (guard.block_step != BlockStep::none) {

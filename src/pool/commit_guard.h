@@ -27,7 +27,8 @@ class CommitGuard {
   RecoveryMode mode_of(Client& client) const {
     RecoveryMode mode = client.pool->database->transaction_recovery.value_or(settings_.transaction_recovery);
     const SessionStart* start = client.server->start.get();
-    if (!client.session.parameters->own.empty() || (start != nullptr && !start->transaction_recovery.empty())) [[unlikely]]
+    if (!client.session.parameters->own.empty() || (start != nullptr && !start->transaction_recovery.empty()))
+        [[unlikely]]
       mode = session_choice(client, mode);
     if (mode == RecoveryMode::off) return client.recovery ? RecoveryMode::retry : mode;
     const bool movable = client.rewrite && !client.session_mode && client.session.tracking != Tracking::off;

@@ -414,15 +414,17 @@ class Core {
   Ledger::Verdict launch(Pool& pool, int limit, Evict evict, Client* dedicated = nullptr);
   Server& add_server(Pool& pool);
   bool evict_for(const Pool& pool);
-  void start_chore(Server& server, Chore chore, std::string_view sql);
-  void send_chore(Server& server, Chore chore, std::string_view messages);
-  void chore_done(Server& server);
-  void chore_failed(Server& server, std::string_view error_body);
   void move(Server& server, ServerState state, ServerList& list);
   int configured_size(const Pool& pool) const;
   int pool_size(const Pool& pool) const;  // including the servers of pinned clients
   int reserve_size(const Pool& pool) const;
   int min_size(const Pool& pool) const;
+
+  // internal_queries.cpp
+  void start_chore(Server& server, Chore chore, std::string_view sql);
+  void send_chore(Server& server, Chore chore, std::string_view messages);
+  void chore_done(Server& server);
+  void chore_failed(Server& server, std::string_view error_body);
 
   // between_workers.cpp
   void publish(Pool& pool) {

@@ -54,7 +54,7 @@ Effect FailedTransaction::effect_of_request(const wire::Message& request, const 
 }
 
 FailedTransaction::Next FailedTransaction::answer_request(const wire::Message& request, ClientStatements* statements,
-                                       std::string& responses) {
+                                                          std::string& responses) {
   switch (request.type) {
     case wire::frontend::flush:
     case wire::frontend::copy_data:

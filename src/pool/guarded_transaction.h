@@ -33,7 +33,7 @@ struct TransactionProgress {
   Control ending = Control::none;  // the COMMIT or ROLLBACK that has been sent
   Barrier barrier = Barrier::open;
   BlockStep block_step = BlockStep::none;
-  bool complex = false;         // it is more than autocommit reads, so the inline paths do not apply
+  bool complex = false;  // it is more than autocommit reads, so the inline paths do not apply
   bool notifies = false;
   bool in_block = false;        // a block of the client, once all sent requests have succeeded
   bool id_requested = false;    // together with a statement

@@ -135,7 +135,9 @@ void LoginChecks::serve_newcomers(Pool& pool) {
   }
   while (usable && !checking && !pool.idle.empty() && pool.idle.front().close_when_free)
     core_.close_server(pool.idle.front(), pool.idle.front().close_reason);  // which opens another one
-  const auto queried = [](const Server& server) { return server.chore == Chore::session || server.chore == Chore::catalog; };
+  const auto queried = [](const Server& server) {
+    return server.chore == Chore::session || server.chore == Chore::catalog;
+  };
   // After PostgreSQL has refused a connection, the next attempt decides the login.
   const bool retries = pool.failure && pool.failure->from_server && !pool.failure->sqlstate.starts_with("57P") &&
                        !core_.moving(pool, *pool.failure) &&

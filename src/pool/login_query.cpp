@@ -76,8 +76,9 @@ std::string LoginQuery::start_sql() const {
   for (const std::string_view name : kParserSettings) text.append("SHOW ").append(name).append(";");
   if (access_ == CatalogAccess::none) return text;
   // It comes last, because it fails without the privilege to call the function.
-  return text + "SELECT pg_catalog.current_setting('pgdba.transaction_recovery',true),pg_catalog.current_setting("
-                "'pgdba.restore_listen',true),pg_catalog.current_setting('client_connection_check_interval',true)";
+  return text +
+         "SELECT pg_catalog.current_setting('pgdba.transaction_recovery',true),pg_catalog.current_setting("
+         "'pgdba.restore_listen',true),pg_catalog.current_setting('client_connection_check_interval',true)";
 }
 
 void LoginQuery::read_row(std::string_view body) {

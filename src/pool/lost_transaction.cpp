@@ -150,7 +150,8 @@ std::optional<LostTransaction> describe_loss(const Server& server, const Paramet
   lost.subject.utf8 = server.utf8;
   if (lost.outcome == Outcome::presumed_read && guard.journal.complete()) {
     const bool changes_parser = (server.left.traces.kinds & trace::parser) != 0;
-    const sql::Quoting quoting = changes_parser ? sql::Quoting::unknown : space.parser_settings(*lost.parameters)->quoting;
+    const sql::Quoting quoting =
+        changes_parser ? sql::Quoting::unknown : space.parser_settings(*lost.parameters)->quoting;
     lost.subject.statements = source_of(requests_in_doubt(guard), lost.names_before, quoting, has_utf8_session(server));
   }
   return lost;

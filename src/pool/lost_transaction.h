@@ -49,10 +49,10 @@ struct LostTransaction {
 
   Parameters parameters;  // before the transaction
   StatementNames names_before, names_if_completed, names_if_failed;
-  std::string restore_requests;        // create the session's objects on another server
-  Evidence::Subject subject;           // has the functions that it has called
-  bool ignores_errors = false;         // as in Session
-  bool follows_commit = false;         // some of these calls may belong to earlier, committed transactions
+  std::string restore_requests;  // create the session's objects on another server
+  Evidence::Subject subject;     // has the functions that it has called
+  bool ignores_errors = false;   // as in Session
+  bool follows_commit = false;   // some of these calls may belong to earlier, committed transactions
   bool commit_changes_session = false, rollback_changes_session = false;  // in a way that is not known
 };
 

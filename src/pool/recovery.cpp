@@ -138,7 +138,8 @@ std::string Recovery::begin_repetition(std::string& rest) {
   const std::string_view all = lost_.journal.requests();
   size_t end = 0;
   bool synced = true;
-  for (wire::Message message; wire::read_message(all.substr(end), message) == wire::Scan::complete; end += message.size()) {
+  for (wire::Message message; wire::read_message(all.substr(end), message) == wire::Scan::complete;
+       end += message.size()) {
     if (message.type != wire::frontend::flush) synced = ends_batch(message.type);
   }
   std::string requests(all.substr(0, end));

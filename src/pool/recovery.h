@@ -24,10 +24,10 @@ inline constexpr std::string_view kSynchronousCommit =
 class Recovery {
  public:
   enum class Action : uint8_t {
-    inquire,           // inquiry() has to be answered
-    complete,          // the client receives the success that it was waiting for
-    repeat,            // the requests are sent again
-    abort,             // the client receives 40001
+    inquire,   // inquiry() has to be answered
+    complete,  // the client receives the success that it was waiting for
+    repeat,    // the requests are sent again
+    abort,     // the client receives 40001
     disconnect,
   };
 

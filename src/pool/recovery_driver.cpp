@@ -21,7 +21,8 @@ constexpr Farewell kSuspected{.sqlstate = "08006",
                               .text =
                                   "server connection lost: the transaction was rolled back, and is not repeated "
                                   "because it may have caused the crash"};
-constexpr Farewell kScriptStopped{.sqlstate = "08006", .text = "server connection lost: the transaction was rolled back"};
+constexpr Farewell kScriptStopped{.sqlstate = "08006",
+                                  .text = "server connection lost: the transaction was rolled back"};
 constexpr Farewell kSessionLost{.sqlstate = "08006",
                                 .text = "server connection lost: the state of this session cannot be restored"};
 

@@ -28,7 +28,8 @@ inline std::string settings_sql(const ParameterSpace& space, const Server& serve
 }
 
 // The client's own value of a parameter, or else the default of its role or database. Null: there is neither.
-inline const std::string* session_value(const Server& server, std::string_view name, std::string SessionStart::*initial) {
+inline const std::string* session_value(const Server& server, std::string_view name,
+                                        std::string SessionStart::*initial) {
   const std::string* value = find_setting(server.client->session.parameters->own, name);
   if ((value == nullptr || value->empty()) && server.start) value = &((*server.start).*initial);
   return value == nullptr || value->empty() ? nullptr : value;

@@ -76,7 +76,8 @@ Server* ServerPicker::pick(Pool& pool, const Client& client) const {
     const auto returns_soon = [&](const Server& server) {
       return server.chore == Chore::catalog && server.id == client.last_server && server.left.last_client == client.id;
     };
-    if (last == nullptr && (client.session.asks_sequences || pool.waiting.size() <= 1) && std::ranges::any_of(pool.busy, returns_soon))
+    if (last == nullptr && (client.session.asks_sequences || pool.waiting.size() <= 1) &&
+        std::ranges::any_of(pool.busy, returns_soon))
       return nullptr;
   }
   Server *available = nullptr, *reserved = nullptr;

@@ -62,8 +62,8 @@ struct Session {
   std::unique_ptr<SessionObjects> objects;  // of a pinned client
   bool repeated = false;                    // the current transaction is a second attempt
   bool warned_of_mode = false;
-  bool has_baseline = false;     // CatalogReader::reads_baseline() has run
-  bool ignores_errors = false;   // its program runs the rest of a script after an error
+  bool has_baseline = false;    // CatalogReader::reads_baseline() has run
+  bool ignores_errors = false;  // its program runs the rest of a script after an error
 
   // Sequences (sequence_values.h).
   uint32_t draw = 0;            // draw_key() of its last statement that may have drawn from a sequence

@@ -33,13 +33,13 @@ bool affects_plans(std::string_view name);
 class SessionQuery {
  public:
   struct Request {
-    uint32_t kinds = 0;                  // of traces.h; trace::settings reads all settings that PostgreSQL lists
-    std::vector<std::string> settings;   // read by name
-    std::vector<std::string> guesses;    // custom parameters that count only if they have a value
-    std::string superuser;               // the login, if it can see settings that the current role cannot
-    bool catalogs = true;                // system catalogs are readable
-    bool lists_objects = false;          // all channels and prepared statements are returned
-    bool overrides = false;              // the session's statement_timeout and JIT settings must not apply
+    uint32_t kinds = 0;                 // of traces.h; trace::settings reads all settings that PostgreSQL lists
+    std::vector<std::string> settings;  // read by name
+    std::vector<std::string> guesses;   // custom parameters that count only if they have a value
+    std::string superuser;              // the login, if it can see settings that the current role cannot
+    bool catalogs = true;               // system catalogs are readable
+    bool lists_objects = false;         // all channels and prepared statements are returned
+    bool overrides = false;             // the session's statement_timeout and JIT settings must not apply
     int attempts = 0;
   };
   struct Overridden {

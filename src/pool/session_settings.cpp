@@ -149,7 +149,8 @@ bool SessionSettings::restore_startup(Server& server) {
   std::string sql = StartupResets::take_privileged(server, wishes.own);
   sql += core_.parameters_.restore_query(wishes, *client.session.parameters, server.pool->access.setting_functions);
   if (sql.empty()) return false;
-  if (server.transaction.status() == 'I' && (server.left.hinders_queries || std::ranges::any_of(server.parameters->own, affects_plans, &Setting::name)))
+  if (server.transaction.status() == 'I' &&
+      (server.left.hinders_queries || std::ranges::any_of(server.parameters->own, affects_plans, &Setting::name)))
     sql.insert(0, "SET LOCAL jit_expressions=off;");
   std::string message;
   wire::append_query(message, sql);

@@ -302,7 +302,8 @@ std::vector<Setting> SessionTracker::own_settings(Server& server, const SessionQ
   // The query has set these itself, so it cannot tell a default from the same value of the session.
   const Traces& asked = server.left.asked;
   for (const auto& [name, value, initial] : query.overridden()) {
-    const bool was_set = find_setting(server.parameters->own, name) != nullptr || std::ranges::count(asked.settings, name) != 0;
+    const bool was_set =
+        find_setting(server.parameters->own, name) != nullptr || std::ranges::count(asked.settings, name) != 0;
     std::erase_if(own, [&name = name](const Setting& known) { return known.name == name; });
     if (value != initial || (was_set && (asked.kinds & trace::resets) == 0)) own.push_back({name, value});
   }

@@ -3,8 +3,8 @@
 
 #include <algorithm>
 
-#include "pg/archive/archive_gap.h"
 #include "model/published_settings.h"
+#include "pg/archive/archive_gap.h"
 #include "pg/config/config_files.h"
 #include "pg/datadir/marks.h"
 #include "pg/server/server.h"
@@ -17,7 +17,8 @@ constexpr Duration kCheckpointerAnswers = 200ms;  // then readers lose their ses
 
 const std::string kReadyQuestion =
     "SELECT pg_is_in_recovery(), " + model::published_setting("pgdba.ha_config") + " = $1 AND " +
-    model::published_setting("pgdba.term") + " = $2 "
+    model::published_setting("pgdba.term") +
+    " = $2 "
     "AND current_setting('synchronous_standby_names') = $3 AND current_setting('primary_conninfo') = '' "
     "AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver), "
     "(SELECT max(('x' || substr(name, 1, 8))::bit(32)::int) FROM pg_ls_waldir() WHERE name ~ "
