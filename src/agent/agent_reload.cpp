@@ -12,7 +12,11 @@
 #include "agent/agent.h"
 #include "model/names.h"
 #include "net/pq.h"
+#include "os/durable.h"
 #include "pg/config/member_files.h"
+#include "pg/config/own_settings.h"
+#include "pg/config/trial_start.h"
+#include "wire/archive_settings.h"
 #include "wire/json_value.h"
 
 namespace pgdba::agent {
@@ -23,8 +27,9 @@ constexpr Duration kReloadPoll = 20ms;
 constexpr Duration kFileCheckTimeout = 10s;
 constexpr int64_t kMaxReloadWaitMs = 1'000'000'000;
 
-// Returns the errors; all settings that could not be applied; whether only a restart can load the TLS key; and the
-// settings that require a restart. PostgreSQL keeps pending_restart set after such a line is removed again.
+// Returns the errors; all settings that could not be applied; whether only a restart can load the TLS key; the
+// settings that require a restart; and the lines of included files that ALTER SYSTEM overrides.
+// PostgreSQL keeps pending_restart set after a line that requires a restart is removed again.
 // A rule that has a type was loaded, and its error is only a remark. "Could not be applied" is also reported for a
 // setting that waits for a restart, and for a built-in string setting that names an object in another database.
 constexpr const char* kFileErrorsQuery = R"(WITH settings AS (
@@ -45,7 +50,13 @@ constexpr const char* kFileErrorsQuery = R"(WITH settings AS (
     AND pg_catalog.current_setting('ssl_passphrase_command_supports_reload') = 'off',
   (SELECT pg_catalog.string_agg(name, ', ') FROM pg_catalog.pg_settings
     WHERE pending_restart AND (source = 'configuration file'
-      OR pg_catalog.lower(name) IN (SELECT pg_catalog.lower(name) FROM pg_catalog.pg_file_settings WHERE error IS NOT NULL))))";
+      OR pg_catalog.lower(name) IN (SELECT pg_catalog.lower(name) FROM pg_catalog.pg_file_settings WHERE error IS NOT NULL))),
+  (SELECT pg_catalog.string_agg(f.name || ' in ' || f.sourcefile || ' line ' || f.sourceline, ', ')
+    FROM pg_catalog.pg_file_settings f JOIN pg_catalog.pg_file_settings a
+      ON pg_catalog.lower(a.name) = pg_catalog.lower(f.name) AND a.setting <> f.setting
+    WHERE a.sourcefile = pg_catalog.current_setting('data_directory') || '/postgresql.auto.conf'
+      AND f.sourcefile NOT IN (a.sourcefile, pg_catalog.current_setting('config_file'),
+        pg_catalog.current_setting('data_directory') || '/postgresql.conf')))";
 constexpr const char* kIdentErrors = R"(UNION ALL SELECT 'pg_ident.conf line ' || line_number || ': ' || error
   FROM pg_catalog.pg_ident_file_mappings WHERE error IS NOT NULL)";
 constexpr int kFirstVersionWithIdentView = 15;
@@ -53,7 +64,37 @@ constexpr int kFirstVersionWithIdentView = 15;
 // A check that could not run has not passed.
 tl::unexpected<Error> unconfirmed(const Error& error) {
   return fail(error.code == Errc::timeout ? Errc::timeout : Errc::unavailable,
-              "could not confirm the reload of PostgreSQL: " + error.text);
+              "the settings may have been loaded, but could not be checked: " + error.text);
+}
+
+// The parts of PostgreSQL's files in which a rendering discards manual changes.
+struct FileSnapshot {
+  std::map<std::string, std::string> altered;    // by ALTER SYSTEM
+  std::map<std::string, std::string> generated;  // by path
+  std::string ha_conf;                           // contains a hash of the generated text
+};
+
+Task<FileSnapshot> snapshot_files(net::Loop& loop, pg::Layout layout) {
+  const std::function<FileSnapshot()> read = [layout] {
+    FileSnapshot files{pg::read_auto_conf(layout), {}, os::read_data_file(layout.ha_conf()).value_or("")};
+    for (const std::string& path : {layout.postgresql_conf(), layout.hba_conf(), layout.live_hba_conf()})
+      files.generated[path] = os::read_data_file(path).value_or("");
+    return files;
+  };
+  co_return co_await loop.offload(read);
+}
+
+void warn_of_discarded_changes(const FileSnapshot& before, const FileSnapshot& after,
+                               std::vector<std::string>& warnings) {
+  for (const auto& [name, value] : before.altered) {
+    if (pg::wins_over_files(name) && !after.altered.contains(name))
+      warnings.push_back(fmt::format("ALTER SYSTEM SET {} was undone, because pgdba manages this parameter", name));
+  }
+  if (before.ha_conf != after.ha_conf) return;  // the generated text has changed as well
+  for (const auto& [path, text] : before.generated) {
+    if (text != after.generated.at(path))
+      warnings.push_back(fmt::format("manual changes to {} were overwritten, because pgdba generates this file", path));
+  }
 }
 
 Task<Result<net::Rows>> query_file_errors(net::Loop& loop, pg::Server& server, BootTime deadline) {
@@ -97,9 +138,10 @@ Task<Result<std::vector<std::string>>> check_postgres_files(net::Loop& loop, Loc
   const auto inputs = pg::inputs_for_role(local.server().inputs(), pg::role_of_config(local.reading().on_disk));
   for (const auto& [name, value] : verdict->altered) {
     if (const auto own = inputs.parameters.find(name); own != inputs.parameters.end() && own->second != value)
-      warnings.push_back(
-          fmt::format("{0} has no effect, because ALTER SYSTEM overrides it; run ALTER SYSTEM RESET {0}", name));
+      warnings.push_back(fmt::format("{0} is overridden by ALTER SYSTEM; run ALTER SYSTEM RESET {0}", name));
   }
+  if (const auto lines = rows->text(0, 4))
+    warnings.push_back(fmt::format("ALTER SYSTEM overrides {}; run ALTER SYSTEM RESET", *lines));
   co_return warnings;
 }
 
@@ -110,6 +152,8 @@ Task<net::Response> Agent::answer_reload(const net::Request& request, const net:
   const int64_t wait_ms = wire::parse_json_value(request.body).value_or(wire::JsonValue()).integer("wait_ms", -1);
   if (wait_ms < 0 && request.body.find("wait_ms") != std::string::npos)
     co_return rest::json_response(R"({"message":"wait_ms must be a non-negative integer in a JSON object"})", 400);
+  FileSnapshot before;
+  if (wait_ms >= 0) before = co_await snapshot_files(loop_, local_.settings().layout);
   net::Response scheduled = co_await api_.answer(request, peer);
   if (scheduled.status != 202 || wait_ms < 0) co_return scheduled;
 
@@ -125,6 +169,16 @@ Task<net::Response> Agent::answer_reload(const net::Request& request, const net:
     co_return rest::json_response(wire::format_json_value(body, JsonStyle::compact),
                                   reloaded.error().code == Errc::timeout ? 504 : 503);
   }
+  if (*reloaded) {
+    const FileSnapshot after = co_await snapshot_files(loop_, local_.settings().layout);
+    warn_of_discarded_changes(before, after, warnings);
+  }
+  if (client_access_.generated() && settings_.postgresql.pg_hba != merged_.at_start.pg_hba &&
+      !wire::parse_access_settings(dynamic_.json()).pg_hba.empty())
+    warnings.emplace_back(
+        "postgresql.pg_hba in patroni.yml is overridden by the cluster's list; use `pgdba cluster config set`");
+  std::ranges::copy(wire::archive_setting_warnings(dynamic_.json(), settings_.postgresql.parameters),
+                    std::back_inserter(warnings));
   std::ranges::copy(merged_.problems, std::back_inserter(warnings));
   std::ranges::copy(dynamic_.warnings(), std::back_inserter(warnings));
   hooks_.add_warnings(warnings);
@@ -176,6 +230,8 @@ Task<Result<bool>> Agent::await_reload(std::vector<std::string>& warnings, BootT
       co_return true;
     }
     // A single failure can be caused by load or by a change of role. The rendering is then repeated.
+    if (first_failure && message.find("while confirming a reload") != std::string::npos)
+      co_return unconfirmed(Error{Errc::unavailable, message});
     if (first_failure) co_return fail(Errc::unavailable, "could not reload PostgreSQL: " + message);
     first_failure = failure;
   }

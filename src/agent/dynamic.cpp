@@ -113,8 +113,12 @@ pg::FileInputs Dynamic::current_inputs(std::vector<std::string>& warnings) {
   access_problems_ = access_.apply(json_, inputs);
   warnings.insert(warnings.end(), access_problems_.begin(), access_problems_.end());
   const wire::JsonValue config = wire::parse_json_value(json_).value_or(wire::JsonValue());
-  if (inputs.pg_ident.empty() && (settings_.postgresql.pg_ident || config["postgresql"]["pg_ident"].as_list() != nullptr))
-    inputs.pg_ident = {std::string(pg::kEmptyIdentList)};
+  if (inputs.pg_ident.empty() && (settings_.postgresql.pg_ident || config["postgresql"]["pg_ident"].as_list() != nullptr)) {
+    // The first configuration that is read from etcd is not a change.
+    const bool emptied = inputs_before_check_ && (settings_.postgresql.pg_ident || computed_ != 0) &&
+                         std::ranges::count(inputs_before_check_->pg_ident, pg::kEmptyIdentList) == 0;
+    inputs.pg_ident = {std::string(emptied ? pg::kEmptiedIdentList : pg::kEmptyIdentList)};
+  }
   return inputs;
 }
 

@@ -22,7 +22,11 @@ std::vector<std::string> restore_start_settings(conf::PostgresqlSettings& settin
   restore("bin_dir", settings.bin_dir, at_start.bin_dir);
   restore("bin_name", settings.bin_name, at_start.bin_name);
   restore("database", settings.database, at_start.database);
-  restore("krbsrvname or a connection option", settings.replication.options, at_start.replication.options);
+  using Settings = conf::PostgresqlSettings;
+  for (const auto login : {&Settings::superuser, &Settings::replication, &Settings::rewind}) {
+    restore("krbsrvname or a connection option", (settings.*login).options, (at_start.*login).options);
+  }
+  names.erase(std::unique(names.begin(), names.end()), names.end());
   return names;
 }
 

@@ -9,7 +9,8 @@ import subprocess
 import pytest
 import yaml
 
-from harness.client import ask
+from harness.backups import enable
+from harness.client import Session, Unreachable, ask
 from harness.manual import manual
 from harness.processes import paused
 from harness.servers import as_user
@@ -29,11 +30,12 @@ def with_parameters(**parameters):
     return edit
 
 
-def with_ident(lines):
+def with_keys(**keys):
+    """Keeps the header comment, by which a new agent recognizes a generated file."""
     def edit(text):
         settings = yaml.safe_load(text)
-        settings["postgresql"]["pg_ident"] = lines
-        return yaml.safe_dump(settings)
+        settings["postgresql"].update(keys)
+        return "".join(line for line in text.splitlines(keepends=True) if line.startswith("#")) + yaml.safe_dump(settings)
     return edit
 
 
@@ -175,20 +177,89 @@ def test_omitted_parameter_is_a_warning(cluster):
 def test_parameter_that_alter_system_overrides_is_a_warning(cluster):
     node = cluster.replicas()[0]
     with edited(node, with_parameters(work_mem="14MB")), edited(node, lambda text: f"{text}work_mem = '15MB'\n", "data/postgresql.auto.conf"):
-        assert "work_mem has no effect, because ALTER SYSTEM overrides it" in reload(cluster, node.name).err
+        error = reload(cluster, node.name).err
+        assert "work_mem is overridden by ALTER SYSTEM" in error and error.count("warning") == 1, error
         assert node.sql("show work_mem") == ("15MB",)
+
+
+def test_base_file_line_that_alter_system_overrides_is_a_warning(cluster):
+    node = cluster.replicas()[0]
+    with edited(node, lambda text: f"{text}geqo_effort = 7\n", "data/postgresql.base.conf"):
+        with edited(node, lambda text: f"{text}geqo_effort = '8'\n", "data/postgresql.auto.conf"):
+            assert f"ALTER SYSTEM overrides geqo_effort in {node.data}/postgresql.base.conf line" in reload(cluster, node.name).err
+
+
+@pytest.mark.parametrize("name, line, warning", [
+    ("postgresql.auto.conf", "max_connections = '77'", "ALTER SYSTEM SET max_connections was undone"),
+    ("postgresql.auto.conf", "recovery_min_apply_delay = '1s'", "ALTER SYSTEM SET recovery_min_apply_delay was undone"),
+    ("postgresql.conf", "geqo_effort = 7", "/postgresql.conf were overwritten"),
+    ("pg_hba.conf", "host all all 127.0.0.2/32 reject", "/pg_hba.conf were overwritten")])
+def test_discarded_manual_change_is_a_warning(cluster, name, line, warning):
+    node = cluster.replicas()[0]
+    with edited(node, lambda text: f"{text}{line}\n", f"data/{name}"):
+        assert warning in reload(cluster, node.name).err
+        assert line not in pathlib.Path(node.data, name).read_text()
+
+
+@pytest.mark.parametrize("login", ["superuser", "rewind"])
+def test_changed_connection_option_is_a_warning(cluster, login):
+    node = cluster.replicas()[0]
+    logins = yaml.safe_load(pathlib.Path(node.folder, "patroni.yml").read_text())["postgresql"]["authentication"]
+    logins[login]["sslmode"] = "allow"
+    with edited(node, with_keys(authentication=logins)):
+        assert "a connection option changed: this requires a restart of the agent" in reload(cluster, node.name).err
+
+
+def test_local_access_rules_that_the_cluster_overrides_are_a_warning(cluster):
+    node = cluster.replicas()[0]
+    configure = lambda rules: cluster.run("cluster", "config", "set", f"postgresql.pg_hba={json.dumps(rules)}", "--name", cluster.name, "--yes")
+    configure(["host all all 127.0.0.1/32 scram-sha-256"])
+    try:
+        assert "warning" not in reload(cluster, node.name).err
+        with edited(node, with_keys(pg_hba=["host all all 127.0.0.0/8 scram-sha-256"])):
+            assert "pg_hba in patroni.yml is overridden by the cluster's list" in reload(cluster, node.name).err
+    finally:
+        configure(None)
+
+
+def test_ident_list_that_is_empty_at_startup_removes_nothing(cluster):
+    """Earlier releases left their header in the file, and operators added mappings below it."""
+    node = cluster.replicas()[0]
+    ident, settings = pathlib.Path(node.data, "pg_ident.conf"), pathlib.Path(node.folder, "patroni.yml")
+    with edited(node, str, "data/pg_ident.conf"), edited(node, with_keys(pg_ident=["staff ann app"])):
+        reload(cluster, node.name)
+        ident.write_text(ident.read_text() + "manual bob app\n")
+        settings.write_text(with_keys(pg_ident=[])(settings.read_text()))
+        node.agent().kill()
+        wait_until("a new agent reports PostgreSQL", 60, lambda: '"streaming"' in node.rest("/patroni")[1])
+        error = reload(cluster, node.name).err
+        assert "staff ann app" in ident.read_text() and "manual bob app" in ident.read_text()
+        assert "the mappings in pg_ident.conf still apply" in error, error
+
+
+def test_empty_ident_list_does_not_restore_replaced_mappings(cluster):
+    node = cluster.replicas()[0]
+    ident = pathlib.Path(node.data, "pg_ident.conf")
+    with edited(node, lambda text: f"{text}manual bob app\n", "data/pg_ident.conf"):
+        with edited(node, with_keys(pg_ident_primary=["writers ann app"])):
+            reload(cluster, node.name)
+        with edited(node, with_keys(pg_ident=["staff ann app"])):
+            reload(cluster, node.name)
+            with edited(node, with_keys(pg_ident=[])):
+                reload(cluster, node.name)
+                assert "manual" not in ident.read_text() and "staff" not in ident.read_text()
 
 
 def test_empty_ident_list_removes_only_the_mappings_that_pgdba_wrote(cluster):
     node = cluster.replicas()[0]
     ident = pathlib.Path(node.data, "pg_ident.conf")
-    with edited(node, with_ident(["staff ann app"])):
+    with edited(node, with_keys(pg_ident=["staff ann app"])):
         reload(cluster, node.name)
     assert "its previous mappings still apply" in reload(cluster, node.name).err and "staff" in ident.read_text()
-    with edited(node, with_ident([])):
+    with edited(node, with_keys(pg_ident=[])):
         assert "warning" not in reload(cluster, node.name).err and "staff" not in ident.read_text()
         with edited(node, lambda text: f"{text}manual bob app\n", "data/pg_ident.conf"):
-            assert "mappings that pgdba did not write" in reload(cluster, node.name).err and "manual" in ident.read_text()
+            assert "the mappings in pg_ident.conf still apply" in reload(cluster, node.name).err and "manual" in ident.read_text()
 
 
 def test_selection_without_a_member_is_refused(cluster):
@@ -212,6 +283,15 @@ def test_error_is_detected_while_the_database_rejects_connections(cluster):
             assert "syntax error" in reload(cluster, node.name, code=1).err
         finally:
             ask(template, "alter database postgres allow_connections true")
+
+
+def test_check_without_a_free_connection_slot_is_a_failure(cluster):
+    node = cluster.replicas()[0]
+    with contextlib.ExitStack() as sessions:
+        with pytest.raises(Unreachable, match="too many clients"):
+            for _ in range(int(node.sql("show max_connections")[0]) + 1):
+                sessions.callback(Session(cluster.endpoints.conninfo([node.port], name="test"), 30).close)
+        assert "the settings may have been loaded, but could not be checked" in reload(cluster, node.name, code=1).err
 
 
 def test_trial_start_ends_at_the_timeout(cluster):
@@ -277,3 +357,12 @@ def test_invalid_setting_of_an_extension_is_a_failure(cluster):
         cluster.run("cluster", "restart", node.name, "--name", cluster.name, "--yes")
         with edited(node, lambda text: f"{text}auto_explain.log_format = 'bogus'\n", "data/postgresql.base.conf"):
             assert "auto_explain.log_format" in reload(cluster, node.name, code=1).err
+
+
+def test_archive_settings_that_backups_override_are_warnings(cluster):
+    """The last test of this file, because backups stay enabled."""
+    enable(cluster)
+    node = cluster.replicas()[0]
+    with edited(node, with_parameters(archive_command="true", archive_mode="off")):
+        error = reload(cluster, node.name).err
+    assert all(f"{name} has no effect while backups are enabled" in error for name in ("archive_command", "archive_mode")), error

@@ -69,7 +69,7 @@ Result<std::vector<std::string>> prepare_included_files(const Settings& settings
   return warnings;
 }
 
-Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& inputs) {
+Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& inputs, bool emptied) {
   const auto existing = os::read_data_file(layout.ident_conf());
   if (!existing && existing.error().code != Errc::not_found) return tl::unexpected(existing.error());
   std::string text = existing.value_or("");
@@ -77,8 +77,19 @@ Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& i
   const bool has_base = os::target_exists(base);
   const bool by_role =
       std::ranges::any_of(inputs.roles, [](const auto& role) { return !role.second.pg_ident.empty(); });
-  if (!inputs.pg_ident.empty() || (!by_role && !has_base)) return text;
-  if (has_base && is_our_conf(text)) return os::read_data_file(base);
+  if (!inputs.pg_ident.empty()) {
+    // A general list replaces the original mappings, which must not return when that list is removed.
+    if (auto moved = has_base ? os::rename_durably(base, base + ".old") : Result<void>(); !moved)
+      return tl::unexpected(moved.error());
+    return text;
+  }
+  if (has_base && is_our_conf(text)) {
+    const auto original = os::read_data_file(base);
+    if (!original) return original;
+    text = *original;
+  }
+  if (emptied && is_our_conf(text)) text.clear();
+  if (!by_role && !has_base) return text;
   if (auto kept = os::write_if_different(base, text); !kept) return tl::unexpected(kept.error());
   return text;
 }

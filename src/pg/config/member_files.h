@@ -20,11 +20,15 @@ FileInputs inputs_for_role(FileInputs inputs, const std::string& role);
 Result<std::vector<std::string>> prepare_included_files(const Settings& settings, FileInputs& inputs);
 
 // The text of pg_ident.conf for a role without configured lines. While only other roles have lines, the original is
-// stored in pg_ident.base.conf. Call it before each write of pg_ident.conf. Blocking.
-Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& inputs);
+// stored in pg_ident.base.conf. `emptied`: discard a text that pgdba wrote. Call it before each write of pg_ident.conf.
+// Blocking.
+Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& inputs, bool emptied);
 
 // The only line of FileInputs::pg_ident for `pg_ident: []`. It is never written: write_files() treats the list as not
-// configured, but removes the mappings that pgdba wrote.
+// configured, and warns of remaining mappings.
 inline constexpr std::string_view kEmptyIdentList = "# postgresql.pg_ident is empty";
+// The same if the running agent saw the list change to []. Only this removes mappings, because a file that was found at
+// startup can contain manual entries below pgdba's header.
+inline constexpr std::string_view kEmptiedIdentList = "# postgresql.pg_ident was emptied";
 
 }  // namespace pgdba::pg

@@ -58,12 +58,10 @@ Result<std::vector<std::string>> first_hba(const Layout& layout) {
 // pg_ident.conf without configured lines. As in Patroni, deleting the key keeps the file: its mappings may have come
 // with a clone of another member.
 std::string remaining_ident(const std::string& text, bool empty_list, std::vector<std::string>& warnings) {
-  const bool ours = is_our_conf(text);
-  if (ours && empty_list) return {};
   const auto is_mapping = [](const std::string& line) { return !setting_name(line).empty(); };
-  if ((ours || empty_list) && std::ranges::any_of(split(with_agent_map(text, "", ""), '\n'), is_mapping)) {
-    warnings.emplace_back(ours ? "postgresql.pg_ident is not set, but its previous mappings still apply; set it to [] to remove them"
-                               : "postgresql.pg_ident is empty, but pg_ident.conf has mappings that pgdba did not write, which still apply");
+  if ((empty_list || is_our_conf(text)) && std::ranges::any_of(split(with_agent_map(text, "", ""), '\n'), is_mapping)) {
+    warnings.emplace_back(empty_list ? "postgresql.pg_ident is empty, but the mappings in pg_ident.conf still apply; edit that file to remove them"
+                                     : "postgresql.pg_ident is not set, but its previous mappings still apply; set it to [] to remove them");
   }
   return text;
 }
@@ -94,8 +92,9 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   const bool found = !os::target_exists(layout.base_conf()) && !os::target_exists(layout.initdb_mark()) && !os::target_exists(layout.unusable_mark());
   const auto problems = prepare_included_files(settings, inputs);
   if (!problems) return tl::unexpected(problems.error());
-  const bool empty_ident_list = std::erase(inputs.pg_ident, kEmptyIdentList) > 0;
-  const auto ident = unconfigured_ident(layout, inputs);
+  const bool emptied_ident_list = std::erase(inputs.pg_ident, kEmptiedIdentList) > 0;
+  const bool empty_ident_list = emptied_ident_list || std::erase(inputs.pg_ident, kEmptyIdentList) > 0;
+  const auto ident = unconfigured_ident(layout, inputs, emptied_ident_list);
   const bool keeps_hba = inputs.pg_hba.empty();  // at least for the roles without a list
   inputs = inputs_for_role(std::move(inputs), role_of_config(config));
   if (!ident && (inputs.pg_ident.empty() || !inputs.roles.empty())) return tl::unexpected(ident.error());
