@@ -162,6 +162,7 @@ void Core::link(Server& server, Client& client) {
   server.client = &client;
   server.check.used = true;
   server.guard.mode = RecoveryMode::off;
+  server.left.texts.recorded = pool.catalog.has_calls;
   if (server.left.reserved_until != 0 || server.left.firmly_reserved) picker_.assigned(server, client);
   const bool foreign_plans = server.left.function_plans != 0 && server.left.last_client != client.id;
   if (foreign_plans) [[unlikely]] session_settings_.check_function_plans(server, client);

@@ -7,6 +7,7 @@
 #include "base/text.h"
 #include "pool/builtin_functions.h"
 #include "pool/parameters.h"
+#include "wire/pg_frame.h"
 
 namespace pgdba::pool {
 
@@ -72,6 +73,7 @@ Names read_names(References& references, std::string_view text, sql::Quoting quo
     if (token.unicode && !token.verbatim) names.readable = false;
     name.resize(std::min(name.size(), kLongestName));
     const bool called = next.is('(') && name != "set_config" && !is_stateless_builtin(name);
+    if (name.starts_with('_') && name.size() > 1) references.push_back({name.substr(1)});  // an array type
     references.push_back({std::move(name), names.modifies ? Use::write : Use::read, called});
     names.modifies = names.modifies || begins_modification(token, next, first);
     names.executes = names.executes || token.is("execute");
@@ -112,16 +114,20 @@ class SourceReader {
   void read(std::string_view text) {
     sql::Lexer lexer(text);
     size_t begin = 0;
-    int depth = 0;
+    int depth = 0;  // of parentheses and CASE expressions
+    sql::Token before;
     for (sql::Token token = lexer.next(); !token.is_end(); token = lexer.next()) {
-      depth += token.is('(') ? 1 : token.is(')') ? -1 : 0;
+      if (token.is('(') || (token.is("case") && !before.is_end() && !before.is("end") && !before.is('.'))) ++depth;
+      if (token.is(')') || (token.is("end") && depth > 0 && !before.is('.'))) --depth;
       const bool opens =
           depth <= 0 &&
           (language_ == Language::sql ? token.is("atomic") : is_any_word(token, {"begin", "then", "else", "loop"}));
+      before = token;
       if (!opens && !token.is(';')) continue;
       statement(text.substr(begin, static_cast<size_t>(token.text.data() - text.data()) - begin));
       begin = text.size() - lexer.remaining();
       depth = 0;
+      before = {};
     }
     statement(text.substr(begin));
   }
@@ -137,7 +143,7 @@ class SourceReader {
     const sql::Token first = lexer.next(), second = lexer.next();
     if (first.is_end()) return;
     Behavior& behavior = source_.behavior;
-    // A fragment of a CASE expression can begin with a call, and an assignment with the name of a command.
+    // A quoted text can begin with a call, and an assignment with the name of a command.
     const bool is_command = !second.is('(') && !second.is(':') && !second.is('=') && !second.is('.');
     const Traces traces = traces_of((is_command ? "" : "select ") + std::string(text), false, sql::Quoting::standard);
     add_traces(behavior, traces);
@@ -229,6 +235,14 @@ std::optional<References> references_of(std::string_view text, sql::Quoting quot
   const Names names = read_names(references, text, quoting, true);
   if (!names.readable || (names.ambiguous && quoting == sql::Quoting::unknown)) return std::nullopt;
   return references;
+}
+
+void add_parameter_types(References& references, std::string_view body) {
+  constexpr uint32_t kFirstUserType = 16384;
+  for (size_t at = std::min(body.find('\0'), body.size()) + 3; at + 4 <= body.size(); at += 4) {
+    if (const uint32_t type = wire::load_u32(body.data() + at); type >= kFirstUserType)
+      references.push_back({' ' + std::to_string(type), Use::read, true});
+  }
 }
 
 Behavior behavior_of_builtin(const std::string& name) {

@@ -54,6 +54,8 @@ enum class Language : uint8_t { sql, plpgsql, other };
 void read_source(Source& source, std::string_view text, Language language, bool utf8);
 // Those that read_source() finds in a statement in UTF-8, for less work. Nothing: they are not certain.
 std::optional<References> references_of(std::string_view text, sql::Quoting quoting);
+// `body` is that of a Parse, after the name. A user-defined type is named by a space and its OID.
+void add_parameter_types(References& references, std::string_view body);
 // For a call of a volatile built-in function whose arguments are not known.
 Behavior behavior_of_builtin(const std::string& name);
 

@@ -55,6 +55,7 @@ class Catalog {
     int64_t due_at = kNever;
     int64_t needed_until = 0;  // calls are expected
     int64_t cost = 0;          // how long the query for the versions takes
+    int64_t stamp = 0;         // of the versions
     int running = 0;
   } schedule;
 

@@ -11,7 +11,7 @@ namespace pgdba::pool {
 namespace {
 
 constexpr Moment kPollInterval = Catalog::kLifetime / 2, kCallsExpected = 30'000'000;
-constexpr Moment kSlowestPoll = 200'000;  // a larger catalog cannot be kept current
+constexpr Moment kSlowestPoll = 100'000;  // a larger catalog cannot be kept current
 constexpr int kMostCatalogQueries = 64;
 constexpr std::string_view kRedefined = "a function that it has called may have been redefined";
 
@@ -22,6 +22,10 @@ bool is_too_large(const Catalog& catalog) {
 // At least `least` after the last query, and so late that such queries take no more than this part of the time.
 Moment poll_time(const Catalog& catalog, Moment least, Moment part) {
   return catalog.known() ? catalog.confirmed_at() + std::max(least, part * catalog.schedule.cost) : 0;
+}
+
+bool holds(VersionKey key, const UncheckedCalls::Call& call, const Versions& versions) {
+  return call.summary ? call.summary->holds_for(versions) : versions.of(key) == 0 && versions.of(read_key(key)) == 0;
 }
 
 void schedule_poll(Catalog& catalog, Moment time) {
@@ -53,12 +57,17 @@ void CatalogReader::expect_calls(Server& server) {
   if (!is_too_large(catalog)) schedule_poll(catalog, catalog.confirmed_at() + kPollInterval);
 }
 
-void CatalogReader::note_unchecked(Server& server, VersionKey key, const SummaryRef& summary) {
-  UncheckedCalls::Call& call = server.left.unchecked.calls[key];
+void CatalogReader::note_unchecked(Server& server, VersionKey key, const SummaryRef* summary) {
+  constexpr size_t kMostCalls = 20'000;
+  UncheckedCalls& unchecked = server.left.unchecked;
+  const auto [entry, added] = unchecked.calls.try_emplace(key);
+  UncheckedCalls::Call& call = entry->second;
   call.ended_before.reset();
-  if (call.summary == summary) return;
-  if (call.summary && !call.summary->holds_for(server.catalog->versions())) distrust(server, kRedefined);
-  call.summary = summary;
+  call.transaction = unchecked.transaction;
+  if (added && unchecked.calls.size() > kMostCalls) distrust(server, "it has too many unconfirmed calls");
+  if (summary == nullptr || call.summary == *summary) return;
+  if (!added && !holds(key, call, server.catalog->versions())) distrust(server, kRedefined);
+  call.summary = *summary;
 }
 
 void CatalogReader::adopted(Server& server) {
@@ -116,8 +125,9 @@ void CatalogReader::read_versions(Server& server, Chore chore) {
     if ((each->left.traces.kinds & trace::call) != 0) continue;
     for (auto& [key, call] : each->left.unchecked.calls) call.ended_before = call.ended_before.value_or(core_.now_);
   }
+  server.reading->began_at = core_.now_;
   send(server, chore,
-       CatalogQuery::for_versions(catalog.known() ? std::optional(catalog.versions().total) : std::nullopt));
+       catalog.known() ? CatalogQuery::for_stamp(server.traits) : CatalogQuery::for_versions(server.traits, {}));
 }
 
 // False: nothing is missing, or the search has to end.
@@ -126,7 +136,7 @@ bool CatalogReader::read_missing(Server& server) {
   if (reading.wanted.empty() || reading.queries >= kMostCatalogQueries) return false;
   const std::vector<std::string> missing = server.catalog->reach(reading.wanted).missing;
   if (missing.empty()) return false;
-  send(server, Chore::session, CatalogQuery::for_definitions(missing, server.utf8));
+  send(server, Chore::session, CatalogQuery::for_definitions(server.traits, missing));
   return true;
 }
 
@@ -152,6 +162,9 @@ void CatalogReader::answered(Server& server) {
       for (Server* each : servers_with_calls(catalog))
         distrust(*each, "the definitions of its calls could not be read");
     }
+  } else if (query.only_stamp() && query.stamp != catalog.schedule.stamp) {
+    const Chore chore = reading.unknown != 0 ? Chore::session : Chore::catalog;
+    return send(server, chore, CatalogQuery::for_versions(server.traits, catalog.versions().total));
   } else {
     if (query.reads_versions())
       versions_read(server, reading);
@@ -177,11 +190,13 @@ void CatalogReader::versions_read(Server& server, CatalogReading& reading) {
   Catalog& catalog = *server.catalog;
   Catalog::Schedule& schedule = catalog.schedule;
   // One slow answer says more about the load than about the catalog.
-  schedule.cost = std::min(core_.now_ - reading.sent_at, std::max(2 * schedule.cost, kSlowestPoll / 20));
+  schedule.cost = std::min(core_.now_ - reading.began_at, std::max(2 * schedule.cost, kSlowestPoll / 20));
   const bool overtaken = reading.sent_at < catalog.confirmed_at() ||
                          (reading.query.unchanged() && reading.generation != catalog.generation());
   if (overtaken) return;
-  if (!reading.query.unchanged()) catalog.replace_versions(std::move(reading.query.versions), core_.now_);
+  schedule.stamp = reading.query.stamp.value_or(0);
+  if (!reading.query.only_stamp() && !reading.query.unchanged())
+    catalog.replace_versions(std::move(reading.query.versions), core_.now_);
   catalog.confirm(reading.sent_at, reading.ddl_count);
   confirm_calls(catalog, reading.sent_at);
   const bool needed =
@@ -193,9 +208,9 @@ void CatalogReader::versions_read(Server& server, CatalogReading& reading) {
 void CatalogReader::confirm_calls(const Catalog& catalog, Moment sent_at) {
   for (Server* server : servers_with_calls(catalog)) {
     UncheckedCalls& unchecked = server->left.unchecked;
-    const auto holds = [&](const auto& each) { return each.second.summary->holds_for(catalog.versions()); };
+    const auto is_valid = [&](const auto& each) { return holds(each.first, each.second, catalog.versions()); };
     if (std::exchange(unchecked.generation, catalog.generation()) != catalog.generation() &&
-        !std::ranges::all_of(unchecked.calls, holds)) {
+        !std::ranges::all_of(unchecked.calls, is_valid)) {
       distrust(*server, kRedefined);
       continue;
     }

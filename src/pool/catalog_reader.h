@@ -27,7 +27,7 @@ class CatalogReader {
   bool reads_definitions(Server& server, References wanted, uint32_t unknown);
   void answered(Server& server);
 
-  void note_unchecked(Server& server, VersionKey key, const SummaryRef& summary);
+  void note_unchecked(Server& server, VersionKey key, const SummaryRef* summary);  // null: the name leads nowhere
   void expect_calls(Server& server);
   void adopted(Server& server);
   void tick(Pool& pool);

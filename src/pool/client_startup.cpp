@@ -35,6 +35,10 @@ std::string expand_short_options(std::string_view options) {
   return expanded;
 }
 
+bool is_script_runner(const std::optional<std::string>& application) {
+  return application == "psql" || application == "pg_restore";
+}
+
 void read_replication(Client& client, const std::string& value) {
   // "database": logical, bound to one; else a boolean of PostgreSQL's.
   static constexpr std::string_view yes[] = {"true", "on", "yes", "1"}, no[] = {"false", "off", "no", "0"};
@@ -107,11 +111,7 @@ void Core::read_startup(Client& client, const wire::FirstPacket& packet) {
           "unsupported options startup parameter: only '-c config=val' and '--config=val' are allowed";
     }
   }
-  const std::optional<std::string>& program = wishes.values[*parameters_.index_of("application_name")];
-  const std::string* in_packet = packet.find("application_name");
-  for (const std::string_view name : {"psql", "pg_restore"})
-    client.session.ignores_errors =
-        client.session.ignores_errors || program == name || (in_packet != nullptr && *in_packet == name);
+  client.session.ignores_errors = is_script_runner(wishes.values[*parameters_.index_of("application_name")]);
   if (settings_.application_name_add_host) {
     const std::string* given = packet.find("application_name");
     const std::string name = (given == nullptr ? "app" : *given) + " - " + host_.peer_text(client);

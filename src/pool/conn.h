@@ -202,6 +202,7 @@ struct Leftovers {
   Traces asked;                           // the traces that have caused this query
   References wanted;                      // names whose definitions are read before that query
   UncheckedCalls unchecked;
+  TransactionTexts texts;
   bool runs_plans = false;                // its transaction has made an unchecked call of a function that caches plans
   bool defines = false;                   // its transaction has run DDL
   bool hinders_queries = false;           // the session query has to override settings
@@ -259,7 +260,7 @@ struct Server : Conn {
   bool cancel_again = false;    // another one came meanwhile
   Naming naming;
   bool replication = false;     // for one client only, with which it ends
-  bool utf8 = false;            // the encoding of its database
+  ServerTraits traits;
   Leftovers left;
   OwnQueries ours;
   Pool* pool = nullptr;
@@ -362,6 +363,7 @@ struct PoolAccess {
 // A pool's part in reading catalogs (catalog_reader.h).
 struct PoolCatalog {
   bool polls = false;
+  bool has_calls = false;
   bool keeps_baseline = false;    // for transaction recovery
   uint64_t assignments = 0;       // at the last tick
   Moment unreadable_until = 0;

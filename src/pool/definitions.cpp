@@ -55,7 +55,10 @@ Reach reach_of(std::span<const Reference> roots, const Definitions& definitions,
       missing.insert(reference.name);
       continue;
     }
+    // A column that has the name of a function must not pin its client for ever.
+    const uint32_t unlikely = reference.called ? 0 : (trace::seed | trace::library) & ~reach.behavior.kinds;
     follow(found->second.read);
+    reach.behavior.kinds &= ~unlikely;
     if (reference.use == Use::write) follow(found->second.write);
   }
   for (const VersionKey key : keys) reach.basis.emplace_back(key, versions.of(key));

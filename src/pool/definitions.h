@@ -26,6 +26,9 @@ using Definitions = std::unordered_map<std::string, Definition>;
 using VersionKey = uint64_t;
 VersionKey version_key(std::string_view name, Use use);
 
+inline VersionKey read_key(VersionKey key) {
+  return key & ~VersionKey{1};
+}
 // For the key of a use: the one that changes when a table of that name is renamed or replaced.
 VersionKey identity_key(VersionKey key);
 

@@ -16,15 +16,10 @@ void read_statement(Source& source, std::string_view text, sql::Quoting quoting,
   if (!references_of(text, quoting)) source.behavior.dynamic = true;
 }
 
-// `body` is that of a Parse, after the name. A parameter can have a domain with a constraint.
+// `body` is that of a Parse, after the name.
 void read_prepared(Source& source, std::string_view body, sql::Quoting quoting, bool utf8) {
-  constexpr uint32_t kFirstUserType = 16384;
-  const size_t end = std::min(body.find('\0'), body.size());
-  for (size_t at = end + 3; at + 4 <= body.size(); at += 4) {
-    if (const uint32_t type = wire::load_u32(body.data() + at); type >= kFirstUserType)
-      source.references.push_back({name_of_type(type), Use::read, true});
-  }
-  read_statement(source, body.substr(0, end), quoting, utf8);
+  add_parameter_types(source.references, body);
+  read_statement(source, body.substr(0, body.find('\0')), quoting, utf8);
 }
 
 // A table that has been replaced may have been a view in between. A new one is no reason for doubt.
@@ -87,10 +82,10 @@ void Evidence::next_query() {
   if (++queries_ > kMostQueries)
     kinds_ = trace::anything;
   else if (!reach_.missing.empty())
-    unsent_ = CatalogQuery::for_definitions(reach_.missing, subject_.utf8);
+    unsent_ = CatalogQuery::for_definitions(subject_.server, reach_.missing);
   else if (provable && !reach_.behavior.may_write() && !reach_.behavior.unverifiable &&
-           catalog->predates(reach_, subject_.began_at))
-    unsent_ = CatalogQuery::for_versions(catalog->versions().total);
+           (subject_.standard_strings || !reach_.behavior.caches_plans) && catalog->predates(reach_, subject_.began_at))
+    unsent_ = CatalogQuery::for_versions(subject_.server, catalog->versions().total);
   if (unsent_ && unsent_->reads_versions()) add_identities(reach_, catalog->versions());
   query_ = unsent_;
 }

@@ -23,9 +23,10 @@ class Evidence {
   struct Subject {
     std::shared_ptr<const Catalog> catalog;  // provides the versions from before the transaction
     int64_t began_at = 0;
-    bool utf8 = false;                 // the encoding of the database
+    ServerTraits server;
     References calls;                  // what they do to the session has to be known
     std::optional<Source> statements;  // whether they can write has to be known
+    bool standard_strings = true;      // otherwise the bodies of functions are misread
   };
   explicit Evidence(Subject subject);
 

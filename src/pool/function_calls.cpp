@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/text.h"
 #include "pool/core.h"
 #include "pool/relay_text.h"
 
@@ -14,7 +15,16 @@ namespace {
 constexpr uint32_t kInherited = trace::draws | trace::writes | trace::releases | trace::parser | trace::path;
 // Only the complete check can follow these.
 constexpr uint32_t kUnnamedSettings = trace::settings | trace::resets | trace::defaults;
-constexpr size_t kMostWanted = 4096;
+constexpr uint32_t kOutsideCatalog = trace::temporary | trace::creates | trace::executes;
+
+// Their definitions are read before the session query.
+void want(Server& server, const References& references) {
+  constexpr size_t kMostWanted = 4096;
+  for (const Reference& reference : references) {
+    if (server.left.wanted.size() < kMostWanted && (has_utf8_session(server) || is_plain(reference.name)))
+      server.left.wanted.push_back(reference);
+  }
+}
 
 void check_everything(Traces& traces) {
   traces.kinds |= trace::function;
@@ -33,19 +43,45 @@ References references_to(const std::vector<std::string>& functions, bool utf8) {
   return references;
 }
 
+bool mentions_ddl(std::string_view text) {
+  const std::string small = lower(text);
+  for (const std::string_view verb : {"create", "alter"}) {
+    for (size_t at = small.find(verb); at != std::string::npos; at = small.find(verb, at + 1)) {
+      sql::Lexer lexer(std::string_view(small).substr(at + verb.size(), 100));
+      if (lexer.next().is_any({"or", "function", "procedure", "routine", "trigger", "constraint", "view", "rule",
+                               "policy", "table", "domain", "operator", "cast", "aggregate", "extension"}))
+        return true;
+    }
+  }
+  return false;
+}
+
 // False: a summary is missing, or the mode does not allow it.
 bool FunctionCalls::collect(Client& client, const Traces& traces, const References& references) {
   Catalog& catalog = *client.server->catalog;
-  const bool follows_bodies = client.session.tracking == Tracking::catalog;
-  summaries_.clear();
+  const bool follows_bodies = client.session.tracking == Tracking::catalog, utf8 = has_utf8_session(*client.server);
+  names_.clear();
   for (const Reference& reference : references) {
+    if (!utf8 && !is_plain(reference.name)) return false;
     if (!follows_bodies && std::ranges::find(traces.functions, reference.name) == traces.functions.end()) continue;
-    if (!catalog.versions().matters(reference)) continue;
-    const SummaryRef* summary = catalog.summary_of(reference);
-    if (summary == nullptr || (!follows_bodies && !(*summary)->stable_c_only)) return false;
-    summaries_.emplace_back(version_key(reference.name, reference.use), summary);
+    const bool matters = catalog.versions().matters(reference);
+    const SummaryRef* summary = matters ? catalog.summary_of(reference) : nullptr;
+    if (matters && (summary == nullptr || (!follows_bodies && !(*summary)->stable_c_only))) return false;
+    names_.push_back({version_key(reference.name, reference.use), summary, reference.called});
   }
-  return !summaries_.empty();
+  return true;
+}
+
+// The catalog leaves out temporary relations, has not seen this transaction's DDL, and assumes standard strings.
+bool FunctionCalls::is_eligible(Client& client, const Traces& traces, const References& references) {
+  Server& server = *client.server;
+  const uint32_t session = traces.kinds | server.left.traces.kinds | client.session.pins;
+  const auto is_ascii = [](const Reference& each) { return is_plain(each.name); };
+  return client.session.tracking != Tracking::server && (traces.kinds & trace::settings) == 0 &&
+         (session & kOutsideCatalog) == 0 && !server.left.defines && traces.functions.size() < Traces::kMostFunctions &&
+         core_.parameters_.parser_settings(*client.session.parameters)->values[1] != "off" &&
+         (has_utf8_session(server) || std::ranges::all_of(references, is_ascii)) &&
+         core_.catalog_reader_.is_readable(server);
 }
 
 void FunctionCalls::resolve(Client& client, Traces& traces, const References* references) {
@@ -56,45 +92,73 @@ void FunctionCalls::resolve(Client& client, Traces& traces, const References* re
     traces.functions.clear();
     return;
   }
-  const auto is_ascii = [](const Reference& each) { return is_plain(each.name); };
-  if (references != nullptr && !has_utf8_session(server) && !std::ranges::all_of(*references, is_ascii))
-    references = nullptr;
   CatalogReader& reader = core_.catalog_reader_;
   const Catalog& catalog = reader.catalog_of(server);
-  // The catalog leaves out temporary relations, and cannot have seen this transaction's DDL.
-  const uint32_t session = traces.kinds | server.left.traces.kinds | client.session.pins;
-  const bool eligible =
-      references != nullptr && tracking != Tracking::server && (traces.kinds & trace::settings) == 0 &&
-      (session & (trace::temporary | trace::creates | trace::executes)) == 0 && !server.left.defines &&
-      traces.functions.size() < Traces::kMostFunctions && reader.is_readable(server);
-  if (eligible && tracking == Tracking::catalog) reader.expect_calls(server);
-  const bool known = eligible && catalog.is_current(core_.now_) && collect(client, traces, *references);
-  const auto is_dynamic = [](const auto& each) { return (*each.second)->behavior.dynamic; };
-  if (!known || std::ranges::any_of(summaries_, is_dynamic)) {
-    References& wanted = server.left.wanted;
-    if (references != nullptr && !known && wanted.size() < kMostWanted)
-      wanted.insert(wanted.end(), references->begin(), references->end());
-    if (known && std::ranges::any_of(summaries_, [](const auto& each) { return (*each.second)->behavior.defines; }))
-      server.left.defines = true;
+  server.pool->catalog.has_calls = true;
+  const bool recorded = std::exchange(server.left.texts.recorded, true);
+  if (references == nullptr || !is_eligible(client, traces, *references)) return check_everything(traces);
+  if (tracking == Tracking::catalog) reader.expect_calls(server);
+  const auto any = [&](bool Behavior::*flag) {
+    return std::ranges::any_of(
+        names_, [&](const Name& each) { return each.summary != nullptr && (*each.summary)->behavior.*flag; });
+  };
+  if (!recorded || !catalog.is_current(core_.now_) || !collect(client, traces, *references) ||
+      std::ranges::none_of(names_, [](const Name& each) { return each.summary != nullptr; })) {
+    want(server, *references);
     return check_everything(traces);
   }
+  if (any(&Behavior::defines)) server.left.defines = true;
+  if (any(&Behavior::dynamic)) return check_everything(traces);
   if (tracking != Tracking::catalog) reader.expect_calls(server);
-  if ((server.left.traces.kinds & trace::call) == 0) server.left.unchecked.ddl_count = catalog.ddl_count();
+  if ((server.left.traces.kinds & trace::call) == 0) {
+    server.left.unchecked.ddl_count = catalog.ddl_count();
+    ++server.left.unchecked.transaction;
+  }
   traces.kinds = (traces.kinds & ~trace::function) | trace::call;
-  for (const auto& [key, summary] : summaries_) {
-    reader.note_unchecked(server, key, *summary);
-    apply(client, (*summary)->behavior, traces);
-    if ((*summary)->behavior.caches_plans) server.left.runs_plans = true;
+  if (any(&Behavior::caches_plans)) server.left.runs_plans = true;
+  for (const Name& name : names_) {
+    reader.note_unchecked(server, name.key, name.summary);
+    if (name.summary != nullptr) apply(client, (*name.summary)->behavior, name.called, traces);
   }
 }
 
-void FunctionCalls::apply(const Client& client, const Behavior& behavior, Traces& traces) const {
+// The complete check would also have found what their triggers and views leave.
+bool FunctionCalls::others_are_harmless(Server& server) {
+  constexpr uint32_t kState = trace::anything | trace::setting | trace::defaults | trace::deallocates;
+  Client& client = *server.client;
+  const TransactionTexts& texts = server.left.texts;
+  if (texts.count <= 1 || client.session.tracking != Tracking::catalog) return true;
+  if (!texts.complete || (server.left.traces.kinds & kOutsideCatalog) != 0) return false;
+  bool harmless = server.catalog->is_current(core_.now_);
+  for (std::string_view rest = texts.all; !rest.empty(); rest.remove_prefix(rest.find('\0') + 1)) {
+    std::optional<References> references = references_of(rest.data(), quoting_of(core_.parameters_, server));
+    if (!references) return false;
+    for (Reference& reference : *references) reference.called = false;  // the scanner has found the calls
+    if (!collect(client, server.left.traces, *references)) {
+      want(server, *references);
+      harmless = false;
+      continue;
+    }
+    for (const Name& name : names_) {
+      const UncheckedCalls& unchecked = server.left.unchecked;
+      const auto known = unchecked.calls.find(name.key);
+      if (known != unchecked.calls.end() && known->second.transaction == unchecked.transaction) continue;
+      const Behavior* behavior = name.summary != nullptr ? &(*name.summary)->behavior : nullptr;
+      if (behavior != nullptr && (behavior->dynamic || (behavior->kinds & kState & ~trace::parser) != 0))
+        harmless = false;
+      core_.catalog_reader_.note_unchecked(server, name.key, name.summary);
+    }
+  }
+  return harmless;
+}
+
+void FunctionCalls::apply(const Client& client, const Behavior& behavior, bool called, Traces& traces) const {
   if (behavior.may_write()) traces.kinds |= trace::draws;
   if (behavior.kinds == 0) return;
   traces.kinds |= behavior.kinds & kInherited;
   if ((behavior.kinds & trace::path) != 0)
     traces.kinds |= trace::parser;  // the name of a local setting may be computed
-  traces.checks |= behavior.kinds & (trace::objects | trace::library | trace::seed);
+  traces.checks |= behavior.kinds & (trace::objects | (called ? trace::library | trace::seed : 0));
   if ((behavior.kinds & trace::deallocates) != 0) traces.checks |= trace::prepared;
   if ((behavior.kinds & kUnnamedSettings) != 0) {
     traces.kinds |= trace::function;
@@ -152,12 +216,16 @@ void FunctionCalls::command_completed(Server& server, std::string_view tag) cons
   }
 }
 
-void FunctionCalls::transaction_ends(Server& server) const {
-  if (std::exchange(server.left.defines, false)) note_ddl(server);
+void FunctionCalls::transaction_ends(Server& server) {
   Traces& traces = server.left.traces;
-  if ((traces.kinds & trace::call) == 0) return;
-  const uint64_t ddl_count = server.catalog->ddl_count();
-  if (std::exchange(server.left.unchecked.ddl_count, ddl_count) == ddl_count) return;
+  const bool may_define = (traces.kinds & trace::function) != 0 && mentions_ddl(server.left.texts.all);
+  if (std::exchange(server.left.defines, false) || may_define) note_ddl(server);
+  if (!server.requests.empty()) return;  // one session query follows the whole pipeline
+  const bool has_calls = (traces.kinds & trace::call) != 0;
+  const bool known =
+      !has_calls || (server.left.unchecked.ddl_count == server.catalog->ddl_count() && others_are_harmless(server));
+  server.left.texts.clear();
+  if (known) return;
   // SessionSettings::restore_startup() causes another ReadyForQuery, and must not run again for it.
   if ((traces.kinds & trace::function) == 0 && server.pool->access.setting_functions) server.left.undone = true;
   check_everything(traces);

@@ -1,8 +1,8 @@
 // Decides what the function calls of a statement can leave in the session (docs/design/function-calls.md).
 //
 // Invariant: trace::function, which causes the complete check, is taken from a statement only while the catalog is
-// current, and only if no definition that the statement can reach is dynamic. It returns if DDL passes through this
-// pooler before the transaction ends.
+// current, and only if no definition that the statement can reach is dynamic. It returns when the transaction
+// ends if DDL has passed through this pooler, or if another statement of the transaction can leave state.
 #pragma once
 
 #include <optional>
@@ -26,17 +26,27 @@ class FunctionCalls {
   std::optional<uint32_t> current_kinds(Server& server, const std::vector<std::string>& functions);
 
   void command_completed(Server& server, std::string_view tag) const;
-  void transaction_ends(Server& server) const;
+  void transaction_ends(Server& server);
   void note_ddl(const Server& server) const;
 
  private:
+  struct Name {
+    VersionKey key;
+    const SummaryRef* summary;  // null: it leads nowhere
+    bool called;
+  };
+
+  bool is_eligible(Client& client, const Traces& traces, const References& references);
   bool collect(Client& client, const Traces& traces, const References& references);
-  void apply(const Client& client, const Behavior& behavior, Traces& traces) const;
+  void apply(const Client& client, const Behavior& behavior, bool called, Traces& traces) const;
+  bool others_are_harmless(Server& server);
 
   Core& core_;
-  std::vector<std::pair<VersionKey, const SummaryRef*>> summaries_;  // of collect()
+  std::vector<Name> names_;  // of collect()
 };
 
+// Whether a text or a value that is passed to a function may be DDL for it to run.
+bool mentions_ddl(std::string_view text);
 // The calls among the names, as far as they can be looked up.
 References references_to(const std::vector<std::string>& functions, bool utf8);
 

@@ -16,6 +16,19 @@ bool unasked(char type) {
          type == wire::backend::notification_response;
 }
 
+void read_result(Server& server, char type, std::string_view body) {
+  if (server.reading) return server.reading->query.read({type, body});
+  if (type != wire::backend::data_row) return;
+  if (server.chore == Chore::session) server.left.query->read_row(body);
+  if (server.chore == Chore::login) server.login_query->read_row(body);
+  if (server.chore != Chore::verify && server.chore != Chore::position) return;
+  server.arrival.row.clear();
+  if (auto values = wire::parse_data_row(body)) {
+    for (const auto& value : *values)
+      server.arrival.row.emplace_back(value ? std::optional<std::string>(*value) : std::nullopt);
+  }
+}
+
 }  // namespace
 
 // True: the message announces the loss of the server, which has been closed so that its client can be recovered.
@@ -116,18 +129,7 @@ size_t Core::chore_responses(Server& server, std::string_view in) {
     // It may have come to listen just now.
     if (type == wire::backend::notification_response && server.client != nullptr)
       send_notification(server, in.substr(done - size, size));
-    if (server.reading)
-      server.reading->query.read({type, body});
-    else if (server.chore == Chore::session && type == wire::backend::data_row)
-      server.left.query->read_row(body);
-    if (server.chore == Chore::login && type == wire::backend::data_row) server.login_query->read_row(body);
-    if (type == wire::backend::data_row && (server.chore == Chore::verify || server.chore == Chore::position)) {
-      server.arrival.row.clear();
-      if (auto values = wire::parse_data_row(body)) {
-        for (const auto& value : *values)
-          server.arrival.row.emplace_back(value ? std::optional<std::string>(*value) : std::nullopt);
-      }
-    }
+    read_result(server, type, body);
     if (type == wire::backend::error_response && !chore_survives(server, in.substr(done - size, size)))
       return in.size();
     if (type == wire::backend::ready_for_query) {

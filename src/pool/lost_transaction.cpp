@@ -147,7 +147,8 @@ std::optional<LostTransaction> describe_loss(const Server& server, const Paramet
   lost.ignores_errors = session.ignores_errors;
   lost.subject.catalog = server.catalog;
   lost.subject.began_at = guard.began_at;
-  lost.subject.utf8 = server.utf8;
+  lost.subject.server = server.traits;
+  lost.subject.standard_strings = space.parser_settings(*lost.parameters)->values[1] != "off";
   if (lost.outcome == Outcome::presumed_read && guard.journal.complete()) {
     const bool changes_parser = (server.left.traces.kinds & trace::parser) != 0;
     const sql::Quoting quoting =

@@ -131,8 +131,8 @@ bool sets_what_may_be_refused(const std::vector<Setting>& from, const std::vecto
 
 }  // namespace
 
-bool has_short_timeout(const std::vector<Setting>& own) {
-  const std::string* limit = find_setting(own, "statement_timeout");
+bool has_short_timeout(const std::vector<Setting>& own, std::string_view name) {
+  const std::string* limit = find_setting(own, name);
   constexpr size_t kTwoDigits = 2;
   const size_t digits = limit == nullptr ? std::string::npos : limit->find_first_not_of("0123456789");
   if (limit == nullptr || *limit == "0") return false;

@@ -107,8 +107,8 @@ bool is_plain(std::string_view value);  // printable ASCII
 std::string set_statement(const Setting& setting, bool local, bool functions, bool quotes_all);
 // PostgreSQL can list these as the session's own.
 bool ends_with_transaction(std::string_view name);
-// A statement_timeout below 100 ms, which the pooler's own statements may exceed.
-bool has_short_timeout(const std::vector<Setting>& own);
+// A timeout below 100 ms, which the pooler's own statements may exceed.
+bool has_short_timeout(const std::vector<Setting>& own, std::string_view name = "statement_timeout");
 // role or session_authorization.
 bool is_identity(std::string_view name);
 // Whether the same names may mean other tables when this setting changes: search_path may hold "$user".

@@ -141,6 +141,7 @@ void Core::part_with(Client& client, const Walk& walk, const Farewell& farewell)
     }
   }
   note_use(server, text);
+  note_text(server, text);
   server.requests.push(Request::query);
   if (!server.transaction.may_commit()) server.transaction.statement(ending_of_query(message, !whole));
   return step;
@@ -171,6 +172,7 @@ Step Core::take_traced_query(Client& client, Walk& walk, Step step) {
     if (const Step guarded = guard_.query(client, walk, text, step == Step::taken); guarded != Step::passed) return guarded;
   }
   note_use(server, text);
+  note_text(server, text);
   if (!server.transaction.may_commit()) server.transaction.statement(ending_of_query(walk.seen(), !whole));
   if (startup_resets_.send_query(client, text, resets)) return Step::taken;
   server.requests.push(Request::query);

@@ -86,7 +86,8 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
       guard_.ready(server, walk);
     }
   }
-  if ((server.left.defines || (server.left.traces.kinds & trace::call) != 0) && walk.at[5] == 'I') calls_.transaction_ends(server);
+  if ((server.left.defines || server.left.texts.count != 0 || (server.left.traces.kinds & trace::call) != 0) && walk.at[5] == 'I')
+    calls_.transaction_ends(server);
   if (server.left.undone && session_settings_.restore_startup(server)) [[unlikely]] return Response::hidden;
   if (!server.ours.reports.empty()) [[unlikely]] {
     const std::string reports = server.ours.reports.release(server.reported);

@@ -38,7 +38,7 @@ inline const std::string* session_value(const Server& server, std::string_view n
 // Names have the same bytes in the client's texts as in the catalogs.
 inline bool has_utf8_session(const Server& server) {
   const Parameters& parameters = server.client != nullptr ? server.client->session.parameters : server.parameters;
-  return server.utf8 && parameters->values[0] == "UTF8";
+  return server.traits.utf8 && parameters->values[0] == "UTF8";
 }
 
 // For the client's next request. An unanswered one may be changing the settings.
@@ -62,6 +62,10 @@ inline void note_draw(Server& server) {
 inline void note_insert(Server& server, std::string_view sql) {
   const char first = sql.empty() ? '\0' : static_cast<char>(sql[0] | 0x20);
   if (first == 'i' || first == 'w' || first == 'm') server.left.draw = draw_key(sql);
+}
+
+inline void note_text(Server& server, std::string_view sql) {
+  if (server.left.texts.recorded) server.left.texts.add(sql);
 }
 
 inline void note_use(Server& server, std::string_view sql) {

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/base64.h"
+#include "base/text.h"
 #include "pool/client_login.h"
 #include "pool/core.h"
 #include "pool/follow.h"
@@ -255,7 +256,10 @@ void Core::accepted(Server& server) {
   if (go_nearby(server)) return;
   pool.times.crowded_at = 0;
   server.reported = server.login->welcome;
-  server.utf8 = std::ranges::count(server.reported, std::pair<std::string, std::string>("server_encoding", "UTF8")) != 0;
+  for (const auto& [name, value] : server.reported) {
+    if (name == "server_encoding") server.traits.utf8 = value == "UTF8";
+    if (name == "server_version") server.traits.has_transaction_timeout = parse_int(value.substr(0, 2)).value_or(0) >= 17;
+  }
   server.login->checked = checks_logins(pool);
   if (server.login->checked) return login_checks_.probe(server);
   probe_done(server);

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <array>
+#include <span>
 #include <utility>
 
 #include "base/text.h"
@@ -15,8 +16,8 @@ namespace pgdba::pool {
 namespace {
 
 // Without jit_expressions nothing is compiled, and few sessions set it.
-constexpr std::array<std::pair<std::string_view, std::string_view>, 2> kOverrides{
-    {{"statement_timeout", "0"}, {"jit_expressions", "off"}}};
+constexpr std::array<std::pair<std::string_view, std::string_view>, 3> kOverrides{
+    {{"statement_timeout", "0"}, {"jit_expressions", "off"}, {"transaction_timeout", "0"}}};
 
 // Each row has a letter for its kind, the name of a setting and its value.
 struct ObjectQuery {
@@ -62,9 +63,9 @@ std::string become_locally(const std::string& user) {
 }
 
 // Each setting gives two rows with one column: its value and its default.
-std::string override_settings() {
+std::string override_settings(bool transaction_timeout) {
   std::string sql;
-  for (const auto& [name, value] : kOverrides)
+  for (const auto& [name, value] : std::span(kOverrides).first(transaction_timeout ? 3 : 2))
     sql += fmt::format("SHOW {0};SET LOCAL {0} TO DEFAULT;SHOW {0};SET LOCAL {0}={1};", name, value);
   return sql;
 }
@@ -106,7 +107,7 @@ std::string SessionQuery::sql() const {
     else
       add(query.kind == trace::temporary && !request_.catalogs ? kAnyTemporarySchema : query.sql);
   }
-  return (request_.overrides ? override_settings() : "") + before + text;
+  return (request_.overrides ? override_settings(request_.transaction_timeout) : "") + before + text;
 }
 
 void SessionQuery::read_error(std::string_view sqlstate) {
@@ -123,7 +124,10 @@ std::vector<SessionQuery::Overridden> SessionQuery::overridden() const {
 
 void SessionQuery::read_row(std::string_view body) {
   const auto row = wire::parse_data_row(body);
-  if (row && row->size() == 1 && request_.overrides) return shown_.push_back(std::string((*row)[0].value_or("")));
+  if (row && row->size() == 1 && request_.overrides) {
+    shown_.emplace_back((*row)[0].value_or(""));
+    return;
+  }
   if (!row || row->size() != 3 || !(*row)[0] || (*row)[0]->size() != 1) {
     failed = true;
     return;

@@ -40,6 +40,7 @@ class SessionQuery {
     bool catalogs = true;               // system catalogs are readable
     bool lists_objects = false;         // all channels and prepared statements are returned
     bool overrides = false;             // the session's statement_timeout and JIT settings must not apply
+    bool transaction_timeout = false;   // nor that one
     int attempts = 0;
   };
   struct Overridden {

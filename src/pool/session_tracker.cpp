@@ -109,6 +109,8 @@ void SessionTracker::suspect_bound(Client& client, Traces traces, const Statemen
   }
   traces.resets.clear();  // StartupResets handles them
   suspect(client, std::move(traces), statement != nullptr && statement->references ? &*statement->references : nullptr);
+  if ((client.server->left.traces.kinds & trace::function) != 0 && mentions_ddl(values))
+    client.server->left.defines = true;
 }
 
 // With pg_temp in search_path a table may be temporary without saying so; where it comes first, even that of a SELECT
@@ -229,7 +231,11 @@ void SessionTracker::send_check(Server& server, uint32_t unknown) {
                              pool.custom_parameters.names().end());
     }
   }
-  request.overrides = server.left.hinders_queries || has_short_timeout(server.parameters->own) ||
+  request.transaction_timeout =
+      server.traits.has_transaction_timeout && (has_short_timeout(server.parameters->own, "transaction_timeout") ||
+                                                std::ranges::count(traces.settings, "transaction_timeout") != 0);
+  request.overrides = request.transaction_timeout || server.left.hinders_queries ||
+                      has_short_timeout(server.parameters->own) ||
                       std::ranges::any_of(traces.settings, affects_plans) ||
                       std::ranges::any_of(server.parameters->own, affects_plans, &Setting::name);
   send_session_query(server, std::move(request));

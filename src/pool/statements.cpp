@@ -27,6 +27,7 @@ std::shared_ptr<Statement> make_statement(std::string key, size_t body_size, sql
   made->draws = may_draw(text);
   if (may_leave_traces(text)) made->traces = traces_of(text, false, quoting);
   if ((made->traces.kinds & trace::function) != 0) made->references = references_of(text, quoting);
+  if (made->references) add_parameter_types(*made->references, made->body());
   return made;
 }
 

@@ -132,7 +132,7 @@ TEST(PoolEvidence, needs_versions_from_before_the_transaction) {
   const auto catalog = std::make_shared<Catalog>(ddl_count);
   catalog->replace_versions({}, 10);
   for (const int64_t began_at : {5, 15}) {
-    Evidence evidence({catalog, began_at, true, {}, source_of_body("table t", Language::sql)});
+    Evidence evidence({catalog, began_at, {}, {}, source_of_body("table t", Language::sql)});
     EXPECT_EQ(evidence.complete(), began_at == 5);
     EXPECT_FALSE(evidence.proves_read());
   }
