@@ -39,7 +39,9 @@ struct Keys : model::ClusterView {
   std::optional<model::Upgrade> record;
 
   [[nodiscard]] bool in(Phase phase) const { return record && record->phase == phase; }
-  [[nodiscard]] bool names(const Directory& data) const { return initialize && initialize->value == data.system; }
+  [[nodiscard]] bool names(const Directory& directory) const {
+    return initialize && initialize->value == directory.system;
+  }
   [[nodiscard]] bool may_elect(const std::string& name) const {
     return !sync || sync->value.leader == name || sync->value.standbys.contains(name);
   }

@@ -193,7 +193,7 @@ Core::Remaining Core::remaining(std::string_view database) const {
   Remaining left;
   for (const auto& pool : pools_) {
     if (!concerns(*pool, database)) continue;
-    left.servers += pool->servers;
+    left.servers += pool->servers + pool->orphans;
     for (const ServerList* list : {&pool->idle, &pool->lent, &pool->busy}) {
       for (const Server& server : *list) left.marked += server.close_when_free ? 1 : 0;
     }

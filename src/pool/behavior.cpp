@@ -15,10 +15,6 @@ namespace {
 
 constexpr size_t kLongestName = 63;
 
-bool is_any_word(const sql::Token& token, std::initializer_list<std::string_view> words) {
-  return std::ranges::any_of(words, [&](std::string_view word) { return token.is(word); });
-}
-
 void add_distinct(std::vector<std::string>& to, const std::vector<std::string>& more) {
   for (const std::string& each : more) {
     if (std::ranges::find(to, each) == to.end()) to.push_back(each);
@@ -46,9 +42,16 @@ void read_operator(References& references, const sql::Token& token, sql::Lexer& 
 
 bool begins_modification(const sql::Token& token, const sql::Token& next, bool first) {
   if (token.kind != sql::Token::Kind::word) return false;
-  if (first && is_any_word(token, {"truncate", "copy"})) return true;
-  return token.is("update") || (next.is("into") && is_any_word(token, {"insert", "merge"})) ||
+  if (first && token.is_any({"truncate", "copy"})) return true;
+  return token.is("update") || (next.is("into") && token.is_any({"insert", "merge"})) ||
          (next.is("from") && token.is("delete"));
+}
+
+void read_type_name(References& references, const std::string& text) {
+  sql::Lexer lexer(text);
+  for (sql::Token token = lexer.next(); !token.is_end(); token = lexer.next()) {
+    if (token.is_name() && is_plain(token.text)) references.push_back({token.name().substr(0, kLongestName)});
+  }
 }
 
 struct Names {
@@ -61,22 +64,28 @@ struct Names {
 Names read_names(References& references, std::string_view text, sql::Quoting quoting, bool utf8) {
   Names names;
   sql::Lexer lexer(text, sql::Lexer::Strings::standard, quoting);
-  bool first = true;
-  for (sql::Token token = lexer.next(); !token.is_end(); first = token.is(';'), token = lexer.next()) {
+  sql::Token before, earlier;
+  bool names_types = false;  // as pg_input_is_valid() does in a literal
+  for (sql::Token token = lexer.next(); !token.is_end(); earlier = before, before = token, token = lexer.next()) {
     if (is_operator_character(token)) read_operator(references, token, lexer);
     if (token.is("cast") || (token.is(':') && lexer.peek().is(':')))
       references.push_back({std::string(kExplicitCasts)});
+    if (names_types && token.kind == sql::Token::Kind::string) read_type_name(references, token.value());
     if (!token.is_name()) continue;
     const sql::Token next = lexer.peek();
     std::string name = token.name();
     if (!is_plain(name) && (!utf8 || name.size() > kLongestName)) names.readable = false;
     if (token.unicode && !token.verbatim) names.readable = false;
     name.resize(std::min(name.size(), kLongestName));
-    const bool called = next.is('(') && name != "set_config" && !is_stateless_builtin(name);
+    Call call = before.is('.') && earlier.is(')') ? Call::possible : Call::none;  // (x).f is f(x)
+    if (next.is('(') && !(before.is("tablesample") && token.is_any({"system", "bernoulli"})))
+      call = name == "set_config" || is_stateless_builtin(name) ? Call::possible : Call::certain;
+    names_types = names_types || name.starts_with("pg_input_");
     if (name.starts_with('_') && name.size() > 1) references.push_back({name.substr(1)});  // an array type
-    references.push_back({std::move(name), names.modifies ? Use::write : Use::read, called});
-    names.modifies = names.modifies || begins_modification(token, next, first);
-    names.executes = names.executes || token.is("execute");
+    references.push_back({std::move(name), names.modifies ? Use::write : Use::read, call});
+    names.modifies = names.modifies || begins_modification(token, next, before.is_end() || before.is(';'));
+    names.executes = names.executes ||
+                     (token.is("execute") && !before.is('.') && !next.is("from") && !next.is(',') && !next.is_end());
     names.has_into = names.has_into || token.is("into");
     names.cascades = names.cascades || token.is("cascade");
   }
@@ -119,9 +128,8 @@ class SourceReader {
     for (sql::Token token = lexer.next(); !token.is_end(); token = lexer.next()) {
       if (token.is('(') || (token.is("case") && !before.is_end() && !before.is("end") && !before.is('.'))) ++depth;
       if (token.is(')') || (token.is("end") && depth > 0 && !before.is('.'))) --depth;
-      const bool opens =
-          depth <= 0 &&
-          (language_ == Language::sql ? token.is("atomic") : is_any_word(token, {"begin", "then", "else", "loop"}));
+      const bool opens = depth <= 0 && (language_ == Language::sql ? token.is("atomic")
+                                                                   : token.is_any({"begin", "then", "else", "loop"}));
       before = token;
       if (!opens && !token.is(';')) continue;
       statement(text.substr(begin, static_cast<size_t>(token.text.data() - text.data()) - begin));
@@ -144,7 +152,8 @@ class SourceReader {
     if (first.is_end()) return;
     Behavior& behavior = source_.behavior;
     // A quoted text can begin with a call, and an assignment with the name of a command.
-    const bool is_command = !second.is('(') && !second.is(':') && !second.is('=') && !second.is('.');
+    const bool has_options = first.is_any({"explain", "analyze", "analyse", "vacuum", "reindex", "cluster", "repack"});
+    const bool is_command = (has_options || !second.is('(')) && !second.is(':') && !second.is('=') && !second.is('.');
     const Traces traces = traces_of((is_command ? "" : "select ") + std::string(text), false, sql::Quoting::standard);
     add_traces(behavior, traces);
     const Names names = read_names(source_.references, text, sql::Quoting::standard, utf8_);
@@ -153,7 +162,7 @@ class SourceReader {
     if (language_ == Language::sql && names.has_into && !names.modifies) changes_objects(traces);
     if (first.is("truncate") && names.cascades) behavior.dynamic = true;
     if (is_command) command(first, second, traces);
-    if (is_any_word(first, {"raise", "assert", "return"}) && !names.executes) return;
+    if (first.is_any({"raise", "assert", "return"}) && !names.executes) return;
     lexer = sql::Lexer(text);
     for (sql::Token token = lexer.next(); !token.is_end(); token = lexer.next()) {
       if (token.kind == sql::Token::Kind::string) literals_.push_back(token.value());
@@ -162,15 +171,15 @@ class SourceReader {
 
   void command(const sql::Token& first, const sql::Token& second, const Traces& traces) {
     Behavior& behavior = source_.behavior;
-    const bool temporary = first.is("create") && is_any_word(second, {"temp", "temporary", "local", "global"});
+    const bool temporary = first.is("create") && second.is_any({"temp", "temporary", "local", "global"});
     if (first.is("notify")) {
       behavior.kinds |= trace::writes;
     } else if (temporary || (first.is("drop") && second.is("table"))) {
       changes_objects(traces);
-    } else if (is_any_word(first, {"create", "alter", "do"})) {
+    } else if (first.is_any({"create", "alter", "do"})) {
       behavior.dynamic = behavior.defines = true;
-    } else if (is_any_word(first, {"drop", "grant", "revoke", "refresh", "reindex", "cluster", "vacuum", "analyze",
-                                   "analyse", "import", "reassign", "security", "repack"}) ||
+    } else if (first.is_any({"drop", "grant", "revoke", "refresh", "reindex", "cluster", "vacuum", "analyze", "analyse",
+                             "import", "reassign", "security", "repack"}) ||
                (first.is("comment") && second.is("on")) ||
                (first.is("explain") && (traces.kinds & trace::creates) != 0)) {
       behavior.dynamic = true;
@@ -241,7 +250,7 @@ void add_parameter_types(References& references, std::string_view body) {
   constexpr uint32_t kFirstUserType = 16384;
   for (size_t at = std::min(body.find('\0'), body.size()) + 3; at + 4 <= body.size(); at += 4) {
     if (const uint32_t type = wire::load_u32(body.data() + at); type >= kFirstUserType)
-      references.push_back({' ' + std::to_string(type), Use::read, true});
+      references.push_back({' ' + std::to_string(type), Use::read, Call::certain});
   }
 }
 

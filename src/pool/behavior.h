@@ -17,10 +17,13 @@ namespace pgdba::pool {
 // Writing to a relation also reaches its triggers, defaults, constraints, rules and partitions.
 enum class Use : uint8_t { read, write };
 
+// Call::certain can also be a built-in function that the scanner does not know, which has no version.
+enum class Call : uint8_t { none, possible, certain };
+
 struct Reference {
   std::string name;
   Use use = Use::read;
-  bool called = false;  // it can be a built-in function that the scanner does not know
+  Call call = Call::none;
   auto operator<=>(const Reference&) const = default;
 };
 using References = std::vector<Reference>;

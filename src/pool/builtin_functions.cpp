@@ -92,7 +92,7 @@ constexpr std::string_view kStatelessFunctions =
     "percentile_disc pg_available_extension_versions "
     "pg_available_extensions pg_available_wal_summaries pg_basetype pg_backend_pid "
     "pg_blocking_pids "
-    "pg_char_to_encoding pg_clear_attribute_stats pg_clear_relation_stats pg_client_encoding "
+    "pg_char_to_encoding pg_client_encoding "
     "pg_collation_actual_version pg_collation_for pg_collation_is_visible pg_column_compression "
     "pg_column_is_updatable pg_column_size pg_column_toast_chunk_id pg_conf_load_time pg_config "
     "pg_control_checkpoint pg_control_init pg_control_recovery pg_control_system "
@@ -112,7 +112,7 @@ constexpr std::string_view kStatelessFunctions =
     "pg_get_statisticsobjdef_expressions pg_get_triggerdef pg_get_userbyid pg_get_viewdef pg_get_wait_events "
     "pg_get_wal_replay_pause_state pg_get_wal_resource_managers pg_get_wal_summarizer_state pg_has_role "
     "pg_hba_file_rules pg_ident_file_mappings pg_identify_object pg_identify_object_as_address "
-    "pg_import_system_collations pg_index_column_has_property pg_index_has_property pg_indexam_has_property "
+    "pg_index_column_has_property pg_index_has_property pg_indexam_has_property "
     "pg_indexam_progress_phasename pg_indexes_size pg_input_error_info pg_input_is_valid pg_is_in_recovery "
     "pg_is_other_temp_schema pg_is_wal_replay_paused pg_isolation_test_session_is_blocked pg_jit_available "
     "pg_last_committed_xact pg_last_wal_receive_lsn pg_last_wal_replay_lsn pg_last_xact_replay_timestamp "
@@ -127,7 +127,7 @@ constexpr std::string_view kStatelessFunctions =
     "pg_replication_origin_oid pg_replication_origin_progress pg_replication_origin_session_is_setup "
     "pg_replication_origin_session_progress "
     "pg_replication_origin_xact_reset pg_replication_origin_xact_setup "
-    "pg_restore_attribute_stats pg_restore_relation_stats pg_rotate_logfile pg_safe_snapshot_blocking_pids "
+    "pg_rotate_logfile pg_safe_snapshot_blocking_pids "
     "pg_sequence_last_value pg_sequence_parameters pg_settings_get_flags pg_show_all_file_settings "
     "pg_show_all_settings pg_show_replication_origin_status pg_size_bytes pg_size_pretty pg_sleep pg_sleep_for "
     "pg_sleep_until pg_snapshot_xip pg_snapshot_xmax pg_snapshot_xmin pg_split_walfile_name pg_stat_file "
@@ -169,7 +169,8 @@ constexpr std::string_view kMoreStatelessFunctions =
 
 constexpr std::string_view kWritingFunctions =
     "lo_creat lo_create lo_from_bytea lo_import lo_put lo_truncate lo_truncate64 lo_unlink lowrite "
-    "pg_current_xact_id pg_logical_emit_message pg_notify setval txid_current ";
+    "pg_clear_attribute_stats pg_clear_relation_stats pg_import_system_collations pg_restore_attribute_stats "
+    "pg_restore_relation_stats pg_current_xact_id pg_logical_emit_message pg_notify setval txid_current ";
 
 constexpr std::string_view kUnrepeatableFunctions =
     "lo_export pg_advisory_xact_lock pg_advisory_xact_lock_shared pg_backup_start pg_backup_stop "

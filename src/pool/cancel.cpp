@@ -84,6 +84,11 @@ void Core::cancel(const wire::CancelKey& key, bool ask_others, Client* requester
   }
   Client& client = *found->second;
   if (client.recovery && recoveries_.cancel(client)) return none(kSent);
+  if (client.server != nullptr && client.server->chore == Chore::catalog) {  // its statement has not been sent
+    client.server->close_when_free = true;
+    client.server->close_reason = "its client has canceled";
+    wait_again(client);
+  }
   if (client.state == ClientState::waiting || (client.state == ClientState::active && client.queue.is_linked())) {
     cancel_waiting(client);
     return none(kSent);
@@ -98,7 +103,7 @@ void Core::wait_for_cancel(Client& requester) {
 }
 
 void Core::cancel_server(Server& server, Client* requester) {
-  server.guard.interrupted = true;
+  server.guard.interrupted = server.guard.canceled = true;
   if (requester != nullptr) {
     requester->login->cancels = server.id;
     requester->login->cancel_sent = !server.being_canceled;

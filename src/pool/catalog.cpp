@@ -10,19 +10,15 @@ namespace {
 
 constexpr size_t kMostDefinitions = 100'000, kMostChanges = 100'000;
 
-VersionKey name_key(VersionKey key) {
-  return key >> 1U;
-}
-
 }  // namespace
 
 bool Catalog::predates(const Reach& reach, int64_t time) const {
-  const auto is_older = [&](VersionKey key, bool may_be_new) {
-    const auto found = changes_.find(key);
-    return found == changes_.end() || found->second.at <= time || (may_be_new && found->second.is_first);
+  const auto is_older = [&](VersionKey key) {
+    const auto found = changed_at_.find(key);
+    return found == changed_at_.end() || found->second <= time;
   };
   return known() && unchanged_since_ <= time && std::ranges::all_of(reach.basis, [&](const auto& each) {
-           return is_older(each.first, false) && is_older(identity_key(each.first), true);
+           return is_older(each.first) && is_older(identity_key(each.first));
          });
 }
 
@@ -40,12 +36,13 @@ void Catalog::replace_versions(Versions versions, int64_t now) {
   for (const auto& [key, version] : versions_.by_key) {
     if (!versions.by_key.contains(key)) changed.push_back(key);
   }
-  if (!known() || changes_.size() + changed.size() > kMostChanges) {
-    changes_.clear();
+  if (!known() || changed_at_.size() + changed.size() > kMostChanges) {
+    changed_at_.clear();
     unchanged_since_ = now;
   } else {
-    for (const VersionKey key : changed)
-      changes_.insert_or_assign(key, Change{now, versions_.of(key) == 0 && !changes_.contains(key)});
+    for (const VersionKey key : changed) {
+      if (!is_identity_key(key) || !has_more_tables(versions_.of(key), versions.of(key))) changed_at_[key] = now;
+    }
   }
   versions_ = std::move(versions);
   ++generation_;
@@ -55,17 +52,20 @@ void Catalog::replace_versions(Versions versions, int64_t now) {
 // A view or a trigger refers to objects by OID, so its references are outdated when one of them is renamed.
 void Catalog::forget(const std::vector<VersionKey>& changed) {
   std::unordered_set<VersionKey> names;
-  for (const VersionKey key : changed) names.insert(name_key(key));
+  for (const VersionKey key : changed) {
+    if (!is_identity_key(key)) names.insert(read_key(key));
+  }
   const auto has_changed = [&](const std::string& name) {
-    return names.contains(name_key(version_key(name, Use::read)));
+    return names.contains(read_key(version_key(name, Use::read)));
   };
   std::erase_if(definitions_, [&](const auto& each) {
     return has_changed(each.first) || std::ranges::any_of(each.second.read.references, has_changed, &Reference::name) ||
+           std::ranges::any_of(each.second.call.references, has_changed, &Reference::name) ||
            std::ranges::any_of(each.second.write.references, has_changed, &Reference::name);
   });
   std::erase_if(summaries_, [&](const auto& each) {
     return std::ranges::any_of(each.second->basis,
-                               [&](const auto& key) { return names.contains(name_key(key.first)); });
+                               [&](const auto& key) { return names.contains(read_key(key.first)); });
   });
 }
 
@@ -80,11 +80,11 @@ void Catalog::forget_definitions() {
 }
 
 const SummaryRef* Catalog::summary_of(const Reference& reference) {
-  const VersionKey key = version_key(reference.name, reference.use);
+  const VersionKey key = summary_key(reference);
   if (const auto found = summaries_.find(key); found != summaries_.end()) return &found->second;
   const auto own = definitions_.find(reference.name);
   if (own == definitions_.end()) return nullptr;
-  const Reference root{reference.name, reference.use, true};
+  const Reference root{reference.name, reference.use, reference.call == Call::none ? Call::none : Call::certain};
   Summary summary{reach_of({&root, 1}, definitions_, versions_),
                   own->second.has_stable_c_function && !own->second.has_other_function};
   if (!summary.missing.empty()) return nullptr;

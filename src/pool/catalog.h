@@ -18,6 +18,11 @@ struct Summary : Reach {
 };
 using SummaryRef = std::shared_ptr<const Summary>;
 
+// Unlike version_key(), it tells a call from other uses.
+inline VersionKey summary_key(const Reference& reference) {
+  return version_key(reference.name, reference.use) | (reference.call == Call::none ? 0U : 2U);
+}
+
 class Catalog {
  public:
   // Times are in microseconds.
@@ -66,12 +71,8 @@ class Catalog {
   uint64_t seen_ddl_ = 0, generation_ = 0;
   int64_t confirmed_at_ = 0;
   Versions versions_;
-  int64_t unchanged_since_ = 0;  // for keys that are not in changes_
-  struct Change {
-    int64_t at = 0;
-    bool is_first = false;  // the key had never been seen before
-  };
-  std::unordered_map<VersionKey, Change> changes_;
+  int64_t unchanged_since_ = 0;  // for keys that are not in changed_at_
+  std::unordered_map<VersionKey, int64_t> changed_at_;
   Definitions definitions_;
   std::unordered_map<VersionKey, SummaryRef> summaries_;
 };

@@ -47,6 +47,8 @@ UNION ALL SELECT typname,NULL,xmin,oid,NULL,NULL,0,0,0 FROM pg_type t
  WHERE typrelid>=16384 AND typnamespace NOT IN(SELECT oid FROM pg_namespace WHERE starts_with(nspname,'pg_temp_'))
 UNION ALL SELECT c.relname,h.relkind='r',e.xmin,inhrelid,NULL,NULL,0,inhrelid,0 FROM pg_inherits e
  JOIN pg_class c ON c.oid=inhparent JOIN pg_class h ON h.oid=inhrelid AND h.relkind IN('r','p','f') AND h.relpersistence<>'t'
+UNION ALL SELECT relname,true,t.xmin,partrelid,partexprs,NULL,0,0,0 FROM pg_partitioned_table t JOIN pg_inherits ON inhparent=partrelid
+ JOIN pg_class c ON c.oid=inhrelid WHERE partexprs IS NOT NULL
 UNION ALL SELECT proname,false,xmin,oid,proargdefaults,NULL,0,0,0 FROM pg_proc WHERE oid>=16384
 UNION ALL SELECT typname,w,t.xmin,t.oid,CASE WHEN w THEN typdefaultbin END,NULL,0,0,typbasetype
  FROM pg_type t,(VALUES(true),(false))v(w) WHERE t.oid>=16384 AND typtype IN('d','e','r') AND(w OR typtype<>'e')
@@ -77,18 +79,21 @@ constexpr std::string_view kVersions = R"sql(
 WITH v AS MATERIALIZED(SELECT n,w,hashint8(x::text::int8*1000003+i::int8*31+hashname(n))h FROM {objects}),
 s AS MATERIALIZED(SELECT COALESCE(sum(h),0)t FROM v)
 {stamp} UNION ALL SELECT NULL,NULL,t FROM s UNION ALL
-SELECT encode(convert_to(n,'SQL_ASCII'),'hex'),w,sum(h) FROM v WHERE(SELECT t IS DISTINCT FROM {known} FROM s)GROUP BY n,w)sql";
+SELECT encode(convert_to(n,'SQL_ASCII'),'hex'),w,CASE WHEN w IS NULL THEN(count(*)<<32)+(sum(h)&4294967295)ELSE sum(h)END
+FROM v WHERE(SELECT t IS DISTINCT FROM {known} FROM s)GROUP BY n,w)sql";
 
-// Each row has a name, whether it applies only to writes, a kind and a text:
+// Each row has a name, whether it applies only to writes (null: only to calls), a kind and a text:
 //   p: it calls the function of this name;  r: it uses this relation or type;  f: it is a foreign table;
 //   b: it is a built-in function that is volatile or runs a query;  s, g, o: a body in SQL, PL/pgSQL or another
 //   language; c: a compiled function, with its volatility and its extension.
 //   d: it is a view of pg_settings.
-// 2618 and 3256 are pg_rewrite and pg_policy. PostGIS's functions that are not volatile count as compiled.
-// An "internal" function that shares its code with a built-in one that is not volatile counts as part of PostgreSQL.
+// 2618 and 3256 are pg_rewrite and pg_policy. PostGIS's casts, and its functions that are not volatile, count as
+// compiled. An "internal" function that shares its code with a built-in one that is not volatile counts as part of
+// PostgreSQL.
 constexpr std::string_view kDefinitions = R"sql(
 WITH d AS MATERIALIZED(SELECT n,w,i,a,b,p,r,y FROM {objects} WHERE n=ANY({names})),
-f AS MATERIALIZED(SELECT *,prolang<=13 OR provolatile<>'v' AND starts_with(x,'postgis')c FROM(SELECT *,COALESCE((SELECT extname
+f AS MATERIALIZED(SELECT *,CASE WHEN pronargs-pronargdefaults<=1 AND(SELECT typtype IN('c','d','p')FROM pg_type WHERE oid=proargtypes[0])
+ THEN false END u,prolang<=13 OR (provolatile<>'v' OR proname='geometry')AND starts_with(x,'postgis')c FROM(SELECT *,COALESCE((SELECT extname
  FROM pg_depend JOIN pg_extension x ON x.oid=refobjid WHERE classid=1255 AND objid=p.oid AND deptype='e'),'')::text x
  FROM pg_proc p WHERE proname=ANY({names}))p),
 e(n,w,k,i)AS MATERIALIZED(
@@ -97,8 +102,8 @@ e(n,w,k,i)AS MATERIALIZED(
  UNION SELECT n,w,k,j FROM d,LATERAL(VALUES('p',p),('r',r),('y',y))v(k,j)WHERE j<>0
  UNION SELECT n,w,'y',unnest(ARRAY(SELECT refobjid FROM pg_depend WHERE classid IN(2618,3256)AND objid=d.i AND refclassid=1247))
   FROM d WHERE a IS NOT NULL
- UNION SELECT proname,false,'y',unnest(COALESCE(proallargtypes,proargtypes::oid[])||prorettype)FROM f WHERE oid>=16384
- UNION SELECT proname,false,'p',unnest(ARRAY[aggtransfn,aggfinalfn,aggcombinefn,aggmtransfn,aggminvtransfn,aggmfinalfn]::oid[])
+ UNION SELECT proname,u,'y',unnest(COALESCE(proallargtypes,proargtypes::oid[])||prorettype)FROM f WHERE oid>=16384
+ UNION SELECT proname,u,'p',unnest(ARRAY[aggtransfn,aggfinalfn,aggcombinefn,aggmtransfn,aggminvtransfn,aggmfinalfn]::oid[])
   FROM f JOIN pg_aggregate ON aggfnoid=f.oid WHERE f.oid>=16384
  UNION SELECT typname,false,'y',rngsubtype FROM pg_type t JOIN pg_range ON rngtypid=t.oid WHERE typname=ANY({names})
  UNION SELECT n,false,'y',substr(n,2)::oid FROM unnest({names})n WHERE n~'^ [0-9]+$')
@@ -110,14 +115,14 @@ SELECT encode(convert_to(n,'SQL_ASCII'),'hex'),w,k,encode(convert_to(t,'SQL_ASCI
   FROM e WHERE k='y' AND i>=16384
  UNION ALL SELECT n,true,'d','' FROM e WHERE k='r' AND i='pg_settings'::regclass
  UNION ALL SELECT relname,false,'f','' FROM pg_class WHERE relname=ANY({names})AND relkind='f'
- UNION ALL SELECT proname,false,'b','' FROM f WHERE oid<16384 AND(provolatile='v' OR proname~'_to_xml')
- UNION ALL SELECT proname,false,CASE WHEN proconfig::text~'standard_conforming_strings' THEN 'o' ELSE CASE(SELECT lanname FROM
+ UNION ALL SELECT proname,u,'b','' FROM f WHERE oid<16384 AND(provolatile='v' OR proname~'_to_xml')
+ UNION ALL SELECT proname,u,CASE WHEN proconfig::text~'standard_conforming_strings' THEN 'o' ELSE CASE(SELECT lanname FROM
   pg_language WHERE oid=prolang)WHEN 'sql' THEN 's' WHEN 'plpgsql' THEN 'g' ELSE 'o' END END,
   COALESCE(pg_get_function_sqlbody(oid),prosrc)FROM f WHERE oid>=16384 AND NOT c
- UNION ALL SELECT proname,false,'c',CASE WHEN prokind='a' THEN 'i' ELSE provolatile::text END||CASE
+ UNION ALL SELECT proname,u,'c',CASE WHEN prokind='a' THEN 'i' ELSE provolatile::text END||CASE
   WHEN oid<16384 OR prokind='a' OR prolang=12 AND EXISTS(SELECT FROM pg_proc b WHERE b.oid<16384 AND b.prosrc=f.prosrc AND
   b.provolatile<>'v')THEN 'pg_catalog' ELSE x END FROM f WHERE c
-)u WHERE t IS NOT NULL)sql";
+)z WHERE t IS NOT NULL)sql";
 
 // Their compiled functions neither write nor change the session, with the exceptions below.
 bool is_harmless_extension(std::string_view name) {
@@ -133,14 +138,14 @@ bool changes_session(std::string_view function) {
   return function == "set_limit" || function == "isn_weak";
 }
 
-void read_compiled(Definition& definition, const std::string& name, std::string_view text) {
+void read_compiled(Definition& definition, Behavior& behavior, const std::string& name, std::string_view text) {
   const bool is_volatile = text.starts_with('v');
   (is_volatile ? definition.has_other_function : definition.has_stable_c_function) = true;
   const std::string_view extension = text.substr(std::min<size_t>(1, text.size()));
-  if ((is_harmless_extension(extension) && !changes_session(name)) || (!is_volatile && extension == "postgis_topology"))
+  if ((is_harmless_extension(extension) && !changes_session(name)) ||
+      ((!is_volatile || name == "geometry") && extension == "postgis_topology"))
     return;
   const bool runs_queries = extension == "tablefunc" || extension == "xml2";
-  Behavior& behavior = definition.read.behavior;
   (is_volatile || runs_queries ? behavior.dynamic : behavior.unverifiable) = true;
 }
 
@@ -197,7 +202,9 @@ void CatalogQuery::read_row(std::string_view body) {
   const Use use = (*row)[1] == "t" ? Use::write : Use::read;
   const std::string_view value = (*row)[2].value_or("");
   if (value.empty()) return fail();
-  if (!reads_versions()) return read_definition(name, use, value[0], decode_hex((*row)[3].value_or("")));
+  if (!reads_versions())
+    return read_definition(name, (*row)[1] ? std::optional(use) : std::nullopt, value[0],
+                           decode_hex((*row)[3].value_or("")));
   const std::optional<int64_t> version = parse_int(value);
   if (!version) return fail();
   if ((*row)[0]) {
@@ -210,26 +217,27 @@ void CatalogQuery::read_row(std::string_view body) {
   has_total_ = has_total_ || !(*row)[1];
 }
 
-void CatalogQuery::read_definition(const std::string& name, Use use, char kind, const std::string& text) {
+void CatalogQuery::read_definition(const std::string& name, std::optional<Use> use, char kind,
+                                   const std::string& text) {
   const auto found = definitions.find(name);
   if (found == definitions.end()) return fail();
   Definition& definition = found->second;
-  Source& source = use == Use::write ? definition.write : definition.read;
+  Source& source = !use ? definition.call : use == Use::write ? definition.write : definition.read;
   switch (kind) {
     case 'p':
       if (text == "set_config") source.behavior.add(behavior_of_builtin(text));
-      source.references.push_back({text, Use::read, true});
+      source.references.push_back({text, Use::read, Call::certain});
       return;
     case 'r':
-      if (use == Use::read) definition.read.references.push_back({text});
-      definition.write.references.push_back({text, Use::write});
+      if (use != Use::write) source.references.push_back({text});
+      if (use) definition.write.references.push_back({text, Use::write});
       return;
     case 'd': source.behavior.dynamic = true; return;
     case 'f': source.behavior.unverifiable = true; return;
     case 'b':
       if (name != "set_config") source.behavior.add(behavior_of_builtin(name));  // its arguments decide
       return;
-    case 'c': return read_compiled(definition, name, text);
+    case 'c': return read_compiled(definition, source.behavior, name, text);
     default: break;
   }
   definition.has_other_function = source.behavior.caches_plans = true;

@@ -51,7 +51,7 @@ class CatalogQuery {
 
  private:
   void read_row(std::string_view body);
-  void read_definition(const std::string& name, Use use, char kind, const std::string& text);
+  void read_definition(const std::string& name, std::optional<Use> use, char kind, const std::string& text);
 
   std::string sql_;
   std::optional<int64_t> known_total_;

@@ -25,7 +25,8 @@ Moment poll_time(const Catalog& catalog, Moment least, Moment part) {
 }
 
 bool holds(VersionKey key, const UncheckedCalls::Call& call, const Versions& versions) {
-  return call.summary ? call.summary->holds_for(versions) : versions.of(key) == 0 && versions.of(read_key(key)) == 0;
+  return call.summary ? call.summary->holds_for(versions)
+                      : versions.of(key & ~VersionKey{2}) == 0 && versions.of(read_key(key)) == 0;
 }
 
 void schedule_poll(Catalog& catalog, Moment time) {
@@ -84,6 +85,23 @@ bool CatalogReader::refreshes(Server& server) {
   return true;
 }
 
+bool CatalogReader::reads_for_login(Server& server, Client& client) {
+  const Pool& pool = *server.pool;
+  const bool recovers =
+      pool.database->transaction_recovery.value_or(core_.settings_.transaction_recovery) != RecoveryMode::off ||
+      !server.start->transaction_recovery.empty() ||
+      find_setting(client.session.startup->own, "pgdba.transaction_recovery") != nullptr;
+  if (std::exchange(client.session.greeting.has_read_catalog, true) || !recovers || client.session_mode ||
+      pool.database->route == Route::replica || core_.now_ < pool.catalog.unreadable_until)
+    return false;
+  const Catalog& catalog = catalog_of(server);
+  const bool recent = catalog.has_seen_all_ddl() && core_.now_ < poll_time(catalog, Catalog::kLifetime, 100);
+  if (recent || catalog.schedule.running != 0 || is_too_large(catalog)) return false;
+  server.reading = std::make_unique<CatalogReading>(server.catalog);
+  read_versions(server, Chore::catalog);
+  return true;
+}
+
 bool CatalogReader::reads_baseline(Server& server) {
   Client& client = *server.client;
   Pool& pool = *server.pool;
@@ -91,10 +109,7 @@ bool CatalogReader::reads_baseline(Server& server) {
   client.session.has_baseline = true;
   if (pool.database->route == Route::replica) return false;
   pool.catalog.polls = pool.catalog.keeps_baseline = true;
-  const Catalog& catalog = catalog_of(server);
-  const bool recent = catalog.has_seen_all_ddl() && core_.now_ < poll_time(catalog, Catalog::kLifetime, 100);
-  if (recent || core_.now_ < pool.catalog.unreadable_until) return false;
-  if (catalog.known() && (catalog.schedule.running != 0 || is_too_large(catalog))) return false;
+  if (catalog_of(server).known() || core_.now_ < pool.catalog.unreadable_until) return false;
   server.reading = std::make_unique<CatalogReading>(server.catalog);
   core_.want_input(client, false);
   read_versions(server, Chore::catalog);
@@ -176,8 +191,8 @@ void CatalogReader::answered(Server& server) {
   server.reading.reset();
   if (unknown != 0) return core_.tracker_.send_check(server, unknown);
   Pool& pool = *server.pool;
-  if (server.client != nullptr) {
-    core_.wait_again(*server.client);
+  if (Client* client = server.client) {
+    core_.wait_again(*client);
     core_.serve_queue(pool);
   } else if (server.close_when_free) {
     core_.close_server(server, server.close_reason);

@@ -21,7 +21,9 @@ class CatalogReader {
 
   // For an idle server. True: it is busy with Chore::catalog now.
   bool refreshes(Server& server);
-  // Recovery needs versions that are older than the transaction. True: the client of this server waits for them.
+  // Recovery needs versions that are older than the transaction. True: this idle server reads them for the login.
+  bool reads_for_login(Server& server, Client& client);
+  // The same for the client of this server, which waits only if there are no versions at all.
   bool reads_baseline(Server& server);
   // Under Chore::session. True: SessionTracker::send_check() follows when the definitions have been read.
   bool reads_definitions(Server& server, References wanted, uint32_t unknown);

@@ -57,7 +57,7 @@ void CommitGuard::copy_begins(Server& server) const {
 void CommitGuard::ready(Server& server, const Walk& walk) const {
   GuardedTransaction& guard = server.guard;
   const bool idle = server.transaction.status() == 'I';
-  guard.withholds = guard.batch_failed = false;
+  guard.withholds = guard.batch_failed = guard.canceled = false;
   if (idle) {
     guard.parameters_before = nullptr;
     server.client->session.repeated = false;

@@ -69,6 +69,8 @@ class Ledger {
   // Of the transactions with DDL in databases of this name. Names can share a counter.
   std::atomic<uint64_t>& ddl_count(std::string_view database) { return ddl_counts_[std::hash<std::string_view>{}(database) % ddl_counts_.size()]; }
 
+  std::atomic<int> orphans{0};  // of all workers (orphans.h)
+
  private:
   std::array<std::atomic<uint64_t>, 1021> ddl_counts_{};
   std::atomic<uint64_t> last_id_{0};

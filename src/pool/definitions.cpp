@@ -6,11 +6,15 @@
 namespace pgdba::pool {
 
 VersionKey version_key(std::string_view name, Use use) {
-  return (static_cast<VersionKey>(std::hash<std::string_view>{}(name)) << 1U) | static_cast<VersionKey>(use);
+  return (static_cast<VersionKey>(std::hash<std::string_view>{}(name)) << 2U) | static_cast<VersionKey>(use);
 }
 
 VersionKey identity_key(VersionKey key) {
-  return ~(key | 1U);
+  return read_key(key) | 2U;
+}
+
+bool has_more_tables(int64_t before, int64_t after) {
+  return after >> 32U > before >> 32U;
 }
 
 int64_t Versions::of(VersionKey key) const {
@@ -19,7 +23,7 @@ int64_t Versions::of(VersionKey key) const {
 }
 
 bool Versions::matters(const Reference& reference) const {
-  return reference.called || by_key.contains(version_key(reference.name, Use::read)) ||
+  return reference.call == Call::certain || by_key.contains(version_key(reference.name, Use::read)) ||
          (reference.use == Use::write && by_key.contains(version_key(reference.name, Use::write)));
 }
 
@@ -55,10 +59,8 @@ Reach reach_of(std::span<const Reference> roots, const Definitions& definitions,
       missing.insert(reference.name);
       continue;
     }
-    // A column that has the name of a function must not pin its client for ever.
-    const uint32_t unlikely = reference.called ? 0 : (trace::seed | trace::library) & ~reach.behavior.kinds;
     follow(found->second.read);
-    reach.behavior.kinds &= ~unlikely;
+    if (reference.call != Call::none) follow(found->second.call);
     if (reference.use == Use::write) follow(found->second.write);
   }
   for (const VersionKey key : keys) reach.basis.emplace_back(key, versions.of(key));

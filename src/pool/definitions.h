@@ -18,6 +18,7 @@ namespace pgdba::pool {
 // All objects of one name.
 struct Definition {
   Source read, write;
+  Source call;  // the functions that only a call reaches: those that t.f cannot stand for
   bool has_stable_c_function = false, has_other_function = false;
 };
 using Definitions = std::unordered_map<std::string, Definition>;
@@ -27,10 +28,16 @@ using VersionKey = uint64_t;
 VersionKey version_key(std::string_view name, Use use);
 
 inline VersionKey read_key(VersionKey key) {
-  return key & ~VersionKey{1};
+  return key & ~VersionKey{3};
+}
+inline bool is_identity_key(VersionKey key) {
+  return (key & 2U) != 0;
 }
 // For the key of a use: the one that changes when a table of that name is renamed or replaced.
 VersionKey identity_key(VersionKey key);
+
+// Versions of identity keys begin with the number of tables.
+bool has_more_tables(int64_t before, int64_t after);
 
 // Checksums of the catalog rows. A name that has no key runs no user-defined code.
 struct Versions {

@@ -23,10 +23,17 @@ void read_prepared(Source& source, std::string_view body, sql::Quoting quoting, 
 }
 
 // A table that has been replaced may have been a view in between. A new one is no reason for doubt.
+bool still_holds(const Reach& reach, const Versions& versions) {
+  return std::ranges::all_of(reach.basis, [&](const auto& each) {
+    const int64_t version = versions.of(each.first);
+    return version == each.second || (is_identity_key(each.first) && has_more_tables(each.second, version));
+  });
+}
+
 void add_identities(Reach& reach, const Versions& versions) {
   for (size_t i = reach.basis.size(); i-- > 0;) {
     const VersionKey key = identity_key(reach.basis[i].first);
-    if (const int64_t version = versions.of(key); version != 0) reach.basis.emplace_back(key, version);
+    reach.basis.emplace_back(key, versions.of(key));
   }
 }
 
@@ -93,7 +100,7 @@ void Evidence::next_query() {
 bool Evidence::answered() {
   if (query_->failed()) return false;
   if (query_->reads_versions()) {
-    proves_read_ = query_->unchanged() || reach_.holds_for(query_->versions);
+    proves_read_ = query_->unchanged() || still_holds(reach_, query_->versions);
     query_.reset();
     return true;
   }

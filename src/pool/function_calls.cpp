@@ -38,7 +38,7 @@ References references_to(const std::vector<std::string>& functions, bool utf8) {
   References references;
   for (const std::string& name : functions) {
     if (is_plain(name) || (utf8 && name.size() <= kLongestName))
-      references.push_back({name.substr(0, kLongestName), Use::read, true});
+      references.push_back({name.substr(0, kLongestName), Use::read, Call::certain});
   }
   return references;
 }
@@ -67,7 +67,7 @@ bool FunctionCalls::collect(Client& client, const Traces& traces, const Referenc
     const bool matters = catalog.versions().matters(reference);
     const SummaryRef* summary = matters ? catalog.summary_of(reference) : nullptr;
     if (matters && (summary == nullptr || (!follows_bodies && !(*summary)->stable_c_only))) return false;
-    names_.push_back({version_key(reference.name, reference.use), summary, reference.called});
+    names_.push_back({summary_key(reference), summary});
   }
   return true;
 }
@@ -118,7 +118,7 @@ void FunctionCalls::resolve(Client& client, Traces& traces, const References* re
   if (any(&Behavior::caches_plans)) server.left.runs_plans = true;
   for (const Name& name : names_) {
     reader.note_unchecked(server, name.key, name.summary);
-    if (name.summary != nullptr) apply(client, (*name.summary)->behavior, name.called, traces);
+    if (name.summary != nullptr) apply(client, (*name.summary)->behavior, traces);
   }
 }
 
@@ -133,7 +133,8 @@ bool FunctionCalls::others_are_harmless(Server& server) {
   for (std::string_view rest = texts.all; !rest.empty(); rest.remove_prefix(rest.find('\0') + 1)) {
     std::optional<References> references = references_of(rest.data(), quoting_of(core_.parameters_, server));
     if (!references) return false;
-    for (Reference& reference : *references) reference.called = false;  // the scanner has found the calls
+    for (Reference& reference : *references)
+      reference.call = std::min(reference.call, Call::possible);  // the scanner has found the calls
     if (!collect(client, server.left.traces, *references)) {
       want(server, *references);
       harmless = false;
@@ -152,13 +153,13 @@ bool FunctionCalls::others_are_harmless(Server& server) {
   return harmless;
 }
 
-void FunctionCalls::apply(const Client& client, const Behavior& behavior, bool called, Traces& traces) const {
+void FunctionCalls::apply(const Client& client, const Behavior& behavior, Traces& traces) const {
   if (behavior.may_write()) traces.kinds |= trace::draws;
   if (behavior.kinds == 0) return;
   traces.kinds |= behavior.kinds & kInherited;
   if ((behavior.kinds & trace::path) != 0)
     traces.kinds |= trace::parser;  // the name of a local setting may be computed
-  traces.checks |= behavior.kinds & (trace::objects | (called ? trace::library | trace::seed : 0));
+  traces.checks |= behavior.kinds & (trace::objects | trace::library | trace::seed);
   if ((behavior.kinds & trace::deallocates) != 0) traces.checks |= trace::prepared;
   if ((behavior.kinds & kUnnamedSettings) != 0) {
     traces.kinds |= trace::function;
@@ -191,7 +192,7 @@ std::optional<uint32_t> FunctionCalls::current_kinds(Server& server, const std::
   Catalog& catalog = core_.catalog_reader_.catalog_of(server);
   uint32_t kinds = 0;
   for (const std::string& name : functions) {
-    const SummaryRef* summary = catalog.summary_of({name});
+    const SummaryRef* summary = catalog.summary_of({name, Use::read, Call::certain});
     if (summary == nullptr) return std::nullopt;
     kinds |= (*summary)->behavior.kinds;
   }

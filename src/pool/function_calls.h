@@ -33,12 +33,11 @@ class FunctionCalls {
   struct Name {
     VersionKey key;
     const SummaryRef* summary;  // null: it leads nowhere
-    bool called;
   };
 
   bool is_eligible(Client& client, const Traces& traces, const References& references);
   bool collect(Client& client, const Traces& traces, const References& references);
-  void apply(const Client& client, const Behavior& behavior, bool called, Traces& traces) const;
+  void apply(const Client& client, const Behavior& behavior, Traces& traces) const;
   bool others_are_harmless(Server& server);
 
   Core& core_;

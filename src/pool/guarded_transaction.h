@@ -48,6 +48,7 @@ struct TransactionProgress {
   bool batch_failed = false;  // an error has arrived, but not its ReadyForQuery
   bool had_error = false;
   bool interrupted = false;      // by a cancel request or an administrator
+  bool canceled = false;         // the running statement
   bool follows_commit = false;   // Leftovers::traces includes those of earlier transactions
   bool savepoints_lost = false;  // the failed block replaces one on a lost server
 };

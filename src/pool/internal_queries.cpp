@@ -58,7 +58,8 @@ void Core::chore_failed(Server& server, std::string_view error_body) {
     login_failed(server, {.text = why, .sqlstate = "08006", .at = now_});
     return;
   }
-  if (server.client != nullptr && is_caused_by_earlier_client(server, said)) {
+  const bool timed_out = fields && fields->sqlstate == "57014" && has_short_timeout(server.parameters->own);
+  if (server.client != nullptr && (timed_out || is_caused_by_earlier_client(server, said))) {
     server.close_when_free = true;
     server.close_reason = why;
     wait_again(*server.client);

@@ -47,8 +47,11 @@ std::string startup_sql(const Server& server, const std::vector<Setting>& packet
     const std::string name = lower(each.name);
     if (name == "default_transaction_read_only" && server.pool->database->route == Route::replica) continue;
     if (name == "application_name") each.value = clean_application_name(server, each.value);
-    // exit_on_error would turn the error about a later parameter into the loss of the server.
-    std::string& part = name == "exit_on_error" ? last : is_identity(name) ? identity : settings;
+    // exit_on_error would turn the error about a later parameter into the loss of the server, and a
+    // short statement_timeout could cause one.
+    std::string& part = name == "exit_on_error" || name == "statement_timeout" ? last
+                        : is_identity(name)                                    ? identity
+                                                                               : settings;
     part += set_statement(each, false, server.pool->access.setting_functions, true) + ';';
   }
   const bool default_role =
@@ -126,6 +129,7 @@ void LoginChecks::serve_newcomers(Pool& pool) {
   const auto idle =
       std::ranges::find_if(pool.idle, [](const Server& server) { return server.start && !server.close_when_free; });
   if (usable && !checking && idle != pool.idle.end()) {
+    if (core_.catalog_reader_.reads_for_login(*idle, pool.newcomers.front())) return core_.publish(pool);
     // One query serves all clients that have connected by now with the same startup parameters.
     const Session& first = pool.newcomers.front().session;
     for (Client& client : pool.newcomers)

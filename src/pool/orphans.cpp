@@ -26,11 +26,11 @@ void Orphans::adopt(Server& server, std::string commit) {
   core_.move(server, ServerState::busy, servers_);
   --pool.servers;
   ++pool.orphans;
+  ++core_.ledger_.orphans;
   core_.ledger_.give_server(pool);
   commit_when_answered(server);
   core_.publish(pool);
   core_.open_servers(pool);
-  if (core_.server_gone_) core_.server_gone_();
 }
 
 bool Orphans::commit_when_answered(Server& server) {
@@ -80,8 +80,10 @@ void Orphans::close(Server& server, std::string_view why) {
   server.dead = true;
   server.list.unlink();
   --server.pool->orphans;
+  --core_.ledger_.orphans;
   core_.host_.close(server);
   core_.dead_.push_back(&server);
+  if (core_.server_gone_) core_.server_gone_();
 }
 
 // The oldest is the last one.

@@ -2,7 +2,7 @@
 //
 // Invariant: such a transaction commits when it would on a direct connection: if its statements succeed, and the server
 // would not have noticed the disconnection by sending results. The commit is sent after all earlier responses have
-// arrived. An orphan belongs to no pool, and is never assigned again.
+// arrived. An orphan counts against no limit, and is never assigned again. PAUSE and a graceful shutdown wait for it.
 #pragma once
 
 #include <string>

@@ -12,7 +12,7 @@ namespace {
 
 constexpr size_t kFew = 64;
 
-constexpr std::string_view kUser = "session_authorization", kRole = "role";
+constexpr std::string_view kUser = "session_authorization", kRole = "role", kTimeout = "statement_timeout";
 
 constexpr size_t kAlwaysTracked = 5;
 
@@ -338,12 +338,18 @@ std::string ParameterSpace::set_query(const Parameters& from, const Parameters& 
     append_literal(sql, *to->values[i]);
     sql += ';';
   }
-  append_own(sql, anew ? std::vector<Setting>() : from->own, to->own, functions);
+  // A short statement_timeout comes last, because it would apply to the other statements.
+  const std::string* timeout = has_short_timeout(to->own) ? find_setting(to->own, kTimeout) : nullptr;
+  const std::string* known = anew ? nullptr : find_setting(from->own, kTimeout);
+  std::vector<Setting> before = anew ? std::vector<Setting>() : from->own;
+  if (timeout != nullptr) before.insert(before.begin(), {std::string(kTimeout), *timeout});
+  append_own(sql, before, to->own, functions);
   if (leaves_default_role) sql += "RESET ROLE;";
-  if (same) return sql;
   for (const std::string_view name : {kUser, kRole}) {
-    if (const std::string* value = find_setting(to->own, name)) append_setting(sql, {std::string(name), *value}, functions);
+    const std::string* value = same ? nullptr : find_setting(to->own, name);
+    if (value != nullptr) append_setting(sql, {std::string(name), *value}, functions);
   }
+  if (timeout != nullptr && (known == nullptr || *known != *timeout)) append_setting(sql, {std::string(kTimeout), *timeout}, functions);
   return sql;
 }
 

@@ -114,7 +114,7 @@ void RecoveryDriver::begin(Client& client, LostTransaction lost, std::string_vie
   lost.journal = std::exchange(server.guard.journal, {});
   const bool pauses = lost.cause == LossCause::closed || lost.cause == LossCause::crash;
   client.recovery = std::make_unique<Recovery>(std::move(lost), core_.settings_.rules);
-  if (server.being_canceled || server.cancel_again) client.recovery->cancel();
+  if (server.guard.canceled || server.being_canceled || server.cancel_again) client.recovery->cancel();
   Recovery::Progress& progress = client.recovery->progress;
   progress.since = core_.now_;
   progress.pause_until = pauses ? core_.now_ + kAfterCrash.count() : 0;

@@ -169,7 +169,7 @@ bool Core::ends_server(Server& server, Walk& walk) {
 [[gnu::always_inline]] inline Core::Response Core::take_response(Server& server, Walk& walk) {
   Requests& requests = server.requests;
   const char type = *walk.at;
-  if (server.ours.insertions) [[unlikely]] {
+  if (server.ours.insertions && !requests.hides_next()) [[unlikely]] {
     const bool of_rows = type == wire::backend::row_description || type == wire::backend::data_row;
     if (of_rows && server.ours.insertions->running()) return Response::hidden;
     if (type == wire::backend::command_complete && walk.whole() && server.ours.insertions->complete(walk.body())) return Response::hidden;

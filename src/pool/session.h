@@ -18,11 +18,12 @@ namespace pgdba::pool {
 
 // The progress of a login's checks, which can continue after the client has been admitted.
 struct Greeting {
-  bool unproved = false;        // no server has accepted the startup parameters yet
-  bool unchecked = false;       // LoginChecks has to run before the first statement
-  uint32_t version = 0;         // of the pool's ParameterStatus values that the client has received
-  uint64_t checked_by = 0;      // the id of the server whose running check covers this login
-  std::vector<Setting> packet;  // until that check: the startup parameters in their order and spelling
+  bool unproved = false;          // no server has accepted the startup parameters yet
+  bool unchecked = false;         // LoginChecks has to run before the first statement
+  bool has_read_catalog = false;  // CatalogReader::reads_for_login() has run
+  uint32_t version = 0;           // of the pool's ParameterStatus values that the client has received
+  uint64_t checked_by = 0;        // the id of the server whose running check covers this login
+  std::vector<Setting> packet;    // until that check: the startup parameters in their order and spelling
 };
 
 // Tells a role from a later one of the same name. OIDs are comparable only within one database cluster.

@@ -95,13 +95,13 @@ void Process::begin_shutdown(ShutdownMode mode) {
 void Process::check_shutdown() {
   if (ending_.done) return;
   if (ending_.mode == ShutdownMode::wait_for_clients) {
-    if (limits_.nobody_is_in() && predecessors_.empty()) end("client connections dropped, exiting");
+    if (limits_.nobody_is_in() && limits_.orphans == 0 && predecessors_.empty()) end("client connections dropped, exiting");
     return;
   }
   // Who waits for a server would wait for ever.
   on_every_worker([](Worker& worker, ClientDirectory&) { worker.core().close_waiting({.text = kShutdown}); });
   ask_totals([this](const Totals& totals) {
-    if (totals.lent == 0 && predecessors_.empty()) end("server connections dropped, exiting");
+    if (totals.lent == 0 && limits_.orphans == 0 && predecessors_.empty()) end("server connections dropped, exiting");
   });
 }
 

@@ -84,6 +84,13 @@ PATHS = {
     "domain of a column": DOMAIN + "create table t_@ (n d_@);" + entry("insert into t_@ values (1)"),
     "domain of a result": DOMAIN + function("enter_@()", "null", "d_@"),
     "domain default": "create domain d_@ as int default leave_@(); create table t_@ (n d_@);" + entry("insert into t_@ default values"),
+    "array of a domain": DOMAIN + entry("perform ('{' || random()::int || '}')::_d_@"),
+    "column definition list": DOMAIN + """create view v_@ as select count(*) from jsonb_to_record('{"a": 1}') r (a d_@);""" + entry("perform from v_@"),
+    "partition key": "create function key_@(int) returns int language plpgsql immutable as 'begin return leave_@(); end';"
+    "create table parent_@ (n int) partition by list (key_@(n)); create table t_@ partition of parent_@ for values in (1);"
+    + entry("insert into t_@ values (1)"),
+    "strings with escapes": r"""set local check_function_bodies = off; create function enter_@() returns int language plpgsql
+        set standard_conforming_strings = off as $$begin perform 'it\'s'; perform leave_@(); perform 'it\'s'; return 1; end$$;""",
     "aggregate": BINARY + "create aggregate a_@ (int) (sfunc = binary_@, stype = int);" + entry("perform a_@(1)"),
     "partition": "create table parent_@ (n int) partition by list (n); create table t_@ partition of parent_@ default; insert into t_@ values (1);"
     + TRIGGER + entry("update parent_@ set n = 1"),
@@ -183,6 +190,52 @@ def test_state_stays_with_the_caller(relay, informed_pooler, path, state):
     for _ in range(2):
         with Wire(informed_pooler.port, "joe", database_of(path)) as caller, Wire(informed_pooler.port, "joe", database_of(path)) as other:
             assert_state_stays(caller, [other], f"select enter_{CASES.index((path, state))}()", state)
+
+
+def create_objects(postgres, sql):
+    number = next(NUMBERS)
+    postgres.sql(definitions(sql, "setting", number))
+    return number
+
+
+@pytest.mark.parametrize("statements", [("select harmless()", "update t_@ set n = 1"), ("update t_@ set n = 1", "select harmless()")], ids=["after", "before"])
+def test_a_call_extends_the_check_to_the_triggers_of_its_transaction(postgres, relay, pooler, statements):
+    number = create_objects(postgres, TABLE + TRIGGER)
+    for _ in range(2):
+        with Wire(pooler.port, "joe") as caller, Wire(pooler.port, "joe") as other:
+            wait_unchecked(relay, caller, "select harmless()")
+            for sql in ("begin", *statements):
+                caller.sql(sql.replace("@", str(number)))
+            assert_state_stays(caller, [other], "commit")
+
+
+def test_definitions_do_not_depend_on_the_strings_of_the_first_caller(postgres, relay, pooler):
+    call = f"select enter_{create_objects(postgres, PATHS['view'])}()"
+    with Wire(pooler.port, "joe") as first, Wire(pooler.port, "joe") as caller, Wire(pooler.port, "joe") as other:
+        first.sql("set standard_conforming_strings = off")
+        first.sql(f"{call} where false")
+        wait_unchecked(relay, caller, "select harmless()")
+        assert_state_stays(caller, [other], call)
+
+
+def test_names_of_columns_pin_no_client(postgres, relay, pooler):
+    number = create_objects(postgres, "create table t_@ (load int, cluster int, sample_@ int);" + function("sample_@()", "perform setseed(0)")
+                            + entry("perform case when load > 0 then load else cluster end, sample_@ from t_@"))
+    with Wire(pooler.port, "joe") as caller, Wire(pooler.port, "joe") as other:
+        wait_unchecked(relay, caller, f"select enter_{number}()")
+        assert caller.value("select pg_backend_pid()") == other.value("select pg_backend_pid()")
+
+
+def test_a_new_policy_on_a_table_of_the_statement_closes_the_connection(postgres, relay, pooler):
+    number = create_objects(postgres, TABLE)
+    with Wire(pooler.port, "joe") as caller:
+        wait_unchecked(relay, caller, f"select harmless() from t_{number}")
+        backend = caller.value(f"select pg_backend_pid() from t_{number} where harmless() = 1")
+        caller.sql("begin")
+        caller.sql(f"select harmless() as t_{number}")  # names the table without locking it
+        postgres.sql(POLICY.replace("@", str(number)))
+        caller.sql("commit")
+        wait_until("the backend exits", 30, lambda: not postgres.sql(f"select 1 from pg_stat_activity where pid = {backend}"))
 
 
 # A definition of enter_@() that leaves no state, and the DDL after which it does.

@@ -1,5 +1,6 @@
 """Transaction recovery and the behavior of clients: those that ignore 40001, exit or read slowly, and those with role or database defaults."""
 import contextlib
+import signal
 import subprocess
 import time
 
@@ -183,6 +184,36 @@ def test_the_autocommit_write_of_a_killed_client_is_committed(lossy, direct, poo
     direct.execute("commit")
     wait_for(lossy, "application_name = 'killed' and state <> 'idle'", 0)
     assert stored(direct) == sorted(committed)
+
+
+@without_relay
+def test_the_first_write_of_a_client_that_leaves_at_once_is_committed(direct, connect):
+    connect().sql("create table if not exists outdates_the_catalog ()")
+    client = connect()
+    client.send(query(WRITE), b"X\0\0\0\4")
+    client.close()
+    wait_until("the row is stored", 30, lambda: stored(direct) == ["key"])
+
+
+@without_relay
+def test_a_graceful_shutdown_waits_for_the_write_of_a_killed_client(lossy, direct, pooler, connect):
+    client = connect(application_name="killed")
+    direct.execute("begin; lock writes")
+    client.send(query(WRITE))
+    wait_for(lossy, "wait_event = 'relation'", 1)
+    client.close()
+    wait_until("the pooler has closed the client", 30, lambda: not any(row["application_name"] == "killed" for row in console(pooler, "show clients")))
+    pooler.send(signal.SIGINT)
+    time.sleep(1)  # it would have exited by now
+    direct.execute("commit")
+    assert pooler.ended() == 0
+    wait_until("the row is stored", 30, lambda: stored(direct) == ["key"])
+
+
+def test_reset_in_the_hidden_block_returns_all_results(connect):
+    client = connect(application_name="resets", idle_in_transaction_session_timeout="60s")
+    client.send(query("select job('key'); reset all"))
+    assert [body for kind, body in client.finish() if kind == "C"] == [b"SELECT 1\0", b"RESET\0"]
 
 
 @without_relay

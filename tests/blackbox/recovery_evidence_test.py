@@ -65,6 +65,9 @@ SCHEMA = """
     insert into parts values (1, 'plain');
     create view plain_view as select upper(note) from plain;
     create function read_plain() returns text language plpgsql as 'begin return (select note from plain); end';
+    create table audit_log as select 'plain' login;
+    create function audit_log() returns trigger language plpgsql as 'begin perform store(); return null; end';
+    create function login(text, text) returns text language sql as 'select store()';
     create table notes (note text);
     create table live as select generate_series(1, 5) n;
     create table archive (n int);
@@ -78,9 +81,11 @@ SCHEMA = """
 NAMED = {"function": "select store()", "conditional function": "select store_once()", "STABLE function": "select stable_store()"}
 HIDDEN = {"view": "select * from storing", "conditional view": "table storing_once", "nested view": "select * from outer_view",
           "STABLE view": "select * from stable_view", "built-in name": "select sign('a'::text)", "policy": "select * from protected",
-          "operator": "select 1 ### 2", "cast": "select 1::answer", "domain": "select 'stored'::checked", "other schema": "select * from other.shadowed"}
+          "operator": "select 1 ### 2", "cast": "select 1::answer", "domain": "select 'stored'::checked",
+          "array of a domain": "select ('{stored}'::_checked)[1]", "other schema": "select * from other.shadowed"}
 READS = {"select note from plain": "plain", "select p.note from plain p join parts using (id) where id + 1 = 2 and at <= now()": "plain",
-         "select count(*)::text from plain": "1", "table plain_view": "PLAIN", "select read_plain()": "plain"}
+         "select count(*)::text from plain": "1", "table plain_view": "PLAIN", "select read_plain()": "plain",
+         "select a.login as execute from public.audit_log a, plain tablesample system (100)": "plain"}
 TRACKING = ["catalog", "functions", "text", "server"]
 DATABASES = {"postgres": "role=primary", **{tracking: f"dbname=postgres role=primary session_tracking={tracking}" for tracking in TRACKING[1:] + ["off"]}}
 

@@ -31,7 +31,7 @@ Versions versions_of(std::initializer_list<std::pair<std::string_view, int64_t>>
 }
 
 Definitions function(const std::string& name, std::string_view body) {
-  return {{name, Definition{source_of_body(body), {}}}};
+  return {{name, Definition{source_of_body(body), {}, {}}}};
 }
 
 TEST(PoolBehavior, finds_commands_behind_the_keywords_of_plpgsql) {
@@ -58,8 +58,9 @@ TEST(PoolBehavior, data_is_not_a_command) {
 }
 
 TEST(PoolBehavior, what_cannot_be_read_is_dynamic) {
-  for (const std::string_view body : {"begin execute q; end", "begin create function f() returns int as 'x'; end",
-                                      "begin truncate t cascade; end", R"(begin perform U&"\00e4"(); end)"})
+  for (const std::string_view body :
+       {"begin execute q; end", "begin create function f() returns int as 'x'; end", "begin truncate t cascade; end",
+        "begin analyze (skip_locked) t; end", R"(begin perform U&"\00e4"(); end)"})
     EXPECT_TRUE(source_of_body(body).behavior.dynamic) << body;
   EXPECT_TRUE(source_of_body("return 1", Language::other).behavior.dynamic);
   EXPECT_TRUE(source_of_body("select 1 into t", Language::sql).behavior.may_write());
@@ -76,7 +77,7 @@ TEST(PoolBehavior, only_the_names_of_a_modification_are_written) {
 
 TEST(PoolDefinitions, a_trigger_is_reached_only_by_a_write) {
   Definitions definitions = function("trigger", "begin listen x; end");
-  definitions["t"].write.references = {{"trigger", Use::read, true}};
+  definitions["t"].write.references = {{"trigger", Use::read, Call::certain}};
   Versions versions;
   versions.by_key[version_key("t", Use::write)] = 1;
   EXPECT_EQ(reach_of(References{{"t", Use::read}}, definitions, versions).behavior.kinds, 0U);
