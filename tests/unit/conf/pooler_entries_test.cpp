@@ -127,7 +127,7 @@ TEST(PoolerEntries, mistakes) {
            {"mode", "pool_mode=tx",
             "invalid value \"tx\" for parameter pool_mode of database \"a\": expected session, transaction or "
             "statement"},
-           {"tracking", "session_tracking=1", "invalid value \"1\" for parameter session_tracking of database \"a\": expected functions, text, server or off"},
+           {"tracking", "session_tracking=1", "invalid value \"1\" for parameter session_tracking of database \"a\": expected catalog, functions, text, server or off"},
            {"recovery", "transaction_recovery=1", "invalid value \"1\" for parameter transaction_recovery of database \"a\": expected off, retry or replay"},
            {"time", "server_lifetime=1h",
             "invalid value \"1h\" for parameter server_lifetime of database \"a\": expected seconds"},

@@ -101,7 +101,7 @@ TEST(PoolerSettings, defaults) {
   EXPECT_TRUE(s.client_tls_protocols.v1_2 && s.client_tls_protocols.v1_3 && !s.client_tls_protocols.v1_1);
   EXPECT_EQ(s.failover_hold_timeout, 30s);
   EXPECT_EQ(s.switchover_drain_timeout, 2s);
-  EXPECT_EQ(s.session_tracking, SessionTracking::functions);
+  EXPECT_EQ(s.session_tracking, SessionTracking::catalog);
   EXPECT_EQ(s.session_pinning, SessionPinning::keep);
   EXPECT_EQ(s.max_pinned_servers, 0);
   EXPECT_TRUE(s.prepared_statement_refresh);
@@ -171,7 +171,7 @@ TEST(PoolerSettings, values) {
            {"unset is NULL", "auth_file", "", "NULL"},
            {"empty is not NULL", "auth_hba_file", "", ""},
            {"tracking", "session_tracking", "Off", "off"},
-           {"unknown tracking", "session_tracking", "1", "!expected functions, text, server, off"},
+           {"unknown tracking", "session_tracking", "1", "!expected catalog, functions, text, server, off"},
            {"pinning", "session_pinning", "refuse", "refuse"},
            {"negative pins", "max_pinned_servers", "-1", "!out of range"},
            {"recovery", "transaction_recovery", "Replay", "replay"},

@@ -47,11 +47,11 @@ INSTANTIATE_TEST_SUITE_P(Rules, PoolerMutation,
                                          Broken{"own_parameters", 5, "bytes"}, Broken{"whole_messages", 30, "bytes"},
                                          Broken{"supported_leader_only", 20, "Q", "q4"}, Broken{"id_before_commit", 30, "bytes", kRecoveryFocus},
                                          Broken{"id_boundary", 30, "A", kRecoveryFocus}, Broken{"replicated_commit", 60, "A", kRecoveryFocus},
-                                         Broken{"proven_read", 100, "G1", kRecoveryFocus},
+                                         Broken{"proven_read", 30, "bytes", kRecoveryFocus},
                                          Broken{"identical_results", 60, "bytes", kRecoveryFocus}, Broken{"standby_in_recovery", 200, "B", kStandbyFocus}),
                          [](const auto& each) { return std::string(each.param.rule); });
 
-TEST(PoolerMutation, EveryRuleHasOne) { EXPECT_EQ(pool::rule_names().size(), 16u); }
+TEST(PoolerMutation, EveryRuleHasOne) { EXPECT_EQ(pool::rule_names().size(), 17u); }
 
 TEST(PoolerRecovery, CrashesHitEveryKindOfMessageAndProduceEveryOutcome) {
   std::set<Boundary> boundaries;
