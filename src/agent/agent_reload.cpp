@@ -10,6 +10,7 @@
 #include <iterator>
 
 #include "agent/agent.h"
+#include "base/text.h"
 #include "model/names.h"
 #include "net/pq.h"
 #include "os/durable.h"
@@ -164,15 +165,18 @@ Task<net::Response> Agent::answer_reload(const net::Request& request, const net:
   if (reloaded && !certificate_error.empty()) reloaded = fail(Errc::invalid, certificate_error);
 
   wire::JsonValue body;
+  std::vector<std::string> discarded;
+  if (!reloaded || *reloaded) {
+    const FileSnapshot after = co_await snapshot_files(loop_, local_.settings().layout);
+    warn_of_discarded_changes(before, after, discarded);
+  }
   if (!reloaded) {
-    body.set("message", reloaded.error().text);
+    discarded.insert(discarded.begin(), reloaded.error().text);
+    body.set("message", join(discarded, "; "));
     co_return rest::json_response(wire::format_json_value(body, JsonStyle::compact),
                                   reloaded.error().code == Errc::timeout ? 504 : 503);
   }
-  if (*reloaded) {
-    const FileSnapshot after = co_await snapshot_files(loop_, local_.settings().layout);
-    warn_of_discarded_changes(before, after, warnings);
-  }
+  std::ranges::copy(discarded, std::back_inserter(warnings));
   if (client_access_.generated() && settings_.postgresql.pg_hba != merged_.at_start.pg_hba &&
       !wire::parse_access_settings(dynamic_.json()).pg_hba.empty())
     warnings.emplace_back(

@@ -54,40 +54,53 @@ void read_type_name(References& references, const std::string& text) {
   }
 }
 
+// These commands evaluate stored expressions or fire event triggers. `next` excludes an assignment.
+bool is_maintenance(const sql::Token& first, const sql::Token& next) {
+  if (next.is(':') || next.is('=') || next.is('.') || next.is('[')) return false;
+  return first.is_any({"grant", "revoke", "refresh", "reindex", "cluster", "vacuum", "analyze", "analyse", "import",
+                       "reassign", "security", "repack"}) ||
+         (first.is("comment") && next.is("on")) || (first.is("drop") && !next.is("table"));
+}
+
 struct Names {
   bool readable = true, ambiguous = false;
   bool modifies = false;
-  bool executes = false, has_into = false, cascades = false;
+  bool executes = false, has_into = false;
+  bool reaches_more = false;  // it runs code that its names do not lead to
 };
 
 // The target of a modification follows its keyword, so every later name counts as written.
 Names read_names(References& references, std::string_view text, sql::Quoting quoting, bool utf8) {
   Names names;
   sql::Lexer lexer(text, sql::Lexer::Strings::standard, quoting);
-  sql::Token before, earlier;
+  sql::Token before;
+  bool truncates = false;
   bool names_types = false;  // as pg_input_is_valid() does in a literal
-  for (sql::Token token = lexer.next(); !token.is_end(); earlier = before, before = token, token = lexer.next()) {
+  for (sql::Token token = lexer.next(); !token.is_end(); before = token, token = lexer.next()) {
     if (is_operator_character(token)) read_operator(references, token, lexer);
     if (token.is("cast") || (token.is(':') && lexer.peek().is(':')))
       references.push_back({std::string(kExplicitCasts)});
     if (names_types && token.kind == sql::Token::Kind::string) read_type_name(references, token.value());
     if (!token.is_name()) continue;
     const sql::Token next = lexer.peek();
+    const bool first = before.is_end() || before.is(';');
     std::string name = token.name();
     if (!is_plain(name) && (!utf8 || name.size() > kLongestName)) names.readable = false;
     if (token.unicode && !token.verbatim) names.readable = false;
     name.resize(std::min(name.size(), kLongestName));
-    Call call = before.is('.') && earlier.is(')') ? Call::possible : Call::none;  // (x).f is f(x)
-    if (next.is('(') && !(before.is("tablesample") && token.is_any({"system", "bernoulli"})))
+    Call call = before.is('.') ? Call::field : Call::none;
+    if (next.is('(') && !before.is("into") && !(before.is("tablesample") && token.is_any({"system", "bernoulli"})))
       call = name == "set_config" || is_stateless_builtin(name) ? Call::possible : Call::certain;
     names_types = names_types || name.starts_with("pg_input_");
     if (name.starts_with('_') && name.size() > 1) references.push_back({name.substr(1)});  // an array type
     references.push_back({std::move(name), names.modifies ? Use::write : Use::read, call});
-    names.modifies = names.modifies || begins_modification(token, next, before.is_end() || before.is(';'));
+    names.modifies = names.modifies || begins_modification(token, next, first);
     names.executes = names.executes ||
                      (token.is("execute") && !before.is('.') && !next.is("from") && !next.is(',') && !next.is_end());
     names.has_into = names.has_into || token.is("into");
-    names.cascades = names.cascades || token.is("cascade");
+    truncates = truncates || (first && token.is("truncate"));
+    names.reaches_more =
+        names.reaches_more || (truncates && token.is("cascade")) || (first && is_maintenance(token, next));
   }
   names.ambiguous = lexer.ambiguous();
   return names;
@@ -126,12 +139,16 @@ class SourceReader {
     int depth = 0;  // of parentheses and CASE expressions
     sql::Token before;
     for (sql::Token token = lexer.next(); !token.is_end(); token = lexer.next()) {
-      if (token.is('(') || (token.is("case") && !before.is_end() && !before.is("end") && !before.is('.'))) ++depth;
-      if (token.is(')') || (token.is("end") && depth > 0 && !before.is('.'))) --depth;
-      const bool opens = depth <= 0 && (language_ == Language::sql ? token.is("atomic")
-                                                                   : token.is_any({"begin", "then", "else", "loop"}));
+      const bool is_name = before.is('.') || before.is("as");
+      if (token.is('(') || (token.is("case") && !is_name && !before.is_end() && !before.is("end"))) ++depth;
+      if (token.is(')') || (token.is("end") && !is_name && depth > 0)) --depth;
+      const bool opens =
+          depth <= 0 && !is_name && !before.is_any({"into", "from", "join", "table"}) &&
+          (language_ == Language::sql ? token.is("atomic") : token.is_any({"begin", "then", "else", "loop"}));
       before = token;
       if (!opens && !token.is(';')) continue;
+      if (token.is_any({"atomic", "begin", "loop"}))
+        source_.references.push_back({token.name(), Use::write, Call::possible});  // not reserved
       statement(text.substr(begin, static_cast<size_t>(token.text.data() - text.data()) - begin));
       begin = text.size() - lexer.remaining();
       depth = 0;
@@ -149,18 +166,17 @@ class SourceReader {
   void statement(std::string_view text) {
     sql::Lexer lexer(text);
     const sql::Token first = lexer.next(), second = lexer.next();
-    if (first.is_end()) return;
+    if (first.is_end() || (first.is("do") && second.is("nothing"))) return;  // of MERGE
     Behavior& behavior = source_.behavior;
     // A quoted text can begin with a call, and an assignment with the name of a command.
-    const bool has_options = first.is_any({"explain", "analyze", "analyse", "vacuum", "reindex", "cluster", "repack"});
-    const bool is_command = (has_options || !second.is('(')) && !second.is(':') && !second.is('=') && !second.is('.');
+    const bool is_command =
+        (first.is("explain") || !second.is('(')) && !second.is(':') && !second.is('=') && !second.is('.');
     const Traces traces = traces_of((is_command ? "" : "select ") + std::string(text), false, sql::Quoting::standard);
     add_traces(behavior, traces);
     const Names names = read_names(source_.references, text, sql::Quoting::standard, utf8_);
     behavior.modifies = behavior.modifies || names.modifies;
-    behavior.dynamic = behavior.dynamic || !names.readable || names.executes;
+    behavior.dynamic = behavior.dynamic || !names.readable || names.executes || names.reaches_more;
     if (language_ == Language::sql && names.has_into && !names.modifies) changes_objects(traces);
-    if (first.is("truncate") && names.cascades) behavior.dynamic = true;
     if (is_command) command(first, second, traces);
     if (first.is_any({"raise", "assert", "return"}) && !names.executes) return;
     lexer = sql::Lexer(text);
@@ -178,10 +194,7 @@ class SourceReader {
       changes_objects(traces);
     } else if (first.is_any({"create", "alter", "do"})) {
       behavior.dynamic = behavior.defines = true;
-    } else if (first.is_any({"drop", "grant", "revoke", "refresh", "reindex", "cluster", "vacuum", "analyze", "analyse",
-                             "import", "reassign", "security", "repack"}) ||
-               (first.is("comment") && second.is("on")) ||
-               (first.is("explain") && (traces.kinds & trace::creates) != 0)) {
+    } else if (first.is("explain") && (traces.kinds & trace::creates) != 0) {
       behavior.dynamic = true;
     }
   }
@@ -242,7 +255,8 @@ std::optional<References> references_of(std::string_view text, sql::Quoting quot
   References references;
   references.reserve(8);
   const Names names = read_names(references, text, quoting, true);
-  if (!names.readable || (names.ambiguous && quoting == sql::Quoting::unknown)) return std::nullopt;
+  if (!names.readable || names.reaches_more || (names.ambiguous && quoting == sql::Quoting::unknown))
+    return std::nullopt;
   return references;
 }
 

@@ -17,8 +17,9 @@ namespace pgdba::pool {
 // Writing to a relation also reaches its triggers, defaults, constraints, rules and partitions.
 enum class Use : uint8_t { read, write };
 
+// Call::field follows a dot, and x.f can be f(x).
 // Call::certain can also be a built-in function that the scanner does not know, which has no version.
-enum class Call : uint8_t { none, possible, certain };
+enum class Call : uint8_t { none, field, possible, certain };
 
 struct Reference {
   std::string name;

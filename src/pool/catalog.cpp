@@ -84,7 +84,8 @@ const SummaryRef* Catalog::summary_of(const Reference& reference) {
   if (const auto found = summaries_.find(key); found != summaries_.end()) return &found->second;
   const auto own = definitions_.find(reference.name);
   if (own == definitions_.end()) return nullptr;
-  const Reference root{reference.name, reference.use, reference.call == Call::none ? Call::none : Call::certain};
+  const Reference root{reference.name, reference.use,
+                       reference.call == Call::possible ? Call::certain : reference.call};
   Summary summary{reach_of({&root, 1}, definitions_, versions_),
                   own->second.has_stable_c_function && !own->second.has_other_function};
   if (!summary.missing.empty()) return nullptr;

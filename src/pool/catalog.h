@@ -20,7 +20,9 @@ using SummaryRef = std::shared_ptr<const Summary>;
 
 // Unlike version_key(), it tells a call from other uses.
 inline VersionKey summary_key(const Reference& reference) {
-  return version_key(reference.name, reference.use) | (reference.call == Call::none ? 0U : 2U);
+  return version_key(reference.name, reference.use) | (reference.call == Call::none    ? 0U
+                                                       : reference.call == Call::field ? 4U
+                                                                                       : 2U);
 }
 
 class Catalog {

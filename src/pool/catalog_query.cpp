@@ -82,7 +82,7 @@ s AS MATERIALIZED(SELECT COALESCE(sum(h),0)t FROM v)
 SELECT encode(convert_to(n,'SQL_ASCII'),'hex'),w,CASE WHEN w IS NULL THEN(count(*)<<32)+(sum(h)&4294967295)ELSE sum(h)END
 FROM v WHERE(SELECT t IS DISTINCT FROM {known} FROM s)GROUP BY n,w)sql";
 
-// Each row has a name, whether it applies only to writes (null: only to calls), a kind and a text:
+// Each row has a name, whether it applies only to writes (null: only to calls with parentheses), a kind and a text:
 //   p: it calls the function of this name;  r: it uses this relation or type;  f: it is a foreign table;
 //   b: it is a built-in function that is volatile or runs a query;  s, g, o: a body in SQL, PL/pgSQL or another
 //   language; c: a compiled function, with its volatility and its extension.
@@ -92,8 +92,8 @@ FROM v WHERE(SELECT t IS DISTINCT FROM {known} FROM s)GROUP BY n,w)sql";
 // PostgreSQL.
 constexpr std::string_view kDefinitions = R"sql(
 WITH d AS MATERIALIZED(SELECT n,w,i,a,b,p,r,y FROM {objects} WHERE n=ANY({names})),
-f AS MATERIALIZED(SELECT *,CASE WHEN pronargs-pronargdefaults<=1 AND(SELECT typtype IN('c','d','p')FROM pg_type WHERE oid=proargtypes[0])
- THEN false END u,prolang<=13 OR (provolatile<>'v' OR proname='geometry')AND starts_with(x,'postgis')c FROM(SELECT *,COALESCE((SELECT extname
+f AS MATERIALIZED(SELECT *,CASE WHEN pronargs>0 AND pronargs-pronargdefaults<=1 THEN false END u,
+ prolang<=13 OR (provolatile<>'v' OR proname='geometry')AND starts_with(x,'postgis')c FROM(SELECT *,COALESCE((SELECT extname
  FROM pg_depend JOIN pg_extension x ON x.oid=refobjid WHERE classid=1255 AND objid=p.oid AND deptype='e'),'')::text x
  FROM pg_proc p WHERE proname=ANY({names}))p),
 e(n,w,k,i)AS MATERIALIZED(
@@ -102,8 +102,8 @@ e(n,w,k,i)AS MATERIALIZED(
  UNION SELECT n,w,k,j FROM d,LATERAL(VALUES('p',p),('r',r),('y',y))v(k,j)WHERE j<>0
  UNION SELECT n,w,'y',unnest(ARRAY(SELECT refobjid FROM pg_depend WHERE classid IN(2618,3256)AND objid=d.i AND refclassid=1247))
   FROM d WHERE a IS NOT NULL
- UNION SELECT proname,u,'y',unnest(COALESCE(proallargtypes,proargtypes::oid[])||prorettype)FROM f WHERE oid>=16384
- UNION SELECT proname,u,'p',unnest(ARRAY[aggtransfn,aggfinalfn,aggcombinefn,aggmtransfn,aggminvtransfn,aggmfinalfn]::oid[])
+ UNION SELECT proname,NULL,'y',unnest(COALESCE(proallargtypes,proargtypes::oid[])||prorettype)FROM f WHERE oid>=16384
+ UNION SELECT proname,NULL,'p',unnest(ARRAY[aggtransfn,aggfinalfn,aggcombinefn,aggmtransfn,aggminvtransfn,aggmfinalfn]::oid[])
   FROM f JOIN pg_aggregate ON aggfnoid=f.oid WHERE f.oid>=16384
  UNION SELECT typname,false,'y',rngsubtype FROM pg_type t JOIN pg_range ON rngtypid=t.oid WHERE typname=ANY({names})
  UNION SELECT n,false,'y',substr(n,2)::oid FROM unnest({names})n WHERE n~'^ [0-9]+$')
@@ -222,7 +222,9 @@ void CatalogQuery::read_definition(const std::string& name, std::optional<Use> u
   const auto found = definitions.find(name);
   if (found == definitions.end()) return fail();
   Definition& definition = found->second;
-  Source& source = !use ? definition.call : use == Use::write ? definition.write : definition.read;
+  const bool is_function = std::string_view("bcgos").find(kind) != std::string_view::npos;
+  if (is_function && use) definition.has_unary_function = true;
+  Source& source = !use || is_function ? definition.call : use == Use::write ? definition.write : definition.read;
   switch (kind) {
     case 'p':
       if (text == "set_config") source.behavior.add(behavior_of_builtin(text));

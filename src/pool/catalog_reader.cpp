@@ -26,7 +26,7 @@ Moment poll_time(const Catalog& catalog, Moment least, Moment part) {
 
 bool holds(VersionKey key, const UncheckedCalls::Call& call, const Versions& versions) {
   return call.summary ? call.summary->holds_for(versions)
-                      : versions.of(key & ~VersionKey{2}) == 0 && versions.of(read_key(key)) == 0;
+                      : versions.of(key & ~VersionKey{6}) == 0 && versions.of(read_key(key)) == 0;
 }
 
 void schedule_poll(Catalog& catalog, Moment time) {
@@ -96,7 +96,7 @@ bool CatalogReader::reads_for_login(Server& server, Client& client) {
     return false;
   const Catalog& catalog = catalog_of(server);
   const bool recent = catalog.has_seen_all_ddl() && core_.now_ < poll_time(catalog, Catalog::kLifetime, 100);
-  if (recent || catalog.schedule.running != 0 || is_too_large(catalog)) return false;
+  if (recent || catalog.schedule.running != 0) return false;
   server.reading = std::make_unique<CatalogReading>(server.catalog);
   read_versions(server, Chore::catalog);
   return true;
@@ -250,7 +250,7 @@ std::vector<Server*> CatalogReader::servers_with_calls(const Catalog& catalog) c
 
 // A pinned client keeps its server, also under server_fast_close.
 void CatalogReader::distrust(Server& server, std::string_view why) {
-  if (server.dead) return;
+  if (server.dead || server.pool == nullptr) return;  // another worker compares the calls of a server that it adopts
   server.outdated = true;
   server.close_reason = why;
   if (server.client == nullptr) core_.retire(server, why);

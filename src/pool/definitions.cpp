@@ -6,7 +6,7 @@
 namespace pgdba::pool {
 
 VersionKey version_key(std::string_view name, Use use) {
-  return (static_cast<VersionKey>(std::hash<std::string_view>{}(name)) << 2U) | static_cast<VersionKey>(use);
+  return (static_cast<VersionKey>(std::hash<std::string_view>{}(name)) << 3U) | static_cast<VersionKey>(use);
 }
 
 VersionKey identity_key(VersionKey key) {
@@ -60,7 +60,8 @@ Reach reach_of(std::span<const Reference> roots, const Definitions& definitions,
       continue;
     }
     follow(found->second.read);
-    if (reference.call != Call::none) follow(found->second.call);
+    if (reference.call > Call::field || (reference.call == Call::field && found->second.has_unary_function))
+      follow(found->second.call);
     if (reference.use == Use::write) follow(found->second.write);
   }
   for (const VersionKey key : keys) reach.basis.emplace_back(key, versions.of(key));

@@ -18,7 +18,8 @@ namespace pgdba::pool {
 // All objects of one name.
 struct Definition {
   Source read, write;
-  Source call;  // the functions that only a call reaches: those that t.f cannot stand for
+  Source call;  // its functions
+  bool has_unary_function = false;
   bool has_stable_c_function = false, has_other_function = false;
 };
 using Definitions = std::unordered_map<std::string, Definition>;
@@ -28,7 +29,7 @@ using VersionKey = uint64_t;
 VersionKey version_key(std::string_view name, Use use);
 
 inline VersionKey read_key(VersionKey key) {
-  return key & ~VersionKey{3};
+  return key & ~VersionKey{7};
 }
 inline bool is_identity_key(VersionKey key) {
   return (key & 2U) != 0;

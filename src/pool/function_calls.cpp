@@ -133,8 +133,9 @@ bool FunctionCalls::others_are_harmless(Server& server) {
   for (std::string_view rest = texts.all; !rest.empty(); rest.remove_prefix(rest.find('\0') + 1)) {
     std::optional<References> references = references_of(rest.data(), quoting_of(core_.parameters_, server));
     if (!references) return false;
-    for (Reference& reference : *references)
-      reference.call = std::min(reference.call, Call::possible);  // the scanner has found the calls
+    // The scanner has found the calls of built-in functions. The name of a type begins with a space.
+    for (Reference& each : *references)
+      each.call = each.name.starts_with(' ') ? Call::certain : std::min(each.call, Call::possible);
     if (!collect(client, server.left.traces, *references)) {
       want(server, *references);
       harmless = false;

@@ -68,6 +68,18 @@ inline void note_text(Server& server, std::string_view sql) {
   if (server.left.texts.recorded) server.left.texts.add(sql);
 }
 
+// `body` is that of a Parse, after the name. Its parameter types are recorded as quoted names.
+inline void note_prepared_text(Server& server, std::string_view body) {
+  if (!server.left.texts.recorded) return;
+  const std::string_view text = body.substr(0, body.find('\0'));
+  References types;
+  add_parameter_types(types, body);
+  if (types.empty()) return server.left.texts.add(text);
+  std::string all;
+  for (const Reference& type : types) all += '"' + type.name + "\";";
+  server.left.texts.add(all.append(text));
+}
+
 inline void note_use(Server& server, std::string_view sql) {
   note_insert(server, sql);
   if ((server.left.stranger || !server.left.drawn) && may_draw(sql)) note_draw(server);

@@ -283,7 +283,7 @@ Step StatementRelay::parse_unnamed(Client& client, std::string_view message, siz
   server.transaction.parse(message);
   if (server.guard.active()) CommitGuard::parse_unnamed(server, text, kept.get());
   note_use(server, text);
-  if (!kept) note_text(server, text);
+  if (!kept) note_prepared_text(server, message.substr(wire::kHeadSize + 1));
   server.requests.push({Request::parse,
                         Show::forward,
                         {},
@@ -420,7 +420,7 @@ Step StatementRelay::rewrite_bind(Client& client, std::string_view message, size
   if (use == Step::incomplete) return use;
   if (use == Step::taken) return send_bind(server, *parsed, whole, kNobody, Show::outdated);
   if (traces != nullptr) core_.tracker_.suspect_bound(client, *traces, bound, parsed->rest);
-  if (bound != nullptr && server.left.texts.recorded) server.left.texts.add(bound->text());
+  if (bound != nullptr) note_prepared_text(server, bound->body());
   if (statement == nullptr && !unnamed && server.left.texts.recorded) server.left.texts.add_unknown();
   if (traces != nullptr || !server.ours.portal_resets.empty())
     core_.startup_resets_.bind(client, parsed->portal, traces);

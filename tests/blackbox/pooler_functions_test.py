@@ -67,6 +67,7 @@ PATHS = {
     "variable initializer": entry("declare n int := leave_@(); begin null; end"),
     "argument default": function("enter_@(n int default leave_@())", "null"),
     "attribute notation": TABLE + function("field_@(t_@)", "perform leave_@()") + entry("perform t.field_@ from t_@ t"),
+    "attribute of a scalar": function("field_@(int)", "perform leave_@()") + entry("perform g.field_@ from generate_series(1, 1) g"),
     "overload in another schema": function("other.enter_@(n int default 0)", "perform leave_@()") + function("enter_@(text, text)", "null"),
     "row trigger": TABLE + TRIGGER + UPDATE,
     "deferred trigger": TABLE + FIRE + "create constraint trigger t after update on t_@ initially deferred for each row execute function fire_@();" + UPDATE,
@@ -102,6 +103,8 @@ PATHS = {
     "operator with a built-in name": "create type e_@ as enum ('a');" + function("plus_@(e_@, int)", "perform leave_@()")
     + "create operator + (leftarg = e_@, rightarg = int, function = plus_@); create table t_@ as select 'a'::e_@ e;" + entry("perform e + 1 from t_@"),
     "function with a built-in name": TABLE + function("sign(t_@)", "perform leave_@()") + entry("perform sign(t) from t_@ t"),
+    "keyword as a name": "create schema s_@;" + function("s_@.atomic()", "perform leave_@()")
+    + "create function enter_@() returns int language sql as 'select s_@.atomic()';",
     "cast": CAST + ";" + entry("perform 1::c_@"),
     "cast in an assignment": CAST + " as assignment; create table t_@ (c c_@);" + entry("insert into t_@ values (1)"),
 }
@@ -198,9 +201,11 @@ def create_objects(postgres, sql):
     return number
 
 
-@pytest.mark.parametrize("statements", [("select harmless()", "update t_@ set n = 1"), ("update t_@ set n = 1", "select harmless()")], ids=["after", "before"])
+@pytest.mark.parametrize("statements", [("select harmless()", "update t_@ set n = 1"), ("update t_@ set n = 1", "select harmless()"),
+                                        ("select harmless()", "truncate parent_@ cascade")], ids=["after", "before", "cascade"])
 def test_a_call_extends_the_check_to_the_triggers_of_its_transaction(postgres, relay, pooler, statements):
-    number = create_objects(postgres, TABLE + TRIGGER)
+    number = create_objects(postgres, TABLE + TRIGGER + "create table parent_@ (n int primary key); create table child_@ (n int references parent_@);"
+                            "create trigger t before truncate on child_@ execute function fire_@();")
     for _ in range(2):
         with Wire(pooler.port, "joe") as caller, Wire(pooler.port, "joe") as other:
             wait_unchecked(relay, caller, "select harmless()")

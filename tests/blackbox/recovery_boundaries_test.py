@@ -57,7 +57,7 @@ BLOCKS = {
 COPY = {"COPY": (1, lambda key: [(query("copy writes from stdin"), "G"), data(b"%d\n" % key) + COPY_DONE])}
 SCENARIOS = {**TRANSPARENT, **BLOCKS, **COPY}
 # The cut can fall between two rows of these, after which only a replay is transparent.
-STREAMED = {"simple read", "prepared read", "pipelined reads", "read and write in a pipeline"}
+STREAMED = {"simple read", "function read", "prepared read", "pipelined reads", "read and write in a pipeline"}
 
 
 def exchange(client, steps):

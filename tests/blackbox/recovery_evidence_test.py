@@ -44,6 +44,7 @@ SCHEMA = """
     create function stable_store() returns text language sql stable as 'select store()';
     create view stable_view as select stable_store();
     create function sign(text) returns text language sql as 'select store()';
+    create function store_number(int) returns text language sql as 'select store()';
     create table protected as select 'stored' answer;
     alter table protected enable row level security;
     create policy storing on protected using (store() = 'stored');
@@ -82,7 +83,8 @@ NAMED = {"function": "select store()", "conditional function": "select store_onc
 HIDDEN = {"view": "select * from storing", "conditional view": "table storing_once", "nested view": "select * from outer_view",
           "STABLE view": "select * from stable_view", "built-in name": "select sign('a'::text)", "policy": "select * from protected",
           "operator": "select 1 ### 2", "cast": "select 1::answer", "domain": "select 'stored'::checked",
-          "array of a domain": "select ('{stored}'::_checked)[1]", "other schema": "select * from other.shadowed"}
+          "array of a domain": "select ('{stored}'::_checked)[1]", "attribute": "select g.store_number from generate_series(1, 1) g",
+          "other schema": "select * from other.shadowed"}
 READS = {"select note from plain": "plain", "select p.note from plain p join parts using (id) where id + 1 = 2 and at <= now()": "plain",
          "select count(*)::text from plain": "1", "table plain_view": "PLAIN", "select read_plain()": "plain",
          "select a.login as execute from public.audit_log a, plain tablesample system (100)": "plain"}

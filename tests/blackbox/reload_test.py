@@ -262,6 +262,31 @@ def test_empty_ident_list_removes_only_the_mappings_that_pgdba_wrote(cluster):
             assert "the mappings in pg_ident.conf still apply" in reload(cluster, node.name).err and "manual" in ident.read_text()
 
 
+def test_an_edit_of_pg_ident_stays_after_the_list_of_a_role_is_removed(cluster):
+    node = cluster.replicas()[0]
+    for keys in ({"pg_ident": ["staff ann app"]}, {"pg_ident_primary": ["writers ann app"]}):
+        with edited(node, with_keys(**keys)):
+            reload(cluster, node.name)
+    with edited(node, lambda text: text.replace("staff ann", "manual bob"), "data/pg_ident.conf"):
+        reload(cluster, node.name)
+        assert "manual bob" in pathlib.Path(node.data, "pg_ident.conf").read_text()
+    with edited(node, with_keys(pg_ident=[])):
+        reload(cluster, node.name)
+
+
+def test_a_member_without_access_rules_is_a_warning(cluster):
+    node = cluster.replicas()[0]
+    with edited(node, with_keys(pg_hba=[])):
+        assert "clients cannot connect" in reload(cluster, node.name).err
+
+
+def test_a_failed_reload_reports_a_removed_value(cluster):
+    node = cluster.replicas()[0]
+    with edited(node, lambda text: f"{text}max_connections = '77'\n", "data/postgresql.auto.conf"), \
+            edited(node, lambda text: f"{text}bad line here\n", "data/postgresql.base.conf"):
+        assert "ALTER SYSTEM SET max_connections was undone" in reload(cluster, node.name, code=1).err
+
+
 def test_selection_without_a_member_is_refused(cluster):
     assert "no member to reload" in reload(cluster, cluster.replicas()[0].name, "--role", "primary", code=3).err
     assert "warning: no member to reload" in reload(cluster, "--role", "standby-leader").err

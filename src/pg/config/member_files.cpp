@@ -30,6 +30,10 @@ Result<void> create_named_base(const Settings& settings, const std::string& name
   return os::write_durably(base, "include 'postgresql.base.conf'\n");
 }
 
+bool has_ident_by_role(const FileInputs& inputs) {
+  return std::ranges::any_of(inputs.roles, [](const auto& role) { return !role.second.pg_ident.empty(); });
+}
+
 }  // namespace
 
 std::string role_of_config(const model::PgConfig& config) {
@@ -75,8 +79,7 @@ Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& i
   std::string text = existing.value_or("");
   const std::string base = layout.in_data("pg_ident.base.conf");
   const bool has_base = os::target_exists(base);
-  const bool by_role =
-      std::ranges::any_of(inputs.roles, [](const auto& role) { return !role.second.pg_ident.empty(); });
+  const bool by_role = has_ident_by_role(inputs);
   if (!inputs.pg_ident.empty()) {
     // A general list replaces the original mappings, which must not return when that list is removed.
     if (auto moved = has_base ? os::rename_durably(base, base + ".old") : Result<void>(); !moved)
@@ -92,6 +95,11 @@ Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& i
   if (!by_role && !has_base) return text;
   if (auto kept = os::write_if_different(base, text); !kept) return tl::unexpected(kept.error());
   return text;
+}
+
+Result<void> drop_ident_copy(const Layout& layout, const FileInputs& inputs) {
+  const std::string base = layout.in_data("pg_ident.base.conf");
+  return has_ident_by_role(inputs) || !os::target_exists(base) ? Result<void>() : os::remove_durably(base);
 }
 
 }  // namespace pgdba::pg

@@ -23,6 +23,8 @@ Result<std::vector<std::string>> prepare_included_files(const Settings& settings
 // stored in pg_ident.base.conf. `emptied`: discard a text that pgdba wrote. Call it before each write of pg_ident.conf.
 // Blocking.
 Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& inputs, bool emptied);
+// After that write. Once no role has lines, the restored file is the original again.
+Result<void> drop_ident_copy(const Layout& layout, const FileInputs& inputs);
 
 // The only line of FileInputs::pg_ident for `pg_ident: []`. It is never written: write_files() treats the list as not
 // configured, and warns of remaining mappings.

@@ -96,6 +96,7 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   const bool empty_ident_list = emptied_ident_list || std::erase(inputs.pg_ident, kEmptyIdentList) > 0;
   const auto ident = unconfigured_ident(layout, inputs, emptied_ident_list);
   const bool keeps_hba = inputs.pg_hba.empty();  // at least for the roles without a list
+  const FileInputs of_all_roles = inputs;
   inputs = inputs_for_role(std::move(inputs), role_of_config(config));
   if (!ident && (inputs.pg_ident.empty() || !inputs.roles.empty())) return tl::unexpected(ident.error());
   if (keeps_hba || found) {
@@ -110,6 +111,8 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   RenderedFiles files = render(settings, inputs, config, install, peer_user);
   if (files.pg_ident.empty()) files.pg_ident = remaining_ident(*ident, empty_ident_list, files.warnings);
   files.pg_ident = with_agent_map(files.pg_ident, peer_user, settings.superuser.user);
+  if (std::ranges::all_of(inputs.pg_hba, [](const std::string& line) { return setting_name(line).empty(); }))
+    files.warnings.emplace_back("postgresql.pg_hba is not set and pg_hba.base.conf has no rules, so clients cannot connect");
   Written out;
   out.needs_agent_role = files.needs_agent_role;
   out.generation = files.generation;
@@ -147,6 +150,7 @@ Result<Written> write_files(const Settings& settings, FileInputs inputs, const P
   if (config.upstream != PgConfig::Upstream::none && config.upstream != PgConfig::Upstream::frozen) {
     if (auto removed = remove_history_stubs(layout); !removed) return tl::unexpected(removed.error());
   }
+  if (auto dropped = ident ? drop_ident_copy(layout, of_all_roles) : Result<void>(); !dropped) return tl::unexpected(dropped.error());
   return out;
 }
 

@@ -75,6 +75,13 @@ TEST(PoolBehavior, only_the_names_of_a_modification_are_written) {
   EXPECT_TRUE(refers_to(source, "###", Use::read));
 }
 
+TEST(PoolBehavior, keywords_of_plpgsql_can_be_names) {
+  const Source source = source_of_body("begin perform audit.begin(); insert into loop values (1); end");
+  EXPECT_TRUE(refers_to(source, "begin", Use::read));
+  EXPECT_TRUE(refers_to(source, "loop", Use::write));
+  EXPECT_FALSE(source_of_body("begin merge into t using s on a when matched then do nothing; end").behavior.dynamic);
+}
+
 TEST(PoolDefinitions, a_trigger_is_reached_only_by_a_write) {
   Definitions definitions = function("trigger", "begin listen x; end");
   definitions["t"].write.references = {{"trigger", Use::read, Call::certain}};
