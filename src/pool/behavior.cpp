@@ -77,7 +77,7 @@ Names read_names(References& references, std::string_view text, sql::Quoting quo
   bool truncates = false;
   bool names_types = false;  // as pg_input_is_valid() does in a literal
   for (sql::Token token = lexer.next(); !token.is_end(); before = token, token = lexer.next()) {
-    if (is_operator_character(token)) read_operator(references, token, lexer);
+    if (is_operator_character(token) && !(token.is('=') && before.is(':'))) read_operator(references, token, lexer);
     if (token.is("cast") || (token.is(':') && lexer.peek().is(':')))
       references.push_back({std::string(kExplicitCasts)});
     if (names_types && token.kind == sql::Token::Kind::string) read_type_name(references, token.value());
@@ -146,6 +146,7 @@ class SourceReader {
           depth <= 0 && !is_name && !before.is_any({"into", "from", "join", "table"}) &&
           (language_ == Language::sql ? token.is("atomic") : token.is_any({"begin", "then", "else", "loop"}));
       before = token;
+      if (is_name && token.is_name()) before.kind = sql::Token::Kind::identifier;
       if (!opens && !token.is(';')) continue;
       if (token.is_any({"atomic", "begin", "loop"}))
         source_.references.push_back({token.name(), Use::write, Call::possible});  // not reserved
@@ -166,11 +167,11 @@ class SourceReader {
   void statement(std::string_view text) {
     sql::Lexer lexer(text);
     const sql::Token first = lexer.next(), second = lexer.next();
-    if (first.is_end() || (first.is("do") && second.is("nothing"))) return;  // of MERGE
+    if (first.is_end()) return;
     Behavior& behavior = source_.behavior;
-    // A quoted text can begin with a call, and an assignment with the name of a command.
-    const bool is_command =
-        (first.is("explain") || !second.is('(')) && !second.is(':') && !second.is('=') && !second.is('.');
+    // A quoted text can begin with a call, an assignment with the name of a command, and a part of MERGE with DO.
+    const bool is_command = !(first.is("do") && second.is("nothing")) && (first.is("explain") || !second.is('(')) &&
+                            !second.is(':') && !second.is('=') && !second.is('.');
     const Traces traces = traces_of((is_command ? "" : "select ") + std::string(text), false, sql::Quoting::standard);
     add_traces(behavior, traces);
     const Names names = read_names(source_.references, text, sql::Quoting::standard, utf8_);

@@ -26,6 +26,7 @@ constexpr std::string_view kCatalogSettings =
 //   a, b: expression trees;  p: a function;  r: a relation that is used in the same way;  y: a type.
 // User-defined objects have OIDs from 16384. 1247 and 1259 are pg_type and pg_class. The triggers 1646 to 1653, without
 // 1648 and 1649, carry out the actions of foreign keys. Languages up to 13 are "internal" and "c".
+// The planner can replace an operator with its negator or commutator.
 // An operator that syntax such as IN or LIKE implies belongs to its user-defined types, and so does a cast.
 constexpr std::string_view kObjects = R"sql((
 SELECT c.relname n,w,x,i,a,b,p,r,y FROM pg_class c JOIN(
@@ -55,9 +56,10 @@ UNION ALL SELECT typname,w,t.xmin,t.oid,CASE WHEN w THEN typdefaultbin END,NULL,
 UNION ALL SELECT typname,false,k.xmin,k.oid,conbin,NULL,0,0,0 FROM pg_constraint k JOIN pg_type t ON t.oid=contypid WHERE contypid>=16384
 UNION ALL SELECT COALESCE((SELECT COALESCE((SELECT typname FROM pg_type WHERE oid=y.typelem),typname)FROM pg_type y WHERE oid=t AND t>=16384),n),
  w,x,i,NULL,NULL,p,0,0 FROM(
- SELECT CASE WHEN oprname~'^([<=>]|[<>]=|<>|!?~~?[*]?)$' THEN '' ELSE oprname END::name n,false w,xmin x,oid i,oprcode::oid p,
-  CASE WHEN oprname~'^([<=>]|[<>]=|<>|!?~~?[*]?)$' THEN s END t
-  FROM pg_operator,unnest(ARRAY[oprleft,oprright])s WHERE oid>=16384 AND s>=LEAST(16384,GREATEST(oprleft,oprright))
+ SELECT CASE WHEN o.oprname~'^([<=>]|[<>]=|<>|!?~~?[*]?)$' THEN '' ELSE o.oprname END::name n,false w,q.xmin x,q.oid i,q.oprcode::oid p,
+  CASE WHEN o.oprname~'^([<=>]|[<>]=|<>|!?~~?[*]?)$' THEN s END t FROM pg_operator o JOIN pg_operator q ON
+  q.oid=ANY(ARRAY[o.oid,o.oprnegate,o.oprcom]),unnest(ARRAY[o.oprleft,o.oprright])s
+  WHERE o.oid>=16384 AND s>=LEAST(16384,GREATEST(o.oprleft,o.oprright))
  UNION ALL SELECT CASE castcontext WHEN 'e' THEN '::' ELSE '' END,false,xmin,oid,castfunc,s
   FROM pg_cast,unnest(ARRAY[castsource,casttarget])s WHERE oid>=16384 AND castfunc<>0 AND s>=LEAST(16384,GREATEST(castsource,casttarget))
  UNION ALL SELECT '',false,xmin,oid,amproc,amproclefttype FROM pg_amproc
@@ -102,6 +104,8 @@ e(n,w,k,i)AS MATERIALIZED(
  UNION SELECT n,w,k,j FROM d,LATERAL(VALUES('p',p),('r',r),('y',y))v(k,j)WHERE j<>0
  UNION SELECT n,w,'y',unnest(ARRAY(SELECT refobjid FROM pg_depend WHERE classid IN(2618,3256)AND objid=d.i AND refclassid=1247))
   FROM d WHERE a IS NOT NULL
+ UNION SELECT n,w,'p',unnest(ARRAY(SELECT oprcode::oid FROM pg_operator WHERE oid=ANY(ARRAY(SELECT unnest(ARRAY[oprnegate,oprcom])
+  FROM pg_operator WHERE oid=m[1]::oid AND oid>=16384))))FROM d,regexp_matches(concat(a,b),':opno ([0-9]{{5,}})','g')m
  UNION SELECT proname,NULL,'y',unnest(COALESCE(proallargtypes,proargtypes::oid[])||prorettype)FROM f WHERE oid>=16384
  UNION SELECT proname,NULL,'p',unnest(ARRAY[aggtransfn,aggfinalfn,aggcombinefn,aggmtransfn,aggminvtransfn,aggmfinalfn]::oid[])
   FROM f JOIN pg_aggregate ON aggfnoid=f.oid WHERE f.oid>=16384

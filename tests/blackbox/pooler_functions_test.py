@@ -52,6 +52,10 @@ DOMAIN = "create domain d_@ as int check (leave_@() = 1);"
 BINARY = function("binary_@(int, int)", "perform leave_@()")
 CAST = """create type c_@ as (n int); create function convert_@(int) returns c_@ language sql as 'select row(leave_@())::c_@';
     create cast (int as c_@) with function convert_@(int)"""
+NEGATOR = """create type c_@ as (n int); create function equal_@(c_@, c_@) returns bool language plpgsql as 'begin return true; end';
+    create function unequal_@(c_@, c_@) returns bool language sql as 'select leave_@() = 1';
+    create operator !== (leftarg = c_@, rightarg = c_@, function = unequal_@);
+    create operator === (leftarg = c_@, rightarg = c_@, function = equal_@, negator = !==);"""
 # How enter_@() reaches leave_@(). The pooler identifies functions by name, so each case has its own number in place of @.
 PATHS = {
     "nested call": function("middle_@()", "perform public.leave_@()") + entry("perform middle_@()"),
@@ -105,6 +109,11 @@ PATHS = {
     "function with a built-in name": TABLE + function("sign(t_@)", "perform leave_@()") + entry("perform sign(t) from t_@ t"),
     "keyword as a name": "create schema s_@;" + function("s_@.atomic()", "perform leave_@()")
     + "create function enter_@() returns int language sql as 'select s_@.atomic()';",
+    "negator": NEGATOR + entry("perform not (row(1)::c_@ === row(1)::c_@)"),
+    "negator in a view": NEGATOR + "create view v_@ as select not (row(1)::c_@ === row(1)::c_@) n;" + entry("perform n from v_@"),
+    "operator in an assignment": function("unary_@(int)", "perform leave_@()") + "create schema s_@;"
+    "create operator s_@.!! (rightarg = int, function = unary_@);"
+    "create function enter_@() returns int language plpgsql set search_path = s_@, public as 'declare n int; begin n:=!!1; return n; end';",
     "cast": CAST + ";" + entry("perform 1::c_@"),
     "cast in an assignment": CAST + " as assignment; create table t_@ (c c_@);" + entry("insert into t_@ values (1)"),
 }

@@ -42,6 +42,8 @@ TEST(PoolBehavior, finds_commands_behind_the_keywords_of_plpgsql) {
       {"begin for i in 1..2 loop prepare p as select 1; end loop; end", trace::prepared},
       {"begin return case when a then pg_try_advisory_lock(1) end; end", trace::lock},
       {"begin null; exception when others then perform set_config(n, v, false); end", trace::settings},
+      {"begin if 1 = r.table then listen x; end if; end", trace::channel},
+      {"begin merge into t using s on a when matched then do nothing returning pg_advisory_lock(1); end", trace::lock},
       {"begin create temp table t (); end", trace::temporary},
       {"begin execute 'select pg_advisory_lock(' || k || ')'; end", trace::lock}};
   for (const auto& [body, kind] : cases) EXPECT_NE(source_of_body(body).behavior.kinds & kind, 0U) << body;
