@@ -73,6 +73,19 @@ def silent(*servers):
             server.command("nft", "delete table ip silent")
 
 
+@contextlib.contextmanager
+def small_mtu(source, *receivers, limit=1400):
+    """The receivers drop larger packets from `source` without an ICMP error, like a path with a wrong MTU. Connections stay open."""
+    for server in receivers:
+        server.command("nft", "add table ip mtu; add chain ip mtu in { type filter hook input priority 0; }; "
+                       f"add rule ip mtu in ip saddr {source.address} meta length > {limit} drop")
+    try:
+        yield
+    finally:
+        for server in receivers:
+            server.command("nft", "delete table ip mtu")
+
+
 def end_of(server, certificate=None):
     """As openssl prints it; of the file that the server has now if none is given."""
     text = certificate or server.command("cat", f"{FOLDER}/server.crt").out
