@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <charconv>
+#include <utility>
 
 namespace pgdba::sql {
 
@@ -110,8 +111,11 @@ Token Lexer::next() {
   if (is_letter(first)) return word();
   if (first == '$') {
     if (const Token body = dollar_quoted(); !body.is_end()) return body;
+    in_parameter_ = rest_.size() > 1 && is_digit(rest_[1]);
   }
   if (!is_digit(first)) return {Token::Kind::symbol, take(1)};
+  // The dot in $1.name selects a field or calls a function.
+  if (std::exchange(in_parameter_, false)) return {Token::Kind::number, take(rest_.find_first_not_of("0123456789"))};
   size_t size = 1;
   // Two dots are the range operator of PL/pgSQL.
   while (size < rest_.size() && (is_word(rest_[size]) || (rest_[size] == '.' && rest_.substr(size, 2) != ".."))) ++size;

@@ -93,6 +93,7 @@ class Lexer {
   Strings strings_;
   Quoting quoting_;
   bool ambiguous_ = false;
+  bool in_parameter_ = false;  // between the dollar sign and the number
 };
 
 }  // namespace pgdba::sql

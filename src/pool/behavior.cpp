@@ -98,6 +98,7 @@ Names read_names(References& references, std::string_view text, sql::Quoting quo
     names.executes = names.executes ||
                      (token.is("execute") && !before.is('.') && !next.is("from") && !next.is(',') && !next.is_end());
     names.has_into = names.has_into || token.is("into");
+    if (first && token.is("drop")) references.push_back({std::string(kImplicitObjects), Use::write});  // event triggers
     truncates = truncates || (first && token.is("truncate"));
     names.reaches_more =
         names.reaches_more || (truncates && token.is("cascade")) || (first && is_maintenance(token, next));

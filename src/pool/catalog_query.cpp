@@ -41,12 +41,12 @@ SELECT c.relname n,w,x,i,a,b,p,r,y FROM pg_class c JOIN(
  UNION ALL SELECT partrelid,true,true,xmin,partrelid,partexprs,NULL::pg_node_tree,0::oid,0::oid,0::oid FROM pg_partitioned_table
  UNION ALL SELECT objid,refclassid=1247 AND classid=1259 AND objsubid>0,false,xmin,refobjid,NULL::pg_node_tree,NULL::pg_node_tree,
   0::oid,0::oid,refobjid FROM pg_depend
- )d ON t=c.oid AND k WHERE c.oid>=16384 AND relpersistence<>'t' AND(w OR relkind<>'m')
+ )d ON t=c.oid AND k WHERE c.oid>=16384 AND relpersistence<>'t' AND(w OR relkind<>'m' OR y<>0)
 UNION ALL SELECT relname,relkind<>'f','0',oid,NULL,NULL,0,0,0 FROM pg_class
  WHERE oid>=16384 AND relpersistence<>'t' AND relkind IN('r','p','v','f','c')
 UNION ALL SELECT typname,NULL,xmin,oid,NULL,NULL,0,0,0 FROM pg_type t
  WHERE typrelid>=16384 AND typnamespace NOT IN(SELECT oid FROM pg_namespace WHERE starts_with(nspname,'pg_temp_'))
-UNION ALL SELECT c.relname,h.relkind='r',e.xmin,inhrelid,NULL,NULL,0,inhrelid,0 FROM pg_inherits e
+UNION ALL SELECT c.relname,h.relkind='r' AND NOT h.relhassubclass,e.xmin,inhrelid,NULL,NULL,0,inhrelid,0 FROM pg_inherits e
  JOIN pg_class c ON c.oid=inhparent JOIN pg_class h ON h.oid=inhrelid AND h.relkind IN('r','p','f') AND h.relpersistence<>'t'
 UNION ALL SELECT relname,true,t.xmin,partrelid,partexprs,NULL,0,0,0 FROM pg_partitioned_table t JOIN pg_inherits ON inhparent=partrelid
  JOIN pg_class c ON c.oid=inhrelid WHERE partexprs IS NOT NULL
@@ -85,7 +85,7 @@ SELECT encode(convert_to(n,'SQL_ASCII'),'hex'),w,CASE WHEN w IS NULL THEN(count(
 FROM v WHERE(SELECT t IS DISTINCT FROM {known} FROM s)GROUP BY n,w)sql";
 
 // Each row has a name, whether it applies only to writes (null: only to calls with parentheses), a kind and a text:
-//   p: it calls the function of this name;  r: it uses this relation or type;  f: it is a foreign table;
+//   p: it calls the function of this name;  r: it uses this relation, type or operator;  f: it is a foreign table;
 //   b: it is a built-in function that is volatile or runs a query;  s, g, o: a body in SQL, PL/pgSQL or another
 //   language; c: a compiled function, with its volatility and its extension.
 //   d: it is a view of pg_settings.
@@ -117,6 +117,8 @@ SELECT encode(convert_to(n,'SQL_ASCII'),'hex'),w,k,encode(convert_to(t,'SQL_ASCI
  UNION ALL SELECT n,w,'r',(SELECT relname::text FROM pg_class WHERE oid=i)FROM e WHERE k='r' AND i>=16384
  UNION ALL SELECT n,w,'r',(SELECT COALESCE((SELECT typname FROM pg_type WHERE oid=t.typelem),typname)::text FROM pg_type t WHERE oid=i)
   FROM e WHERE k='y' AND i>=16384
+ UNION ALL SELECT n,w,'r',(SELECT oprname::text FROM pg_operator WHERE oid=m[1]::oid AND oid>=16384)
+  FROM d,regexp_matches(concat(a,b),':opno ([0-9]{{5,}})','g')m
  UNION ALL SELECT n,true,'d','' FROM e WHERE k='r' AND i='pg_settings'::regclass
  UNION ALL SELECT relname,false,'f','' FROM pg_class WHERE relname=ANY({names})AND relkind='f'
  UNION ALL SELECT proname,u,'b','' FROM f WHERE oid<16384 AND(provolatile='v' OR proname~'_to_xml')

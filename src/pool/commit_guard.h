@@ -49,7 +49,7 @@ class CommitGuard {
     guard.mode = mode;
     guard.began_at = now;
     guard.journal.reset();
-    if (client.recovery || client.session.unnamed || server.left.traces.kinds != 0) [[unlikely]]
+    if (client.recovery || client.session.repeats_read || client.session.unnamed || server.left.traces.kinds != 0) [[unlikely]]
       note_initial_state(client);
   }
   bool stops_at_barrier(Client& client, Walk& walk);
@@ -66,6 +66,8 @@ class CommitGuard {
 
   // Responses (commit_guard_responses.cpp).
   static bool read_id(Server& server, std::string_view row);
+  // After read_id(). True: a repeated read has written, and its client and server have been closed.
+  bool stops_write(Server& server, Walk& walk);
   static void completed(Server& server, std::string_view tag);
   // Returns the ErrorResponse that the client receives instead, if any.
   std::string failed(Server& server, Walk& walk);

@@ -16,6 +16,17 @@ bool CommitGuard::read_id(Server& server, std::string_view row) {
   return true;
 }
 
+bool CommitGuard::stops_write(Server& server, Walk& walk) {
+  Client& client = *server.client;
+  if (!client.session.repeats_read || server.guard.id == 0) return false;
+  core_.pass_before(walk);
+  core_.send_batch(client);
+  core_.host_.log(LogLevel::warning, &client, "transaction recovery: a repeated read has written, and is rolled back");
+  if (client.recovery) client.recovery->distrust_evidence();
+  core_.close_client(client, kCommitUnknown);
+  return true;
+}
+
 void CommitGuard::completed(Server& server, std::string_view tag) {
   GuardedTransaction& guard = server.guard;
   if (server.requests.hides_next() || (!tag.starts_with("COMMIT") && !tag.starts_with("ROLLBACK"))) return;
@@ -60,7 +71,7 @@ void CommitGuard::ready(Server& server, const Walk& walk) const {
   guard.withholds = guard.batch_failed = guard.canceled = false;
   if (idle) {
     guard.parameters_before = nullptr;
-    server.client->session.repeated = false;
+    server.client->session.repeated = server.client->session.repeats_read = false;
   }
   if (!server.requests.empty()) {
     if (idle) next_in_pipeline(server, walk);

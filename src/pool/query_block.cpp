@@ -112,7 +112,7 @@ Step QueryBlock::response(Server& server, Walk& walk) {
   }
   if (step == BlockStep::id) {
     if (type == wire::backend::data_row) guard.id_checked = CommitGuard::read_id(server, walk.body());
-    return Step::taken;
+    return core_.guard_.stops_write(server, walk) ? Step::lost : Step::taken;
   }
   if (!is_tag) return Step::passed;
   send_tag(server, walk);

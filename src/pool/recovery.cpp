@@ -75,6 +75,7 @@ void Recovery::weigh_evidence() {
                            (lost_.restore_requests.empty() ? 0 : trace::releases);
   lost_.commit_changes_session = lost_.commit_changes_session || (kinds & changes) != 0;
   if (lost_.outcome != Outcome::presumed_read) return;
+  relies_on_evidence_ = rules_.proven_read;
   lost_.outcome = !proven                           ? Outcome::unknown
                   : lost_.ending == Control::commit ? Outcome::completed
                                                     : Outcome::not_committed;

@@ -2,7 +2,8 @@
 //
 // Invariants: a transaction that may have written is repeated, or reported as failed, only when it certainly did not
 // commit. It is reported as committed only when the synchronous standbys have it. It is repeated at most once, and not
-// if it was interrupted or may have caused the crash. The client receives no byte twice, and none of a repetition whose
+// if it was interrupted or may have caused the crash. The repetition of a read that may have committed does not commit
+// a write, even if the evidence was wrong. The client receives no byte twice, and none of a repetition whose
 // earlier results differ.
 #pragma once
 
@@ -40,7 +41,9 @@ class Recovery {
   [[nodiscard]] bool rolled_back() const { return lost_.outcome == Outcome::not_committed; }
   [[nodiscard]] bool suspected() const { return suspected_; }
   [[nodiscard]] bool canceled() const { return canceled_; }
+  [[nodiscard]] bool relies_on_evidence() const { return relies_on_evidence_; }
 
+  void distrust_evidence() { lost_.outcome = Outcome::unknown; }
   void judge_crash(CrashReport report);
   void cancel() { canceled_ = true; }
 
@@ -96,6 +99,7 @@ class Recovery {
   std::vector<std::optional<std::string>> row_;  // its result; empty if it has failed
   int failed_inquiries_ = 0;
   bool holds_objects_ = false, holds_transaction_lock_ = false;
+  bool relies_on_evidence_ = false;
   bool suspected_ = false, canceled_ = false;
   Output output_ = Output::hidden;
   bool run_failed_ = false;

@@ -81,7 +81,7 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
     if (!guard.complex && requests.empty()) {
       guard.commit = CommitState::ended;
       guard.barrier = Barrier::closed;
-      client.session.repeated = false;
+      client.session.repeated = client.session.repeats_read = false;
     } else {
       guard_.ready(server, walk);
     }
@@ -193,7 +193,7 @@ bool Core::ends_server(Server& server, Walk& walk) {
       if (!walk.whole()) return Response::incomplete;
       if (type == wire::backend::parameter_description) server.naming.parsed_types = walk.body();
       if (type == wire::backend::data_row && !CommitGuard::read_id(server, walk.body())) statement_relay_.on_parser_settings(server, walk.body());
-      return Response::hidden;
+      return guard_.stops_write(server, walk) ? Response::lost : Response::hidden;
     case wire::backend::no_data:
     case wire::backend::row_description:
       if (!requests.hides_next()) break;

@@ -52,10 +52,11 @@ DOMAIN = "create domain d_@ as int check (leave_@() = 1);"
 BINARY = function("binary_@(int, int)", "perform leave_@()")
 CAST = """create type c_@ as (n int); create function convert_@(int) returns c_@ language sql as 'select row(leave_@())::c_@';
     create cast (int as c_@) with function convert_@(int)"""
-NEGATOR = """create type c_@ as (n int); create function equal_@(c_@, c_@) returns bool language plpgsql as 'begin return true; end';
+EQUALITY = """create type c_@ as (n int); create function equal_@(c_@, c_@) returns bool language plpgsql as 'begin return true; end';
     create function unequal_@(c_@, c_@) returns bool language sql as 'select leave_@() = 1';
-    create operator !== (leftarg = c_@, rightarg = c_@, function = unequal_@);
-    create operator === (leftarg = c_@, rightarg = c_@, function = equal_@, negator = !==);"""
+    create operator === (leftarg = c_@, rightarg = c_@, function = equal_@);"""
+INEQUALITY = "create operator !== (leftarg = c_@, rightarg = c_@, function = unequal_@, negator = ===);"
+NEGATOR = EQUALITY + INEQUALITY
 # How enter_@() reaches leave_@(). The pooler identifies functions by name, so each case has its own number in place of @.
 PATHS = {
     "nested call": function("middle_@()", "perform public.leave_@()") + entry("perform middle_@()"),
@@ -114,6 +115,10 @@ PATHS = {
     "operator in an assignment": function("unary_@(int)", "perform leave_@()") + "create schema s_@;"
     "create operator s_@.!! (rightarg = int, function = unary_@);"
     "create function enter_@() returns int language plpgsql set search_path = s_@, public as 'declare n int; begin n:=!!1; return n; end';",
+    "attribute of a parameter": function("unary_@(int)", "perform leave_@()")
+    + "create function middle_@(int) returns int language sql as 'select $1.unary_@';" + entry("perform middle_@(1)"),
+    "column of a materialized view": DOMAIN + "create materialized view m_@ as select 1::d_@ n with no data;"
+    + entry("declare x m_@.n%type; begin x := 2; end"),
     "cast": CAST + ";" + entry("perform 1::c_@"),
     "cast in an assignment": CAST + " as assignment; create table t_@ (c c_@);" + entry("insert into t_@ values (1)"),
 }
@@ -223,6 +228,18 @@ def test_a_call_extends_the_check_to_the_triggers_of_its_transaction(postgres, r
             assert_state_stays(caller, [other], "commit")
 
 
+def test_a_call_extends_the_check_to_the_event_triggers_of_its_transaction(postgres, relay, pooler):
+    postgres.sql("create database events")
+    postgres.sql(COMMON + definitions("""create function fire() returns event_trigger language plpgsql as 'begin perform leave_@(); end';
+        create event trigger dropping on ddl_command_start when tag in ('DROP TABLE') execute function fire()""", "setting", 0), "events")
+    for _ in range(2):
+        with Wire(pooler.port, "joe", "events") as caller, Wire(pooler.port, "joe", "events") as other:
+            wait_unchecked(relay, caller, "select harmless()")
+            for sql in ("begin", "select harmless()", "drop table if exists missing"):
+                caller.sql(sql)
+            assert_state_stays(caller, [other], "commit")
+
+
 def test_definitions_do_not_depend_on_the_strings_of_the_first_caller(postgres, relay, pooler):
     call = f"select enter_{create_objects(postgres, PATHS['view'])}()"
     with Wire(pooler.port, "joe") as first, Wire(pooler.port, "joe") as caller, Wire(pooler.port, "joe") as other:
@@ -265,6 +282,7 @@ CHANGES = {
     "new policy": (TABLE + entry("perform from t_@"), POLICY),
     "new partition": (TABLE + TRIGGER + "create table parent_@ (n int not null) partition by list (n);" + entry("update parent_@ set n = 1"),
                       "alter table parent_@ attach partition t_@ default"),
+    "new negator": (EQUALITY + "create view v_@ as select not (row(1)::c_@ === row(1)::c_@) n;" + entry("perform n from v_@"), INEQUALITY),
 }
 
 

@@ -45,6 +45,8 @@ SCHEMA = """
     create view stable_view as select stable_store();
     create function sign(text) returns text language sql as 'select store()';
     create function store_number(int) returns text language sql as 'select store()';
+    create function store_parameter(int) returns text language sql as 'select $1.store_number';
+    create view parameter_view as select store_parameter(1);
     create table protected as select 'stored' answer;
     alter table protected enable row level security;
     create policy storing on protected using (store() = 'stored');
@@ -84,7 +86,7 @@ HIDDEN = {"view": "select * from storing", "conditional view": "table storing_on
           "STABLE view": "select * from stable_view", "built-in name": "select sign('a'::text)", "policy": "select * from protected",
           "operator": "select 1 ### 2", "cast": "select 1::answer", "domain": "select 'stored'::checked",
           "array of a domain": "select ('{stored}'::_checked)[1]", "attribute": "select g.store_number from generate_series(1, 1) g",
-          "other schema": "select * from other.shadowed"}
+          "other schema": "select * from other.shadowed", "attribute of a parameter": "table parameter_view"}
 READS = {"select note from plain": "plain", "select p.note from plain p join parts using (id) where id + 1 = 2 and at <= now()": "plain",
          "select count(*)::text from plain": "1", "table plain_view": "PLAIN", "select read_plain()": "plain",
          "select a.login as execute from public.audit_log a, plain tablesample system (100)": "plain"}
@@ -286,6 +288,39 @@ def test_a_definition_that_changed_after_the_transaction_is_no_evidence(lossy, d
     cut = cut_response(lossy, sql, before_close=lambda: direct.execute(f"{ddl}; grant all on all tables in schema changes to public"))
     assert results_of(lossy, {"changed": start(client, sql, "simple")}) == {"changed": ("08007", 1)}
     cut.wait()
+
+
+@pytest.mark.parametrize("kind", ["T", "C"])
+@pytest.mark.parametrize("form", ["simple", "extended"])
+def test_a_repeated_read_never_commits_a_write(lossy, direct, request, form, kind):
+    """The view begins to write after the pooler has gathered its evidence. A gap in the evidence would have the same effect."""
+    sql = "table turning"
+    direct.execute("create view turning as select 'stored'::text answer; grant select on turning to public")
+    request.addfinalizer(lambda: direct.execute("drop view turning"))
+    client = request.getfixturevalue("connect")("turning")
+    sent = []
+
+    def redefines_before_repetition(message):
+        if sql.encode() in message.body and message.direction != TO_POOLER:
+            sent.append(message)
+            if len(sent) == 2:
+                direct.execute("create or replace view turning as select store() answer")
+        return len(sent) == 1 and (message.direction, message.kind) == (TO_POOLER, {"simple": kind, "extended": kind.replace("T", "1")}[form])
+
+    cut = lossy.relay.arm(when=redefines_before_repetition, before_close=lambda: lossy.relay.arm(when=redefines_before_repetition, number=0))
+    assert results_of(lossy, {"turning": start(client, sql, form)}) == {"turning": ("08007", 0)} and cut.fired and len(sent) == 2
+    lossy.relay.disarm()
+
+
+def test_a_foreign_table_below_a_child_table_is_no_evidence(lossy, direct, request):
+    direct.execute("""create schema family; create foreign data wrapper elsewhere; create server elsewhere foreign data wrapper elsewhere;
+        create table family.parent (n int); create table family.child () inherits (family.parent);
+        create foreign table family.grandchild () inherits (family.child) server elsewhere;
+        grant usage on schema family to public; grant select on family.parent to public""")
+    request.addfinalizer(lambda: direct.execute("drop schema family cascade; drop foreign data wrapper elsewhere cascade"))
+    client, sql = request.getfixturevalue("connect")("family"), "select * from only family.parent"
+    cut = cut_response(lossy, sql)
+    assert answer_of(start(client, sql, "simple")) == "08007" and cut.fired
 
 
 def test_the_cache_of_definitions_decides_no_outcome(lossy, direct, connect):
