@@ -51,10 +51,10 @@ bool Session::transaction_status(std::string_view id) {
   return true;
 }
 
-// The only definition is that of "book", which writes. Names and texts are in hexadecimal.
+// The only definition is that of "book", a foreign table, which can write. Names are in hexadecimal.
 void Session::read_catalog(std::string_view sql) {
-  constexpr std::string_view kName = "626f6f6b", kBody = "696e7365727420696e746f2074";  // insert into t
-  if (sql.find("E'book'") != std::string_view::npos) return result({kName, "f", "s", kBody}, true);
+  constexpr std::string_view kName = "626f6f6b";
+  if (sql.find("E'book'") != std::string_view::npos) return result({kName, "f", "f", ""}, true);
   wire::append_data_row(out_, std::array<wire::Value, 3>{kName, "f", "1"});
   wire::append_data_row(out_, std::array<wire::Value, 3>{std::nullopt, "t", "1"});
   result({std::nullopt, std::nullopt, "1"}, false);

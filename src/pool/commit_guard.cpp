@@ -312,9 +312,9 @@ std::string CommitGuard::held_commit(const Client& client) {
   const GuardedTransaction& guard = server.guard;
   const std::string* interval =
       session_value(server, "client_connection_check_interval", &SessionStart::client_connection_check_interval);
-  if (client.recovery || client.session.repeats_read || client.pass != 0 || client.backlog || guard.commit != CommitState::unsent ||
-      guard.batch_failed || server.chore != Chore::none || server.pass != 0 || server.being_canceled ||
-      server.requests.in_copy() || (interval != nullptr && *interval != "0"))
+  if (client.recovery || client.session.repeats_read || client.pass != 0 || client.backlog ||
+      guard.commit != CommitState::unsent || guard.batch_failed || server.chore != Chore::none || server.pass != 0 ||
+      server.being_canceled || server.requests.in_copy() || (interval != nullptr && *interval != "0"))
     return {};
   std::string commit;
   if (guard.block_step != BlockStep::none) {

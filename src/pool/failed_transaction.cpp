@@ -43,13 +43,18 @@ Effect FailedTransaction::effect_of_request(const wire::Message& request, const 
   const std::string_view first_field = request.body.substr(0, request.body.find('\0'));
   if (request.type == wire::frontend::query) return effect_of(first_field);
   if (request.type == wire::frontend::execute) return portals.of(first_field);
-  // The last Parse also stands for a named statement, whose name is not registered.
-  if (const auto parse = request.type == wire::frontend::parse ? wire::parse_parse(request.body) : std::nullopt)
-    return portals.unnamed_statement = effect_of(parse->query);
+  if (const auto parse = request.type == wire::frontend::parse ? wire::parse_parse(request.body) : std::nullopt) {
+    Effect& effect = first_field.empty() ? portals.unnamed_statement : state_.parsed[std::string(first_field)];
+    return effect = effect_of(parse->query);
+  }
   const auto bind = request.type == wire::frontend::bind ? wire::parse_bind(request.body) : std::nullopt;
   if (!bind) return {};
   const StatementRef* named = statements != nullptr ? statements->find(bind->statement) : nullptr;
-  portals.bind(bind->portal, named != nullptr ? (*named)->effect : portals.unnamed_statement);
+  const auto parsed = state_.parsed.find(bind->statement);
+  portals.bind(bind->portal, bind->statement.empty()         ? portals.unnamed_statement
+                             : named != nullptr              ? (*named)->effect
+                             : parsed != state_.parsed.end() ? parsed->second
+                                                             : Effect{});
   return portals.of(bind->portal);
 }
 

@@ -4,6 +4,7 @@
 // unless that statement is ROLLBACK. Each batch receives exactly one ReadyForQuery.
 #pragma once
 
+#include <map>
 #include <span>
 #include <string>
 #include <string_view>
@@ -25,6 +26,7 @@ class FailedTransaction {
     bool skipping = false;  // the current batch has received an error
     size_t unread = 0;      // bytes of a request whose beginning was sent to the lost server
     PortalEffects portals;
+    std::map<std::string, Effect, std::less<>> parsed{};  // named statements whose Parse has not succeeded
   };
   enum class Next : uint8_t {
     input,         // more requests are needed

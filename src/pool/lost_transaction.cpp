@@ -102,6 +102,24 @@ std::string_view requests_in_doubt(const GuardedTransaction& guard) {
   return all.substr(0, end);
 }
 
+FailedTransaction::State failure_of(const Server& server) {
+  const GuardedTransaction& guard = server.guard;
+  const Session& session = server.client->session;
+  FailedTransaction::State state{.in_block = guard.in_block && guard.ending == Control::none,
+                                 .reported = guard.batch_failed || server.transaction.failed(),
+                                 .skipping = guard.batch_failed,
+                                 .unread = server.client->pass,
+                                 .portals = guard.portals};
+  // The server's unnamed statement may be that of another client.
+  if (!guard.parsed_unnamed && !server.naming.own_unnamed)
+    state.portals.unnamed_statement = session.unnamed ? session.unnamed->effect : Effect{};
+  for (const Undo& pending : server.requests.pending()) {
+    const StatementRef* statement = session.statements ? session.statements->find(pending.client_name) : nullptr;
+    if (statement != nullptr) state.parsed[pending.client_name] = (*statement)->effect;
+  }
+  return state;
+}
+
 }  // namespace
 
 StatementNames names_of(const Session& session) {
@@ -137,11 +155,7 @@ std::optional<LostTransaction> describe_loss(const Server& server, const Paramet
       wire::append_parameter_status(lost.withheld, space.names()[i], *value);
   }
   lost.completion = completion_of(guard, lost.outstanding);
-  lost.failure = {.in_block = guard.in_block && guard.ending == Control::none,
-                  .reported = guard.batch_failed || server.transaction.failed(),
-                  .skipping = guard.batch_failed,
-                  .unread = server.client->pass,
-                  .portals = guard.portals};
+  lost.failure = failure_of(server);
   lost.names_if_completed = names_of(session);
   lost.names_before = guard.journal.names_before(lost.names_if_completed);
   lost.ignores_errors = session.ignores_errors;

@@ -129,5 +129,23 @@ TEST(PoolRecovery, continues_only_behind_identical_results) {
   }
 }
 
+// The statement was mistaken for the server's last unnamed one. After a COMMIT, the client was told that the block had
+// ended.
+TEST(PoolRecovery, a_block_stays_failed_when_the_parse_of_a_named_statement_was_lost) {
+  FailedTransaction::State state;
+  state.in_block = true;
+  state.portals.unnamed_statement = effect_of("COMMIT");
+  FailedTransaction failure(state);
+  std::string requests;
+  wire::append_bind(requests, "", "named", {});
+  wire::append_execute(requests, "");
+  wire::append_sync(requests);
+  std::string responses;
+  failure.answer_outstanding(std::array{Request::parse}, false, responses);
+  std::string_view input = requests;
+  EXPECT_EQ(failure.answer(input, nullptr, responses), FailedTransaction::Next::input);
+  EXPECT_EQ(responses.back(), 'E');
+}
+
 }  // namespace
 }  // namespace pgdba::pool

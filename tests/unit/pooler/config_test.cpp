@@ -14,7 +14,7 @@ pool::Settings core_of(std::string_view key, std::string_view value) {
 
 TEST(Config, what_a_session_has) {
   const pool::Settings plain = core_settings(conf::default_pooler_settings());
-  EXPECT_EQ(plain.session_tracking, pool::Tracking::functions);
+  EXPECT_EQ(plain.session_tracking, pool::Tracking::catalog);
   EXPECT_FALSE(plain.refuse_pins);
   EXPECT_EQ(plain.max_pinned_servers, 0);
   EXPECT_TRUE(plain.refresh_statements);
