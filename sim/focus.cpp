@@ -50,6 +50,14 @@ void with_replica_lease(Plan& plan, Random& random) {
   plan.poolers = plan.pooled_writers = 1;
 }
 
+void with_two_members(Plan& plan, Random& random) {
+  plan.members = 2;
+  plan.ttl = 10s;
+  plan.failure_timeout = random.chance(0.5) ? 500ms : 1500ms;
+  plan.sole_standby_timeout = 2 * plan.failure_timeout;
+  plan.strict = false;
+}
+
 template <int TtlSeconds>
 void with_failsafe(Plan& plan, Random& random) {
   calm(plan, random);
@@ -83,6 +91,10 @@ const Recipe kMixedCluster{SyncMode::quorum,
 
 const std::map<std::string_view, Recipe> kRecipes = {
     {kPatroniFocus, kMixedCluster},
+    {kPairFocus, {SyncMode::quorum,
+                  {Kind::cut_members, Kind::cut_members, Kind::isolate_member, Kind::power_loss, Kind::kill_agent, Kind::freeze_agent, Kind::cut_etcd,
+                   Kind::slow_watch, Kind::kill_postmaster, Kind::block_incoming},
+                  4s, with_two_members}},
     {"m1", kMixedCluster},
     {"m2", {SyncMode::quorum, kMixedCluster.kinds, 1s, with_patroni}},
     {"m3", {SyncMode::quorum, {Kind::switchover, Kind::cut_members}, 700ms, with_patroni}},

@@ -9,6 +9,8 @@
 
 namespace pgdba::sim {
 
+inline constexpr std::string_view kPairFocus = "pair";  // two members, with sole_standby_timeout
+
 struct Focus {
   std::string_view rule;
   uint64_t within;  // seeds 1 … within of the focus hold one that fails with the rule off and passes with it on

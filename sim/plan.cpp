@@ -236,6 +236,7 @@ void draw_replica_lease(Plan& plan) {
   Random random(plan.seed * 0x9E3779B97F4A7C15ull + 0x6c656173);
   if (plan.mode == SyncMode::off || random.chance(0.5)) return;
   plan.failure_timeout = random.chance(0.3) ? 500ms : 1500ms;
+  plan.sole_standby_timeout = 2 * plan.failure_timeout;
   plan.drift = sometimes(random, 0.02);
   static constexpr Kind kinds[] = {Kind::isolate_member, Kind::isolate_member, Kind::cut_members, Kind::cut_members, Kind::cut_etcd,
                                    Kind::etcd_quorum_loss, Kind::kill_agent, Kind::change_failure_timeout, Kind::block_incoming};
@@ -284,7 +285,7 @@ static void focus_on_recovery(Plan& plan, Random& random) {
 }
 
 bool is_general_focus(std::string_view focus) {
-  return std::set{kCascadeFocus, kFailsafeFocus, kPatroniFocus, kPoolFocus, kRecoveryFocus, kStandbyFocus}.contains(focus);
+  return std::set{kCascadeFocus, kFailsafeFocus, kPairFocus, kPatroniFocus, kPoolFocus, kRecoveryFocus, kStandbyFocus}.contains(focus);
 }
 
 Plan draw_plan(uint64_t seed, const std::string& focus, bool poolers) {

@@ -144,6 +144,7 @@ struct Plan : Weather, Traffic {
   int node_count = 1;
   Duration ttl = 3s;
   Duration failure_timeout{};
+  Duration sole_standby_timeout{};
   bool failsafe = false;
   std::vector<model::Tags> tags;
   bool remote_site = false;  // see remote_site.h

@@ -45,6 +45,7 @@ model::DynamicConfig World::bootstrap_config() const {
   model::DynamicConfig config;
   config.timings = {plan.ttl, plan.ttl / 3, plan.ttl / 3};
   config.failure_timeout = plan.failure_timeout;
+  config.sole_standby_timeout = plan.sole_standby_timeout;
   config.failsafe_mode = plan.failsafe;
   config.synchronous_mode = plan.mode;
   config.synchronous_mode_strict = plan.strict;

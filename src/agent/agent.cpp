@@ -332,6 +332,7 @@ ha::View Agent::take_view() {
   view.upstream = hands_.upstream;
   view.remote = hands_.remote;
   view.site = site_link_.standing();
+  view.data_servers = registry_.data_servers();
   view.requests = orders_.requests;
   view.drain_timeout = longest_drain(view.cluster);
   view.switchover_obstacles = access_.switchover_obstacles();
@@ -412,6 +413,7 @@ Task<void> Agent::watch_surroundings() {
   const std::function<Surroundings()> look = [layout = local_.settings().layout] { return look_around(layout); };
   for (;;) {
     tally_.surroundings = co_await loop_.offload(look);
+    if (dynamic_.in_force().sole_standby_timeout > Duration{}) co_await registry_.poll(settings_.scope, settings_.name);
     co_await loop_.sleep_for(kLookAround);
     co_await await_overdue_renewal();
     co_await settings_check_.poll();

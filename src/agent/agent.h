@@ -31,6 +31,7 @@
 #include "agent/rendering.h"
 #include "agent/rest/api.h"
 #include "agent/rest/node.h"
+#include "agent/server_registry.h"
 #include "agent/settings_check.h"
 #include "agent/sites/site_api.h"
 #include "agent/surroundings.h"
@@ -153,6 +154,7 @@ class Agent final : public rest::Node {
   SettingsCheck settings_check_;
   OutageCause outage_;
   ProgramUpdates updates_{loop_, *this, local_};
+  ServerRegistry registry_{loop_, store_};
   SiteLink site_link_;
   SiteApi site_api_{loop_, *this, local_, site_link_, store_, prefix_};
   rest::Api api_;

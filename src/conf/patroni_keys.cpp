@@ -34,6 +34,8 @@ constexpr auto kKeys = std::to_array<PatroniKey>({
     {"synchronous_node_count", Cluster, Works, ""},
     {"failsafe_mode", Cluster, Works, "see [failsafe mode](etcd.md#failsafe-mode)"},
     {"failure_timeout", Cluster, Works, "pgdba extension: the replicas replace a primary that is silent for this long"},
+    {"sole_standby_timeout", Cluster, Works,
+     "pgdba extension: with two data servers, the primary commits alone after the other has been silent for this long"},
     {"pause", Cluster, Works, ""},
     {"check_timeline", Cluster, Works,
      "for asynchronous mode; synchronous elections always preserve acknowledged writes"},

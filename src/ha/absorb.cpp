@@ -66,6 +66,7 @@ void Core::Impl::absorb() {
       case Lane::probe:
         if (const auto* sent = std::get_if<SendHeartbeat>(&was.body); sent != nullptr && ok && done.succeeded) {
           tenure.support.granted(sent->heartbeat, rules.q4_count_from_sending ? was.at : done.answered_at);
+          sole_standby.responded(sent->heartbeat.to, done.answered_at);
         }
         if (const auto* query = std::get_if<FetchHistory>(&was.body); query != nullptr && query->from == model::kRemotePrimary) {
           remote.queries[query->conn_url] = {false, now, ok ? "" : done.text.empty() ? "no response" : done.text};
@@ -73,7 +74,10 @@ void Core::Impl::absorb() {
         if (const auto* sent = std::get_if<RequestConsent>(&was.body)) note_consent_reply(*sent, was.at, done);
         if (done.id == own_start.search) own_start.found = done.starts;
         if (std::holds_alternative<ProbeLink>(was.body) && ok && done.succeeded) grantor.link().connected(done.answered_at);
-        if (std::holds_alternative<PingLeader>(was.body) && ok && done.succeeded) grantor.leader_responded(done.answered_at);
+        if (const auto* ping = std::get_if<PingLeader>(&was.body); ping != nullptr && ok && done.succeeded) {
+          grantor.leader_responded(done.answered_at);
+          sole_standby.responded(ping->name, done.answered_at);
+        }
         if (std::holds_alternative<Checkpoint>(was.body)) {
           tenure.checkpoint_done = tenure.checkpoint_done || ok;
           tenure.checkpoint_asked = tenure.checkpoint_done;

@@ -124,7 +124,7 @@ struct Exit { int code = 0; };
 struct ProbePeer { std::string name; std::string conn_url; std::string api_url; };  // -> Peer in the next view
 struct SendHeartbeat { std::string api_url; model::Heartbeat heartbeat; };  // -> succeeded: the lease was granted
 struct RequestConsent { std::string api_url; model::ConsentRequest request; };  // POST /failsafe -> succeeded, lsn; or text
-// -> succeeded, as soon as the leader's agent or its PostgreSQL responds. A connection that only the kernel accepts is no response.
+// -> succeeded, as soon as the member's agent or its PostgreSQL responds. A connection that only the kernel accepts is no response.
 struct PingLeader { std::string name; std::string conn_url; std::string api_url; Duration timeout; };
 struct ProbeLink { std::string name; std::string conn_url; Duration timeout; };  // -> succeeded: a TCP handshake with PostgreSQL
 // Takes as long as the disk wants, so nothing may wait behind it. Standbys stream a new timeline from the start of its WAL segment,

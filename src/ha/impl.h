@@ -67,6 +67,7 @@
 #include "ha/state/server.h"
 #include "ha/state/standby.h"
 #include "ha/state/voter.h"
+#include "ha/sole_standby.h"
 #include "ha/sync.h"
 #include "ha/waits.h"
 
@@ -97,6 +98,7 @@ struct Core::Impl {
   Lease lease;
   SyncDuty sync;
   Grantor grantor;
+  SoleStandby sole_standby;
   FailsafeConsent consent;
 
   // ---- the step under way ---------------------------------------------------------------------------------------
@@ -463,6 +465,7 @@ struct Core::Impl {
   void lead();
   void warn_of_missing_standbys();
   [[nodiscard]] BootTime commits_alone_from() const;
+  void watch_sole_standby();
   void warn_of_strict_mode();
   SyncInput sync_input();
   void carry_out(const SyncStep& step, const std::vector<Compare>& unchanged, model::PgConfig& want);

@@ -237,6 +237,7 @@ void Core::Impl::lead() {
   want.term = newest_term;
 
   const bool ready = local_ready();
+  watch_sole_standby();
   bool before = want.sync_names == pg().on_disk.sync_names;
   keep_sync(want);
   bool names_change = before && want.sync_names != pg().on_disk.sync_names;
@@ -309,6 +310,27 @@ BootTime Core::Impl::commits_alone_from() const {
   return std::max({tenure.active_streamed_at, tenure.active_since_empty - b.reconnect_grace, tenure.since}) + b.ttl;
 }
 
+void Core::Impl::watch_sole_standby() {
+  tenure.sole_standby_silent = false;
+  const Duration failure_timeout = configured_failure_timeout();
+  if (config().sole_standby_timeout == Duration{} || failure_timeout == Duration{} || config().synchronous_mode_strict || !disk.record) return;
+  const std::optional<std::string> name = sole_standby_of(c(), v->data_servers.value_or(disk.record->members), self.name);
+  if (!name) return;
+  // A standby that cannot reach the primary, but is running, has to be able to take over first.
+  const auto suspicion = c().suspects.find(*name);
+  if (suspicion != c().suspects.end() && suspicion->second.value.term == current_term()) return sole_standby.responded(*name, now);
+  SoleStandby::Input input{*name, std::max(config().sole_standby_timeout, 2 * failure_timeout), {}, pg().answers->flush_lsn};
+  for (const model::ReplicationRow& row : pg().answers->replication) {
+    if (row.application_name == *name) input.confirmed = std::max(input.confirmed.value_or(Lsn{}), row.flush);
+  }
+  SoleStandby::Watch watch = sole_standby.watch(input, now);
+  wake(watch.next);
+  if (watch.ping) emit(std::move(*watch.ping), "the only standby has not answered a heartbeat");
+  if (watch.overdue) observe(200ms);
+  tenure.sole_standby_silent = watch.silent;
+  if (watch.silent) tenure.streams.erase(*name);  // its WAL sender remains until wal_sender_timeout
+}
+
 SyncInput Core::Impl::sync_input() {
   SyncInput in;
   in.mode = config().synchronous_mode;
@@ -330,7 +352,7 @@ SyncInput Core::Impl::sync_input() {
     auto member = c().members.find(name);
     return member != c().members.end() && member->second.value.leaving_sync;
   });
-  in.may_degrade = !in.active.empty() || all_leave || now >= commits_alone_from();
+  in.may_degrade = !in.active.empty() || all_leave || tenure.sole_standby_silent || now >= commits_alone_from();
   if (!in.may_degrade) wake(commits_alone_from());
   return in;
 }
@@ -404,6 +426,7 @@ void Core::Impl::keep_sync(PgConfig& want) {
   }
   const SyncInput in = sync_input();
   SyncStep step = sync.next(in);
+  if (tenure.sole_standby_silent) step.reason += " (the other data server was silent for sole_standby_timeout)";
   // A walsender that has read a new list releases waiting commits only at its standby's next reply. Without new WAL that
   // one comes after wal_receiver_status_interval (10 s), and while everybody waits there is no new WAL.
   bool confirmed_before = upkeep.sync_confirmed;

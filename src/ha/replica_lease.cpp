@@ -39,6 +39,7 @@ std::optional<BootTime> Core::Impl::supported_until(BootTime at) const {
 
 void Core::Impl::follow_replica_lease() {
   grantor.follow(c(), now < etcd.longer_leases.first ? std::max(b.ttl, etcd.longer_leases.second) : b.ttl, now);
+  sole_standby.follow(c());
   if (!lease.owns_lock() || c().revision < lease.lock_mod()) return;
   if (const auto& term = c().term; !term || term->value.leader != self.name) return;
   Support& support = tenure.support;

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -123,6 +124,7 @@ struct View {
   std::optional<UpstreamHistory> upstream;
   std::map<std::string, UpstreamHistory> remote;  // the servers of standby_cluster; the key and `from` are the conn_url
   SiteStanding site = SiteStanding::current;
+  std::optional<std::set<std::string>> data_servers;  // as registered by `pgdba node`; nullopt: there is no registry
   std::vector<Request> requests;       // not answered yet; a restart that is gone from here before it began is not done any more
   // The longest switchover_drain_timeout among the poolers of this cluster; nullopt: none has said one.
   std::optional<Duration> drain_timeout;

@@ -53,6 +53,7 @@ struct DynamicConfig {
   bool synchronous_mode_strict = false;
   int synchronous_node_count = 1;
   Duration failure_timeout{};  // of the replica lease; zero: off
+  Duration sole_standby_timeout{};  // with two data servers: the silence after which the primary commits alone; zero: ttl
   bool failsafe_mode = false;
   bool pause = false;
   bool check_timeline = false;

@@ -238,6 +238,7 @@ ConfigReading read_object(const js::object& object, const DynamicConfig& base) {
     out.warnings.emplace_back("failure_timeout: expected 0 (off) or 0.5 to 60 seconds; the previous value remains in effect");
     c.failure_timeout = base.failure_timeout;
   }
+  f.seconds({"sole_standby_timeout"}, c.sole_standby_timeout, base.sole_standby_timeout, 0s);
   f.boolean("failsafe_mode", c.failsafe_mode, base.failsafe_mode);
   f.boolean("pause", c.pause, base.pause);
   f.boolean("check_timeline", c.check_timeline, base.check_timeline);

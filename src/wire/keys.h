@@ -14,6 +14,11 @@ namespace pgdba::wire {
 // one slash, so that it does not also cover the scope "demo2".
 std::string key_prefix(std::string_view name_space, std::string_view scope);
 
+// Outside of that prefix: below it, `pgdba node` keeps one key for each server of the cluster.
+inline std::string servers_prefix(const std::string& scope) {
+  return "/pgdba/" + scope + "/servers/";
+}
+
 enum class KeyKind {
   unknown,  // also a key with more slashes than its kind has
   // Patroni's

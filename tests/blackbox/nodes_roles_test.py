@@ -1,4 +1,5 @@
 """Two data servers (db1, db2), a witness (db3) and a pooler host (db4), shared by the tests. Clients use the pooler host. Tests print the write gap."""
+import base64
 import concurrent.futures
 import contextlib
 import json
@@ -16,9 +17,11 @@ from harness.lan import Server, Switch
 from harness.manual import manual
 from harness.nodes import FOLDER, create, end_of, install, join, listed, shown_end, sign, silent
 from harness.releases import _network_of, build
+from harness.timing import record_time
 from harness.waiting import wait_until
 from nodes_faults_test import etcdctl
-from nodes_lease_test import TTL, leads_etcd, term, wait_for_writes
+from nodes_lease_test import LONG_TTL, TTL, leads_etcd, long_etcd_lease, term, wait_for_writes
+from nodes_partitions_test import drop
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
 
@@ -97,6 +100,48 @@ def test_the_cluster_survives_any_silent_server(cluster, lost):
     assert journal.count("ok") == len(journal.snapshot())
     idle.close()
     busy.close()
+
+
+def sync_key(server):
+    return etcdctl(server, "get", "-w", "json", "/service/prod/sync").json()["kvs"][0]
+
+
+@contextlib.contextmanager
+def cut_between(one, other):
+    for source, target in ((one, other), (other, one)):
+        drop(source, target, [""])
+    try:
+        yield
+    finally:
+        for server in (one, other):
+            server.command("nft", "delete table ip cut")
+
+
+@pytest.mark.parametrize("lost", ["replica", "primary", "link"])
+def test_the_remaining_data_server_does_not_wait_for_ttl(cluster, lost):
+    time.sleep(3 * TTL if lost != "replica" else 0)  # the backoff after an earlier failover
+    wait_until("the etcd leader is not on the primary", 60, lambda: not leads_etcd(cluster.primary), every=0.5)
+    remaining = cluster.primary if lost == "replica" else cluster.replica
+    with long_etcd_lease(cluster.primary):
+        time.sleep(LONG_TTL / 2 if lost != "replica" else 0)  # the replica may not vote before
+        fault = cut_between(cluster.primary, cluster.replica) if lost == "link" else silent(getattr(cluster, lost))
+        with writes(cluster, f"lost {lost}") as journal, fault:
+            began = time.monotonic()
+            wait_until("the server commits alone", 90, lambda: json.loads(base64.b64decode(sync_key(cluster.witness)["value"])).get("sync_standby") is None)
+            wait_for_writes(journal)
+            assert time.monotonic() - began < LONG_TTL, "the primary waited for ttl"
+            assert term(cluster.witness)["leader"] == remaining.name
+        wait_until("status is OK", 90, lambda: remaining.pgdba("status", "--check").out, every=0.5)
+    assert journal.count("ok") == len(journal.snapshot())
+    record_time("node.write_gap_with_two_data_servers", journal.longest_gap())
+
+
+def test_a_pause_of_the_only_standby_keeps_it_synchronous(cluster):
+    before = sync_key(cluster.primary)["mod_revision"]
+    rules = "add table ip pause; add chain ip pause in { type filter hook input priority 0; }; add rule ip pause in iif eth0 drop"
+    with writes(cluster, "pause of 2.5 s"):
+        cluster.replica.command("sh", "-ec", f"nft '{rules}'; sleep 2.5; nft delete table ip pause")
+    assert sync_key(cluster.primary)["mod_revision"] == before
 
 
 def test_a_switchover_waits_for_the_pooler_host(cluster):

@@ -41,7 +41,7 @@ JsonValue bootstrap_section(const BootstrapConfig& config) {
   }
   const int64_t interval = std::max<int64_t>(config.ttl / 3, 1);
   dcs.set("ttl", config.ttl).set("loop_wait", interval).set("retry_timeout", interval);
-  if (config.replica_lease) dcs.set("failure_timeout", 1.5);
+  if (config.replica_lease) dcs.set("failure_timeout", 1.5).set("sole_standby_timeout", 3);
   dcs.set("maximum_lag_on_failover", 1048576);
   dcs.set("synchronous_mode", config.synchronous_mode).set("synchronous_node_count", 1);
   dcs.set(wire::kAccessKey, yaml_map({{"pg_hba", true}}));

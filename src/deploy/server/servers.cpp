@@ -45,10 +45,6 @@ Result<std::unique_ptr<dcs::Store>> open_store(net::Loop& loop, const NodeFile& 
   return dcs::make_etcd_store(loop, std::move(options));
 }
 
-std::string servers_prefix(const std::string& cluster) {
-  return fmt::format("/pgdba/{}/servers/", cluster);
-}
-
 Result<std::vector<Server>> parse_servers(const dcs::Range& range) {
   std::vector<Server> out;
   for (const auto& entry : range.kvs) {

@@ -8,14 +8,16 @@
 #include "deploy/server/node_file.h"
 #include "net/loop.h"
 #include "net/pq.h"
+#include "wire/keys.h"
 
 namespace pgdba::node {
+
+using wire::servers_prefix;
 
 // As the superuser, with the authority's word that it is the right server. Wants who may read the passfile.
 net::PgTarget superuser_at(const NodeFile& node, const std::string& host, uint16_t port);
 
 Result<std::unique_ptr<dcs::Store>> open_store(net::Loop& loop, const NodeFile& node);
-std::string servers_prefix(const std::string& cluster);
 Result<std::vector<Server>> parse_servers(const dcs::Range& range);
 Task<Result<std::vector<Server>>> read_servers(dcs::Store& store, std::string cluster,
                                                BootTime deadline);  // sorted by name

@@ -71,6 +71,7 @@ struct Tenure {
   BootTime active_since_empty{};
   BootTime active_streamed_at{};  // when somebody who is fit for that was last seen to stream
   std::map<std::string, StandbyStream> streams;
+  bool sole_standby_silent = false;
   NotServing not_serving;
   Support support;
   Heartbeats heartbeats;

@@ -18,6 +18,7 @@ bootstrap:
     loop_wait: 3
     retry_timeout: 3
     failure_timeout: 1.5
+    sole_standby_timeout: 3
     maximum_lag_on_failover: 1048576
     synchronous_mode: quorum
     synchronous_node_count: 1
