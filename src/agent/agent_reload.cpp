@@ -11,9 +11,11 @@
 
 #include "agent/agent.h"
 #include "base/text.h"
+#include "conf/access_rules.h"
 #include "model/names.h"
 #include "net/pq.h"
 #include "os/durable.h"
+#include "pg/config/ident.h"
 #include "pg/config/member_files.h"
 #include "pg/config/own_settings.h"
 #include "pg/config/trial_start.h"
@@ -73,6 +75,9 @@ struct FileSnapshot {
   std::map<std::string, std::string> altered;    // by ALTER SYSTEM
   std::map<std::string, std::string> generated;  // by path
   std::string ha_conf;                           // contains a hash of the generated text
+  std::vector<std::string> missing{};            // files with the operator's contents
+  std::string own_ident{};                       // pg_ident.conf, if the operator wrote it and no copy exists
+  std::string ident{};
 };
 
 Task<FileSnapshot> snapshot_files(net::Loop& loop, pg::Layout layout) {
@@ -80,6 +85,11 @@ Task<FileSnapshot> snapshot_files(net::Loop& loop, pg::Layout layout) {
     FileSnapshot files{pg::read_auto_conf(layout), {}, os::read_data_file(layout.ha_conf()).value_or("")};
     for (const std::string& path : {layout.postgresql_conf(), layout.hba_conf(), layout.live_hba_conf()})
       files.generated[path] = os::read_data_file(path).value_or("");
+    files.ident = os::read_data_file(layout.ident_conf()).value_or("");
+    const bool has_ident_copy = os::target_exists(layout.in_data("pg_ident.base.conf"));
+    if (!has_ident_copy && !pg::is_our_conf(files.ident)) files.own_ident = files.ident;
+    if (!has_ident_copy && !os::target_exists(layout.ident_conf())) files.missing.push_back(layout.ident_conf());
+    if (!os::target_exists(layout.base_conf())) files.missing.push_back(layout.base_conf());
     return files;
   };
   co_return co_await loop.offload(read);
@@ -91,6 +101,15 @@ void warn_of_discarded_changes(const FileSnapshot& before, const FileSnapshot& a
     if (pg::wins_over_files(name) && !after.altered.contains(name))
       warnings.push_back(fmt::format("ALTER SYSTEM SET {} was undone, because pgdba manages this parameter", name));
   }
+  for (const std::string& path : before.missing) {
+    if (std::ranges::count(after.missing, path) == 0)
+      warnings.push_back(fmt::format("{} was missing, and has been created without your earlier contents", path));
+  }
+  const auto is_lost = [&after](const std::string& line) {
+    return !trim(line).empty() && !trim(line).starts_with('#') && after.ident.find(line) == std::string::npos;
+  };
+  if (std::ranges::any_of(split(pg::with_agent_map(before.own_ident, "", ""), '\n'), is_lost))
+    warnings.emplace_back("the mappings in pg_ident.conf were overwritten by postgresql.pg_ident");
   if (before.ha_conf != after.ha_conf) return;  // the generated text has changed as well
   for (const auto& [path, text] : before.generated) {
     if (text != after.generated.at(path))
@@ -135,6 +154,10 @@ Task<Result<std::vector<std::string>>> check_postgres_files(net::Loop& loop, Loc
     const auto lines = rows->text(0, 1);
     co_return fail(Errc::invalid, fmt::format("PostgreSQL rejected the configuration: {}{}{}", verdict->fault->text,
                                               lines ? "; " : "", lines.value_or("")));
+  }
+  for (const auto& [name, role] : local.server().inputs().roles) {
+    if (const std::string problem = conf::ident_syntax_problem(role.pg_ident); !problem.empty())
+      warnings.push_back(fmt::format("in the role {}: {}", name, problem));
   }
   const auto inputs = pg::inputs_for_role(local.server().inputs(), pg::role_of_config(local.reading().on_disk));
   for (const auto& [name, value] : verdict->altered) {

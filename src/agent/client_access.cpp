@@ -103,6 +103,7 @@ std::vector<std::string> ClientAccess::internal_rules(const conf::Hba& hba, wire
 
 std::vector<std::string> ClientAccess::apply(std::string_view config_json, pg::FileInputs& inputs) const {
   if (!generated()) return {};
+  constexpr const char* kRestOmitted = "; it and all later rules are omitted, which can lock clients out";
   const wire::AccessSettings settings = wire::parse_access_settings(config_json);
   const conf::AccessRules rules = conf::parse_access_rules(settings.pg_hba);
   std::vector<std::string> problems = {settings.problem, rules.problem};
@@ -117,7 +118,9 @@ std::vector<std::string> ClientAccess::apply(std::string_view config_json, pg::F
     pg::FileInputs own = pg::inputs_for_role(inputs, name);
     own.roles.clear();
     for (const std::string& problem : apply(wire::format_json_value(config.set("postgresql", postgresql)), own)) {
-      if (role.pg_hba != inputs.pg_hba) problems.push_back(fmt::format("in the role {}: {}", name, problem));
+      if (role.pg_hba != inputs.pg_hba)
+        problems.push_back(fmt::format("in the role {}: {}{}", name, problem,
+                                       problem.find(" is invalid: ") == std::string::npos ? "" : kRestOmitted));
     }
     role.pg_hba = std::move(own.pg_hba);
     role.pg_ident = std::move(own.pg_ident);

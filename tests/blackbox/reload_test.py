@@ -274,6 +274,35 @@ def test_an_edit_of_pg_ident_stays_after_the_list_of_a_role_is_removed(cluster):
         reload(cluster, node.name)
 
 
+def test_the_saved_mappings_can_be_edited_and_replace_a_missing_file(cluster):
+    node = cluster.replicas()[0]
+    ident = pathlib.Path(node.data, "pg_ident.conf")
+    with edited(node, with_keys(pg_ident_primary=["incomplete"])):
+        assert "in the role primary" in reload(cluster, node.name).err
+        with edited(node, lambda text: f"{text}saved bob app\n", "data/pg_ident.base.conf"):
+            reload(cluster, node.name)
+            assert "saved bob app" in ident.read_text()
+            ident.unlink()
+            reload(cluster, node.name)
+            assert "saved bob app" in ident.read_text()
+        assert "saved" not in ident.read_text()
+
+
+def test_lost_files_are_reported(cluster):
+    node = cluster.replicas()[0]
+    with edited(node, lambda text: text, "data/postgresql.base.conf"):
+        pathlib.Path(node.data, "postgresql.base.conf").unlink()
+        assert "postgresql.base.conf was missing" in reload(cluster, node.name).err
+    with edited(node, with_keys(pg_ident=["staff ann app"])):
+        reload(cluster, node.name)
+        with edited(node, with_keys(pg_ident=[])):
+            pathlib.Path(node.data, "pg_ident.conf").write_text("own bob app\n")
+            error = reload(cluster, node.name).err
+            assert "pg_ident.conf were overwritten" in error, error
+    with edited(node, with_keys(pg_ident=[])):
+        reload(cluster, node.name)
+
+
 def test_a_member_without_access_rules_is_a_warning(cluster):
     node = cluster.replicas()[0]
     with edited(node, with_keys(pg_hba=[])):

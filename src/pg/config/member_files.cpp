@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <filesystem>
 
 #include "os/durable.h"
 #include "pg/config/own_settings.h"
@@ -32,6 +33,15 @@ Result<void> create_named_base(const Settings& settings, const std::string& name
 
 bool has_ident_by_role(const FileInputs& inputs) {
   return std::ranges::any_of(inputs.roles, [](const auto& role) { return !role.second.pg_ident.empty(); });
+}
+
+// False if either file is missing.
+bool is_newer(const std::string& path, const std::string& other) {
+  std::error_code path_error;
+  std::error_code other_error;
+  const bool newer =
+      std::filesystem::last_write_time(path, path_error) > std::filesystem::last_write_time(other, other_error);
+  return newer && !path_error && !other_error;
 }
 
 }  // namespace
@@ -86,7 +96,8 @@ Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& i
       return tl::unexpected(moved.error());
     return text;
   }
-  if (has_base && is_our_conf(text)) {
+  // Without a list for the current role the two files are copies, and the one that was edited last applies.
+  if (has_base && (!existing || is_our_conf(text) || is_newer(base, layout.ident_conf()))) {
     const auto original = os::read_data_file(base);
     if (!original) return original;
     text = *original;
