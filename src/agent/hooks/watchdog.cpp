@@ -25,7 +25,10 @@ void Watchdog::configure(const conf::WatchdogSettings& settings, Duration ttl) {
   const Seconds whole = std::chrono::floor<Seconds>(ttl);
   if (settings == settings_ && whole == ttl_) return;
   const bool same_device = settings.device == settings_.device && settings.testing == settings_.testing;
-  if (device_ && (!same_device || settings.mode == conf::WatchdogSettings::Mode::off)) disarm();
+  if (!same_device || settings.mode == conf::WatchdogSettings::Mode::off) {
+    if (device_) disarm();
+    lacks_magic_close_ = false;
+  }
   settings_ = settings;
   ttl_ = whole;
   const Seconds wanted = settings.safety_margin == -1 ? ttl_ / 2 : ttl_ - Seconds(settings.safety_margin);
@@ -93,8 +96,11 @@ Result<void> Watchdog::open_device() {
   info.options = WDIOF_SETTIMEOUT | WDIOF_MAGICCLOSE;
   if (!settings_.testing && ::ioctl(device.get(), WDIOC_GETSUPPORT, &info) != 0)
     return os::fail_errno(Errc::invalid, "not a watchdog device");
-  if ((info.options & WDIOF_MAGICCLOSE) == 0) {
-    log::warning(kWatchdogLog, "{} does not support magic close, so it may reset the host after a demotion",
+  lacks_magic_close_ = (info.options & WDIOF_MAGICCLOSE) == 0;
+  if (lacks_magic_close_) {
+    log::warning(kWatchdogLog,
+                 "{} does not support magic close, so the kernel disarms it if the agent crashes or is killed; set "
+                 "watchdog.device to a device that supports it, such as softdog, and run: pgdba cluster reload",
                  settings_.device);
   }
   adjustable_ = (info.options & WDIOF_SETTIMEOUT) != 0;

@@ -1,7 +1,13 @@
 // The watchdog device, which resets the host if neither the agent nor the guardian stops a primary in time.
 //
-// Invariant: a keepalive never postpones the reset beyond the primary's deadline. Only disarm() stops the timer, so it
-// keeps running if the process exits.
+// Invariant: a keepalive that this class sends never postpones the reset beyond the primary's deadline, and it closes
+// the device only in disarm().
+//
+// If the process exits without disarm(), the kernel closes the device (watchdog_release() in watchdog_dev.c):
+// - With magic close, that counts as one more keepalive. The reset follows one timeout after the exit, which can be
+//   later than the deadline.
+// - Without magic close, every close stops the timer. Such a device protects only against a hang.
+// In both cases, only the guardian stops the primary by the deadline.
 #pragma once
 
 #include <optional>
@@ -25,6 +31,8 @@ class Watchdog {
   [[nodiscard]] ha::WatchdogState state() const;
   [[nodiscard]] std::optional<BootTime> stop_by() const;
   [[nodiscard]] std::string problem() const;  // empty: none
+  // Known only once the device has been armed, because opening it starts the timer.
+  [[nodiscard]] bool lacks_magic_close() const { return lacks_magic_close_; }
 
  private:
   using Seconds = std::chrono::seconds;
@@ -43,6 +51,7 @@ class Watchdog {
   Duration stop_reserve_{};
   os::Fd device_;
   bool adjustable_ = true;
+  bool lacks_magic_close_ = false;
   bool inherited_ = false;
   BootTime deadline_{};
   BootTime expires_{};
