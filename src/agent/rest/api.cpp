@@ -66,6 +66,7 @@ Task<net::Response> Api::answer(const net::Request& request, const net::PeerAddr
   if (route == Route::patroni && net::find_header(request.headers, "Cache-Control") == "no-cache") {
     co_await node_.look_again(node_.now() + kReading);
   }
+  if (route == Route::health) co_await await_unblocking(call);
   if (!wire::is_unsafe(route)) co_return read(call, route);
 
   if (auto refusal = refuse(request, peer, node_.settings().restapi, node_.cluster())) co_return std::move(*refusal);
@@ -142,12 +143,38 @@ net::Response Api::read(const Call& call, Route route) const {
   return render(answer, call.json);
 }
 
+bool Api::passes_once_unblocked(const Call& call, const wire::NodeStatus& status) const {
+  const bool blocked = status.pgdba && !status.pgdba->gate_open;
+  const bool follows = status.role == model::Role::replica && !status.replication_state.empty() && !status.cluster_unlocked;
+  return blocked && follows && health_code(call, status, true) == 200;
+}
+
+// A former primary is reported as running and streaming a moment before it accepts clients (G4), and scripts take that
+// for a ready replica. Its health check therefore waits for the outcome, but only once for each postmaster.
+Task<void> Api::await_unblocking(const Call& call) {
+  for (;;) {
+    const wire::NodeStatus status = node_.status();
+    if (!passes_once_unblocked(call, status)) co_return;
+    if (awaited_postmaster_ != status.postmaster_start_time) {
+      awaited_postmaster_ = status.postmaster_start_time;
+      unblocking_deadline_ = node_.now() + node_.dynamic().timings.ttl / 10;
+    }
+    if (node_.now() >= unblocking_deadline_) co_return;
+    co_await node_.changed(unblocking_deadline_);
+  }
+}
+
 net::Response Api::health(const Call& call) const {
   const wire::NodeStatus status = node_.status();
+  const int code = health_code(call, status, !status.pgdba || status.pgdba->gate_open);
+  if (call.request.method != "GET") return bare(code);
+  return json_response(wire::format_status_answer(status), code);
+}
+
+int Api::health_code(const Call& call, const wire::NodeStatus& status, bool gate_open) const {
   // Behind a closed gate (G4), or before it has come out of recovery, PostgreSQL lets no client in: a load balancer must
   // not send any.
   wire::NodeStatus judged = status;
-  const bool gate_open = !status.pgdba || status.pgdba->gate_open;
   if (!gate_open && judged.state == model::PgState::running) judged.state = model::PgState::starting;
   wire::HealthInput in;
   in.status = &judged;
@@ -159,9 +186,7 @@ net::Response Api::health(const Call& call) const {
   in.noloadbalance = node_.settings().tags.noloadbalance;
   in.leader_lsn = node_.leader_lsn();
   in.tags = &node_.settings().tags;
-  const int code = wire::health_code(in, call.target);
-  if (call.request.method != "GET") return bare(code);
-  return json_response(wire::format_status_answer(status), code);
+  return wire::health_code(in, call.target);
 }
 
 net::Response Api::metrics() const {

@@ -1,7 +1,7 @@
 // The REST API: Patroni's routes, codes and texts on top of the pure functions of wire/.
 //
 // Invariant: nothing here runs a query or waits for PostgreSQL; what a GET answers is in memory. Waiting (a switchover's
-// effect, a restart) holds one connection of the server and nothing else.
+// effect, a restart, a replica that is about to accept clients) holds one connection of the server and nothing else.
 #pragma once
 
 #include <memory>
@@ -38,6 +38,9 @@ class Api {
 
   net::Response read(const Call& call, wire::Route route) const;
   net::Response health(const Call& call) const;
+  [[nodiscard]] int health_code(const Call& call, const wire::NodeStatus& status, bool gate_open) const;
+  [[nodiscard]] bool passes_once_unblocked(const Call& call, const wire::NodeStatus& status) const;
+  Task<void> await_unblocking(const Call& call);
   net::Response metrics() const;
   Task<wire::RestAnswer> change(const Call& call, wire::Route route, std::string& json_body);
 
@@ -54,6 +57,8 @@ class Api {
 
   net::Loop& loop_;
   Node& node_;
+  std::optional<WallTime> awaited_postmaster_;  // by its start time
+  BootTime unblocking_deadline_{};
 };
 
 std::optional<std::string_view> body_of(const net::Request& request);  // nullopt: there is no Content-Length
