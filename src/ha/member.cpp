@@ -183,7 +183,11 @@ model::Member Core::Impl::member_record() const {
   m.crashed_pid = now < crashed_process.reported_until ? crashed_process.pid : 0;
   m.lacks_wal = !rejoining.missing_wal.gone.empty();
   m.etcd_reset = etcd.reset_at.has_value();
-  m.leaving_sync = orders.shutdown || rejoining.leave_sync || !present() || under_way<Clone>() || under_way<Rewind>();
+  // In strict mode, a former primary that shuts down stays a voter, as it does after a crash. It may have the only other
+  // copy of the acknowledged writes, and its successor waits for a standby in either case.
+  const bool former_primary = (pg().on_disk.term != 0 || pg().on_disk.gate_closed) && !(running() && pg().answers->in_recovery);
+  const bool stays_voter = config().synchronous_mode_strict && former_primary && !pg().novote;
+  m.leaving_sync = (orders.shutdown && !stays_voter) || rejoining.leave_sync || !present() || under_way<Clone>() || under_way<Rewind>();
   if (m.leaving_sync && sync_wanted() && runs_patroni(leader_name())) {  // Patroni reads only the tag
     m.tags.nosync = true;
     m.tags.other.erase("nosync");

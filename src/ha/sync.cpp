@@ -182,9 +182,11 @@ SyncStep SyncDuty::next(const SyncInput& in) {
   }
 
   // Voters that etcd names may be waited for before they stream: their return then costs no more than the confirmation.
-  if (in.active.empty() && !in.may_degrade && in.mode == model::SyncMode::quorum && !sync.standbys.empty() && only_placeholder(in.loaded)) {
+  // With S = sync_standby and n = |S| - quorum, Y1 holds without a change in etcd.
+  const bool awaits_voters = in.strict ? !(in.leaving && in.may_degrade) : !in.may_degrade && in.mode == model::SyncMode::quorum;
+  if (in.active.empty() && awaits_voters && !sync.standbys.empty() && only_placeholder(in.loaded)) {
     const int n = std::max(1, static_cast<int>(sync.standbys.size()) - sync.quorum);
-    return towards(in, sync, {SyncNames::Kind::any, n, sync.standbys});
+    return towards(in, sync, {placeholder(in.mode).kind, n, sync.standbys});
   }
   if (in.active.empty()) {
     bool leader_only = sync.standbys.empty();

@@ -172,6 +172,28 @@ TEST(SyncDuty, strict_mode_never_commits_alone) {
   }
 }
 
+// The placeholder stayed in priority mode, and in quorum mode if the promotion took longer than ttl.
+TEST(SyncDuty, strict_mode_names_absent_voters_until_their_data_is_replaced) {
+  for (const model::SyncMode mode : {model::SyncMode::quorum, model::SyncMode::priority}) {
+    Primary p;
+    p.in.mode = mode;
+    p.in.strict = true;
+    p.in.sync = voters(0, {"b"});
+    p.in.loaded = placeholder(mode);
+    EXPECT_EQ(p.step().what, SyncStep::What::probe) << "Y3";
+    for (int i = 0; i < 10; ++i) p.step();
+    EXPECT_EQ(p.in.loaded, (SyncNames{placeholder(mode).kind, 1, {"b"}}));
+    EXPECT_EQ(*p.in.sync, voters(0, {"b"}));
+    EXPECT_FALSE(p.duty.confirmed_since_start());
+
+    p.in.leaving = true;
+    EXPECT_EQ(p.step().names, placeholder(mode)) << "W9: b can acknowledge nothing before it leaves the sync set";
+    for (int i = 0; i < 10; ++i) p.step();
+    EXPECT_EQ(p.in.loaded, placeholder(mode));
+    EXPECT_EQ(*p.in.sync, voters(0, {}));
+  }
+}
+
 // Y4: a restarted agent does not know which SSN still runs out there; until X is flushed it may only raise the quorum
 // along with each voter it adds.
 TEST(SyncDuty, after_a_restart_nothing_is_lowered_before_confirmation) {

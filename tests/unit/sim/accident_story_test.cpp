@@ -124,6 +124,21 @@ TEST(Accident, the_only_voter_of_a_strict_cluster_loses_its_disk) {
   )");
 }
 
+// The former primary left the sync set when it shut down, so it could not take over although it had every write.
+TEST(Accident, the_former_primary_of_a_strict_cluster_stays_a_voter_after_its_shutdown) {
+  Story story([](Plan& plan) {
+    plan.members = 2;
+    plan.tags.resize(2);
+    plan.strict = true;
+  });
+  const std::string shutdown = story.run("a: agent stopped\nwait 10s");
+  ASSERT_EQ(story.world().leader(), 1) << shutdown;
+  EXPECT_FALSE(story.world().node(1).pg.takes_clients());
+  const std::string failover = story.run("b: power lost\na: agent started\nwait 10s");
+  EXPECT_EQ(story.world().leader(), 0) << shutdown << failover;
+  story.run("b: power back\nuntil settled");
+}
+
 // The leader opened only behind a standby, and each standby kept its data until the leader was open.
 TEST(Accident, all_standbys_of_a_strict_cluster_need_a_clone) {
   Story story([](Plan& plan) { plan.strict = true; });
