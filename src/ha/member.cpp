@@ -165,6 +165,7 @@ model::Member Core::Impl::member_record() const {
         m.receive_lsn = pg().answers->flush_lsn;
       }
       m.replay_lsn = pg().answers->replay_lsn;
+      m.logical_slots = declared_logical_slots(slots_input(false));
       m.replication_state = model::replication_state(pg());
     }
   }

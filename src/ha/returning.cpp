@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "ha/impl.h"
 
@@ -42,6 +43,10 @@ bool Core::Impl::keep_slots(bool leads) {
   if (!running()) return false;
   const SlotsInput in = slots_input(leads);
   if (leads) slots.planner.note_members(in, now, tenure.since);
+  if (leads && !config().slots.empty()) {
+    const bool urgent = slots.publication.is_urgent(in, slots.planner.status(in), pg().measured_at);
+    if (urgent && now >= upkeep.status_at + waits::kRetry) upkeep.status_at = {};  // see keep_cluster_keys()
+  }
   SlotsPlan plan = slots.planner.plan(in);
   if (keep_logical_slots(plan, leads)) return true;
   if (plan.drop.empty() && plan.make.empty() && plan.advance.empty()) return false;
@@ -59,22 +64,19 @@ bool Core::Impl::keep_slots(bool leads) {
 }
 
 bool Core::Impl::keep_logical_slots(const SlotsPlan& plan, bool leads) {
-  if (!leads && !plan.copy.empty()) {
-    // Each standby stops for it. They take turns, so that those who wait for a confirmation have somebody.
-    if (slots.copies_wanted.first != plan.copy) slots.copies_wanted = {plan.copy, now};
-    const auto rank = std::ranges::count_if(
-        c().members, [&](const auto& m) { return m.first < self.name && m.first != leader_name(); });
-    const BootTime turn = slots.copies_wanted.second + waits::kSlotsSettle + rank * waits::kTurnToCopySlots;
+  if (const auto turn = slots.copy_turn.due(slots_input(leads), plan.copy, now)) {
     auto leader = c().members.find(leader_name());
-    if (now < turn) {
-      wake(turn);
+    if (now < *turn) {
+      wake(*turn);
     } else if (leader != c().members.end() && !pg().novote) {
-      slots.copies_wanted.second = now + waits::kCopySlotsAgain;  // not again at once, if it fails
+      slots.copy_turn.attempted(now);
       emit(CopySlots{plan.copy, leader->first, leader->second.value.conn_url},
            "configured logical slots are missing on this standby");
       return true;
     }
   }
+  // A restart may have applied the wal_level that the last attempt lacked.
+  if (std::exchange(slots.logical_incarnation, pg().incarnation) != pg().incarnation) slots.logical_given_at = {};
   if (plan.make_logical.empty()) slots.problem.clear();
   if ((plan.make_logical.empty() && plan.advance_logical.empty()) || under_way<TendLogicalSlots>()) return false;
   if (now < slots.logical_given_at + (plan.make_logical.empty() ? waits::kRetry : waits::kMakeSlotAgain)) return false;

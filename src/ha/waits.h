@@ -79,8 +79,8 @@ inline constexpr Duration kHistoryFiles =
     1s;  // a new leader first serves its clients, then writes missing history files
 inline constexpr Duration kDataReturns = 10s;      // then a member with an empty directory claims no data any more
 inline constexpr Duration kTurnToRestart = 2s;     // standbys that their primary has outgrown restart so far apart
-inline constexpr Duration kSlotsSettle = 1s;       // then the first standby stops to copy logical slots
-inline constexpr Duration kTurnToCopySlots = 10s;  // and each further one so much later
+inline constexpr Duration kSlotsSettle = 1s;       // then a position is published, or a standby stops to copy slots
+inline constexpr Duration kTurnToCopySlots = 10s;  // at most, for each standby that copies them first
 
 // ---- a standby cluster ----------------------------------------------------------------------------------------------
 inline constexpr Duration kRemoteSearch = 500ms;  // between two queries of a remote server

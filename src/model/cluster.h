@@ -107,6 +107,8 @@ struct Member {
   bool etcd_reset = false;
   // Ours: failure_timeout is set, and this member implements the replica lease.
   bool grants_lease = false;
+  // Ours: the declared logical slots that this standby has.
+  std::set<std::string> logical_slots;
   // Ours: the child process whose crash recently stopped PostgreSQL; see LocalPg. nullopt: the agent does not report crashes.
   std::optional<int> crashed_pid{};
   [[nodiscard]] bool runs_pgdba() const { return !pgdba_version.empty(); }

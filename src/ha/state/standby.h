@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "base/time.h"
+#include "ha/slot_schedule.h"
 #include "ha/slots.h"
 #include "model/cluster.h"
 
@@ -79,10 +80,12 @@ struct RaceBackoff {
 
 struct SlotUpkeep {
   Slots planner;
-  BootTime given_at{};                                       // the last SyncSlots
-  BootTime logical_given_at{};                               // the last TendLogicalSlots
-  std::string problem;                                       // why a declared one could not be made
-  std::pair<std::set<std::string>, BootTime> copies_wanted;  // of logical slots, and since when
+  SlotPublication publication;
+  SlotCopyTurn copy_turn;
+  BootTime given_at{};               // the last SyncSlots
+  BootTime logical_given_at{};       // the last TendLogicalSlots
+  uint64_t logical_incarnation = 0;  // and the postmaster that it was for
+  std::string problem;               // why a declared one could not be made
 };
 
 }  // namespace pgdba::ha

@@ -83,6 +83,23 @@ class Statements {
   Error problem_{Errc::bug, ""};
 };
 
+// Before version 17, PostgreSQL advances a logical slot only in a session of the slot's database.
+Task<Result<void>> advance_logical_slot(Server& server, std::string name, Lsn to, BootTime deadline) {
+  const std::string what = fmt::format("while advancing the slot {}", name);
+  net::PgConnection db(server.loop());
+  if (auto open = co_await db.connect(server.local_target("pgdba"), deadline); !open)
+    co_return tl::unexpected(std::move(open.error()).context(what));
+  auto slot = co_await db.query("SELECT (SELECT database FROM pg_replication_slots WHERE slot_name = $1)", with(name),
+                                deadline);
+  if (!slot) co_return tl::unexpected(std::move(slot.error()).context(what));
+  const std::string database(slot->text(0, 0).value_or(""));
+  Statements statements(server, deadline);
+  if (auto open = co_await statements.open(database); !open)
+    co_return tl::unexpected(std::move(open.error()).context(what));
+  co_await statements.run("SELECT pg_replication_slot_advance($1, $2::pg_lsn)", with_both(name, format_lsn(to)), what);
+  co_return statements.result();
+}
+
 }  // namespace
 
 std::set<std::string> read_made_slots(const Layout& layout) {
@@ -148,11 +165,11 @@ Task<Result<void>> tend_logical_slots(Server& server, model::DeclaredSlots make,
     auto noted = co_await server.on_files(std::move(note));
     if (!noted) co_return noted;
   }
-  Result<void> all_made;  // one that cannot be made keeps no other from it
+  Result<void> outcome;  // a failure of one slot does not stop the others
   for (const auto& [name, kind] : make) {
     Statements statements(server, deadline);
     if (auto open = co_await statements.open(kind.database); !open) {
-      all_made =
+      outcome =
           tl::unexpected(std::move(open.error()).context(fmt::format("while creating the logical slot {}", name)));
       continue;
     }
@@ -161,17 +178,12 @@ Task<Result<void>> tend_logical_slots(Server& server, model::DeclaredSlots make,
                           : "SELECT pg_create_logical_replication_slot($1, $2)";
     co_await statements.run(std::move(sql), with_both(name, kind.plugin),
                             fmt::format("while creating the logical slot {}", name));
-    if (auto made = statements.result(); !made) all_made = made;
+    if (auto made = statements.result(); !made) outcome = made;
   }
-  if (advance.empty() || !all_made) co_return all_made;
-  Statements statements(server, deadline);
-  if (auto open = co_await statements.open(""); !open) co_return tl::unexpected(open.error());
   for (const auto& [name, to] : advance) {
-    if (!co_await statements.run("SELECT pg_replication_slot_advance($1, $2::pg_lsn)", with_both(name, format_lsn(to)),
-                                 fmt::format("while advancing the slot {}", name)))
-      break;
+    if (auto advanced = co_await advance_logical_slot(server, name, to, deadline); !advanced) outcome = advanced;
   }
-  co_return statements.result();
+  co_return outcome;
 }
 
 namespace {

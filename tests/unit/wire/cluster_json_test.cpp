@@ -76,6 +76,7 @@ TEST(ClusterJson, member_with_every_field) {
   m.ready_term = 6;
   m.leaving_sync = true;
   m.etcd_reset = true;
+  m.logical_slots = {"app", "audit"};
   std::string text = format_member(m);
   EXPECT_EQ(value(parse_member(text)), m);
   EXPECT_EQ(
@@ -87,7 +88,8 @@ TEST(ClusterJson, member_with_every_field) {
       R"("xlog_location":18446744073709551615,"replay_lsn":1,"receive_lsn":0,"replication_state":"in archive recovery",)"
       R"("timeline":4294967295,"scheduled_restart":{"schedule":"2026-11-24T00:00:00+00:00","role":"replica",)"
       R"("postmaster_start_time":"2026-11-23 13:00:00+00:00"},"pause":true,"pgdba":"0.1.0","pgdba_term":7,)"
-      R"("pgdba_ready_term":6,"pgdba_leaving_sync":true,"pgdba_etcd_reset":true})");
+      R"("pgdba_ready_term":6,"pgdba_leaving_sync":true,"pgdba_etcd_reset":true,)"
+      R"("pgdba_logical_slots":["app","audit"]})");
 }
 
 TEST(ClusterJson, tolerant_readers) {
