@@ -32,10 +32,19 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.member }} of {{ $labels.cluster }} is down"}
       - alert: PgdbaNoSyncStandby
-        expr: max by (cluster) (pgdba_sync_standbys) == 0
+        expr: max by (cluster) (pgdba_sync_standbys) == 0 or max by (cluster) (pgdba_no_sync_standby_seconds) > 0
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.cluster }} has no synchronous standby"}
+      - alert: PgdbaCommitsWaiting
+        expr: max by (cluster, member) (pgdba_commit_wait_seconds) >= 5
+        labels: {severity: critical}
+        annotations: {summary: "Commits on {{ $labels.member }} of {{ $labels.cluster }} have waited {{ $value | humanizeDuration }}"}
+      - alert: PgdbaReplicaStalled
+        expr: max by (cluster, replica) (pgdba_replica_stalled_seconds) >= 10
+        for: 15s
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.replica }} of {{ $labels.cluster }} has flushed no WAL for {{ $value | humanizeDuration }} although its source is ahead"}
       - alert: PgdbaReplicaNotStreaming
         expr: patroni_replica == 1 and patroni_postgres_streaming == 0 unless on (cluster, member) (pgdba_nostream == 1 and on (cluster, member) patroni_postgres_in_archive_recovery == 1)
         for: 1m
@@ -56,7 +65,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.cluster }} rejects clients because its other site was promoted"}
       - alert: PgdbaSlotHoldsWal
-        expr: (pgdba_slot_wal_bytes > 512 * 1024 * 1024 and pgdba_slot_active == 0) or pgdba_slot_wal_bytes > 10 * 1024 * 1024 * 1024
+        expr: ((pgdba_slot_wal_bytes > 512 * 1024 * 1024 and pgdba_slot_active == 0) or pgdba_slot_wal_bytes > 10 * 1024 * 1024 * 1024) unless pgdba_slot_copy == 1
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "Slot {{ $labels.slot }} holds {{ $value | humanize1024 }}B of WAL on {{ $labels.member }} of {{ $labels.cluster }}"}

@@ -384,6 +384,7 @@ void Agent::step() {
   ha::Decision decision = core_->step(view);
   const bool supported = view.now < core_->status(view.now).supported_until.value_or(BootTime{});
   tally_.leaders.note(view.cluster, cluster_fresh() || supported || core_->status(view.now).failsafe_active, view.now);
+  flow_.note(view.pg, view.cluster);
   ++tally_.steps;
   tally_.actions += decision.actions.size();
   log_.decided(decision, view.now);

@@ -18,6 +18,7 @@
 #include "agent/backups.h"
 #include "agent/dynamic.h"
 #include "agent/failsafe_api.h"
+#include "agent/flow_monitor.h"
 #include "agent/hands.h"
 #include "agent/hooks/hooks.h"
 #include "agent/lanes.h"
@@ -153,6 +154,7 @@ class Agent final : public rest::Node {
   AccessMonitor access_;
   SettingsCheck settings_check_;
   OutageCause outage_;
+  FlowMonitor flow_{settings_.name};
   ProgramUpdates updates_{loop_, *this, local_};
   ServerRegistry registry_{loop_, store_};
   SiteLink site_link_;

@@ -34,6 +34,7 @@ wire::NodeStatus Agent::status() const {
   in.tags = settings_.tags;
   in.warnings = warnings();
   in.problems = steps_.problems;
+  for (std::string& problem : full_disk_problems(tally_.surroundings)) in.problems.push_back(std::move(problem));
   in.situation = log_.state();
   in.config_revision = config_shown_;
   const wire::JsonValue backups = backups_.standing();
@@ -45,6 +46,7 @@ wire::NodeStatus Agent::status() const {
   }
   outage_.describe(in.local_action, *out.pgdba);
   settings_check_.describe(*out.pgdba);
+  out.pgdba->flow = flow_.flow();
   if (out.pgdba && !backups.is_null()) out.pgdba->backup = wire::format_json_value(backups, JsonStyle::compact);
   if (out.pgdba) access_.add_to(*out.pgdba);
   site_link_.describe(*out.pgdba);
@@ -122,7 +124,9 @@ std::vector<wire::OwnMetric> Agent::metrics() const {
     figures.http = server_->counters();
     figures.tls = server_->tls_ends();
   }
-  return site_link_.with_metrics(own_metrics(figures));
+  std::vector<wire::OwnMetric> out = own_metrics(figures);
+  for (wire::OwnMetric& metric : flow_.metrics()) out.push_back(std::move(metric));
+  return site_link_.with_metrics(std::move(out));
 }
 
 Task<Result<dcs::TxnResult>> Agent::write(dcs::Txn txn, BootTime deadline) {

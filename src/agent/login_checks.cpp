@@ -26,6 +26,14 @@ std::string_view server_message(const Error& error) {
   return rest.substr(0, rest.find("; "));
 }
 
+bool blocks_clients(const model::LocalPg& pg) {
+  return pg.on_disk.gate_closed || (pg.loaded && pg.loaded->gate_closed);
+}
+
+bool rejected_by_hba(const Error& error) {
+  return error.text.find("pg_hba.conf") != std::string::npos;
+}
+
 std::string extend_password(const std::string& role) {
   return fmt::format("ALTER ROLE {} VALID UNTIL 'infinity'", net::quote_identifier(role));
 }
@@ -49,6 +57,8 @@ const model::Member* LoginChecks::serving_leader() const {
   const auto leader = cluster->members.find(cluster->leader->value);
   if (leader == cluster->members.end()) return nullptr;
   const model::Member& member = leader->second.value;
+  // A former primary that is cut off from etcd still sees the keys from the time when it served.
+  if (leader->first == local_.settings().name && blocks_clients(local_.reading())) return nullptr;
   return member.state == model::PgState::running && (member.ready_term != 0 || !member.runs_pgdba()) ? &member
                                                                                                      : nullptr;
 }
@@ -99,7 +109,7 @@ Task<bool> LoginChecks::check_passwords(const pg::AccessFacts& facts) {
     const bool due = password.tested_at == BootTime{} || loop_.now() >= password.tested_at + kRetestPassword;
     if (const model::Member* leader = serving_leader(); !password.matches && due && leader != nullptr) {
       const auto login = co_await log_in(role, leader->conn_url);
-      if (login || login.error().code == Errc::denied) {
+      if (login || (login.error().code == Errc::denied && !rejected_by_hba(login.error()))) {
         password.refused = !login;
         password.tested_at = loop_.now();
       }
@@ -204,7 +214,8 @@ std::vector<std::string> LoginChecks::problems() const {
     if (std::string problem = password_problem(role); !problem.empty()) out.push_back(std::move(problem));
   }
   for (const auto& [test, failure] : failures_) {
-    if (failure.count >= 2) out.push_back(describe(test, failure));
+    const bool blocked = test.first == RolePurpose::pooler && blocks_clients(local_.reading());
+    if (failure.count >= 2 && !blocked) out.push_back(describe(test, failure));
   }
   return out;
 }

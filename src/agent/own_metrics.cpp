@@ -70,6 +70,9 @@ void add_postgres(const OwnFigures& in, OwnList& out) {
             slot.name);
   }
   for (const model::Slot& slot : answers.slots) out.flag(own_metric("pgdba_slot_active"), slot.active, slot.name);
+  for (const model::Slot& slot : answers.slots)
+    out.flag(own_metric("pgdba_slot_copy"), answers.in_recovery && !in.standing.leader && (slot.made || slot.synced),
+             slot.name);
   for (const model::Slot& slot : answers.slots) out.flag(own_metric("pgdba_slot_lost"), slot.lost, slot.name);
 }
 

@@ -1,11 +1,15 @@
 #include "agent/surroundings.h"
 
+#include <fmt/format.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
 #include <chrono>
 #include <filesystem>
 #include <set>
+
+#include "base/human.h"
+#include "wire/data_flow.h"
 
 namespace pgdba::agent {
 
@@ -34,6 +38,18 @@ Surroundings look_around(const pg::Layout& layout) {
   }
   struct stat backup {};
   if (::stat(layout.last_backup().c_str(), &backup) == 0) out.backup = WallTime{std::chrono::seconds(backup.st_mtime)};
+  return out;
+}
+
+std::vector<std::string> full_disk_problems(const Surroundings& surroundings) {
+  constexpr uint64_t kTwoSegments = 32ULL << 20;
+  std::vector<std::string> out;
+  for (const Surroundings::Disk& disk : surroundings.disks) {
+    if (disk.free >= kTwoSegments || disk.free >= disk.size / 10) continue;
+    const std::string name = disk.place == "data" ? "data" : disk.place == "wal" ? "WAL" : "tablespace " + disk.place;
+    out.push_back(fmt::format("the {}{}{} of {} left), so writes can fail; see pgdba doctor", name, wire::kDiskIsFull,
+                              human_bytes(disk.free), human_bytes(disk.size)));
+  }
   return out;
 }
 

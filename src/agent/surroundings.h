@@ -22,5 +22,6 @@ struct Surroundings {
 };
 
 Surroundings look_around(const pg::Layout& layout);
+std::vector<std::string> full_disk_problems(const Surroundings& surroundings);
 
 }  // namespace pgdba::agent

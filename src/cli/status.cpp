@@ -1,11 +1,13 @@
-// `pgdba status`, `pgdba cluster status`: one parallel round of requests, then one answer.
+// `pgdba status`, `pgdba cluster status`: the members' reports, and the checks of `pgdba doctor` that need no query.
 #include <fmt/format.h>
+
+#include <algorithm>
 
 #include "base/text.h"
 #include "cli/commands.h"
 #include "cli/etcd_view.h"
 #include "cli/status_view.h"
-#include "ops/recover.h"
+#include "ops/diagnosis/examine.h"
 
 namespace pgdba::cli {
 
@@ -21,6 +23,7 @@ bool no_replica_reaches_leader(const Sight& sight) {
 int check_code(const deploy::FullSight& full) {
   if (full.sight.answers == 0) return full.down ? 2 : 3;
   if (!full.sight.leader || !full.sight.leader_answers || no_replica_reaches_leader(full.sight)) return 2;
+  if (std::ranges::count(full.sight.flow_problems, wire::FlowProblem::Kind::commits, &wire::FlowProblem::kind) > 0) return 2;
   return full.sight.problems.empty() && !full.sight.pause ? 0 : 1;
 }
 
@@ -64,11 +67,7 @@ Done status(CommandContext& context, const StatusOptions& options) {
   Duration patience = options.timeout_s
                           ? from_seconds(*options.timeout_s)
                           : client::default_patience(target);
-  deploy::FullSight full = deployment.status(rest, patience);
-  deployment.check_etcd(context, full, patience);
-  if (auto why = ops::why_nobody_leads(rest, target, full.sight, patience); !why.empty()) {
-    full.sight.problems.push_back(std::move(why));
-  }
+  deploy::FullSight full = ops::checked_status(context, rest, deployment, patience);
   qualify_hints(context.terminal, full.sight);
   if (options.check) {
     context.terminal.data(check_line(target, full));

@@ -29,6 +29,7 @@ std::string shown(const std::optional<T>& value) {
 }
 
 Tint tint_of(const MemberSight& member, bool leader) {
+  if (member.stalled()) return Tint::bad;
   if (leader && member.status) return Tint::good;
   if (member.replicates()) return Tint::good;
   if (member.state == "in archive recovery") return Tint::warn;
@@ -74,6 +75,7 @@ JsonValue member_json(const MemberSight& member, const deploy::MachineSight* mac
   out.set("received_lsn", member.received ? JsonValue(format_lsn(*member.received)) : JsonValue());
   out.set("lag_bytes", member.lag_bytes).set("lag_seconds", member.lag_seconds).set("sync_state", member.sync_state);
   out.set("pending_restart", member.pending_restart);
+  out.set("stalled", member.stalled_seconds ? JsonValue(member.stalled()) : JsonValue());
   if (const std::string situation = situation_of(member); !situation.empty()) out.set("situation", situation);
   if (member.status && member.status->pgdba && !member.status->pgdba->situation_name.empty()) out.set("situation_name", member.status->pgdba->situation_name);
   if (!machine) return out;
@@ -179,7 +181,7 @@ Table status_table(const Sight& sight) {
     std::vector<Table::Cell> row = {{member.name, leader ? Tint::bold : Tint::none, false},
                                     {host_port(member)},
                                     {member.role.value_or("-"), leader ? Tint::bold : Tint::none, false},
-                                    {member.state, tint_of(member, leader), false},
+                                    {member.stalled() ? member.state + " (stalled)" : member.state, tint_of(member, leader), false},
                                     {shown(member.timeline), Tint::none, true},
                                     {member.lsn ? format_lsn(*member.lsn) : "-", Tint::none, true},
                                     {lag, Tint::none, true},

@@ -25,7 +25,8 @@ using wire::Sight;
 std::string member_name(const std::string& origin, const wire::NodeStatus& status, const wire::ClusterReport* report);
 
 // With names for the members that did not say theirs.
-Sight compose(const std::vector<Registered::Member>& expected, const std::vector<MemberAnswers>& answers, WallTime now);
+Sight compose(const std::vector<Registered::Member>& expected, const std::vector<MemberAnswers>& answers, WallTime now,
+              bool all_expected = false);
 
 // `patience` counts for a member that does not answer; the others are not kept waiting longer than that.
 Sight observe(Rest& rest, const Target& target, Duration patience);

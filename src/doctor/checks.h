@@ -24,6 +24,13 @@ enum class From {
   primary,  // for the primary's alone
 };
 
+// How `pgdba status` shows the findings of a check that needs no query. It never shows advice.
+enum class InStatus {
+  by_urgency,  // `now` is a problem, and `soon` a warning
+  warning,
+  shown,  // the status contains the fact already: as a problem, a warning, a column or in its first line
+};
+
 // `says` and `mend` name columns of the row: {slot_name}, {held:bytes}, {age:time}, {datname:shell} quoted for a shell,
 // {member}.
 struct Check {
@@ -35,6 +42,7 @@ struct Check {
   std::string_view mend;
   std::string_view subject =
       {};  // the column that names the thing. A member's own warning with that name in it says the same again
+  InStatus in_status = InStatus::by_urgency;
 };
 
 struct Finding {
@@ -55,6 +63,13 @@ std::span<const Check> machine_checks();
 std::vector<Check> all_checks();  // in the order in which findings of one urgency are told
 
 std::vector<Finding> judge(const Facts& facts);
+
+// What the checks without a query add to `pgdba status`.
+struct StatusFindings {
+  std::vector<Finding> problems, warnings;
+};
+StatusFindings judge_for_status(const Facts& facts);
+
 bool something_is_wrong(const std::vector<Finding>& findings);  // advice alone is not
 
 std::string fill(std::string_view sentence, const Fact& fact);

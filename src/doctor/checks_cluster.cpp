@@ -28,6 +28,9 @@ bool names_command(const Fact& fact) {
   return fact.text("text").find("pgdba ") != std::string::npos ||
          fact.text("text").find("select ") != std::string::npos;
 }
+std::optional<Urgency> urgent_if_kind(const Fact& fact, const char* kind) {
+  return fact.is("kind", kind) ? std::optional(Urgency::now) : std::nullopt;
+}
 
 constexpr std::array kClusterChecks = {
     // First, for most of the others follow from it.
@@ -91,11 +94,27 @@ constexpr std::array kClusterChecks = {
               },
           .says = "{text}",
           .mend = "{logs}"},
+    Check{.name = "commits",
+          .asks = kFlow,
+          .urgent = [](const Fact& fact) { return urgent_if_kind(fact, "commits"); },
+          .says = "{text}",
+          .mend = "{logs}"},
+    Check{.name = "stalled",
+          .asks = kFlow,
+          .urgent = [](const Fact& fact) { return urgent_if_kind(fact, "stalled"); },
+          .says = "{text}",
+          .mend = "{logs}"},
+    Check{.name = "sync",
+          .asks = kFlow,
+          .urgent = [](const Fact& fact) { return urgent_if_kind(fact, "sync"); },
+          .says = "{text}",
+          .mend = "{logs}"},
+    // For a leader that runs Patroni or an older pgdba.
     Check{.name = "sync",
           .asks = kCluster,
           .urgent =
               [](const Fact& fact) {
-                return fact.above("members", 1) && !fact.is("mode", "off") && fact.below("in_sync", 1)
+                return fact.above("members", 1) && fact.is("mode", "on") && fact.below("in_sync", 1)
                            ? std::optional(Urgency::now)
                            : std::nullopt;
               },
@@ -127,13 +146,15 @@ constexpr std::array kClusterChecks = {
                 return fact.text("waits_for").empty() ? std::nullopt : std::optional(Urgency::soon);
               },
           .says = "{member} must be restarted to apply these settings: {waits_for}",
-          .mend = "pgdba cluster restart --pending{flag}"},
+          .mend = "pgdba cluster restart --pending{flag}",
+          .in_status = InStatus::shown},
     Check{
         .name = "pause",
         .asks = kCluster,
         .urgent = [](const Fact& fact) { return fact.is("paused", "t") ? std::optional(Urgency::soon) : std::nullopt; },
         .says = "the cluster is paused: automatic failover is disabled",
-        .mend = "pgdba cluster resume{flag}"},
+        .mend = "pgdba cluster resume{flag}",
+        .in_status = InStatus::shown},
     Check{.name = "warning",
           .asks = kWarnings,
           .urgent = [](const Fact& fact) { return names_command(fact) ? std::nullopt : std::optional(Urgency::soon); },

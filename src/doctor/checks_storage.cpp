@@ -88,7 +88,7 @@ constexpr std::array kStorageChecks = {
               },
           .says = "replication slot {slot_name} is inactive and retains {held:bytes} of WAL on {member}; drop it if it "
                   "is no longer needed",
-          .mend = "{psql} -c \"select pg_drop_replication_slot('{slot_name}')\"",
+          .mend = "{drop}",
           .subject = "slot_name"},
     Check{.name = "slot",
           .from = From::members,
@@ -130,7 +130,8 @@ constexpr std::array kStorageChecks = {
           .urgent =
               [](const Fact& fact) { return fact.is("completed", "f") ? std::optional(Urgency::now) : std::nullopt; },
           .says = "backups are enabled, but none has completed: nothing can be restored",
-          .mend = "pgdba backup{flag}"},
+          .mend = "pgdba backup{flag}",
+          .in_status = InStatus::warning},
     Check{.name = "old backup",
           .asks = kBackups,
           .urgent =

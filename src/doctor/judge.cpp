@@ -36,6 +36,10 @@ std::string shown(const Fact& fact, std::string_view name, std::string_view as) 
   return as == "shell" ? for_shell(text) : text;
 }
 
+Finding finding_of(const Check& check, const Fact& fact, Urgency urgency) {
+  return {urgency, std::string(check.name), fact.member, fill(check.says, fact), fill(check.mend, fact)};
+}
+
 struct Found {
   Finding finding;
   std::string subject;
@@ -87,8 +91,7 @@ std::vector<Finding> judge(const Facts& facts) {
     for (const Fact& fact : rows->second) {
       auto urgency = check.urgent(fact);
       if (!urgency) continue;
-      Finding finding{*urgency, std::string(check.name), fact.member, fill(check.says, fact), fill(check.mend, fact)};
-      all.push_back({std::move(finding), fact.text(check.subject), check.asks == kWarnings});
+      all.push_back({finding_of(check, fact, *urgency), fact.text(check.subject), check.asks == kWarnings});
     }
   }
   std::vector<Finding> out;
@@ -96,6 +99,24 @@ std::vector<Finding> judge(const Facts& facts) {
     if (!told_twice(found, all) && std::ranges::find(out, found.finding) == out.end()) out.push_back(found.finding);
   }
   std::ranges::stable_sort(out, {}, &Finding::urgency);
+  return out;
+}
+
+StatusFindings judge_for_status(const Facts& facts) {
+  StatusFindings out;
+  for (const Check& check : all_checks()) {
+    const auto rows = facts.find(check.asks);
+    if (check.from != From::known || check.in_status == InStatus::shown || rows == facts.end()) continue;
+    // These rows are the status's own problems and warnings.
+    if (check.asks == kProblems || check.asks == kFlow || check.asks == kWarnings || check.asks == kEtcd) continue;
+    for (const Fact& fact : rows->second) {
+      const Urgency urgency = check.urgent(fact).value_or(Urgency::advice);
+      if (urgency == Urgency::advice) continue;
+      auto& list = urgency == Urgency::now && check.in_status == InStatus::by_urgency ? out.problems : out.warnings;
+      Finding finding = finding_of(check, fact, urgency);
+      if (std::ranges::find(list, finding) == list.end()) list.push_back(std::move(finding));
+    }
+  }
   return out;
 }
 

@@ -7,6 +7,7 @@ namespace pgdba::doctor {
 inline constexpr const char* kQuorum = "quorum";  // a row while etcd decides nothing: text, mend
 inline constexpr const char* kProblems =
     "problems";  // what `pgdba status` calls wrong: text, part, state; remedy, if the cause is known
+inline constexpr const char* kFlow = "flow";  // the problems of wire/flow_problems.h: text, kind
 inline constexpr const char* kUnchecked =
     "unchecked";  // a running PostgreSQL that could not be queried: text, refused, no_credentials, remedy
 inline constexpr const char* kIneffective = "ineffective";  // stored settings without effect: text, removal, mistake

@@ -53,6 +53,23 @@ bool follows_without_slot_status(const model::ClusterView& cluster, const std::s
          member.timeline == leader->second.value.timeline;
 }
 
+// Empty if the slot is meant to be inactive: pgdba advances a replica's copy of the leader's slot, and the leader's
+// slot for a member that streams from a relay. After a bulk load they can be gigabytes behind until the next
+// restartpoint.
+std::string advice_on_inactive_slot(const SlotsInput& in, const Slot& slot) {
+  const bool declared = in.config->slots.contains(slot.name);
+  const auto member = std::ranges::find_if(
+      in.cluster->members, [&](const auto& entry) { return model::slot_name(entry.first) == slot.name; });
+  const bool registered = member != in.cluster->members.end();
+  const bool managed = slot.made || slot.synced || (in.config->postgresql.use_slots && (declared || registered));
+  if (!managed) return fmt::format("if it is no longer needed, run: select pg_drop_replication_slot('{}')", slot.name);
+  if (!in.leads) return {};
+  if (declared) return fmt::format("if it is no longer needed, run: pgdba cluster config set slots.{}=null", slot.name);
+  if (!registered) return "it belongs to an absent member, and is dropped after member_slots_ttl";
+  if (member->second.value.replication_state == "streaming") return {};
+  return fmt::format("member {} needs that WAL and is not streaming", member->first);
+}
+
 }  // namespace
 
 void Slots::note_members(const SlotsInput& in, BootTime now, BootTime tenure) {
@@ -207,16 +224,17 @@ std::vector<std::string> Slots::warnings(const SlotsInput& in) {
   std::vector<std::string> out;
   for (const Slot& slot : in.pg->slots) {
     if (slot.active || slot.temporary) continue;
+    const std::string advice = advice_on_inactive_slot(in, slot);
+    if (advice.empty()) continue;
     const Lsn end = end_of_wal(*in.pg);
     if (slot.lost && slot.kind.logical) {
       out.push_back(fmt::format(
           "WAL required by replication slot {} has been removed: its consumer must start over with a new slot",
           slot.name));
     } else if (!slot.lost && slot.restart.bytes != 0 && end.bytes >= slot.restart.bytes + kMuch) {
-      out.push_back(fmt::format(
-          "replication slot {} is inactive and retains {:.1f} GB of WAL; if it is no longer needed, run: select "
-          "pg_drop_replication_slot('{}')",
-          slot.name, static_cast<double>(end.bytes - slot.restart.bytes) / static_cast<double>(kMuch), slot.name));
+      out.push_back(fmt::format("replication slot {} is inactive and retains {:.1f} GB of WAL; {}", slot.name,
+                                static_cast<double>(end.bytes - slot.restart.bytes) / static_cast<double>(kMuch),
+                                advice));
     }
   }
   return out;

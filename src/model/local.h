@@ -132,6 +132,8 @@ struct PgAnswers {
   Lsn upstream_end_lsn;                     // standby: the walreceiver's latest_end_lsn; 0 without one
   std::optional<WallTime> replay_timestamp;  // pg_last_xact_replay_timestamp()
   std::map<std::string, ValueChange> pending_restart;  // settings that wait for a restart
+  std::vector<std::string> commits_awaiting_standby;  // each has the same text in every reading while it waits
+  bool sessions_await_wal_write = false;
   std::string not_archived;                 // primary: the segment at which archive_command fails; empty: it does not
 };
 

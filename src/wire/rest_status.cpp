@@ -54,6 +54,36 @@ void write_replication(JsonWriter& w, const std::vector<WalSender>& senders) {
   w.end_array();
 }
 
+void write_flow(JsonWriter& w, const DataFlow& flow) {
+  w.key("flow").begin_object();
+  if (!flow.source.empty()) w.text("source", flow.source);
+  if (!flow.stalled_ms.empty()) {
+    w.key("stalled_ms").begin_object();
+    for (const auto& [member, ms] : flow.stalled_ms) w.integer(member, ms);
+    w.end_object();
+  }
+  if (flow.standby_wait_ms != 0) w.integer("standby_wait_ms", flow.standby_wait_ms);
+  if (flow.disk_wait_ms != 0) w.integer("disk_wait_ms", flow.disk_wait_ms);
+  if (flow.no_sync_standby_ms != 0) w.integer("no_sync_standby_ms", flow.no_sync_standby_ms);
+  if (flow.commits_alone) w.boolean("commits_alone", true);
+  w.end_object();
+}
+
+DataFlow flow_of(const js::object& object) {
+  DataFlow flow;
+  flow.source = text_of(object, "source").value_or("");
+  if (const js::object* stalled = object_of(object, "stalled_ms")) {
+    for (const auto& entry : *stalled) {
+      if (const auto ms = integer_of(entry.value())) flow.stalled_ms[std::string(entry.key())] = *ms;
+    }
+  }
+  flow.standby_wait_ms = integer_of(object, "standby_wait_ms").value_or(0);
+  flow.disk_wait_ms = integer_of(object, "disk_wait_ms").value_or(0);
+  flow.no_sync_standby_ms = integer_of(object, "no_sync_standby_ms").value_or(0);
+  flow.commits_alone = true_of(object, "commits_alone");
+  return flow;
+}
+
 void write_pgdba(JsonWriter& w, const PgdbaStatus& p) {
   w.key("pgdba").begin_object().text("version", p.version).integer("term", p.term);
   if (p.lock_ms) w.integer("lock_ms", *p.lock_ms);
@@ -72,6 +102,7 @@ void write_pgdba(JsonWriter& w, const PgdbaStatus& p) {
   if (!p.situation.empty()) w.text("situation", p.situation);
   if (!p.situation_name.empty()) w.text("situation_name", p.situation_name);
   if (p.cannot_reach_leader) w.boolean("cannot_reach_leader", true);
+  if (p.flow) write_flow(w, *p.flow);
   if (!p.job.empty()) w.text("job", p.job);
   if (!p.failure.empty()) w.text("failure", p.failure);
   if (p.needs_reinit) w.boolean("needs_reinit", true);
@@ -124,6 +155,7 @@ std::optional<PgdbaStatus> pgdba_of(const js::object& parent) {
   p.situation_name = text_of(*object, "situation_name").value_or("");
   p.cannot_reach_leader = true_of(*object, "cannot_reach_leader");
   p.situation = text_of(*object, "situation").value_or("");
+  if (const js::object* flow = object_of(*object, "flow")) p.flow = flow_of(*flow);
   p.job = text_of(*object, "job").value_or("");
   p.failure = text_of(*object, "failure").value_or("");
   p.needs_reinit = true_of(*object, "needs_reinit");

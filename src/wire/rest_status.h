@@ -17,6 +17,7 @@
 #include "base/time.h"
 #include "model/cluster.h"
 #include "model/names.h"
+#include "wire/data_flow.h"
 
 namespace pgdba::wire {
 
@@ -89,6 +90,7 @@ struct PgdbaStatus {
   std::string situation_name{};             // see docs/states.md
   bool cannot_reach_leader = false;         // connections to the leader's PostgreSQL fail
   bool config_pending = false;              // etcd has a newer dynamic configuration than config_revision
+  std::optional<DataFlow> flow{};           // absent: PostgreSQL did not answer, or an older agent
   bool operator==(const PgdbaStatus&) const = default;
 };
 

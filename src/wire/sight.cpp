@@ -7,6 +7,8 @@
 
 #include "base/text.h"
 #include "model/tags.h"
+#include "wire/flow_problems.h"
+#include "wire/removed_tag.h"
 
 namespace pgdba::wire {
 
@@ -44,6 +46,7 @@ void fill_from_report(MemberSight& sight, const MemberReport& report) {
   sight.received = report.receive_lsn;
   sight.lag_bytes = report.replay_lag ? report.replay_lag : report.lag;
   sight.pending_restart = report.pending_restart;
+  sight.tags = report.tags;
 }
 
 void fill_from_itself(MemberSight& sight, const NodeStatus& status) {
@@ -55,6 +58,7 @@ void fill_from_itself(MemberSight& sight, const NodeStatus& status) {
   sight.received = status.replica ? std::optional(status.replica->received) : std::nullopt;
   sight.lag_bytes.reset();
   sight.pending_restart = status.pending_restart;
+  sight.tags = status.tags;
   if (!sight.role) sight.role = status.role == model::Role::primary ? "primary" : "replica";
   // The report follows the configuration, which is ahead of the server during a promotion or demotion.
   if (sight.role == "leader" && status.role == model::Role::standby_leader) sight.role = "standby_leader";
@@ -206,6 +210,22 @@ void find_supported_leader(Sight& out, std::map<std::string, MemberSight>& membe
   }
 }
 
+// A removed server that runs again registers itself and streams. It stays in the list while commits depend on it.
+void drop_removed_servers(Sight& out, std::map<std::string, MemberSight>& members, bool all_expected) {
+  std::erase_if(members, [&](const auto& entry) {
+    const auto& [name, member] = entry;
+    // Earlier versions set only Patroni's tags.
+    const bool excluded = member.tags.nosync && member.tags.nofailover && member.tags.noloadbalance;
+    if (!member.tags.other.contains(kRemovedTag) && !(all_expected && member.endpoint.empty() && excluded))
+      return false;
+    const bool needed = out.leader == name || member.in_sync();
+    (needed ? out.problems : out.warnings)
+        .push_back(fmt::format(
+            "{0} was removed from the cluster but is running again; on {0}, run: sudo pgdba node reset", name));
+    return !needed;
+  });
+}
+
 // Lag and sync state of a member depend on what the leader says, so the leader is found first.
 void judge_members(Sight& out, std::map<std::string, MemberSight>& members, const ClusterReport* report, WallTime now) {
   const MemberSight* leader = nullptr;
@@ -287,7 +307,8 @@ bool Sight::soon_in_sync(const MemberSight& member) const {
   return std::ranges::any_of(members, [](const MemberSight& other) { return other.role == "quorum_standby"; });
 }
 
-Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<MemberAnswers>& answers, WallTime now) {
+Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<MemberAnswers>& answers, WallTime now,
+                    bool all_expected) {
   Sight out;
   std::map<std::string, MemberSight> members;
   auto sight_of = [&](const std::string& name) -> MemberSight& {
@@ -330,7 +351,9 @@ Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<
   // Everybody who answered knows that nobody holds the lock: the name in the report is of the past.
   if (out.answers > 0 && all_unlocked) out.leader.reset();
   find_supported_leader(out, members);
+  drop_removed_servers(out, members, all_expected);
   judge_members(out, members, report, now);
+  mark_stalled_members(out);
   for (const MemberSight& member : out.members) {
     if (!member.status || !member.status->pgdba) continue;
     for (const std::string& warning : member.status->pgdba->warnings)
@@ -340,6 +363,8 @@ Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<
   if (report && report->superseded)
     out.problems.emplace_back("the other site was promoted; to follow it, run: pgdba cluster demote");
   find_problems(out);
+  out.flow_problems = find_flow_problems(out);
+  for (const FlowProblem& problem : out.flow_problems) out.problems.push_back(problem.text);
   add_reported_problems(out);
   find_setting_problems(out);
   return out;

@@ -43,10 +43,23 @@ struct MemberSight {
   std::optional<bool> pending_restart;
   std::optional<NodeStatus> status;  // its own answer
   bool expected = true;
+  model::Tags tags{};                       // from its answer, else from its member key
+  std::optional<double> stalled_seconds{};  // 0: it is not stalled
+  [[nodiscard]] bool stalled() const { return stalled_seconds.value_or(0) > 0; }
+  [[nodiscard]] const DataFlow* flow() const {
+    return status && status->pgdba && status->pgdba->flow ? &*status->pgdba->flow : nullptr;
+  }
   // The leader counts on it: every acknowledged write is on enough such members.
   [[nodiscard]] bool in_sync() const { return role == "quorum_standby" || role == "sync_standby"; }
   [[nodiscard]] bool replicates() const;  // streams, or replays the archive because of the nostream tag
   [[nodiscard]] bool kept_back() const { return status && status->pgdba && status->pgdba->situation_name == kKeptBack; }
+};
+
+struct FlowProblem {
+  enum class Kind { stalled, commits, sync };
+  Kind kind = Kind::stalled;
+  std::string member;  // empty: the cluster
+  std::string text;
 };
 
 struct Sight {
@@ -59,11 +72,12 @@ struct Sight {
   std::optional<model::FailoverRequest> scheduled_switchover;
   std::vector<MemberSight> members;  // sorted by name; the leader's name is among them
   std::vector<model::HistoryLine> history;
-  std::vector<std::string> problems;      // sentences; empty: healthy
-  std::vector<std::string> warnings;      // sentences of the members' own; no reason to call the cluster unhealthy
-  std::optional<WallTime> dcs_last_seen;  // the newest that a member says
-  BootTime measured_at{};                 // before the first request was sent
-  int answers = 0;                        // members that answered at all
+  std::vector<std::string> problems;       // sentences; empty: healthy
+  std::vector<FlowProblem> flow_problems;  // their texts are also in `problems`
+  std::vector<std::string> warnings;       // sentences of the members' own; no reason to call the cluster unhealthy
+  std::optional<WallTime> dcs_last_seen;   // the newest that a member says
+  BootTime measured_at{};                  // before the first request was sent
+  int answers = 0;                         // members that answered at all
   [[nodiscard]] bool healthy() const { return leader && leader_answers && problems.empty(); }
   [[nodiscard]] const MemberSight* find(std::string_view name) const;
   [[nodiscard]] const MemberSight* leader_sight() const { return leader ? find(*leader) : nullptr; }
@@ -88,7 +102,9 @@ struct MemberAnswers {
 const ClusterReport* best_report(const std::vector<MemberAnswers>& answers);
 
 // An answer counts for the member that names itself in it, else for the one that was asked.
-Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<MemberAnswers>& answers, WallTime now);
+// `all_expected`: `expected` is the cluster's list of servers, so a member beyond it has just joined or was removed.
+Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<MemberAnswers>& answers, WallTime now,
+                    bool all_expected = false);
 
 // The note on an old etcd (dcs/health.cpp), which only doctor and JSON show. Its wording varies by release.
 inline bool is_etcd_version_note(const std::string& text) {

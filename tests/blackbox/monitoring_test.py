@@ -155,6 +155,23 @@ def test_alarms_when_replicas_do_not_follow(watched, cluster):
     ends(watched, "PgdbaReplicaNotStreaming", "PgdbaNoSyncStandby")
 
 
+@pytest.mark.timeout(600)
+def test_alarms_when_wal_does_not_move(watched, cluster):
+    receivers = [processes.read(int(node.sql("select pid from pg_stat_wal_receiver")[0])) for node in cluster.replicas()]
+    commit = CheckedThread(cluster.primary().sql, "create table waits ()", PATIENCE)
+    try:
+        for receiver in receivers:
+            receiver.send(signal.SIGSTOP)
+        commit.start()
+        fires(watched, "PgdbaCommitsWaiting", "PgdbaReplicaStalled")
+    finally:
+        for receiver in receivers:
+            receiver.send(signal.SIGCONT)
+        commit.join()
+    ends(watched, "PgdbaCommitsWaiting", "PgdbaReplicaStalled")
+    cluster.wait_healthy()
+
+
 @pytest.mark.timeout(1500)
 def test_alarms_about_wal_and_backups(watched, cluster):
     leader = cluster.primary()

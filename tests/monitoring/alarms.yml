@@ -154,3 +154,53 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, severity: critical}
             exp_annotations: {summary: "The last restore test of prod failed"}
+
+  - name: a stall is reported once although the replica and its source both measure it
+    interval: 5s
+    input_series:
+      - {series: 'pgdba_replica_stalled_seconds{cluster="prod", member="db1", replica="db2"}', values: "0 0 10+5x5 0x4"}
+      - {series: 'pgdba_replica_stalled_seconds{cluster="prod", member="db2", replica="db2"}', values: "0 0 0 11+5x4 0x4"}
+      - {series: 'pgdba_replica_stalled_seconds{cluster="prod", member="db1", replica="db3"}', values: "0 0 10 15 0x8"}
+    alert_rule_test:
+      - {eval_time: 15s, alertname: PgdbaReplicaStalled, exp_alerts: []}
+      - eval_time: 30s
+        alertname: PgdbaReplicaStalled
+        exp_alerts:
+          - exp_labels: {cluster: prod, replica: db2, severity: warning}
+            exp_annotations: {summary: "db2 of prod has flushed no WAL for 30s although its source is ahead"}
+      - {eval_time: 45s, alertname: PgdbaReplicaStalled, exp_alerts: []}
+
+  - name: commits wait for a standby that is listed but not connected
+    interval: 5s
+    input_series:
+      - {series: 'pgdba_commit_wait_seconds{cluster="prod", member="db1"}', values: "0 1+5x20"}
+      - {series: 'pgdba_no_sync_standby_seconds{cluster="prod", member="db1"}', values: "0 1+5x20"}
+      - {series: 'pgdba_sync_standbys{cluster="prod", member="db1"}', values: "1x21"}
+    alert_rule_test:
+      - {eval_time: 5s, alertname: PgdbaCommitsWaiting, exp_alerts: []}
+      - eval_time: 10s
+        alertname: PgdbaCommitsWaiting
+        exp_alerts:
+          - exp_labels: {cluster: prod, member: db1, severity: critical}
+            exp_annotations: {summary: "Commits on db1 of prod have waited 6s"}
+      - eval_time: 70s
+        alertname: PgdbaNoSyncStandby
+        exp_alerts:
+          - exp_labels: {cluster: prod, severity: critical}
+            exp_annotations: {summary: "prod has no synchronous standby"}
+
+  - name: a replica's copy of a slot may be behind
+    interval: 1m
+    input_series:
+      - {series: 'pgdba_slot_wal_bytes{cluster="prod", member="db2", slot="db1"}', values: "2147483648x4"}
+      - {series: 'pgdba_slot_active{cluster="prod", member="db2", slot="db1"}', values: "0x4"}
+      - {series: 'pgdba_slot_copy{cluster="prod", member="db2", slot="db1"}', values: "1x4"}
+      - {series: 'pgdba_slot_wal_bytes{cluster="prod", member="db2", slot="old"}', values: "2147483648x4"}
+      - {series: 'pgdba_slot_active{cluster="prod", member="db2", slot="old"}', values: "0x4"}
+      - {series: 'pgdba_slot_copy{cluster="prod", member="db2", slot="old"}', values: "0x4"}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: PgdbaSlotHoldsWal
+        exp_alerts:
+          - exp_labels: {cluster: prod, member: db2, slot: old, severity: warning}
+            exp_annotations: {summary: "Slot old holds 2GiB of WAL on db2 of prod"}

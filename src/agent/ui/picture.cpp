@@ -31,6 +31,7 @@ JsonValue member_of(const wire::Sight& sight, const wire::MemberSight& member) {
   out.set("timeline", member.timeline ? JsonValue(int64_t{*member.timeline}) : JsonValue());
   out.set("lsn", member.lsn ? JsonValue(format_lsn(*member.lsn)) : JsonValue());
   out.set("lag_bytes", member.lag_bytes).set("lag_seconds", member.lag_seconds).set("sync_state", member.sync_state);
+  out.set("stalled", member.stalled_seconds ? JsonValue(member.stalled()) : JsonValue());
   out.set("pending_restart", member.pending_restart).set("answers", member.status.has_value());
   if (member.status && member.status->pgdba) out.set("situation", or_null(member.status->pgdba->situation_name));
   return out.set("follows", or_null(upstream_of(sight, member.name)));

@@ -9,7 +9,8 @@ namespace pgdba::deploy {
 
 std::string keep_member_tags(const std::string& path, std::string generated) {
   const std::string current = os::read_file(path).value_or("");
-  if (current.find("tags") == std::string::npos || current.ends_with(kRemovedMemberTags)) return generated;
+  const std::string_view removed = kRemovedMemberTags.substr(kRemovedMemberTags.find('#'));  // the same in all versions
+  if (current.find("tags") == std::string::npos || current.ends_with(removed)) return generated;
   const auto document = conf::yaml_to_json({path, current}).and_then([](const std::string& json) {
     return wire::parse_json_value(json);
   });

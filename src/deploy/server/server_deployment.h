@@ -10,7 +10,9 @@ namespace pgdba::deploy {
 class ServerDeployment final : public ExternalDeployment {
  public:
   ServerDeployment(node::NodeFile node, ExternalDeployment remote)
-      : ExternalDeployment(std::move(remote)), node_(std::move(node)) {}
+      : ExternalDeployment(std::move(remote)), node_(std::move(node)) {
+    target().lists_all_members = true;
+  }
 
   void check_etcd(Context& context, FullSight& full, Duration timeout) const override;
   Hints hints(const std::string& service) const override;

@@ -13,6 +13,7 @@
 #include "ops/diagnosis/doctor_remedies.h"
 #include "wire/backup_plan.h"
 #include "wire/config_json.h"
+#include "wire/flow_problems.h"
 
 namespace pgdba::ops {
 
@@ -45,6 +46,7 @@ void problem_facts(const deploy::FullSight& full, const std::string& reason, con
   for (const std::string& text : texts) {
     if (full.machine && std::ranges::find(full.machine->etcd_problems, text) != full.machine->etcd_problems.end())
       continue;
+    if (std::ranges::count(full.sight.flow_problems, text, &wire::FlowProblem::text) > 0) continue;
     const auto [part, state] = part_of(full, text);
     Fact fact = commands.row(part).set("text", text).set("part", part).set("state", state);
     if (const MemberSight* member = full.sight.find(part)) add_remedy(full.sight, *member, fact);
@@ -64,12 +66,25 @@ void problem_facts(const deploy::FullSight& full, const std::string& reason, con
     std::erase_if(facts[doctor::kProblems], [](const Fact& problem) { return problem.is("text", "no leader"); });
 }
 
+void flow_facts(const Sight& sight, const Commands& commands, Facts& facts) {
+  using Kind = wire::FlowProblem::Kind;
+  for (const wire::FlowProblem& problem : sight.flow_problems) {
+    const char* kind = problem.kind == Kind::stalled ? "stalled" : problem.kind == Kind::commits ? "commits" : "sync";
+    facts[doctor::kFlow].push_back(commands.row(problem.member).set("text", problem.text).set("kind", kind));
+  }
+}
+
 // What members say of etcd they all say; members of `up`'s own have just been asked themselves.
 void warning_facts(const deploy::FullSight& full, const Commands& commands, Facts& facts) {
   std::set<std::string> etcd;
   const bool asked = full.machine && std::ranges::any_of(full.machine->etcd, [](const deploy::EtcdSight& member) {
                        return member.healthy && !member.client_url.empty();
                      });
+  for (const std::string& text : full.sight.warnings) {
+    const auto reported = [&](const MemberSight& member) { return text.starts_with(member.name + ": "); };
+    if (std::ranges::none_of(full.sight.members, reported))
+      facts[doctor::kWarnings].push_back(commands.row("").set("text", text));
+  }
   for (const MemberSight& member : full.sight.members) {
     if (!member.status || !member.status->pgdba) continue;
     for (const std::string& text : member.status->pgdba->warnings) {
@@ -159,7 +174,7 @@ void cluster_facts(const Sight& sight, const std::string& config, const Commands
   fact.set("members", static_cast<double>(sight.members.size())).set("paused", sight.pause ? "t" : "f");
   fact.set("programs", differing(programs)).set("servers", differing(servers));
   if (sight.standby_cluster()) return facts[doctor::kCluster].push_back(std::move(fact));  // no commits, no backups
-  if (sight.leader_answers)
+  if (sight.leader_answers && sight.leader_sight()->flow() == nullptr && wire::has_sync_candidate(sight))
     fact.set("in_sync", static_cast<double>(std::ranges::count_if(sight.members, &MemberSight::in_sync)));
   if (auto read = wire::parse_dynamic_config(config)) {
     fact.set("mode", read->config.synchronous_mode == model::SyncMode::off ? "off" : "on");
@@ -196,6 +211,7 @@ doctor::Fact Commands::row(const std::string& part) const {
 void status_facts(const deploy::FullSight& full, const std::string& config, const std::string& reason,
                   const Commands& commands, Facts& facts) {
   problem_facts(full, reason, commands, facts);
+  flow_facts(full.sight, commands, facts);
   warning_facts(full, commands, facts);
   member_facts(full.sight, commands, facts);
   cluster_facts(full.sight, config, commands, facts);
@@ -277,21 +293,13 @@ void clock_facts(const std::vector<deploy::Door>& doors, const std::vector<Told>
   }
 }
 
-void answer_facts(const std::string& query, const deploy::Door& door, const net::Rows& rows, const Sight& sight,
-                  const Commands& commands, Facts& facts) {
+void answer_facts(const std::string& query, const deploy::Door& door, const net::Rows& rows, const Commands& commands,
+                  Facts& facts) {
   auto& table = facts[query];
   for (size_t row = 0; row < rows.size(); ++row) {
     Fact fact = commands.row(door.member);
     for (size_t column = 0; column < rows.columns().size(); ++column) {
       if (auto text = rows.text(row, column)) fact.set(rows.columns()[column], std::string(*text));
-    }
-    const std::string slot = fact.text("slot_name");
-    auto reader =
-        std::ranges::find(sight.members, slot, [](const MemberSight& member) { return model::slot_name(member.name); });
-    if (!slot.empty() && reader != sight.members.end()) {
-      // On other members it is a copy, which waits for nobody.
-      if (sight.leader != door.member) continue;
-      fact.set("reader", reader->name);
     }
     table.push_back(std::move(fact));
   }

@@ -41,7 +41,7 @@ void certificate_facts(const std::vector<deploy::CertificateExpiry>& certificate
 void clock_facts(const std::vector<deploy::Door>& doors, const std::vector<Told>& told, const Commands& commands,
                  doctor::Facts& facts);
 // One query's answer of one member.
-void answer_facts(const std::string& query, const deploy::Door& door, const net::Rows& rows, const Sight& sight,
-                  const Commands& commands, doctor::Facts& facts);
+void answer_facts(const std::string& query, const deploy::Door& door, const net::Rows& rows, const Commands& commands,
+                  doctor::Facts& facts);
 
 }  // namespace pgdba::ops

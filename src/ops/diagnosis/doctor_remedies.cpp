@@ -81,7 +81,13 @@ void add_remedy(const Sight& sight, const MemberSight& member, doctor::Fact& pro
   }
 }
 
-void setting_facts(const Sight& sight, const std::string& config, const Commands& commands, doctor::Facts& facts) {
+void ineffective_setting_facts(const Sight& sight, const std::string& config, const Commands& commands,
+                               doctor::Facts& facts) {
+  if (const auto reading = wire::parse_dynamic_config(config))
+    ineffective_facts(sight, config, reading->config, commands, facts);
+}
+
+void setting_facts(const std::string& config, doctor::Facts& facts) {
   const auto reading = wire::parse_dynamic_config(config);
   const model::DynamicConfig parsed = reading ? reading->config : model::DynamicConfig();
   const bool asynchronous = reading && parsed.synchronous_mode == model::SyncMode::off;
@@ -98,7 +104,6 @@ void setting_facts(const Sight& sight, const std::string& config, const Commands
       if (shared) row.member.clear();
     }
   }
-  if (reading) ineffective_facts(sight, config, parsed, commands, facts);
 }
 
 doctor::Fact unchecked_fact(const deploy::Door& door, const Told& told, bool has_password, const Commands& commands) {

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <map>
 #include <thread>
 
 #include "base/text.h"
@@ -12,9 +13,12 @@
 #include "ops/diagnosis/doctor_facts.h"
 #include "ops/diagnosis/doctor_remedies.h"
 #include "ops/diagnosis/external_writes.h"
+#include "ops/diagnosis/slot_facts.h"
 #include "ops/diagnosis/vacuum_scan.h"
 #include "ops/recover.h"
+#include "wire/access_settings.h"
 #include "wire/backup_plan.h"
+#include "wire/data_flow.h"
 
 namespace pgdba::ops {
 
@@ -59,8 +63,7 @@ void ask_members(Context& context, Examination& seen, const Commands& commands, 
   const auto told = ask_postgres(context.loop, seen.doors, questions, patience);
   for (size_t i = 0; i < told.size(); ++i) {
     for (size_t k = 0; k < questions[i].size(); ++k) {
-      if (told[i].answers[k])
-        answer_facts(questions[i][k], seen.doors[i], *told[i].answers[k], seen.full.sight, commands, seen.facts);
+      if (told[i].answers[k]) answer_facts(questions[i][k], seen.doors[i], *told[i].answers[k], commands, seen.facts);
     }
     const MemberSight* member = seen.full.sight.find(seen.doors[i].member);
     const bool told_already = !member || !member->status;  // by note_silence()
@@ -88,25 +91,44 @@ void dead_row_facts(net::Loop& loop, Examination& seen, const Commands& commands
   }
 }
 
-// Disks that this machine does not see.
-void ask_for_disks(Rest& rest, const Deployment& deployment, Examination& seen, const Commands& commands,
-                   Duration patience) {
-  std::vector<std::string> names, silent;
-  std::vector<client::Call> calls;
+// Returns the response of each member to GET /metrics, which has its disks, and reads the dynamic configuration.
+std::map<std::string, std::string> fetch_config_and_metrics(Rest& rest, Examination& seen, Duration timeout) {
+  std::map<std::string, std::string> metrics;
+  const std::string endpoint = client::best_endpoint(seen.full.sight);
+  if (endpoint.empty()) return metrics;
+  std::vector<std::string> names;
+  std::vector<client::Call> calls = {{.url = endpoint + "/config"}};
   for (const MemberSight& member : seen.full.sight.members) {
-    if (!member.status || std::ranges::count(seen.files.data_dirs, member.name, &deploy::LocalFiles::Entry::name) > 0)
-      continue;
+    if (!member.status || !member.status->pgdba) continue;
     names.push_back(member.name);
     calls.push_back({.url = member.endpoint + "/metrics"});
   }
-  if (calls.empty()) return;
-  const auto answers = rest.calls(calls, patience);
+  const auto answers = rest.calls(calls, timeout);
+  if (answers[0] && answers[0]->status == 200) seen.config = answers[0]->body;
   for (size_t i = 0; i < names.size(); ++i) {
-    doctor::Fact member = commands.row(names[i]);
-    member.set("look", deployment.hints(names[i]).disk_usage);
-    const auto disks = doctor::disks_in(answers[i] ? answers[i]->body : "", member);
-    if (disks.empty()) silent.push_back(names[i]);
-    std::ranges::copy(disks, std::back_inserter(seen.facts[doctor::kFarDisks]));
+    if (answers[i + 1] && answers[i + 1]->status == 200) metrics[names[i]] = answers[i + 1]->body;
+  }
+  return metrics;
+}
+
+// The disks that disk_facts() has not found: those of other machines, of tablespaces, and those the caller cannot read.
+void reported_disk_facts(const std::map<std::string, std::string>& metrics, const Deployment& deployment,
+                         const Commands& commands, Examination& seen) {
+  std::vector<std::string> silent;
+  for (const MemberSight& member : seen.full.sight.members) {
+    if (!member.status) continue;
+    const bool local = std::ranges::count(seen.files.data_dirs, member.name, &deploy::LocalFiles::Entry::name) > 0;
+    doctor::Fact row = commands.row(member.name);
+    const std::string look = deployment.hints(member.name).disk_usage;
+    row.set("look", look.empty() ? "df -h" : look);
+    const auto text = metrics.find(member.name);
+    const auto disks = doctor::disks_in(text == metrics.end() ? "" : text->second, row);
+    if (disks.empty() && !local) silent.push_back(member.name);
+    for (const doctor::Fact& disk : disks) {
+      const auto same = [&](const doctor::Fact& other) { return other.number("total") == disk.number("total"); };
+      if (!local || std::ranges::none_of(seen.facts[doctor::kDisks], same))
+        seen.facts[doctor::kFarDisks].push_back(disk);
+    }
   }
   if (!silent.empty())
     seen.unknown.push_back({"", fmt::format("disk usage of {} can only be checked locally", join(silent, ", "))});
@@ -140,46 +162,99 @@ void await_backup_figures(Rest& rest, const Deployment& deployment, Examination&
   }
 }
 
-}  // namespace
-
-Duration patience_for(std::optional<double> seconds) {
-  return seconds ? from_seconds(*seconds) : 2s;
+// Whether a request that reads etcd would return without waiting for its timeout.
+bool etcd_responds(const deploy::FullSight& full) {
+  if (full.quorum && full.quorum->unchecked.empty()) return full.quorum->failures_tolerated.has_value();
+  const MemberSight* leader = full.sight.leader_sight();
+  return leader != nullptr && leader->status && !leader->status->cluster_unlocked;
 }
 
-Examination examine(Context& context, Rest& rest, const Deployment& deployment, Duration patience) {
+// Only such a list can be inactive, so that `status` usually saves the request.
+bool has_unmarked_access_rules(const std::string& config) {
+  const wire::JsonValue json = wire::parse_json_value(config).value_or(wire::JsonValue());
+  return !json["postgresql"]["pg_hba"].is_null() && !json[wire::kAccessKey].boolean("pg_hba");
+}
+
+void add_findings_to_status(Examination& seen) {
+  Sight& sight = seen.full.sight;
+  const doctor::StatusFindings found = doctor::judge_for_status(seen.facts);
+  if (std::ranges::count(found.problems, "disk", &doctor::Finding::check) > 0) {
+    const auto repeats = [](const std::string& text) { return text.find(wire::kDiskIsFull) != std::string::npos; };
+    std::erase_if(sight.problems, repeats);
+    std::erase_if(seen.facts[doctor::kProblems], [&](const doctor::Fact& row) { return repeats(row.text("text")); });
+  }
+  const bool quorum_listed = std::ranges::any_of(
+      sight.problems, [](const std::string& text) { return text.starts_with("etcd has no quorum"); });
+  // A command can contain "|", which separates the performance data in the output of --check.
+  for (const doctor::Finding& finding : found.problems) {
+    if (finding.check != "quorum" || !quorum_listed) sight.problems.push_back(finding.text + "; see pgdba doctor");
+  }
+  for (const doctor::Finding& finding : found.warnings) sight.warnings.push_back(finding.text + "; see pgdba doctor");
+}
+
+// Everything that needs no SQL connection. `thorough` also waits for facts that are slow to get.
+Examination examine_without_sql(Context& context, Rest& rest, const Deployment& deployment, Duration timeout,
+                                bool thorough) {
   Examination seen;
   const WallTime asked_at = context.loop.wall_now();
-  seen.full = deployment.status(rest, patience);
+  seen.full = deployment.status(rest, timeout);
   const Sight& sight = seen.full.sight;
   seen.files = deployment.files();
-  if (const std::string endpoint = client::best_endpoint(sight); !endpoint.empty()) {
-    auto answer = rest.call({.url = endpoint + "/config"}, patience);
-    if (answer && answer->status == 200) seen.config = answer->body;
-  }
-  await_backup_figures(rest, deployment, seen, patience);
-  deployment.check_etcd(context, seen.full, patience);
+  // These members have just responded.
+  const auto metrics = fetch_config_and_metrics(rest, seen, std::max<Duration>(timeout, 2s));
+  if (thorough) await_backup_figures(rest, deployment, seen, timeout);
+  deployment.check_etcd(context, seen.full, timeout);
   if (seen.full.quorum && !seen.full.quorum->unchecked.empty())
     seen.unknown.push_back({"", seen.full.quorum->unchecked});
   for (size_t i = 0; i < sight.members.size(); ++i) seen.doors.push_back(deployment.member_connection(sight, i));
   close_doors(seen);
   const Commands commands(deployment, sight, seen.doors);
-  status_facts(seen.full, seen.config, why_nobody_leads(rest, deployment.target(), sight, patience), commands,
-               seen.facts);
+  const std::string reason = why_nobody_leads(rest, deployment.target(), sight, timeout);
+  status_facts(seen.full, seen.config, reason, commands, seen.facts);
   quorum_facts(seen.full, asked_at, commands, seen.facts);
   disk_facts(seen.files, commands, seen.facts);
-  certificate_facts(deployment.certificates(context), context.loop.wall_now(), commands, seen.facts);
+  if (thorough || etcd_responds(seen.full))
+    certificate_facts(deployment.certificates(context), context.loop.wall_now(), commands, seen.facts);
   if (const auto advice = deployment.check_etcd_access()) {
     doctor::Fact fact = commands.row("");
     fact.set("text", advice->text).set("remedy", advice->command).set("urgent", advice->urgent ? "t" : "f");
     seen.facts[doctor::kEtcdAccess].push_back(std::move(fact));
   }
   note_silence(seen);
-  ask_for_disks(rest, deployment, seen, commands, patience);
+  reported_disk_facts(metrics, deployment, commands, seen);
+  ineffective_setting_facts(sight, seen.config, commands, seen.facts);
+  const bool generated = !seen.files.passfile.empty();
+  if (thorough || (generated && etcd_responds(seen.full) && has_unmarked_access_rules(seen.config)))
+    access_facts(rest, sight, seen.config, commands.row(""), seen.facts);
+  if (!reason.empty()) seen.full.sight.problems.push_back(reason);
+  add_findings_to_status(seen);
+  for (const MemberSight& member : sight.members) {
+    if (member.status && member.status->pgdba && !metrics.contains(member.name))
+      seen.full.sight.warnings.push_back(
+          fmt::format("could not check the disks of {}: GET /metrics failed", member.name));
+  }
+  return seen;
+}
+
+}  // namespace
+
+Duration patience_for(std::optional<double> seconds) {
+  return seconds ? from_seconds(*seconds) : 2s;
+}
+
+deploy::FullSight checked_status(Context& context, Rest& rest, const Deployment& deployment, Duration timeout) {
+  return examine_without_sql(context, rest, deployment, timeout, false).full;
+}
+
+Examination examine(Context& context, Rest& rest, const Deployment& deployment, Duration patience) {
+  Examination seen = examine_without_sql(context, rest, deployment, patience, true);
+  const Sight& sight = seen.full.sight;
+  const Commands commands(deployment, sight, seen.doors);
   ask_members(context, seen, commands, !seen.files.passfile.empty(), std::max<Duration>(patience, kLeastForPostgres));
   external_write_facts(context.loop, deployment, commands, std::max<Duration>(patience, kLeastForPostgres), seen);
   dead_row_facts(context.loop, seen, commands, std::max<Duration>(patience, kLeastForPostgres));
-  setting_facts(sight, seen.config, commands, seen.facts);
-  access_facts(rest, sight, seen.config, commands.row(""), seen.facts);
+  setting_facts(seen.config, seen.facts);
+  explain_slots(sight, seen.config, seen.facts);
   return seen;
 }
 

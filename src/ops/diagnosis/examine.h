@@ -32,5 +32,7 @@ struct Examination {
 Duration patience_for(std::optional<double> seconds);
 // The caller acts as the cluster's user.
 Examination examine(Context& context, Rest& rest, const Deployment& deployment, Duration patience);
+// For `pgdba status`: the problems and warnings include the findings of all checks that need no SQL connection.
+deploy::FullSight checked_status(Context& context, Rest& rest, const Deployment& deployment, Duration timeout);
 
 }  // namespace pgdba::ops

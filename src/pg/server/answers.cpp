@@ -117,7 +117,7 @@ std::string observation_query(int major, const Settings& settings) {
       " (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint AS started_us,"
       " w.pid IS NOT NULL OR a.receivers > 0 AS has_walreceiver, w.pid AS receiver_pid,"
       " w.status, w.received_tli, w.sender_host, w.sender_port, w.latest_end_lsn, w.written_lsn,"
-      " a.startup_wait, a.receiver_wait, a.sessions, a.transactions,"
+      " a.startup_wait, a.receiver_wait, a.sessions, a.transactions, a.await_standby, a.await_wal_write,"
       " (SELECT string_agg(concat_ws(chr(31), pid, coalesce(application_name, ''), coalesce(host(client_addr), ''), "
       "coalesce(state, ''), coalesce(sync_state, ''),"
       "   coalesce(sent_lsn, '0/0'), coalesce(write_lsn, '0/0'), coalesce(flush_lsn, '0/0'), coalesce(replay_lsn, "
@@ -146,10 +146,14 @@ std::string observation_query(int major, const Settings& settings) {
       " CROSS JOIN (SELECT max(wait_event) FILTER (WHERE backend_type = 'startup') AS startup_wait,"
       "   count(*) FILTER (WHERE backend_type = 'walreceiver') AS receivers,"
       "   max(wait_event) FILTER (WHERE backend_type = 'walreceiver') AS receiver_wait,"
+      "   string_agg(concat_ws('/', pid, backend_xid, extract(epoch FROM xact_start)), ',')"
+      "     FILTER (WHERE wait_event = 'SyncRep' AND ours IS NOT TRUE) AS await_standby,"
+      "   bool_or(backend_type = 'client backend' AND lower(wait_event) IN ('walwrite', 'walsync')) AS await_wal_write,"
       "   count(*) FILTER (WHERE backend_type = 'client backend' AND NOT ours) AS sessions,"
       "   count(*) FILTER (WHERE backend_type = 'client backend' AND NOT ours AND xact_start IS NOT NULL) AS "
       "transactions"
-      "   FROM (SELECT backend_type, wait_event, xact_start, application_name LIKE 'pgdba%' AND usename = current_user "
+      "   FROM (SELECT pid, backend_xid, backend_type, wait_event, xact_start,"
+      "   application_name LIKE 'pgdba%' AND usename = current_user "
       "AS ours FROM pg_stat_activity) b) a",
       has_pause_state ? "pg_get_wal_replay_pause_state() <> 'not paused'" : "pg_is_wal_replay_paused()",
       net::quote_literal(settings.pooler.user), net::quote_literal(kLookupBody), net::quote_literal(kLookupSearchPath), slots_query(major),
@@ -196,6 +200,8 @@ std::optional<RawAnswers> read_answers(const net::Rows& rows, BootTime asked_at,
   answers.weak_commit_settings = static_cast<int>(rows.integer(0, "weak").value_or(0));
   answers.client_sessions = static_cast<int>(rows.integer(0, "sessions").value_or(0));
   answers.client_transactions = static_cast<int>(rows.integer(0, "transactions").value_or(0));
+  answers.commits_awaiting_standby = split(text_of(rows, "await_standby"), ',');
+  answers.sessions_await_wal_write = rows.boolean(0, "await_wal_write").value_or(false);
   answers.pooler_auth_present = rows.boolean(0, "pooler_auth").value_or(false);
   out.ha_config = text_of(rows, "ha_config");
   out.generation = text_of(rows, "generation");

@@ -115,6 +115,14 @@ const std::vector<Example> kExamples = {
      Urgency::now,
      {{"members", "3"}, {"in_sync", "1"}, {"mode", "on"}},
      "no synchronous standby"},
+    {"sync",
+     kFlow,
+     {{"kind", "sync"}, {"text", "no synchronous standby"}},
+     Urgency::now,
+     {{"kind", "stalled"}},
+     "logs"},
+    {"stalled", kFlow, {{"kind", "stalled"}, {"text", "b is stalled"}}, Urgency::now, {{"kind", "sync"}}, "logs b"},
+    {"commits", kFlow, {{"kind", "commits"}, {"text", "commits wait"}}, Urgency::now, {{"kind", "sync"}}, "logs b"},
     {"lag",
      kMembers,
      {{"lag_bytes", "1073741824"}, {"lag_seconds", "600"}},
@@ -193,10 +201,10 @@ const std::vector<Example> kExamples = {
      "4 WAL files are queued"},
     {"slot",
      nullptr,
-     {{"slot_name", "old"}, {"active", "f"}, {"wal_status", "extended"}, {"held", "2000000000"}},
+     {{"slot_name", "old"}, {"active", "f"}, {"wal_status", "extended"}, {"held", "2000000000"}, {"drop", "drop old"}},
      Urgency::soon,
      {{"slot_name", "old"}, {"active", "f"}, {"wal_status", "reserved"}},
-     "pg_drop_replication_slot('old')"},
+     "no longer needed\ndrop old"},
     {"slot",
      nullptr,
      {{"slot_name", "c"}, {"reader", "c"}, {"active", "f"}, {"wal_status", "extended"}, {"held", "2000000000"}},
@@ -405,6 +413,29 @@ TEST(Judge, TellsTheMostUrgentFirstAndNothingTwice) {
   EXPECT_TRUE(something_is_wrong(found));
   EXPECT_FALSE(something_is_wrong({found.back()}));
   EXPECT_TRUE(judge({}).empty());
+}
+
+std::vector<std::string> checks_of(const std::vector<Finding>& findings) {
+  std::vector<std::string> names;
+  names.reserve(findings.size());
+  for (const Finding& finding : findings) names.push_back(finding.check);
+  return names;
+}
+
+TEST(Status, ShowsTheFindingsThatItDoesNotContainAlready) {
+  Facts facts;
+  facts[kCluster] = {
+      fact_of({{"members", "3"}, {"in_sync", "0"}, {"mode", "on"}, {"paused", "t"}, {"programs", "a 1, b 2"}})};
+  facts[kProblems] = {fact_of({{"text", "b is stopped"}, {"state", "stopped"}})};
+  facts[kFlow] = {fact_of({{"text", "b is stalled"}, {"kind", "stalled"}})};
+  facts[kWarnings] = {fact_of({{"text", "something"}})};
+  facts[kMembers] = {fact_of({{"waits_for", "port"}})};
+  facts[kBackups] = {fact_of({{"completed", "f"}, {"drilled", "f"}})};
+  facts[kDisks] = {fact_of({{"place", "/d"}, {"free", "3000000000"}, {"total", "50000000000"}})};
+  facts[kFarDisks] = {fact_of({{"place", "data"}, {"free", "0"}, {"total", "50000000000"}})};
+  const StatusFindings found = judge_for_status(facts);
+  EXPECT_EQ(checks_of(found.problems), (std::vector<std::string>{"sync", "disk"}));
+  EXPECT_EQ(checks_of(found.warnings), (std::vector<std::string>{"disk", "first backup"}));
 }
 
 TEST(Disks, AreThoseOfWhichBothNumbersAreTold) {

@@ -210,6 +210,26 @@ TEST(Slots, of_others_are_left_alone) {
       << Slots::warnings(a.in())[0];
 }
 
+// After a bulk load, `status` advised dropping the member slots on the replicas.
+TEST(Slots, that_pgdba_manages_are_never_recommended_for_dropping) {
+  Server a;
+  a.config.slots["backup"] = {};
+  a.step();
+  a.slot("gone").made = true;
+  a.cluster.members["c"].value.replication_state = "streaming";
+  a.pg.flush_lsn = a.pg.replay_lsn = Lsn{3060 * kMb};
+  const std::string retains = " is inactive and retains 2.5 GB of WAL; ";
+  EXPECT_EQ(Slots::warnings(a.in()),
+            (std::vector<std::string>{"replication slot b" + retains + "member b needs that WAL and is not streaming",
+                                      "replication slot backup" + retains +
+                                          "if it is no longer needed, run: pgdba cluster config set slots.backup=null",
+                                      "replication slot gone" + retains +
+                                          "it belongs to an absent member, and is dropped after member_slots_ttl"}));
+  a.standby();
+  a.slot("synced").synced = true;
+  EXPECT_EQ(Slots::warnings(a.in()), std::vector<std::string>{});
+}
+
 TEST(Slots, that_are_declared_are_made_kept_and_dropped_with_their_declaration) {
   Server a;
   a.config.slots["backup"] = {};

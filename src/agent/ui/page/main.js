@@ -50,9 +50,9 @@ function drawMembers() {
   picture.members.forEach((member, index) => {
     const [, role, mood, follows, lag, timeline] = rows.children[index].children;
     role.textContent = roleText(member);
-    mood.textContent = member.pending_restart ? `${member.state}, ${say('pending')}` : member.state;
+    mood.textContent = [member.state, member.stalled && say('stalled'), member.pending_restart && say('pending')].filter(Boolean).join(', ');
     if (member.situation && !['leads', 'follows', 'paused'].includes(member.situation)) mood.textContent += ` (${member.situation.replaceAll('_', ' ')})`;
-    mood.className = member.answers ? '' : 'bad';
+    mood.className = member.answers && !member.stalled ? '' : 'bad';
     follows.textContent = member.follows ?? '';
     lag.textContent = lagText(member);
     timeline.textContent = member.timeline ?? '';

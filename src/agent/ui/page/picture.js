@@ -81,9 +81,10 @@ export function drawPicture(picture = last) {
     const letters = Math.floor((at.size - 20) / 9);
     name.textContent = member.name.length > letters ? `${member.name.slice(0, letters - 1)}…` : member.name;
     role.textContent = roleText(member);
-    state.textContent = leads || member.lag_bytes == null ? member.state : `${member.state}, ${bytes(member.lag_bytes)}`;
+    const word = member.stalled ? say('stalled') : member.state;
+    state.textContent = leads || member.lag_bytes == null ? word : `${word}, ${bytes(member.lag_bytes)}`;
     if (member.follows && found.has(member.follows)) {
-      lines.append(make('path', { d: line(found.get(member.follows), at, narrow), class: `stream${member.lag_bytes > 2 ** 24 ? ' late' : ''}` }));
+      lines.append(make('path', { d: line(found.get(member.follows), at, narrow), class: `stream${member.stalled || member.lag_bytes > 2 ** 24 ? ' late' : ''}` }));
     }
   }
   for (const [name, group] of boxes) {

@@ -1,0 +1,102 @@
+#include "wire/flow_problems.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cstdint>
+#include <string>
+
+#include "base/human.h"
+#include "model/tags.h"
+#include "wire/data_flow.h"
+
+namespace pgdba::wire {
+
+namespace {
+
+double seconds_of_ms(int64_t ms) {
+  return static_cast<double>(ms) / 1000;
+}
+
+struct Stall {
+  bool measured = false;
+  int64_t ms = 0;
+  std::string source;
+};
+
+// The source sees a stall sooner, and also that of a member that reports nothing. It can keep the connection of a
+// member that has moved to another source, so it counts only if the member does not name a different one.
+Stall stall_of(const Sight& sight, const MemberSight& member) {
+  const DataFlow* own = member.flow();
+  Stall out;
+  for (const MemberSight& reporter : sight.members) {
+    const DataFlow* flow = reporter.flow();
+    if (flow == nullptr) continue;
+    const bool itself = reporter.name == member.name;
+    const bool connected =
+        std::ranges::count(reporter.status->replication, member.name, &WalSender::application_name) > 0;
+    if (!itself && (!connected || (own != nullptr && own->source != reporter.name))) continue;
+    out.measured = true;
+    const auto found = flow->stalled_ms.find(member.name);
+    if (found == flow->stalled_ms.end() || found->second <= out.ms) continue;
+    out.ms = found->second;
+    out.source = itself ? flow->source : reporter.name;
+  }
+  return out;
+}
+
+void add_commit_problems(const MemberSight& primary, const DataFlow& flow, std::vector<FlowProblem>& out) {
+  const auto add = [&](int64_t ms, const char* awaited) {
+    if (ms < kCommitsHangAfter.count()) return;
+    out.push_back(
+        {FlowProblem::Kind::commits, primary.name,
+         fmt::format("commits on {} have waited {} for {}", primary.name, human_seconds(seconds_of_ms(ms)), awaited)});
+  };
+  add(flow.standby_wait_ms, "a synchronous standby");
+  add(flow.disk_wait_ms, "its disk");
+}
+
+}  // namespace
+
+void mark_stalled_members(Sight& sight) {
+  for (MemberSight& member : sight.members) {
+    const Stall stall = stall_of(sight, member);
+    if (!stall.measured) continue;
+    member.stalled_seconds = seconds_of_ms(stall.ms);
+    if (stall.ms > 0) member.lag_seconds = std::max(member.lag_seconds.value_or(0), seconds_of_ms(stall.ms));
+  }
+}
+
+bool has_sync_candidate(const Sight& sight) {
+  return std::ranges::any_of(sight.members, [&](const MemberSight& member) {
+    if (sight.leader == member.name || !model::may_be_synchronous(member.tags)) return false;
+    const MemberSight* relay = sight.find(model::replicates_from(member.tags));
+    return relay == nullptr || relay->name == sight.leader || relay->name == member.name || !relay->replicates();
+  });
+}
+
+std::vector<FlowProblem> find_flow_problems(const Sight& sight) {
+  std::vector<FlowProblem> out;
+  if (const MemberSight* leader = sight.leader_sight(); leader != nullptr && leader->flow() != nullptr) {
+    const DataFlow& flow = *leader->flow();
+    add_commit_problems(*leader, flow, out);
+    if (flow.no_sync_standby_ms >= kSyncStandbyDue.count() && has_sync_candidate(sight)) {
+      out.push_back({FlowProblem::Kind::sync, "",
+                     flow.commits_alone
+                         ? "no synchronous standby: acknowledged writes are currently stored on one disk only"
+                         : "no synchronous standby: commits cannot be acknowledged"});
+    }
+  }
+  for (const MemberSight& member : sight.members) {
+    // Any other state is a problem already.
+    if (!member.stalled() || member.state != "streaming") continue;
+    const Stall stall = stall_of(sight, member);
+    out.push_back({FlowProblem::Kind::stalled, member.name,
+                   fmt::format("{} is stalled: it has flushed no WAL for {} although {} is ahead; check its disk, and "
+                               "the network and MTU between them",
+                               member.name, human_seconds(seconds_of_ms(stall.ms)), stall.source)});
+  }
+  return out;
+}
+
+}  // namespace pgdba::wire

@@ -1,0 +1,18 @@
+// The problems that follow from the members' reports in data_flow.h.
+#pragma once
+
+#include <vector>
+
+#include "wire/sight.h"
+
+namespace pgdba::wire {
+
+// Sets `stalled_seconds` of each member, and raises the `lag_seconds` of a stalled one to it.
+void mark_stalled_members(Sight& sight);
+
+// Whether the tags allow any member to be a synchronous standby, whatever its current state.
+bool has_sync_candidate(const Sight& sight);
+
+std::vector<FlowProblem> find_flow_problems(const Sight& sight);
+
+}  // namespace pgdba::wire
