@@ -96,6 +96,9 @@ Result<std::string> settings_text(const Repository& repository) {
                                  {"start-fast", "y"},
                                  {"process-max", "2"},
                                  {"io-timeout", "10"},  // a standby that is behind waits for the answer
+                                 {"tcp-keep-alive-idle", "10"},
+                                 {"tcp-keep-alive-interval", "5"},
+                                 {"tcp-keep-alive-count", "4"},
                                  {"lock-path", repository.work + "/lock"},
                                  {"log-path", repository.work + "/log"},
                                  {"spool-path", repository.work + "/spool"},

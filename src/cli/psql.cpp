@@ -1,5 +1,6 @@
 // `pgdba psql [--replica]`: becomes psql, connected to the leader or to a standby, with the password from the passfile.
 #include <fmt/format.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -9,6 +10,7 @@
 #include <cstring>
 
 #include "cli/commands.h"
+#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -41,6 +43,21 @@ bool order_standby_hosts(CommandContext& context, const Deployment& deployment, 
   return true;
 }
 
+// libpq has no environment variables for keepalives. A service provides defaults that the user's arguments override; its
+// file includes the user's own services. There is no tcp_user_timeout, which would abort a COPY that waits for a lock.
+void enable_keepalives() {
+  const char* configured = std::getenv("PGSERVICEFILE");
+  const char* home = std::getenv("HOME");
+  const std::string own = configured != nullptr ? configured : fmt::format("{}/.pg_service.conf", home != nullptr ? home : "");
+  const std::string text = "[pgdba_psql]\nkeepalives_idle=10\nkeepalives_interval=5\nkeepalives_count=4\n" + os::read_file(own).value_or("");
+  os::Fd file(::memfd_create("pg_service.conf", 0));
+  const std::string path = fmt::format("/proc/{}/fd/{}", ::getpid(), file.get());
+  if (!file || ::write(file.get(), text.data(), text.size()) != std::ssize(text) || os::read_file(path).value_or("") != text) return;
+  file.release();  // psql inherits it
+  ::setenv("PGSERVICEFILE", path.c_str(), 1);
+  ::setenv("PGSERVICE", "pgdba_psql", 1);
+}
+
 }  // namespace
 
 Done psql(CommandContext& context, const PsqlOptions& options) {
@@ -62,6 +79,7 @@ Done psql(CommandContext& context, const PsqlOptions& options) {
   ::unsetenv("PGPASSWORD");
   ::unsetenv("PGHOSTADDR");
   ::unsetenv("PGSERVICE");
+  enable_keepalives();
   std::vector<std::string> arguments = {program};
   arguments.insert(arguments.end(), options.arguments.begin(), options.arguments.end());
   std::vector<char*> argv;

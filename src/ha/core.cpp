@@ -140,7 +140,12 @@ Decision Core::Impl::step(const View& view) {
   }
   if (auto body = lease.next(now, b)) lease.sent(emit(*body, "lease"), *body);
   if (now < retry.local_at) wake(retry.local_at);
-  if (fence()) {
+  // An idle lane is not required, because a write to a hung disk never completes.
+  const bool exited = stopped() && (pg().all_dead || !rules.g1_all_dead) && !under_way<StartPg>() && pg().measured_at >= given.local_done_at;
+  if (view.cluster) orders.shutdown_deadline.update(view, exited);
+  if (view.cluster && !exiting && orders.shutdown_deadline.overdue(now)) {
+    finish_overdue_shutdown();
+  } else if (fence()) {
     d.situation = Situation::demotes;
   } else if (keep_in_order()) {
     act_on_situation();
@@ -388,7 +393,8 @@ void Core::Impl::requests() {
       case Request::Kind::shutdown:
         if (!orders.shutdown) {
           orders.shutdown = Orders::Shutdown{r.force, now};
-          if (under_way<CreateUsers>()) emit(CancelJob{}, "the agent is shutting down");  // post_bootstrap takes whatever time it takes
+          // A rewind can be running the server for its recovery, and post_bootstrap has no time limit.
+          if (under_way<CreateUsers>() || under_way<Rewind>()) emit(CancelJob{}, "the agent is shutting down");
         }
         orders.shutdown->force = orders.shutdown->force || r.force;
         break;
@@ -414,7 +420,12 @@ void Core::Impl::requests() {
         } else if (orders.reinitialize && !r.force) {
           emit(Answer{r.id, false, "reinitialize already in progress"}, "another request is in progress");
         } else {
-          if (r.force) cancel_replacement();
+          if (r.force) {
+            cancel_replacement();
+          } else if (under_way<Rewind>()) {  // a clone in progress serves the request instead
+            orders.canceled_copy = true;
+            emit(CancelJob{}, "a reinitialize was requested");
+          }
           orders.reinitialize = r.id;
           orders.from_leader = r.kind == Request::Kind::reinitialize_from_leader;
           orders.for_standby_leader = owner() || leader_name() == self.name;

@@ -22,8 +22,9 @@ enum class WatchdogState {
 
 struct HookStatus {
   bool has_pre_promote = false;
-  uint64_t finished_run = 0;  // of pre_promote
-  std::string run_error;      // empty: that run succeeded
+  Duration before_stop_timeout{};  // zero without that script
+  uint64_t finished_run = 0;       // of pre_promote
+  std::string run_error;           // empty: that run succeeded
   WatchdogState watchdog = WatchdogState::unused;
   std::optional<BootTime> stop_by;  // a primary that is stopped later risks a reset of the host
 };

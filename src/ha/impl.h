@@ -557,6 +557,7 @@ struct Core::Impl {
   bool standby_catches_up();
   void clear_failover_key(const std::string& why);
   void shut_down();
+  void finish_overdue_shutdown();
 
   // ---- standby.cpp ------------------------------------------------------------------------------------------------
   void no_leader();
@@ -601,6 +602,7 @@ struct Core::Impl {
   bool discard_timelines(std::vector<uint32_t> unused, uint32_t wanted, Duration restart_after);
 
   // ---- rejoin.cpp -------------------------------------------------------------------------------------------------
+  void stop_stranded_copy();
   // Whether our WAL is an ancestor of the leader's, and what mends it if not.
   enum class Divergence { unknown, none, rewind, clone };
   Divergence find_divergence(std::string& why);

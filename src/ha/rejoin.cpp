@@ -95,6 +95,20 @@ const UpstreamHistory* Core::Impl::leader_history() const {
   return (up->term == 0 || up->term == term) && up->asked_at >= leader_seen_first(term) ? &*up : nullptr;
 }
 
+// A rewound server does not finish starting without WAL from its source. After a change of leader it is stopped, so
+// that it can be compared with the new leader's history. A change of relay is no reason: it would interrupt a long
+// recovery.
+void Core::Impl::stop_stranded_copy() {
+  if (pg().process != PgProcess::starting || !pg().fresh_copy || !local_ready()) return;
+  const model::Role role = c().members.at(leader_name()).value.role;
+  if (role != model::Role::primary && role != model::Role::standby_leader) return;
+  const BootTime term_since = leader_seen_first(current_term());
+  const bool direct = self.tags.replicatefrom.empty() && !follows_archive();
+  const bool outdated = server.started_since < term_since || (direct && pg().on_disk.upstream_member != leader_name());
+  if (outdated && now >= std::max(server.started_since, term_since) + waits::kNextWal)
+    emit(StopPg{StopPg::Mode::fast, b.fast_stop}, "the leader changed before this copy became consistent");
+}
+
 Core::Impl::Divergence Core::Impl::find_divergence(std::string& why) {
   const std::string leader = leader_name();
   const model::Term term = current_term();

@@ -115,6 +115,7 @@ void Core::Impl::follow() {
   select_relay();
   warn_of_archive();
   await_remote_copy();
+  stop_stranded_copy();
   if (!local_ready() || pg().process == PgProcess::starting || pg().process == PgProcess::stopping) {
     observe(50ms);
     return;

@@ -375,7 +375,7 @@ void Core::Impl::pass_lock() {
   observe(10ms);
   // It ended with a PANIC: nobody may take over by a position that this disk tells (H4).
   if (stopped() && wal_may_be_incomplete()) {
-    if (dcs_ready() && abort_switchover("PostgreSQL exited with a WAL-related PANIC")) release_lock("PostgreSQL exited with a WAL-related PANIC");
+    if (dcs_ready() && pg().all_dead && abort_switchover("PostgreSQL exited with a WAL-related PANIC")) release_lock("PostgreSQL exited with a WAL-related PANIC");
     return;
   }
   // While it is only ending (7.4) nobody can write there any more, and whoever takes the lock has the shutdown record.
@@ -383,7 +383,10 @@ void Core::Impl::pass_lock() {
   if (ending) writability.may_write = false;  // the guardian need not end it at the deadline
   if (!dcs_ready() || (!ending && (!pg().all_dead || !local_ready()))) return;
   if (!pg().wal_end) {
-    measure("end of the shutdown record");
+    // Without that position no member can be offered the lock, and an exiting agent cannot wait for a repair.
+    const std::string why = "the agent is shutting down and could not read local WAL";
+    if (!orders.shutdown || retry.measure_at <= orders.shutdown->since) return measure("end of the shutdown record");
+    if (abort_switchover(why)) release_lock(why);
     return;
   }
   bool have = c().switchover && c().switchover->value.from == self.name && c().switchover->value.term == newest_term;
@@ -427,6 +430,28 @@ void Core::Impl::pass_lock() {
   start_as_primary("the switchover was aborted");
 }
 
+// Replaces the fence and every duty, because it stops PostgreSQL in any case.
+void Core::Impl::finish_overdue_shutdown() {
+  const bool exited = orders.shutdown_deadline.server_exited();
+  d.situation = Situation::shuts_down;
+  d.state = "the shutdown did not complete in time";
+  observe(20ms);
+  wake(now + 100ms);
+  switch (orders.shutdown_deadline.next_step(now, lease.owns_lock())) {
+    case ShutdownDeadline::Step::stop_server:
+      if (pg().measured_at >= given.local_done_at) stop_now(d.state);
+      break;
+    case ShutdownDeadline::Step::release_lock:
+      if (lane_idle(Lane::dcs) && c().as_of < given.read_after) emit(ReadCluster{}, "an etcd write failed or received no response");
+      if (!owner() || abort_switchover(d.state)) release_lock(d.state);
+      break;
+    case ShutdownDeadline::Step::exit:
+      emit(Exit{exited ? 0 : 1}, d.state + (exited ? "; PostgreSQL has stopped" : ", and PostgreSQL processes may remain"));
+      exiting = true;
+      break;
+  }
+}
+
 // A stopping agent hands over at once if it leads; a standby leaves the sync set first.
 void Core::Impl::shut_down() {
   auto leave = [&](const std::string& why) {
@@ -447,7 +472,7 @@ void Core::Impl::shut_down() {
   if (owner() && !in_standby_term()) {
     if (stopped() || (tenure.led && tenure.planned_stop && pg().wal_end)) {
       if (!tenure.led) {
-        release_lock("the agent is shutting down");
+        if (pg().all_dead) release_lock("the agent is shutting down");
         return;
       }
       tenure.planned_stop = true;
@@ -481,7 +506,7 @@ void Core::Impl::shut_down() {
   }
   bool listed = sync_active() && c().sync->value.standbys.contains(self.name) && c().leader;
   // Patroni reads the member keys once per cycle.
-  const Duration dropped_within = runs_patroni(leader_name()) ? 2 * config().timings.loop_wait : waits::kDroppedFromSync;
+  const Duration dropped_within = runs_patroni(leader_name()) ? std::min<Duration>(2 * config().timings.loop_wait, 30s) : waits::kDroppedFromSync;
   if (listed && !orders.shutdown->force && now < orders.shutdown->since + dropped_within) {
     d.state = "shutting down: leaving the sync set";
     return;

@@ -151,7 +151,8 @@ Outcome<void> reinit_one(ClusterAction& action, const MembersOptions& options, c
       },
       deadline);
   if (!after)
-    return give_up(Exit::timed_out, fmt::format("{} is not streaming yet: either cloning is still in progress, or its log shows the cause", name),
+    return give_up(Exit::timed_out, fmt::format("{} is not streaming yet: either cloning is still in progress, or its log shows the cause; "
+                                                "--force restarts a replica method that hangs", name),
                    fmt::format("pgdba logs{} {}", action.target.flag(), name));
   action.context.progress.phase(fmt::format("{} was reinitialized and is {}", name, after->find(name)->state));
   return {};

@@ -89,6 +89,9 @@ std::string conninfo_for(const HostPort& at, const Login& login, const std::stri
   if (auto service = option(login, "krbsrvname", ""); !service.empty()) pairs.emplace_back("krbsrvname", service);
   pairs.emplace_back("gssencmode", option(login, "gssencmode", "disable"));
   pairs.emplace_back("channel_binding", option(login, "channel_binding", "prefer"));
+  // The system's defaults detect a dead server after two hours. These programs send almost nothing, so the user timeout
+  // cannot be caused by a full receive window. On the server's end it could: a slow local disk would break a copy.
+  pairs.insert(pairs.end(), {{"keepalives_idle", "10"}, {"keepalives_interval", "5"}, {"keepalives_count", "4"}, {"tcp_user_timeout", "30000"}});
   pairs.insert(pairs.end(), more.begin(), more.end());
   return format_conninfo(pairs);
 }

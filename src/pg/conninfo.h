@@ -26,7 +26,7 @@ Result<HostPort> parse_conn_url(std::string_view url);
 std::string format_conninfo(const std::vector<std::pair<std::string, std::string>>& pairs);
 
 // Everything but the password: host, port, user, passfile, the login's options (with sslmode, gssencmode and
-// channel_binding as Patroni defaults them), application_name, then `more`.
+// channel_binding as Patroni defaults them), application_name, TCP timeouts, then `more`.
 std::string conninfo_for(const HostPort& at, const Login& login, const std::string& passfile,
                          const std::string& application_name,
                          const std::vector<std::pair<std::string, std::string>>& more = {});

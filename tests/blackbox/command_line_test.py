@@ -235,3 +235,16 @@ def test_watch_goes_on_through_a_failure(cluster):
         watch.kill()
         watch.communicate()
     cluster.wait_healthy()
+
+
+@pytest.mark.parametrize("target, idle", [("postgres", 10), ("keepalives_idle=300", 300), ("service=own", 500)])
+def test_psql_has_keepalives_unless_the_user_sets_them(cluster, folder, target, idle):
+    """It waited for two hours for a server that had lost power."""
+    services = os.path.join(folder, "services")
+    with open(services, "w") as file:
+        file.write("[own]\nkeepalives_idle=500\n")
+    os.chmod(folder, 0o755)
+    port, *sockets = cluster.run("psql", "--name", cluster.name, "--", "-XAt", "-c", "select inet_client_port()", "-c", "\\! sleep 0.5; cat /proc/net/tcp",
+                                 target, environment={"PGSERVICEFILE": services}).out.splitlines()
+    (timer,) = {fields[5] for fields in map(str.split, sockets) if fields[1].endswith(f":{int(port):04X}") and fields[3] == "01"}
+    assert timer.startswith("02:") and idle - 60 < int(timer[3:], 16) / os.sysconf("SC_CLK_TCK") <= idle

@@ -21,6 +21,8 @@ ha::HookStatus Hooks::status(Duration ttl) {
   watchdog_.configure(settings_.watchdog, ttl);
   watchdog_.maintain(orders_.watchdog_deadline);
   status_.has_pre_promote = !settings_.postgresql.scripts.pre_promote.empty();
+  const bool has_before_stop = !settings_.postgresql.scripts.before_stop.empty();
+  status_.before_stop_timeout = has_before_stop ? Duration(settings_.postgresql.pg_ctl_timeout) : Duration{};
   status_.watchdog = watchdog_.state();
   status_.stop_by = watchdog_.stop_by();
   return status_;

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "base/time.h"
+#include "ha/shutdown_deadline.h"
 
 namespace pgdba::ha {
 
@@ -25,6 +26,7 @@ struct Orders {
     std::string state;  // why it is not carried out yet
   };
   std::optional<Shutdown> shutdown;  // of this agent
+  ShutdownDeadline shutdown_deadline;
   Restart restart;
   std::optional<uint64_t> reinitialize;
   bool from_leader = false;               // of that request

@@ -230,7 +230,8 @@ RenderedFiles render(const Settings& settings, const FileInputs& inputs, const P
       // By the database the standby copies the primary's failover slots (sync_replication_slots); streaming does not need it.
       std::vector<std::pair<std::string, std::string>> more;
       if (install.major() >= 17) more.emplace_back("dbname", settings.database);
-      if (!remote || !inputs.standby_cluster.primary_slot_name.empty()) more.emplace_back("options", kWalSenderOptions);
+      const bool uses_slot = !remote || !inputs.standby_cluster.primary_slot_name.empty();
+      if (uses_slot && !inputs.parameters.contains("tcp_user_timeout")) more.emplace_back("options", kWalSenderOptions);
       const std::string& remote_name = inputs.standby_cluster.application_name;
       conninfo = conninfo_for(*at, settings.replication, passfile, remote && !remote_name.empty() ? remote_name : settings.name, more);
       out.passfile = passfile_line(*at, settings.replication);

@@ -95,6 +95,7 @@ Result<ControlData> parse_controldata(std::string_view text) {
   out.file.checkpoint = lsn("Latest checkpoint location");
   out.redo = lsn("Latest checkpoint's REDO location");
   out.file.timeline = static_cast<uint32_t>(number("Latest checkpoint's TimeLineID"));
+  out.min_recovery = lsn("Minimum recovery ending location");
   out.min_recovery_timeline = static_cast<uint32_t>(number("Min recovery ending loc's timeline"));
   out.segment_size = static_cast<uint64_t>(number("Bytes per WAL segment"));
   out.file.checksums = number("Data page checksum version") > 0;

@@ -16,6 +16,7 @@ namespace pgdba::pg {
 struct ControlData {
   model::ControlFile file;
   Lsn redo;                            // of the latest checkpoint
+  Lsn min_recovery;                    // the data is inconsistent until WAL is replayed up to here
   uint32_t min_recovery_timeline = 0;  // 0: none
   uint64_t segment_size = 16 << 20;
   // With which its primary ran when it last said so in WAL, by the names of the settings ("max_connections" to "100").

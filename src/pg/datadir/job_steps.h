@@ -39,7 +39,7 @@ void show(Progress* progress, std::string step);
 Error with_output(std::string_view program, const net::ExitStatus& status, std::string_view output);
 std::string given(const std::vector<std::string>& options, std::string_view name);  // empty: the option is absent
 net::ProcessSpec job_process(const Layout& layout, std::vector<std::string> argv);
-Task<Result<void>> run_job(net::Loop& loop, net::ProcessSpec spec, BootTime deadline, std::string* output = nullptr);
+Task<Result<void>> run_job(net::Loop& loop, net::ProcessSpec spec, BootTime deadline);
 
 Result<void> may_be_wiped(const Layout& layout);
 Task<Result<void>> wipe_offloaded(Server& server, std::string why, BootTime deadline);

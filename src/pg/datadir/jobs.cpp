@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <charconv>
 #include <filesystem>
 
 #include "base/text.h"
@@ -20,6 +19,7 @@
 #include "pg/datadir/marks.h"
 #include "pg/datadir/method_command.h"
 #include "pg/datadir/source.h"
+#include "pg/datadir/transfer.h"
 #include "pg/wal/history.h"
 
 namespace pgdba::pg {
@@ -27,6 +27,8 @@ namespace pgdba::pg {
 namespace jobs {
 
 namespace fs = std::filesystem;
+
+constexpr Duration kSourceTimeout = 30s;  // for a login or a simple query
 
 void show(Progress* progress, std::string step) {
   if (progress != nullptr) progress->step = std::move(step);
@@ -105,13 +107,12 @@ net::ProcessSpec job_process(const Layout& layout, std::vector<std::string> argv
 }
 
 // Runs it to its end; its last lines become the error.
-Task<Result<void>> run_job(net::Loop& loop, net::ProcessSpec spec, BootTime deadline, std::string* output) {
+Task<Result<void>> run_job(net::Loop& loop, net::ProcessSpec spec, BootTime deadline) {
   std::string program = spec.argv[0];
   auto ran = co_await net::run_process(loop, std::move(spec), deadline);
   if (!ran) co_return tl::unexpected(ran.error());
   if (!ran->status.success())
     co_return tl::unexpected(with_output(program.substr(program.rfind('/') + 1), ran->status, ran->output));
-  if (output != nullptr) *output = std::move(ran->output);
   co_return Result<void>{};
 }
 
@@ -133,19 +134,6 @@ Task<Result<void>> make_durable(Server& server, std::shared_ptr<os::FileSystem> 
   }
   std::function<Result<void>()> work = [file_system] { return file_system->sync(); };
   co_return co_await net::with_deadline(server.loop(), server.loop().offload(work), deadline);
-}
-
-// "  12345/678901 kB (1%), 0/1 tablespace", the last of many separated by carriage returns.
-void read_progress(std::string_view output, Progress* progress) {
-  if (progress == nullptr) return;
-  auto at = output.rfind(" kB (");
-  if (at == std::string_view::npos) return;
-  output = output.substr(0, at);
-  output = trim(output.substr(output.find_last_of("\r\n") + 1));
-  auto slash = output.find('/');
-  if (slash == std::string_view::npos) return;
-  progress->done_kib = parse_int(output.substr(0, slash)).value_or(0);
-  progress->total_kib = parse_int(output.substr(slash + 1)).value_or(0);
 }
 
 // The end of every job: nothing of the source's configuration counts here, and nothing can stream in or be written.
@@ -230,10 +218,10 @@ Task<Result<void>> source_checkpoint(Server& server, HostPort source, uint32_t t
                                      BootTime deadline) {
   if (server.install().major() >= 16) co_return Result<void>{};
   net::PgConnection db(server.loop());
-  auto open = co_await db.connect(source_target(server, source), deadline);
+  auto open = co_await db.connect(source_target(server, source), std::min(deadline, server.loop().after(kSourceTimeout)));
   if (!open) co_return tl::unexpected(std::move(open.error()).context("the source of the rewind"));
   for (;;) {
-    auto rows = co_await db.query("SELECT timeline_id FROM pg_control_checkpoint()", {}, deadline);
+    auto rows = co_await db.query("SELECT timeline_id FROM pg_control_checkpoint()", {}, std::min(deadline, server.loop().after(kSourceTimeout)));
     if (!rows) co_return tl::unexpected(std::move(rows.error()).context("the source of the rewind"));
     if (rows->integer(0, "timeline_id").value_or(0) >= timeline) co_return Result<void>{};
     if (server.loop().now() >= deadline)
@@ -244,7 +232,11 @@ Task<Result<void>> source_checkpoint(Server& server, HostPort source, uint32_t t
 }
 
 // A crashed standby: up as a frozen standby that serves nobody, and down again. Writes no WAL.
-Task<Result<void>> recover_standby(Server& server, BootTime deadline) {
+Task<Result<void>> recover_standby(Server& server, Lsn min_recovery, BootTime deadline) {
+  // After an earlier rewind, the WAL up to that point may never have arrived. The server would wait for it indefinitely.
+  if (auto end = co_await server.find_end_of_wal(deadline); end && end->lsn < min_recovery) {
+    co_return fail(Errc::invalid, fmt::format("the data is consistent only at {}, but local WAL ends at {}", format_lsn(min_recovery), format_lsn(end->lsn)));
+  }
   if (auto started = co_await server.start(false, deadline); !started) co_return started;
   auto accepts = co_await server.wait_accepting(deadline);
   auto stopped = co_await server.stop(Server::StopMode::fast, 10s, deadline);
@@ -257,28 +249,26 @@ Task<Result<void>> run_basebackup(Server& server, HostPort source, std::vector<s
   const Settings& settings = server.settings();
   SecretFile passfile(settings, "clone.pass");
   if (auto written = passfile.write(passfile_line(source, settings.replication)); !written) co_return written;
+  std::string session = unlimited_session_options(server.install().major());
+  // pgdba's default suits a standby. Here it would abort the whole copy when the local disk stalls for 20 s.
+  if (!server.inputs().parameters.contains("wal_sender_timeout")) session += " -c wal_sender_timeout=5min";
   // The name must not be the member's: a base backup acknowledges what it has streamed (W9).
   std::string dsn = conninfo_for(source, settings.replication, passfile.path(), "pgdba_clone_" + settings.name,
-                                 {{"options", unlimited_session_options(server.install().major())}});
+                                 {{"options", session}});
   std::vector<std::string> argv{server.install().program("pg_basebackup"), "--pgdata=" + settings.layout.data_dir, "--dbname=" + dsn,
                                 "--wal-method=stream", "--no-password", "--no-sync", "--progress"};
   if (given(options, "--checkpoint").empty() && given(options, "-c").empty()) argv.push_back("--checkpoint=fast");
   argv.insert(argv.end(), options.begin(), options.end());
-  net::ProcessSpec spec = job_process(settings.layout, std::move(argv));
+  Transfer copy;
+  copy.program = Transfer::Program::basebackup;
+  copy.process = job_process(settings.layout, std::move(argv));
   // It gives pg_tblspc the source's mode before it makes the links in it, which fails where nobody may create tablespaces.
-  spec.keeps_modes = has_tablespaces;
-  auto child = net::Process::start(server.loop(), std::move(spec));
-  if (!child) co_return tl::unexpected(child.error());
-  for (;;) {
-    auto ended = co_await (*child)->wait(std::min(deadline, server.loop().after(300ms)));
-    read_progress((*child)->output(), progress);
-    if (ended) {
-      if (!ended->success()) co_return tl::unexpected(with_output("pg_basebackup", *ended, (*child)->output()));
-      co_return Result<void>{};
-    }
-    if (ended.error().code != Errc::timeout || server.loop().now() >= deadline)
-      co_return tl::unexpected(std::move(ended.error()).context("pg_basebackup"));
-  }
+  copy.process.keeps_modes = has_tablespaces;
+  copy.source = source_target(server, source);
+  copy.progress = progress;
+  auto copied = co_await run_transfer(server.loop(), std::move(copy), deadline);
+  if (!copied) co_return tl::unexpected(std::move(copied.error()));
+  co_return Result<void>{};
 }
 
 // pg_rewind reads restore_command from the data directory's files. The next apply() or start() removes the line again.
@@ -289,18 +279,16 @@ Result<void> offer_restore_command(const Layout& layout, const std::string& comm
 }
 
 // First without writing: what cannot be done (WAL is missing, the source does not answer) leaves the data as it is.
-Task<Result<void>> rehearse_rewind(Server& server, const std::vector<std::string>& argv, const UpstreamAnswer& answer, BootTime deadline) {
-  const Layout& layout = server.settings().layout;
-  std::vector<std::string> rehearsal = argv;
-  rehearsal.push_back("--dry-run");
-  std::string said;
-  if (auto ran = co_await run_job(server.loop(), job_process(layout, std::move(rehearsal)), deadline, &said); !ran) {
+Task<Result<void>> rehearse_rewind(Server& server, Transfer rehearsal, const UpstreamAnswer& answer, BootTime deadline) {
+  rehearsal.process.argv.push_back("--dry-run");
+  auto ran = co_await run_transfer(server.loop(), std::move(rehearsal), deadline);
+  if (!ran) {
     bool unreachable = ran.error().text.find("connection to server") != std::string::npos ||
                        ran.error().text.find("could not connect") != std::string::npos;
     if (unreachable) co_return fail(Errc::unavailable, ran.error().text);
-    co_return ran;
+    co_return tl::unexpected(std::move(ran.error()));
   }
-  if (said.find("no rewind required") != std::string::npos) {
+  if (ran->find("no rewind required") != std::string::npos) {
     // It compares timeline numbers; whether our WAL leaves the source's history we can tell ourselves (R3).
     auto end = co_await server.find_end_of_wal(deadline);
     if (!end) co_return tl::unexpected(end.error());
@@ -398,7 +386,7 @@ Task<Result<void>> rewind(Server& server, std::string conn_url, Progress* progre
   const model::ControlState state = control->file.state;
   if (state == model::ControlState::in_archive_recovery) {
     show(progress, "recovery");
-    if (auto recovered = co_await recover_standby(server, deadline); !recovered)
+    if (auto recovered = co_await recover_standby(server, control->min_recovery, deadline); !recovered)
       co_return tl::unexpected(std::move(recovered.error()).context("recovery before pg_rewind"));
   } else if (state != model::ControlState::shut_down && state != model::ControlState::shut_down_in_recovery) {
     show(progress, "crash recovery");
@@ -420,8 +408,11 @@ Task<Result<void>> rewind(Server& server, std::string conn_url, Progress* progre
     if (auto offered = co_await server.on_files(offer); !offered) co_return offered;
     argv.push_back("--restore-target-wal");
   }
+  Transfer transfer;
+  transfer.process = job_process(layout, std::move(argv));
+  transfer.source = source_target(server, *source);
   show(progress, "pg_rewind --dry-run");
-  if (auto possible = co_await rehearse_rewind(server, argv, *answer, deadline); !possible) co_return possible;
+  if (auto possible = co_await rehearse_rewind(server, transfer, *answer, deadline); !possible) co_return possible;
   auto own = std::make_shared<std::vector<std::string>>();
   std::function<Result<void>()> mark = [layout, own, why = fmt::format("a rewind to {}:{} was interrupted", source->host, source->port)]() -> Result<void> {
     auto folders = own_elsewhere(layout);
@@ -431,7 +422,7 @@ Task<Result<void>> rewind(Server& server, std::string conn_url, Progress* progre
   };
   if (auto marked = co_await server.on_files(mark); !marked) co_return marked;
   show(progress, "pg_rewind");
-  if (auto ran = co_await run_job(server.loop(), job_process(layout, std::move(argv)), deadline); !ran) co_return ran;
+  if (auto ran = co_await run_transfer(server.loop(), transfer, deadline); !ran) co_return tl::unexpected(ran.error());
   std::function<Result<void>()> sign = [layout, own] { return sign_elsewhere(layout, *own); };
   if (auto done = co_await server.on_files(sign); !done) co_return done;
   show(progress, "configuring");

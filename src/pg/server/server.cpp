@@ -234,6 +234,7 @@ Task<Result<void>> Server::start(bool as_primary, BootTime deadline) {
   if (auto given = inputs_.parameters.find("unix_socket_directories"); given != inputs_.parameters.end()) socket_dirs = given->second;
   const bool backups = inputs_.parameters.contains("archive_command") && wire::is_our_command(inputs_.parameters.at("archive_command"));
   std::function<Result<void>()> tidy = [layout, port = inputs_.port, socket_dirs, as_primary, backups]() -> Result<void> {
+    if (os::target_exists(layout.unusable_mark())) return fail(Errc::conflict, "the data directory is incomplete: a clone or rewind was interrupted");
     if (auto removed = backups ? remove_archive_overrides(layout) : Result<void>(); !removed) return removed;
     if (auto removed = remove_history_stubs(layout); !removed) return removed;
     if (as_primary) {
@@ -482,6 +483,13 @@ Task<Result<WalEnd>> Server::last_record(ControlData control, BootTime deadline)
 
 Task<Result<void>> Server::measure_wal(BootTime deadline) {
   auto found = co_await find_end_of_wal(deadline);
+  // pg_rewind copies pages that are newer than the WAL that it copies. Until the rest has been streamed, it is the position
+  // of those pages that must be in the leader's history (R3).
+  if ((found || found.error().code == Errc::invalid) && is_fresh_copy(settings_.layout)) {
+    auto control = co_await read_control(loop_, install_, settings_.layout.data_dir, deadline);
+    if (!control) co_return tl::unexpected(control.error());
+    if (control->min_recovery > (found ? found->lsn : Lsn{})) found = WalEnd{control->min_recovery_timeline, control->min_recovery, 0};
+  }
   if (!found) co_return tl::unexpected(found.error());
   wal_end_ = model::Position{.term = 0, .timeline = found->timeline, .lsn = found->lsn};
   co_return Result<void>{};

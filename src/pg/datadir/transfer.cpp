@@ -1,0 +1,83 @@
+#include "pg/datadir/transfer.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <optional>
+#include <string_view>
+#include <utility>
+
+#include "base/text.h"
+#include "os/activity.h"
+#include "pg/datadir/job_steps.h"
+
+namespace pgdba::pg {
+
+namespace {
+
+constexpr Duration kTransferPoll = 300ms;
+
+struct CopiedSize {
+  int64_t done_kib = 0;
+  int64_t total_kib = 0;
+};
+
+// Parses the last line of the form "  12345/678901 kB (1%), 0/1 tablespace".
+std::optional<CopiedSize> last_progress_report(std::string_view output) {
+  const size_t unit = output.rfind(" kB (");
+  if (unit == std::string_view::npos) return std::nullopt;
+  output = output.substr(0, unit);
+  output = trim(output.substr(output.find_last_of("\r\n") + 1));
+  const size_t slash = output.find('/');
+  if (slash == std::string_view::npos) return std::nullopt;
+  return CopiedSize{parse_int(output.substr(0, slash)).value_or(0), parse_int(output.substr(slash + 1)).value_or(0)};
+}
+
+// A refusal is a response too: the source may have no free connection slot.
+Task<bool> source_responds(net::Loop& loop, net::PgTarget source, Duration timeout) {
+  const BootTime deadline = loop.after(timeout);
+  net::PgConnection connection(loop);
+  const auto connected = co_await connection.connect(std::move(source), deadline);
+  co_return connected || loop.now() < deadline;
+}
+
+// pg_rewind waits for restore_command. pg_basebackup waits for a checkpoint before the copy, and for WAL after it.
+Task<bool> waits_outside_transfer(net::Loop& loop, const Transfer& transfer, const net::Process& child) {
+  if (transfer.program == Transfer::Program::rewind) co_return os::has_child_process(child.pid());
+  const std::optional<CopiedSize> copied = last_progress_report(child.output());
+  if (copied && copied->done_kib < copied->total_kib) co_return false;
+  co_return co_await source_responds(loop, transfer.source, transfer.stall_timeout / 4);
+}
+
+}  // namespace
+
+Task<Result<std::string>> run_transfer(net::Loop& loop, Transfer transfer, BootTime deadline) {
+  const std::string name = transfer.program == Transfer::Program::rewind ? "pg_rewind" : "pg_basebackup";
+  const auto started = net::Process::start(loop, transfer.process);
+  if (!started) co_return tl::unexpected(started.error());
+  net::Process& child = **started;
+  os::ActivityMonitor activity(child.pid());
+  BootTime active_at = loop.now();
+  for (;;) {
+    auto exited = co_await child.wait(std::min(deadline, loop.after(kTransferPoll)));
+    if (const auto copied = last_progress_report(child.output()); copied && transfer.progress != nullptr) {
+      transfer.progress->done_kib = copied->done_kib;
+      transfer.progress->total_kib = copied->total_kib;
+    }
+    if (exited && exited->success()) co_return child.output();
+    if (exited) co_return tl::unexpected(jobs::with_output(name, *exited, child.output()));
+    if (exited.error().code != Errc::timeout || loop.now() >= deadline)
+      co_return tl::unexpected(std::move(exited.error()).context(name));
+    if (activity.poll()) active_at = loop.now();
+    if (loop.now() < active_at + transfer.stall_timeout) continue;
+    const bool waits = co_await waits_outside_transfer(loop, transfer, child);
+    if (!waits && !activity.poll()) {
+      co_return fail(Errc::timeout,
+                     fmt::format("{} received no data from {}:{} for {} s and was stopped", name, transfer.source.host,
+                                 transfer.source.port, to_ms(transfer.stall_timeout) / 1000));
+    }
+    active_at = loop.now();
+  }
+}
+
+}  // namespace pgdba::pg
