@@ -140,6 +140,7 @@ bool Core::login_begins(Client& client) {
     close_client(client, {.sqlstate = "57P03", .text = state.why});  // libpq then tries its next host
     return false;
   }
+  if (refusal_.refuses_login(client)) return false;
   login.method = directory_.method_for(client, login.database, client.user_name);
   switch (login.method) {
     case Method::reject: close_client(client, {.sqlstate = "28000", .text = "login rejected"}); return false;
@@ -351,6 +352,7 @@ void Core::login_proved(Client& client) {
     host_.console_begins(client);
     return;
   }
+  if (refusal_.refuses_login(client)) return;
   Database* database = directory_.database(login.database);
   if (database == nullptr) {
     host_.log(LogLevel::info, &client, "login failed: db=" + login.database + " user=" + client.user_name);

@@ -34,6 +34,7 @@
 #include "pool/internal_requests.h"
 #include "pool/login_checks.h"
 #include "pool/orphans.h"
+#include "pool/primary_refusal.h"
 #include "pool/query_block.h"
 #include "pool/recovery_driver.h"
 #include "pool/replica_reads.h"
@@ -93,6 +94,7 @@ inline constexpr Farewell kCommitUnknown{.sqlstate = "08007", .text = "server co
 inline constexpr Farewell kCommitAfterLoss{.sqlstate = "08006", .text = "server connection lost: the transaction was rolled back, and cannot be committed"};
 
 inline constexpr const char* kSwitchover = "a switchover";  // as RouteState::why
+inline constexpr const char* kPrimaryUnreachable = "this pooler cannot reach the primary";
 
 // Whether servers of a route may be lent. Fixed routes are always open.
 struct RouteState {
@@ -105,6 +107,7 @@ struct RouteState {
   Moment upgrade_until = 0;    // closed for a major upgrade: until then, no timeout applies to a waiting client
   bool standby = false;        // the leader is a standby leader
   bool rejects = false;        // closed, and clients receive `why` instead of waiting
+  bool unreachable = false;    // closed, and clients are sent to another pooler (primary_refusal.h)
 };
 
 class Core {
@@ -233,6 +236,7 @@ class Core {
   friend class InternalRequests;
   friend class LoginChecks;
   friend class Orphans;
+  friend class PrimaryRefusal;
   friend class QueryBlock;
   friend class RecoveryDriver;
   friend class ReplicaReads;
@@ -472,6 +476,7 @@ class Core {
   FunctionCalls calls_{*this};
   ServerKind server_kind_{*this};
   Orphans orphans_{*this};
+  PrimaryRefusal refusal_{*this};
   std::vector<std::unique_ptr<Pool>> pools_;
   ClientList clients_;
   std::unordered_map<uint64_t, Client*> keys_;  // of clients that may be cancelled

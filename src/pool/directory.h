@@ -56,6 +56,8 @@ class Directory {
   virtual Database* database(std::string_view name) = 0;
   // Whether the entry has a role. Unlike database(), this creates nothing.
   virtual bool follows_cluster(std::string_view /*name*/) const { return true; }
+  // The same for role=primary.
+  virtual bool leads_to_primary(std::string_view /*name*/) const { return true; }
   // Its entry in [users]; null: none.
   virtual const User* settings_of(std::string_view user) = 0;
   virtual Method method_for(const Client& client, std::string_view database, std::string_view user) = 0;

@@ -106,6 +106,11 @@ RouteState primary_route(const ClusterState& state, const Rules& rules) {
   route.candidate = state.candidate;
   route.open = state.known && state.leader_reachable && !switching;
   if (!route.open) route.why = !state.known ? "the cluster is not known yet" : switching ? kSwitchover : "no leader";
+  if (state.unreachable && !state.switching && state.upgrade_until == 0 && !state.superseded) {
+    route.open = false;
+    route.unreachable = true;
+    route.why = kPrimaryUnreachable;
+  }
   return with_cluster_state(std::move(route), state);
 }
 

@@ -87,6 +87,7 @@ struct ClusterState {
   Moment upgrade_until = 0;       // see UpgradeHold
   bool standby = false;
   bool superseded = false;        // the other site was promoted
+  bool unreachable = false;       // see reachability.h
 };
 RouteState primary_route(const ClusterState& state, const Rules& rules);
 RouteState reader_route(const ClusterState& state);

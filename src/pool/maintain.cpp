@@ -23,6 +23,7 @@ bool Core::timed_out(const Pool* pool, Moment since, Micros limit) const {
 
 void Core::tick() {
   if (now_ < route(Route::primary).upgrade_until) timeouts_from_ = now_;
+  refusal_.tick();
   // An entry with a forced user and min_pool_size has servers before it has clients.
   for (Database* database : directory_.filled()) {
     if (database->forced_user) pool_for(*database, *database->forced_user, directory_.settings_of(*database->forced_user));

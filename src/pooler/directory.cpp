@@ -139,6 +139,10 @@ bool ClientDirectory::follows_cluster(std::string_view name) const {
   return name != kConsole && has_database(name) && find_entry(name).conf->role.has_value();
 }
 
+bool ClientDirectory::leads_to_primary(std::string_view name) const {
+  return follows_cluster(name) && find_entry(name).conf->role == conf::Role::primary;
+}
+
 pool::Database ClientDirectory::make_database(const Found& found, std::string_view requested) {
   pool::Database made = core_database(*found.conf, std::string(requested));
   if (!found.conf->dbname) made.server_name = found.name;

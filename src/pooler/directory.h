@@ -75,6 +75,7 @@ class ClientDirectory : public pool::Directory {
   // pool::Directory
   pool::Tls tls_policy(const pool::Client& client) override;
   bool follows_cluster(std::string_view name) const override;
+  bool leads_to_primary(std::string_view name) const override;
   std::string may_begin(const pool::Client& client) override;
   pool::Database* database(std::string_view name) override;
   const pool::User* settings_of(std::string_view user) override;

@@ -135,7 +135,7 @@ void ClientDirectory::apply(const ClusterNews& news) {
   const pool::ClusterState state{.known = news.known, .leader_reachable = leader_known, .any_member = !news.members.empty(),
                                  .switching = news.switching, .number = news.leadership(), .fresh_until = news.fresh_until_us,
                                  .leader = news.leader, .candidate = news.candidate, .upgrade_until = news.upgrade_until_us,
-                                 .standby = news.standby, .superseded = news.superseded};
+                                 .standby = news.standby, .superseded = news.superseded, .unreachable = news.unreachable};
   const pool::RouteState readers = pool::reader_route(state);
   pool::Core& core = worker_->core();
   if (moved) log::info("pooler", "the {} is {} term={}", news.standby ? "standby leader" : "primary", news.leader.empty() ? "not known" : news.leader, news.term);

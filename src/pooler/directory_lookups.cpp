@@ -1,5 +1,6 @@
 // Login lookups that the primary cannot answer. After a change of leader they are repeated. While etcd is unavailable
-// and no primary is confirmed, they are sent to all members, and the first result counts.
+// and no primary is confirmed, or while the primary is unreachable, they are sent to all members, and the first result
+// counts.
 //
 // Invariant: a login continues exactly once, however many members were queried.
 #include <fmt/format.h>
@@ -13,7 +14,8 @@ namespace pgdba::pooler {
 
 bool ClientDirectory::uses_any_member(const pool::Database& database) const {
   const pool::Core& core = worker_->core();
-  if (database.route != pool::Route::primary || core.is_open(database.route) || news_.trouble.empty()) return false;
+  if (database.route != pool::Route::primary || core.is_open(database.route)) return false;
+  if (news_.trouble.empty() && !news_.unreachable) return false;
   // The entries of member_databases_ are permanent, so clients must not choose their names.
   if (database.automatic && database.name != loaded_->config.settings.auth_dbname) return false;
   return !core.paused(database.name) && !news_.members.empty();

@@ -14,6 +14,7 @@
 #include "pooler/access_policy.h"
 #include "pooler/cluster_source.h"
 #include "pooler/leader_query.h"
+#include "pooler/primary_probe.h"
 #include "wire/cluster_json.h"
 #include "wire/drain_tag.h"
 #include "wire/json_value.h"
@@ -84,6 +85,7 @@ struct LeaderWatch::Impl {
   std::string config_json;
   model::Revision config_revision = 0, reported_revision = 0;
 
+  std::optional<PrimaryProbe> probe;
   std::optional<LeaderQuery> query;
   // Under the replica lease and in failsafe mode, the leader keeps serving when its keys expire.
   std::optional<ClusterMember> last_leader;
@@ -276,6 +278,8 @@ struct LeaderWatch::Impl {
     last = look_at(*view);
     last.upgrade_until_us = follow_upgrade(*view);
     if (last.number != before) lively_until = loop.after(kLively);
+    probe->follow(*view, last, ttl());
+    last.unreachable = probe->unreachable();
     news(last);
   }
 
@@ -451,7 +455,12 @@ Result<void> LeaderWatch::start() {
     self.source = make_agent_source(self.loop, self.options, self.id, *of_agents, [&self] { self.tell(); });
   }
   self.loop.spawn(self.teller(), "teller");
-  self.query.emplace(self.loop, *of_agents, [&self] { self.tell(); });
+  self.probe.emplace(self.loop, *of_agents, self.id, self.options.ask_contact, [&self] { self.tell(); });
+  self.loop.spawn(self.probe->run(), "primary probe");
+  self.query.emplace(self.loop, *of_agents, [&self] {
+    self.probe->leader_confirmed();
+    self.tell();
+  });
   self.loop.spawn(self.query->run(), "leader's agent");
   self.loop.spawn(self.register_and_drain(), "registration");
   self.loop.spawn(self.count_clients(), "count");

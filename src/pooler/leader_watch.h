@@ -24,6 +24,7 @@
 #include "base/secret.h"
 #include "base/time.h"
 #include "conf/pooler_settings.h"
+#include "pooler/server_contact.h"
 
 namespace pgdba::pooler {
 
@@ -60,6 +61,7 @@ struct ClusterNews {
   int64_t upgrade_until_us = 0;                  // see pool::UpgradeHold
   bool standby = false;                          // the leader is a standby leader
   bool superseded = false;                       // the other site was promoted
+  bool unreachable = false;                      // this pooler is cut off from the primary (primary_probe.h)
 
   // What servers are lent under: whoever was lent under less belongs to the past.
   [[nodiscard]] uint64_t leadership() const { return number != 0 ? number : term; }
@@ -85,6 +87,7 @@ class LeaderWatch {
     std::vector<std::string> agents = {};
     std::function<Secret()> agent_password = {};
     std::function<void()> registered = [] {};  // called on the watch's thread after each write of this pooler's key
+    AskContact ask_contact = [](ContactCheck, const std::shared_ptr<ServerContact>&) {};
   };
   struct Load {
     int in_flight = 0;

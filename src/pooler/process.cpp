@@ -342,6 +342,9 @@ Result<void> Process::watch_cluster() {
       });
     };
     options.find_blockers = std::bind_front(&Process::find_blockers, this);
+    options.ask_contact = [this](ContactCheck check, const std::shared_ptr<ServerContact>& contact) {
+      on_every_worker([check, contact](Worker& worker, ClientDirectory&) { check_server_contact(worker, check, *contact); });
+    };
     watch_.dcs = std::make_unique<LeaderWatch>(std::move(options), news,
                                            [this](std::function<void(LeaderWatch::Load)> answer) { ask_load(std::move(answer)); });
     if (auto started = watch_.dcs->start(); !started) return fail(started.error().code, setting + started.error().text);

@@ -139,6 +139,10 @@ class FakeDirectory : public Directory {
     auto found = databases.find(std::string(name));
     return found == databases.end() ? nullptr : &found->second;
   }
+  bool leads_to_primary(std::string_view name) const override {
+    const auto found = databases.find(std::string(name));
+    return found != databases.end() && found->second.route == Route::primary;
+  }
   const User* settings_of(std::string_view user) override {
     auto found = users.find(std::string(user));
     return found == users.end() ? nullptr : &found->second;

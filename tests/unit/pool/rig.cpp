@@ -111,6 +111,7 @@ void Rig::step(std::string_view line) {
   if (head == "route") {
     RouteState state;
     state.open = verb == "open";
+    state.unreachable = verb == "unreachable";
     if (words.size() > 2) state.term = host.term = std::stoul(words[2]);
     if (words.size() > 3) state.leader = words[3];
     if (words.size() > 4) state.candidate = words[4];

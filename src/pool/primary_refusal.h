@@ -1,0 +1,31 @@
+// Sends clients to another pooler while this one cannot reach the primary (reachability.h).
+//
+// Invariants: only role=primary entries that are not paused are affected. A new login is refused with 57P03 before
+// AuthenticationOk, after which libpq would not try its next host. A client whose commit may have been sent receives
+// 08007, and any other 08006.
+#pragma once
+
+namespace pgdba::pool {
+
+class Core;
+struct Client;
+struct Pool;
+
+class PrimaryRefusal {
+ public:
+  explicit PrimaryRefusal(Core& core) : core_(core) {}
+
+  // After the startup packet. True: the client has been closed.
+  bool refuses_login(Client& client);
+  // Closes the server connections to the primary, and the clients that have one or wait for one.
+  void tick();
+
+ private:
+  [[nodiscard]] bool applies_to(const Pool& pool) const;
+  void close_queues(Pool& pool);
+  void close_servers(Pool& pool);
+
+  Core& core_;
+};
+
+}  // namespace pgdba::pool
