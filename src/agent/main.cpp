@@ -12,6 +12,7 @@
 
 #include "agent/agent.h"
 #include "agent/config_commands.h"
+#include "agent/other_scope.h"
 #include "agent/replacement.h"
 #include "agent/startup.h"
 #include "agent/stored_format.h"
@@ -32,6 +33,7 @@ namespace {
 
 constexpr const char* kUsage =
     "Usage: pgdba agent [FILE] [--validate-config [-p] [-i] | --generate-config [--dsn DSN] | --generate-sample-config]\n"
+    "       pgdba agent [FILE] --separate [--yes]\n"
     "\n"
     "Runs the HA agent of one PostgreSQL node until it is stopped.\n"
     "\n"
@@ -42,6 +44,8 @@ constexpr const char* kUsage =
     "  --generate-config         write settings for a running local server to FILE or standard output\n"
     "  --dsn=DSN                 connection string of that server (default: the PG* variables)\n"
     "  --generate-sample-config  write settings for a new cluster to FILE or standard output\n"
+    "  --separate                make a copy of another cluster's data directory writable under the scope in FILE\n"
+    "  -y, --yes                 with --separate, do not ask for confirmation\n"
     "  --version                 print the version\n"
     "  --help                    print this help\n"
     "\n"
@@ -162,6 +166,7 @@ int run(const std::string& file, conf::AgentSettings settings, std::vector<std::
   if (auto made = pg::prepare(pg.layout); !made) return complain(1, made.error().text);
   auto lock = DataDirLock::take(pg.layout.state_dir);
   if (!lock) return complain(1, lock.error().text);
+  if (auto own = admit_data_directory({settings, pg.layout, etcd_options(settings.etcd), file}); !own) return complain(1, own.error().text);
   note_data_format(pg.layout);
   if (auto logging = log::init(log_options(settings.log)); !logging) return complain(1, logging.error().text);
 
@@ -200,6 +205,7 @@ int run(const std::string& file, conf::AgentSettings settings, std::vector<std::
   bool stopping = false;
   loop.spawn(handle_signals(loop, agent, stopping), "signals");
   loop.spawn(run_agent(loop, agent, **store, prefix, stopping, code), "agent");
+  loop.spawn(keep_scope_recorded(loop, agent, pg.layout), "scope");
   loop.spawn(tidy_memory(loop), "memory");
   loop.run();
   if (code != kBeginAnew) log::info("agent", "exiting code={}", code);
@@ -207,14 +213,23 @@ int run(const std::string& file, conf::AgentSettings settings, std::vector<std::
   return code;
 }
 
+int run_separate(const std::string& file, const conf::AgentSettings& settings, bool confirmed) {
+  pg::set_program_names(settings.postgresql.bin_name);
+  const pg::Layout layout = pg_settings(settings).layout;
+  if (auto known = check_data_format(layout); !known) return complain(1, known.error().text);
+  const auto done = separate_copy({settings, layout, etcd_options(settings.etcd), file}, confirmed);
+  return done ? 0 : complain(static_cast<int>(done.error().exit), done.error().text);
+}
+
 }  // namespace
 
 int agent_main(const std::vector<std::string>& arguments) {
   std::string file;
   std::optional<std::string> dsn;
-  bool validate = false, generate = false, sample = false, print = false, ignore_ports = false;
+  bool validate = false, generate = false, sample = false, print = false, ignore_ports = false, separate = false, yes = false;
   const std::map<std::string, bool*> flags = {{"--validate-config", &validate}, {"--generate-config", &generate}, {"--generate-sample-config", &sample},
-                                              {"--print", &print}, {"-p", &print}, {"--ignore-listen-port", &ignore_ports}, {"-i", &ignore_ports}};
+                                              {"--print", &print}, {"-p", &print}, {"--ignore-listen-port", &ignore_ports}, {"-i", &ignore_ports},
+                                              {"--separate", &separate}, {"--yes", &yes}, {"-y", &yes}};
   for (size_t i = 0; i < arguments.size(); ++i) {
     const std::string& argument = arguments[i];
     if (argument == "--help" || argument == "-h") {
@@ -241,7 +256,7 @@ int agent_main(const std::vector<std::string>& arguments) {
     }
   }
 
-  if (validate + generate + sample > 1 || (dsn && !generate) || ((print || ignore_ports) && !validate))
+  if (validate + generate + sample + separate > 1 || (yes && !separate) || (dsn && !generate) || ((print || ignore_ports) && !validate))
     return complain(2, fmt::format("invalid combination of options\n{}", kUsage));
   if (generate || sample) {
     const auto written = sample ? generate_sample_config(file) : generate_config(file, dsn.value_or(""));
@@ -269,6 +284,7 @@ int agent_main(const std::vector<std::string>& arguments) {
   if (!user) return complain(1, user.error().text);
   if (!user->empty()) complain(0, fmt::format("running as {}, since PostgreSQL does not run as root", *user));
   umask(077);
+  if (separate) return run_separate(file, reading->settings, yes);
   // One arena: the helper threads allocate little, and each arena of their own would cost resident memory.
   mallopt(M_ARENA_MAX, 1);
   enable_agent_restart(environment);

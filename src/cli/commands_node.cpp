@@ -80,8 +80,11 @@ void add_repair_commands(CLI::App& group, Parsed& parsed) {
                      deploy::node_set_address, command);
   command->add_option("--address", address->address, "New address (default: the server's only address)")
       ->type_name("IP");
-  auto reset = add(group, parsed, "reset", "Prepare a removed server to join again", deploy::node_reset, command);
+  auto reset =
+      add(group, parsed, "reset", "Prepare a removed or copied server to join again", deploy::node_reset, command);
   command->add_flag("--delete-data", reset->delete_data, "Delete the data and settings instead of renaming them");
+  command->add_flag("--separate", reset->separate, "On a copy of a server, prepare its data for a separate cluster")
+      ->excludes("--delete-data");
   for (const auto& [name, options] : {std::pair{"leave", leave},
                                       {"replace", replace},
                                       {"recover", alone},

@@ -10,4 +10,8 @@ namespace pgdba::node {
 // Until SIGTERM. Returns the exit code.
 int keeper_main(const std::string& cluster);
 
+// False if `argument` is that of a server's agent, pooler or keeper, and this machine does not have the server's
+// address (server/node_copy.h). Prints the reason.
+bool may_start_service(const std::string& argument);
+
 }  // namespace pgdba::node

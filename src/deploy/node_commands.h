@@ -25,6 +25,7 @@ struct NodeOptions {
   double timeout_s = 90;
   bool allow_collation_mismatch = false;  // join
   bool delete_data = false;               // reset
+  bool separate = false;                  // reset
   bool require_tls = false;               // create
   std::string role = "data";              // join, token
   bool standby = false;                   // token: for a second site

@@ -164,7 +164,10 @@ ServerReport Core::Impl::report_server(bool holds_lock) const {
   const bool leads = leader_name() == self.name && (holds_lock || now < c().as_of + b.ttl);
   const bool promotes_cluster = c().term && c().term->value.cause == "promotion";
   if (leads && !in_standby_term() && (promotes_cluster || of_remote_primary())) return report(Phase::changing);
-  return report(Phase::running, leads && in_standby_term() ? model::Role::standby_leader : model::Role::replica);
+  // As in Patroni, a copy of another cluster's member starts as a replica and then changes its role.
+  const bool unconfirmed = pg().novote && !pg().fresh_copy;
+  return report(Phase::running,
+                leads && in_standby_term() && !unconfirmed ? model::Role::standby_leader : model::Role::replica);
 }
 
 // The last part of every step.

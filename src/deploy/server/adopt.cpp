@@ -10,6 +10,7 @@
 #include "os/files.h"
 #include "pg/datadir/control.h"
 #include "pg/datadir/newcomer.h"
+#include "pg/datadir/separate.h"
 #include "pg/server/processes.h"
 
 namespace pgdba::node {
@@ -64,6 +65,8 @@ std::optional<std::string> problem_with_data(const std::string& data_dir) {
         "postgresql)",
         data_dir);
   }
+  if (pg::is_being_separated(layout))
+    return fmt::format("the separation of {} was interrupted; rerun the command with --separate", data_dir);
   if (os::exists(layout.standby_signal()))
     return fmt::format("{} is a standby's data directory; adopt its primary, or promote it first", data_dir);
   if (os::exists(layout.in_data("recovery.signal")))

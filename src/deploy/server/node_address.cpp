@@ -10,11 +10,14 @@
 #include "deploy/server/etcd_files.h"
 #include "deploy/server/membership.h"
 #include "deploy/server/node_common.h"
+#include "deploy/server/node_copy.h"
 #include "deploy/server/renewal.h"
 
 namespace pgdba::deploy {
 
 namespace {
+
+constexpr const char* kNotOnCopy = "If this machine is a copy, it will replace the original. Continue?";
 
 struct AddressChange {
   node::NodeFile node;                 // with the new address
@@ -98,6 +101,7 @@ Done node_set_address(Context& context, const NodeOptions& options) {
   if (auto root = need_root("set-address"); !root) return tl::unexpected(root.error());
   const auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
+  if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
   if (node->self.role == node::Role::pooler)
     return give_up(Exit::refused, "a pooler host has to join again to change its address",
                    fmt::format("sudo pgdba node replace {0} --cluster {1}   (on a data server; then here: sudo pgdba "
@@ -128,12 +132,15 @@ Done node_set_address(Context& context, const NodeOptions& options) {
     context.progress.plan(fmt::format("would {}\n", plan));
     return Exit::done;
   }
-  if (auto sure = context.progress.confirm(fmt::format("This will {}. Continue?", plan)); !sure)
+  if (auto sure = context.progress.confirm(fmt::format("This will {}. {}", plan, kNotOnCopy)); !sure)
     return tl::unexpected(sure.error());
+  if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
   const auto owner = prepare_server(context, *node);
   if (!owner) return tl::unexpected(owner.error());
   if (auto done = node::stop_services(*node, node::kAllServices, *owner, 60s); !done)
     return tl::unexpected(as_failure(done.error(), node::how_to_see_logs(*node)));
+  if (auto own = refuse_registered_copy(context, *node, from_seconds(options.timeout_s)); !own)
+    return tl::unexpected(own.error());
   const BootTime deadline = context.loop.after(from_seconds(options.timeout_s));
   if (auto done = apply_address(context, change, *owner, deadline); !done) return tl::unexpected(done.error());
   context.progress.phase(fmt::format("{} has the address {}", node->self.name, *address));

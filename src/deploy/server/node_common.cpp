@@ -110,17 +110,22 @@ std::string previous_address_file(const node::NodeFile& node) {
   return node.in_folder("previous-address");
 }
 
+bool has_address(const std::string& address) {
+  const auto all = own_addresses(true);
+  return all.empty() || std::ranges::count(all, address) > 0;
+}
+
 Outcome<void> check_own_address(const node::NodeFile& node) {
   const std::string next = "sudo pgdba node set-address --cluster " + node.cluster;
   if (os::exists(previous_address_file(node)))
     return give_up(Exit::failed, fmt::format("the address change of {} has not finished", node.self.name), next);
-  const auto all = own_addresses(true);
-  if (all.empty() || std::ranges::count(all, node.self.address) > 0) return {};
+  if (has_address(node.self.address)) return {};
   const auto own = own_addresses();
-  return give_up(Exit::failed,
-                 fmt::format("{} no longer has the address {}; it has {}", node.self.name, node.self.address,
-                             own.empty() ? "no external address" : join(own, ", ")),
-                 next);
+  return give_up(
+      Exit::failed,
+      fmt::format("{} no longer has the address {}; it has {}", node.self.name, node.self.address,
+                  own.empty() ? "no external address" : join(own, ", ")),
+      fmt::format("{}   (if this machine is a copy: sudo pgdba node reset --cluster {})", next, node.cluster));
 }
 
 bool membership_changing(const node::NodeFile& node) {

@@ -30,6 +30,7 @@ std::optional<WallTime> certificate_expiry(const std::string& path);  // none: t
 
 // `requested` if this machine has that address; by default, its only external address.
 Outcome<std::string> choose_address(const std::string& requested);
+bool has_address(const std::string& address);  // also true if the addresses cannot be listed
 // Fails if the machine has lost the configured address, or if `set-address` was interrupted.
 Outcome<void> check_own_address(const node::NodeFile& node);
 std::string previous_address_file(const node::NodeFile& node);

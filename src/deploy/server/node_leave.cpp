@@ -7,6 +7,7 @@
 #include "client/observe.h"
 #include "deploy/server/etcd_members.h"
 #include "deploy/server/node_common.h"
+#include "deploy/server/node_copy.h"
 #include "deploy/server/servers.h"
 #include "wire/cluster_json.h"
 #include "wire/keys.h"
@@ -140,6 +141,7 @@ Outcome<void> leave_here(Context& context, const NodeFile& node, const os::Ident
   // The agent hands over before it ends, for which it needs etcd.
   if (auto done = node::stop_services(node, {"agent", "pooler", "keeper"}, identity, patience); !done)
     return tl::unexpected(as_failure(done.error()));
+  if (auto own = refuse_registered_copy(context, node, patience); !own) return own;
   if (self.has_data()) context.progress.phase("PostgreSQL is stopped; another server is the leader");
   if (auto done = forget(context, etcd, **store, node, self, *places); !done) return done;
   if (auto done = node::stop_services(node, {"etcd"}, identity, 20s); !done)
@@ -228,6 +230,7 @@ Done node_leave(Context& context, const NodeOptions& options) {
   if (auto root = need_root("leave"); !root) return tl::unexpected(root.error());
   auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
+  if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
   auto identity = os::choose_identity(node->state());
   auto store = node::open_store(context.loop, *node);
   if (!identity) return tl::unexpected(as_failure(identity.error()));

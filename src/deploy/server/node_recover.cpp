@@ -10,6 +10,7 @@
 #include "deploy/server/adopt.h"
 #include "deploy/server/etcd_files.h"
 #include "deploy/server/node_common.h"
+#include "deploy/server/node_copy.h"
 #include "deploy/server/servers.h"
 #include "net/http_client.h"
 #include "os/files.h"
@@ -107,6 +108,7 @@ Outcome<std::string> node_recover(Context& context, const NodeOptions& options) 
   if (auto root = need_root("recover"); !root) return tl::unexpected(root.error());
   auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
+  if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
   auto identity = os::choose_identity(node->state());
   if (!identity) return tl::unexpected(as_failure(identity.error()));
   auto gone = check_alone(context, *node);

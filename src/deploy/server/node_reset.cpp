@@ -1,12 +1,17 @@
-// `pgdba node reset`: removes the services and settings of a former member, so that the server can join again.
+// `pgdba node reset`: removes the services and settings of a former member or of a copy, so that the server can join
+// again. It changes nothing outside this machine.
 #include <fmt/format.h>
 
 #include "deploy/server/directories.h"
 #include "deploy/server/membership.h"
 #include "deploy/server/node_common.h"
+#include "deploy/server/node_copy.h"
 #include "deploy/server/pooler_keeper.h"
 #include "os/durable.h"
+#include "pg/datadir/newcomer.h"
+#include "pg/datadir/separate.h"
 #include "pg/server/processes.h"
+#include "pg/server/programs.h"
 
 namespace pgdba::deploy {
 
@@ -14,6 +19,7 @@ namespace {
 
 Outcome<void> check_reset(Context& context, const node::NodeFile& node, const os::Identity& owner, bool delete_data) {
   const os::ActAs act(owner);
+  if (!find_original(context.loop, node).empty()) return {};
   if (node.self.role == node::Role::pooler) {
     const auto listed = node::pooler_host_listed(context.loop, node);
     if (!listed) context.progress.warn("could not verify that this pooler host was removed: " + listed.error().text);
@@ -23,7 +29,9 @@ Outcome<void> check_reset(Context& context, const node::NodeFile& node, const os
                    "sudo pgdba node leave --cluster " + node.cluster);
   }
   const auto cluster = node::query_membership(context.loop, node);
-  if (cluster && cluster->lists(node.self))
+  // Without the address, this can be a copy of a stopped server, which `node leave` would remove.
+  const bool listed = cluster && cluster->lists(node.self);
+  if (listed && has_address(node.self.address))
     return give_up(Exit::refused,
                    fmt::format("{} is still a member of {}; nothing was changed", node.self.name, node.cluster),
                    fmt::format("sudo pgdba node leave --cluster {0}   (or stop this server and run on another one: "
@@ -34,14 +42,16 @@ Outcome<void> check_reset(Context& context, const node::NodeFile& node, const os
   const bool running = pg::living_postmaster(layout).has_value();
   if (running && !os::exists(layout.standby_signal()))
     return give_up(Exit::refused, "PostgreSQL is running as a primary on this server; nothing was changed", stop);
-  if (cluster) return {};
+  if (cluster && !listed) return {};
   const std::string unknown = fmt::format("could not verify that {} was removed from {}", node.self.name, node.cluster);
-  if (running || node::find_service_process(node, "agent") || node::find_service_process(node, "etcd"))
+  if (!listed && (running || node::find_service_process(node, "agent") || node::find_service_process(node, "etcd")))
     return give_up(Exit::refused, unknown + ", and its services are running; nothing was changed", stop);
   if (delete_data)
     return give_up(Exit::refused, unknown + ", so it may have the only copy of the data; nothing was changed",
                    fmt::format("sudo pgdba node reset --cluster {}   (keeps the data)", node.cluster));
-  context.progress.warn(unknown + ": " + cluster.error().text);
+  context.progress.warn(
+      listed ? fmt::format("{} at {} stays a member of {}", node.self.name, node.self.address, node.cluster)
+             : unknown + ": " + cluster.error().text);
   return {};
 }
 
@@ -53,6 +63,71 @@ Result<void> delete_state(const std::string& state) {
   return {};
 }
 
+Outcome<void> check_separate(Context& context, const node::NodeFile& node, const os::Identity& owner,
+                             const pg::Separation& separation) {
+  // A copy in an isolated network cannot ask the cluster, but it lacks the server's address.
+  if (!pg::is_being_separated(separation.layout)) {
+    if (auto good = check_reset(context, node, owner, has_address(node.self.address)); !good) return good;
+  }
+  const os::ActAs act(owner);
+  if (auto possible = pg::check_separation(context.loop, separation); !possible)
+    return give_up(Exit::refused, possible.error().text + "; nothing was changed",
+                   fmt::format("sudo pgdba node reset --cluster {}   (keeps the data as it is)", node.cluster));
+  return {};
+}
+
+Result<void> separate_data(net::Loop& loop, const os::Identity& owner, const pg::Separation& separation) {
+  const os::ActAs act(owner);
+  const pg::Layout& layout = separation.layout;
+  auto done = pg::check_unused(layout, "");
+  if (done && (pg::has_record(layout) || pg::is_being_separated(layout))) done = pg::separate(loop, separation);
+  return done.and_then([&] { return os::remove_tree(pg::former_state(layout)); });
+}
+
+// A separate cluster must not keep the credentials of the original. The settings go last, so that the command can be
+// rerun.
+Result<void> delete_all_but_data(const node::NodeFile& node, const std::string& moved_settings) {
+  for (const char* name : {"etcd", "log", "pgpass.agent", "run", "salt.seed", "supervised", "work"}) {
+    if (auto done = os::remove_tree(node.in_state(name)); !done) return done;
+  }
+  return os::make_private_folder(moved_settings)
+      .and_then([&] { return os::rename_durably(node.folder(), moved_settings + "/settings"); })
+      .and_then([&] { return os::remove_tree(moved_settings); });
+}
+
+Done separate_server(Context& context, const node::NodeFile& node, const os::Identity& owner, Duration timeout) {
+  const pg::Layout layout = pg::Layout::beside(node.data());
+  if (!node.self.has_data() || pg::data_dir_major(node.data()) == 0)
+    return give_up(Exit::refused, "this server has no data to separate",
+                   "sudo pgdba node reset --cluster " + node.cluster);
+  const auto install = pg::find_member_install(layout, node.bin_dir);
+  if (!install) return tl::unexpected(as_failure(install.error()));
+  const pg::Separation separation{layout, *install, "{}", net::RunAs{owner.uid, owner.gid, {}, owner.home}};
+  if (auto good = check_separate(context, node, owner, separation); !good) return tl::unexpected(good.error());
+  const std::string plan = fmt::format(
+      "permanently separate {} from {}: remove its backup, archive and site settings and its replication slots, "
+      "disable its subscriptions, and delete the services, settings and keys of {} from this machine",
+      node.data(), node.cluster, node.cluster);
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would {}\n", plan));
+    return Exit::done;
+  }
+  if (auto sure = context.progress.confirm(fmt::format("This will {}. Continue?", plan)); !sure)
+    return tl::unexpected(sure.error());
+  const std::string moved_settings = node.folder() + ".before-" + format_utc(context.loop.wall_now());
+  const auto done = node::restore_directories(node, owner)
+                        .and_then([&](bool) { return node::stop_services(node, node::kAllServices, owner, timeout); })
+                        .and_then([&] { return separate_data(context.loop, owner, separation); })
+                        .and_then([&] { return delete_all_but_data(node, moved_settings); });
+  if (!done)
+    return give_up(Exit::partly, "could not finish the separation: " + done.error().text,
+                   fmt::format("sudo pgdba node reset --cluster {} --separate", node.cluster));
+  context.progress.phase(fmt::format("this server no longer belongs to {}", node.cluster));
+  context.progress.say(fmt::format("to create the new cluster: sudo pgdba node create --cluster {}-copy --data-dir {}",
+                                   node.cluster, node.data()));
+  return Exit::done;
+}
+
 }  // namespace
 
 Done node_reset(Context& context, const NodeOptions& options) {
@@ -61,6 +136,7 @@ Done node_reset(Context& context, const NodeOptions& options) {
   if (!node) return tl::unexpected(node.error());
   const auto owner = os::choose_identity(node->folder());
   if (!owner) return tl::unexpected(as_failure(owner.error()));
+  if (options.separate) return separate_server(context, *node, *owner, from_seconds(options.timeout_s));
   if (auto good = check_reset(context, *node, *owner, options.delete_data); !good) return tl::unexpected(good.error());
   const std::string state = os::real_path(node->state());
   const std::string suffix = ".before-" + format_utc(context.loop.wall_now());
@@ -92,6 +168,8 @@ Done node_reset(Context& context, const NodeOptions& options) {
   if (!options.delete_data) context.progress.say(fmt::format("its files are in {}{} and {}", state, suffix, settings));
   context.progress.say(
       fmt::format("to join again: sudo pgdba node token --cluster {}   (on a server of the cluster)", node->cluster));
+  if (!has_address(node->self.address))
+    context.progress.say(fmt::format("if {} still exists, add --name NEW_NAME to the join command", node->self.name));
   return Exit::done;
 }
 

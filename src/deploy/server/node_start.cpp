@@ -9,6 +9,7 @@
 #include "deploy/server/etcd_files.h"
 #include "deploy/server/membership.h"
 #include "deploy/server/node_common.h"
+#include "deploy/server/node_copy.h"
 #include "wire/site_status.h"
 
 namespace pgdba::deploy {
@@ -104,6 +105,7 @@ Done start_and_verify(Context& context, node::NodeFile node, const os::Identity&
   // A startup script may run before the network is configured.
   const BootTime network_up = std::min(deadline, context.loop.after(10s));
   while (!check_own_address(node) && context.loop.now() < network_up) std::this_thread::sleep_for(250ms);
+  if (auto own = refuse_copy(context.loop, node); !own) return tl::unexpected(own.error());
   if (auto good = check_own_address(node); !good) return tl::unexpected(good.error());
   return verify_services(context, std::move(node), owner, deadline);
 }
@@ -125,6 +127,7 @@ Done node_start(Context& context, const NodeOptions& options) {
   if (auto root = need_root("start"); !root) return tl::unexpected(root.error());
   const auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
+  if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
   const auto owner = prepare_server(context, *node);
   if (!owner) return tl::unexpected(owner.error());
   return start_and_verify(context, *node, *owner, context.loop.after(from_seconds(options.timeout_s)));
