@@ -103,7 +103,7 @@ void Core::Impl::stop_stranded_copy() {
   const model::Role role = c().members.at(leader_name()).value.role;
   if (role != model::Role::primary && role != model::Role::standby_leader) return;
   const BootTime term_since = leader_seen_first(current_term());
-  const bool direct = self.tags.replicatefrom.empty() && !follows_archive();
+  const bool direct = model::replicates_from(self.tags).empty() && !follows_archive();
   const bool outdated = server.started_since < term_since || (direct && pg().on_disk.upstream_member != leader_name());
   if (outdated && now >= std::max(server.started_since, term_since) + waits::kNextWal)
     emit(StopPg{StopPg::Mode::fast, b.fast_stop}, "the leader changed before this copy became consistent");

@@ -111,9 +111,27 @@ def serves_without_etcd(one):
     one.sql("create table t ()")
 
 
+def compile_driver(site, source):  # noqa: F811
+    library = os.path.join(site.folder, "driver.so")
+    subprocess.run(["cc", "-shared", "-fPIC", "-x", "c", "-o", library, "-"], input=source, text=True, check=True, timeout=120)
+    return library
+
+
+def test_a_device_without_magic_close_is_reported_and_used(servers, program):  # noqa: F811
+    one = Member(servers, "m1", watchdog={"driver": "default"}, ttl=20).wait_role("primary")
+    one.agent.stop(60)
+    one.agent.environment["LD_PRELOAD"] = compile_driver(servers, DRIVER.replace(" | WDIOF_MAGICCLOSE", ""))
+    one.agent.start()
+    received(one, "ioctl=15\n11+")
+    one.wait_role("primary")
+    warning = "does not support magic close, so the kernel disarms it"
+    servers.said("m1", warning)
+    doctor = subprocess.run([program, "doctor", "--patroni-url", f"http://127.0.0.1:{one.agent.rest}"], capture_output=True, text=True, timeout=60)
+    assert warning in " ".join(doctor.stdout.split())
+
+
 def test_linux_driver_and_unusable_devices(servers):  # noqa: F811
-    library = os.path.join(servers.folder, "driver.so")
-    subprocess.run(["cc", "-shared", "-fPIC", "-x", "c", "-o", library, "-"], input=DRIVER, text=True, check=True, timeout=120)
+    library = compile_driver(servers, DRIVER)
     one = Member(servers, "m1", watchdog={"driver": "default"}, ttl=20).wait_role("primary")
     servers.said("m1", "not a watchdog device")
     one.agent.stop(60)

@@ -81,7 +81,8 @@ REGULAR = {
 }
 
 LONG_OBSTACLES = {
-    **dict.fromkeys(("long-healing", "long-package", "long-released", "long-servers", "long-stress", "long-timeouts"), machine.lacks_root),
+    **dict.fromkeys(("long-copies", "long-healing", "long-package", "long-progress", "long-released", "long-servers", "long-stress", "long-timeouts"),
+                    machine.lacks_root),
     "long-upgrade": lacks_root_or_micromamba,
 }
 LONG_WITH_MANUAL = ("long-backup", "long-docker", "long-matrix", "long-monitoring", "long-package", "long-servers", "long-upgrade")

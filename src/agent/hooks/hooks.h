@@ -29,7 +29,6 @@ class Hooks {
   Task<void> finish_without_core(bool was_primary);  // after stopping the server that a previous agent left
 
   [[nodiscard]] bool watchdog_failed() const { return watchdog_.state() == ha::WatchdogState::failed; }
-  [[nodiscard]] bool watchdog_lacks_magic_close() const { return watchdog_.lacks_magic_close(); }
   void add_warnings(std::vector<std::string>& warnings) const;
 
  private:

@@ -139,6 +139,9 @@ class Testbed:
 def record_crash_warning(postgres):
     """Kills one backend, and returns the message that another one sends before it exits."""
     with wire.Wire(postgres.port) as victim, wire.Wire(postgres.port) as witness:
+        # A backend that is interrupted while it still sends a response omits the message.
+        state = f"select count(*) from pg_stat_activity where pid = {witness.value('select pg_backend_pid()')} and wait_event = 'ClientRead'"
+        wait_until("the witness is idle", 60, lambda: int(victim.value(state)) == 1)
         os.kill(int(victim.value("select pg_backend_pid()")), signal.SIGKILL)
         kind, body = witness.next()
     assert wire.fields_of(body)["C"] == "57P02", body
