@@ -154,7 +154,7 @@ def test_a_copy_of_a_running_primary(clusters):  # noqa: F811
     servers = clusters.site
     archive = production(clusters)
     wait_recorded(servers, "a1", "a")
-    servers.sql("a1", "begin; create table pending (); prepare transaction 'pending'")
+    servers.run(f"{BIN}/psql", "-Xd", servers.conninfo("a1"), "-c", "begin; create table pending (); prepare transaction 'pending'")
     postmaster = servers.postmaster("a1").pid
     servers.run(f"{BIN}/pg_basebackup", "-d", servers.conninfo("a1"), "-D", servers.make("s1") + "/data", "-c", "fast", "-N")
     servers.run("cp", "-a", servers.data("a1") + "/postmaster.pid", servers.data("s1"))

@@ -546,10 +546,10 @@ def member(port, role, host="127.0.0.1"):
 
 
 def test_show_cluster_and_health_follow_the_leader_key(bench, folder):
-    """The pooler of a cluster whose keys the test writes itself."""
+    """The pooler of a cluster whose keys the test writes itself. /health ignored the entry `*` until a client had used it."""
     etcd = Etcd(folder, members=1).start()
     [http_port] = ports.free_ports(1)
-    pooler = Pooler(folder, {"postgres": "role=primary user=postgres"}, USERS, admin_users="boss", pool_mode="transaction", workers=2,
+    pooler = Pooler(folder, {"*": "role=primary user=postgres"}, USERS, admin_users="boss", pool_mode="transaction", workers=2,
                     http_listen=f"127.0.0.1:{http_port}", cluster_dcs=f"etcd://{etcd.endpoints[0]}", cluster_scope="demo").start()
 
     def put(key, value):

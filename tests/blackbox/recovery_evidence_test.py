@@ -298,6 +298,8 @@ def test_a_repeated_read_never_commits_a_write(lossy, direct, request, form, kin
     direct.execute("create view turning as select 'stored'::text answer; grant select on turning to public")
     request.addfinalizer(lambda: direct.execute("drop view turning"))
     client = request.getfixturevalue("connect")("turning")
+    if kind == "C":  # the client has received rows by then
+        client.sql("set pgdba.transaction_recovery = replay")
     sent = []
 
     def redefines_before_repetition(message):

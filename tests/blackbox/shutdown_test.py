@@ -119,7 +119,9 @@ def test_a_leader_stops_on_a_disk_that_rejects_writes(site, fault):  # noqa: F81
 
 @needs_root
 def test_the_lock_is_not_released_while_a_process_cannot_be_killed(site):  # noqa: F811
-    with own_disk(site, "m1") as disk:
+    site.make("m1")
+    with own_disk(site, "m1/data") as disk:  # on a hung disk, the agent's own files would block it too
+        os.rmdir(os.path.join(disk.folder, "lost+found"))
         leader = Member(site, "m1").wait_ready()
         site.sql("m1", "create table written ()")
         disk.hang()

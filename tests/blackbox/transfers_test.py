@@ -108,7 +108,8 @@ def test_reinit_cancels_a_rewind(members, hung_rewind):
 
 
 def test_a_hung_rewind_is_stopped(members, hung_rewind):
-    members.site.said("m1", "pg_rewind received no data from 127.0.0.1", 3 * STALL_TIMEOUT)
+    with processes.paused(members.wait_for_process(") startup").pid):  # any signal would end the backend's sleep
+        members.site.said("m1", "pg_rewind received no data from 127.0.0.1", 3 * STALL_TIMEOUT)
     members.check_follows("m2", cloned=True)
     assert not hung_rewind.alive()
 

@@ -191,11 +191,8 @@ std::string metrics_text(const Snapshot& snapshot) {
 
 Health health_of(const Snapshot& snapshot) {
   Health health;
-  bool primary_wanted = false;
-  for (const auto& [name, database] : snapshot.databases)
-    primary_wanted = primary_wanted || database.role == conf::Role::primary;
   const ClusterFigures& cluster = snapshot.cluster;
-  const bool held = primary_wanted && !cluster.open;
+  const bool held = cluster.primary_wanted && !cluster.open;
   health.serves = !held && !snapshot.shutting_down;
   JsonWriter json(JsonStyle::spaced);
   json.begin_object();

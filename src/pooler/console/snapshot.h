@@ -96,6 +96,7 @@ struct UserFigures {
 
 struct ClusterFigures {
   bool configured = false;
+  bool primary_wanted = false;  // an entry has role=primary; `*` is not among the databases until a client uses it
   ClusterNews news;
   bool open = false;  // servers of the primary may be lent
   std::string why;    // if not: what it waits for

@@ -312,6 +312,8 @@ class Taker {
     const conf::PoolerSettings& settings = directory_.loaded().config.settings;
     figures.configured = settings.reads_cluster_keys() || !settings.cluster_api.addresses.empty();
     if (!figures.configured) return;
+    for (const conf::DatabaseEntry& entry : directory_.loaded().config.databases)
+      figures.primary_wanted = figures.primary_wanted || entry.role == conf::Role::primary;
     figures.news = directory_.cluster();
     const pool::RouteState& route = core_.route(pool::Route::primary);
     const bool fresh = route.fresh_until == 0 || core_.now() < route.fresh_until;

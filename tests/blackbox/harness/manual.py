@@ -11,7 +11,7 @@ COMMAND = re.compile(r"(sudo|pgdba|systemctl|journalctl|make|man|psql|chmod|apt)
 @functools.cache
 def commands():
     found = set()
-    for name in ("install", "operate", "security", "limits"):
+    for name in ("install", "operate", "security", "limits", "copies"):
         page = (DOCS / f"{name}.md").read_text()
         lines = "\n".join(BLOCK.findall(page)).splitlines() + re.findall(r"`([^`]+)`", BLOCK.sub("", page))
         found |= {" ".join(re.sub(r"^db\d\$ | # .*", "", line).split()) for line in lines}

@@ -290,9 +290,7 @@ TEST(Metrics, HaveTheExportersNamesAndLabels) {
 TEST(Health, DependsOnThePrimaryOnlyWhereOneIsWanted) {
   Snapshot snapshot = sample();
   EXPECT_TRUE(health_of(snapshot).serves);
-  snapshot.databases["app"].role = conf::Role::replica;
-  EXPECT_TRUE(health_of(snapshot).serves);
-  snapshot.databases["app"].role = conf::Role::primary;
+  snapshot.cluster.primary_wanted = true;
   EXPECT_FALSE(health_of(snapshot).serves);
   EXPECT_NE(health_of(snapshot).json.find("\"held\""), std::string::npos);
   snapshot.cluster.open = true;
