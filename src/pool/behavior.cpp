@@ -43,6 +43,7 @@ void read_operator(References& references, const sql::Token& token, sql::Lexer& 
 bool begins_modification(const sql::Token& token, const sql::Token& next, bool first) {
   if (token.kind != sql::Token::Kind::word) return false;
   if (first && token.is_any({"truncate", "copy"})) return true;
+  if (next.is("share") && token.is_any({"for", "key"})) return true;  // a row lock needs a transaction ID
   return token.is("update") || (next.is("into") && token.is_any({"insert", "merge"})) ||
          (next.is("from") && token.is("delete"));
 }

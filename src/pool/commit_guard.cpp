@@ -46,7 +46,7 @@ RecoveryMode CommitGuard::session_choice(Client& client, RecoveryMode configured
 
 void CommitGuard::note_initial_state(Client& client) {
   GuardedTransaction& guard = client.server->guard;
-  guard.complex = client.recovery != nullptr || client.session.repeats_read;
+  guard.complex = client.recovery != nullptr || client.session.repeated_reads != 0;
   guard.follows_commit = client.server->left.traces.kinds != 0;
   if (client.session.unnamed) guard.journal.keep_name("", client.session.unnamed);
 }
@@ -113,7 +113,7 @@ bool CommitGuard::stops_at_barrier(Client& client, Walk& walk) {
 // The evidence that a lost read wrote nothing does not cover its repetition.
 Effect CommitGuard::in_context(const Client& client, Effect effect, bool simple) {
   const Server& server = *client.server;
-  const bool repeats = client.recovery || client.session.repeats_read;
+  const bool repeats = client.recovery || client.session.repeated_reads != 0;
   if (effect.access == Access::read &&
       ((server.left.traces.kinds & kWritingTraces) != 0 || (repeats && can_resolve(server))))
     effect.access = Access::may_write;
@@ -312,7 +312,7 @@ std::string CommitGuard::held_commit(const Client& client) {
   const GuardedTransaction& guard = server.guard;
   const std::string* interval =
       session_value(server, "client_connection_check_interval", &SessionStart::client_connection_check_interval);
-  if (client.recovery || client.session.repeats_read || client.pass != 0 || client.backlog ||
+  if (client.recovery || client.session.repeated_reads != 0 || client.pass != 0 || client.backlog ||
       guard.commit != CommitState::unsent || guard.batch_failed || server.chore != Chore::none || server.pass != 0 ||
       server.being_canceled || server.requests.in_copy() || (interval != nullptr && *interval != "0"))
     return {};

@@ -49,8 +49,8 @@ class CommitGuard {
     guard.mode = mode;
     guard.began_at = now;
     guard.journal.reset();
-    if (client.recovery || client.session.repeats_read || client.session.unnamed || server.left.traces.kinds != 0)
-        [[unlikely]]
+    if (client.recovery || client.session.repeated_reads != 0 || client.session.unnamed ||
+        server.left.traces.kinds != 0) [[unlikely]]
       note_initial_state(client);
   }
   bool stops_at_barrier(Client& client, Walk& walk);

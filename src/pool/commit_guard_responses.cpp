@@ -18,7 +18,7 @@ bool CommitGuard::read_id(Server& server, std::string_view row) {
 
 bool CommitGuard::stops_write(Server& server, Walk& walk) {
   Client& client = *server.client;
-  if (!client.session.repeats_read || server.guard.id == 0) return false;
+  if (client.session.repeated_reads == 0 || server.guard.id == 0) return false;
   core_.pass_before(walk);
   core_.send_batch(client);
   core_.host_.log(LogLevel::warning, &client, "transaction recovery: a repeated read has written, and is rolled back");
@@ -71,7 +71,10 @@ void CommitGuard::ready(Server& server, const Walk& walk) const {
   guard.withholds = guard.batch_failed = guard.canceled = false;
   if (idle) {
     guard.parameters_before = nullptr;
-    server.client->session.repeated = server.client->session.repeats_read = false;
+    Session& session = server.client->session;
+    session.repeated = false;
+    const bool more_follow = !server.requests.empty() || !server.client->held.empty();
+    session.repeated_reads = more_follow && session.repeated_reads != 0 ? session.repeated_reads - 1 : 0;
   }
   if (!server.requests.empty()) {
     if (idle) next_in_pipeline(server, walk);

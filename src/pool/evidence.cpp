@@ -90,11 +90,19 @@ void Evidence::next_query() {
     kinds_ = trace::anything;
   else if (!reach_.missing.empty())
     unsent_ = CatalogQuery::for_definitions(subject_.server, reach_.missing);
-  else if (provable && !reach_.behavior.may_write() && !reach_.behavior.unverifiable &&
-           (subject_.standard_strings || !reach_.behavior.caches_plans) && catalog->predates(reach_, subject_.began_at))
-    unsent_ = CatalogQuery::for_versions(subject_.server, catalog->versions().total);
-  if (unsent_ && unsent_->reads_versions()) add_identities(reach_, catalog->versions());
+  else if (provable)
+    prepare_proof(*subject_.statements, *catalog);
   query_ = unsent_;
+}
+
+// The calls are left out, because they include those of a later transaction that the pooler was still holding.
+void Evidence::prepare_proof(const Source& statements, const Catalog& catalog) {
+  reach_ = reach_of(statements.references, definitions_, catalog.versions());
+  const Behavior& behavior = reach_.behavior;
+  if (!reach_.missing.empty() || behavior.may_write() || behavior.unverifiable) return;
+  if ((!subject_.standard_strings && behavior.caches_plans) || !catalog.predates(reach_, subject_.began_at)) return;
+  unsent_ = CatalogQuery::for_versions(subject_.server, catalog.versions().total);
+  add_identities(reach_, catalog.versions());
 }
 
 bool Evidence::answered() {

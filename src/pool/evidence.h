@@ -42,6 +42,7 @@ class Evidence {
 
  private:
   void next_query();
+  void prepare_proof(const Source& statements, const Catalog& catalog);
 
   Subject subject_;
   Definitions definitions_;

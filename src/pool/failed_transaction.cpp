@@ -43,9 +43,10 @@ Effect FailedTransaction::effect_of_request(const wire::Message& request, const 
   const std::string_view first_field = request.body.substr(0, request.body.find('\0'));
   if (request.type == wire::frontend::query) return effect_of(first_field);
   if (request.type == wire::frontend::execute) return portals.of(first_field);
-  if (const auto parse = request.type == wire::frontend::parse ? wire::parse_parse(request.body) : std::nullopt) {
+  if (request.type == wire::frontend::parse) {
+    const auto parse = wire::parse_parse(request.body);  // only the beginning of a large message is available
     Effect& effect = first_field.empty() ? portals.unnamed_statement : state_.parsed[std::string(first_field)];
-    return effect = effect_of(parse->query);
+    return effect = parse ? effect_of(parse->query) : Effect{};
   }
   const auto bind = request.type == wire::frontend::bind ? wire::parse_bind(request.body) : std::nullopt;
   if (!bind) return {};

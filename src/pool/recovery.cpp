@@ -1,5 +1,6 @@
 #include "pool/recovery.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "wire/pg_build.h"
@@ -24,6 +25,12 @@ bool Recovery::in_doubt() const {
 
 bool Recovery::completed() const {
   return lost_.outcome == Outcome::completed || (lost_.outcome == Outcome::no_effect && !suspected_);
+}
+
+uint32_t Recovery::presumed_reads() const {
+  if (!relies_on_evidence_) return 0;
+  const auto batches = std::ranges::count_if(lost_.outstanding, [](Request each) { return ends_batch(each); });
+  return lost_.ending == Control::none ? std::max<uint32_t>(1, static_cast<uint32_t>(batches)) : 1;
 }
 
 void Recovery::judge_crash(CrashReport report) {

@@ -3,8 +3,8 @@
 // Invariants: a transaction that may have written is repeated, or reported as failed, only when it certainly did not
 // commit. It is reported as committed only when the synchronous standbys have it. It is repeated at most once, and not
 // if it was interrupted or may have caused the crash. The repetition of a read that may have committed does not commit
-// a write, even if the evidence was wrong. The client receives no byte twice, and none of a repetition whose
-// earlier results differ.
+// a write, even if the evidence was wrong, wherever the pooler reads transaction IDs. The client receives no byte
+// twice, and none of a repetition whose earlier results differ.
 #pragma once
 
 #include <optional>
@@ -41,7 +41,8 @@ class Recovery {
   [[nodiscard]] bool rolled_back() const { return lost_.outcome == Outcome::not_committed; }
   [[nodiscard]] bool suspected() const { return suspected_; }
   [[nodiscard]] bool canceled() const { return canceled_; }
-  [[nodiscard]] bool relies_on_evidence() const { return relies_on_evidence_; }
+  // The number of transactions that are repeated only because the evidence shows that they did not write.
+  [[nodiscard]] uint32_t presumed_reads() const;
 
   void distrust_evidence() { lost_.outcome = Outcome::unknown; }
   void judge_crash(CrashReport report);

@@ -136,7 +136,8 @@ void RecoveryDriver::leave_server(Client& client, std::string_view why) {
   client.held.clear();
   client.pass = 0;
   client.session.parameters = client.recovery->lost().parameters;
-  client.session.repeated = client.session.repeats_read = client.recovery->progress.restored = false;
+  client.session.repeated = client.recovery->progress.restored = false;
+  client.session.repeated_reads = 0;
   core_.tracker_.count_pins(client, 0);
   core_.publish(*client.pool);
   if (server != nullptr) core_.close_server(*server, why);
@@ -297,7 +298,7 @@ void RecoveryDriver::repeat(Client& client) {
   Recovery& recovery = *client.recovery;
   recovery.progress.phase = Phase::repetition;
   client.session.repeated = true;
-  client.session.repeats_read = recovery.relies_on_evidence();
+  client.session.repeated_reads = recovery.presumed_reads();
   const std::string requests = recovery.begin_repetition(recovery.progress.rest);
   if (!continues_normally(recovery)) return run(client, requests);
   client.held = requests;

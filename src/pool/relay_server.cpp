@@ -81,7 +81,7 @@ Core::Response Core::give_up(Server& server, Walk& walk, std::string_view why) {
     if (!guard.complex && requests.empty()) {
       guard.commit = CommitState::ended;
       guard.barrier = Barrier::closed;
-      client.session.repeated = client.session.repeats_read = false;
+      client.session.repeated = false;
     } else {
       guard_.ready(server, walk);
     }

@@ -61,8 +61,8 @@ struct Session {
 
   // Transaction recovery (recovery.h).
   std::unique_ptr<SessionObjects> objects;  // of a pinned client
+  uint32_t repeated_reads = 0;              // coming transactions that may have committed once, and must not write
   bool repeated = false;                    // the current transaction is a second attempt
-  bool repeats_read = false;                // ... whose first attempt may have committed, so that it must not write
   bool warned_of_mode = false;
   bool has_baseline = false;    // CatalogReader::reads_baseline() has run
   bool ignores_errors = false;  // its program runs the rest of a script after an error

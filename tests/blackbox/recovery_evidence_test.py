@@ -314,6 +314,47 @@ def test_a_repeated_read_never_commits_a_write(lossy, direct, request, form, kin
     lossy.relay.disarm()
 
 
+def test_no_repeated_read_of_a_pipeline_commits_a_write(lossy, direct, request):
+    """Only the first transaction was checked."""
+    direct.execute("create view second as select 'stored'::text answer; grant select on second to public")
+    request.addfinalizer(lambda: direct.execute("drop view second"))
+    client = request.getfixturevalue("connect")("second")
+    sent = []
+
+    def redefines_before_repetition(message):
+        if b"table second" in message.body and message.direction != TO_POOLER:
+            sent.append(message)
+            if len(sent) == 2:
+                direct.execute("create or replace view second as select store() answer")
+        return len(sent) == 1 and message.direction == TO_POOLER
+
+    cut = lossy.relay.arm(when=redefines_before_repetition, before_close=lambda: lossy.relay.arm(when=redefines_before_repetition, number=0))
+    client.send(query("select 'first'") + query("table second"))
+    assert answer_of(client) == "first"
+    assert results_of(lossy, {"second": client}) == {"second": ("08007", 0)} and cut.fired and len(sent) == 2
+    lossy.relay.disarm()
+
+
+@pytest.mark.parametrize("form", ["simple", "extended"])
+def test_a_write_that_follows_repeated_reads_succeeds(lossy, connect, form):
+    """The call, which the pooler was still holding, was counted against the reads."""
+    client = connect("follows")
+    cut = cut_response(lossy, "select 'first'")
+    batches = (query(sql) if form == "simple" else parse("", sql) + bind("") + execute() + SYNC for sql in ("select 'first'", "select 2", "select store()"))
+    client.send(b"".join(batches))
+    assert [answer_of(client), answer_of(client)] == ["first", "2"]
+    assert results_of(lossy, {"follows": client}) == {"follows": ("stored", 1)} and cut.fired
+
+
+def test_a_function_that_locks_rows_is_retried(lossy, direct, request):
+    direct.execute("create function locks() returns text language plpgsql as $$begin perform from locked for key share; return 'locked'; end$$;"
+                   "create table locked as select 1; grant all on locked to public")
+    request.addfinalizer(lambda: direct.execute("drop function locks; drop table locked"))
+    client = request.getfixturevalue("connect")("locks")
+    cut = cut_response(lossy, "select locks()")
+    assert answer_of(start(client, "select locks()", "simple")) == "locked" and cut.fired
+
+
 def test_a_foreign_table_below_a_child_table_is_no_evidence(lossy, direct, request):
     direct.execute("""create schema family; create foreign data wrapper elsewhere; create server elsewhere foreign data wrapper elsewhere;
         create table family.parent (n int); create table family.child () inherits (family.parent);

@@ -147,5 +147,23 @@ TEST(PoolRecovery, a_block_stays_failed_when_the_parse_of_a_named_statement_was_
   EXPECT_EQ(responses.back(), 'E');
 }
 
+TEST(PoolRecovery, a_block_stays_failed_when_a_large_parse_replaces_an_unnamed_commit) {
+  FailedTransaction::State state;
+  state.in_block = true;
+  state.portals.unnamed_statement = effect_of("COMMIT");
+  FailedTransaction failure(state);
+  std::string requests;
+  wire::append_parse(requests, "", "SELECT '" + std::string(200'000, 'x') + "'", {});
+  const size_t parse_size = requests.size();
+  wire::append_bind(requests, "", "", {});
+  wire::append_execute(requests, "");
+  wire::append_sync(requests);
+  std::string responses;
+  for (std::string_view input :
+       {std::string_view(requests).substr(0, parse_size - 10), std::string_view(requests).substr(parse_size - 10)})
+    EXPECT_EQ(failure.answer(input, nullptr, responses), FailedTransaction::Next::input);
+  EXPECT_TRUE(responses.ends_with('E'));
+}
+
 }  // namespace
 }  // namespace pgdba::pool
