@@ -103,10 +103,14 @@ void warn_of_discarded_changes(const FileSnapshot& before, const FileSnapshot& a
   }
   for (const std::string& path : before.missing) {
     if (std::ranges::count(after.missing, path) == 0)
-      warnings.push_back(fmt::format("{} was missing, and has been created without your earlier contents", path));
+      warnings.push_back(fmt::format("{} was missing and has been created; any manual changes in it are lost", path));
   }
-  const auto is_lost = [&after](const std::string& line) {
-    return !trim(line).empty() && !trim(line).starts_with('#') && after.ident.find(line) == std::string::npos;
+  const auto without_blanks = [](std::string text) {
+    std::erase_if(text, [](char c) { return c == ' ' || c == '\t' || c == '\r'; });
+    return text;
+  };
+  const auto is_lost = [&, kept = without_blanks(after.ident)](const std::string& line) {
+    return !trim(line).starts_with('#') && kept.find(without_blanks(line)) == std::string::npos;
   };
   if (std::ranges::any_of(split(pg::with_agent_map(before.own_ident, "", ""), '\n'), is_lost))
     warnings.emplace_back("the mappings in pg_ident.conf were overwritten by postgresql.pg_ident");

@@ -46,7 +46,12 @@ std::string with_scope(wire::JsonValue json, const RecordedScope& scope) {
 std::optional<RecordedScope> scope_in_data(const pg::Layout& layout) {
   auto scope = scope_in(read_json_file(pg::scope_file(layout)));
   const std::string conf = os::read_data_file(layout.postgresql_conf()).value_or("");
-  if (!scope || !pg::is_our_conf(conf)) return std::nullopt;
+  if (!scope) return std::nullopt;
+  if (!pg::is_our_conf(conf)) {  // an adopted server keeps its own until it restarts
+    const std::string altered = os::read_data_file(layout.auto_conf()).value_or("");
+    const bool adopted = !os::target_exists(layout.base_conf()) && pg::setting_in(altered, "pgdba.ha_config");
+    return adopted ? scope : std::nullopt;
+  }
   return conf.find(pg::setting_line("cluster_name", scope->scope)) == std::string::npos ? std::nullopt : scope;
 }
 
@@ -94,18 +99,22 @@ std::string system_id_of(const pg::Layout& layout) {
   return std::to_string(id);
 }
 
-std::optional<RecordedScope> find_other_scope(const pg::Layout& layout, const std::string& prefix) {
+std::optional<RecordedScope> find_other_scope(const pg::Layout& layout, const RecordedScope& own) {
+  const std::string prefix = own.prefix();
   const std::string system_id = system_id_of(layout);
   if (system_id.empty() || !pg::has_record(layout) || os::target_exists(layout.unusable_mark())) return std::nullopt;
   // The operator has set up the recovery of a backup, or the agent has begun it.
   if (os::target_exists(layout.in_data("recovery.signal")) || os::target_exists(pg::bring_in_mark(layout)))
     return std::nullopt;
   const wire::JsonValue record = read_json_file(path_of(layout));
-  const auto beside = record.text("system_id") == system_id ? scope_in(record) : std::nullopt;
+  const bool has_record = record.text("system_id") == system_id;
+  auto beside = has_record ? scope_in(record) : std::nullopt;
   if (beside && beside->prefix() != prefix) return beside;
   // A standby leader that has just cloned a cluster with the same scope in another namespace still has its file.
   if (beside && pg::living_postmaster(layout)) return std::nullopt;
   const auto inside = scope_in_data(layout);
+  // An earlier release records no scope, and its clone has the file of the source.
+  if (has_record && !beside && inside && inside->address != own.address) return std::nullopt;
   return inside && inside->prefix() != prefix ? inside : std::nullopt;
 }
 

@@ -29,9 +29,9 @@ struct RecordedScope {
   [[nodiscard]] std::string prefix() const;  // of the keys in etcd
 };
 
-// nullopt: the data belongs to the cluster with this prefix, or to none. Data without a recorded scope belongs to the
+// nullopt: the data belongs to the scope `own`, or to none. Data without a recorded scope belongs to the
 // configured one. Blocking.
-std::optional<RecordedScope> find_other_scope(const pg::Layout& layout, const std::string& prefix);
+std::optional<RecordedScope> find_other_scope(const pg::Layout& layout, const RecordedScope& own);
 // Records the scope if the data has this system identifier. False: there is no record or no running server yet.
 // Blocking.
 Result<bool> record_scope(const pg::Layout& layout, const RecordedScope& scope, const std::string& system_id);

@@ -106,11 +106,14 @@ void FlowMonitor::note_sync_standbys(const model::LocalPg& pg, const model::Clus
   const bool missing = config.synchronous_mode != model::SyncMode::off && !pg.loaded->gate_closed && !connected;
   flow_->no_sync_standby_ms = no_sync_standby_.note(Lsn{}, missing, read_at_);
   flow_->commits_alone = missing && pg.loaded->sync_names.kind == model::SyncNames::Kind::none;
-  has_sync_candidate_ = missing && std::ranges::any_of(cluster.members, [&](const auto& entry) {
-                          const model::Tags& tags = entry.second.value.tags;
-                          return entry.first != self_ && model::may_be_synchronous(tags) &&
-                                 ha::usable_relay(cluster, config, entry.first, tags).empty();
-                        });
+  const auto could_be_synchronous = [&](const auto& entry) {
+    const model::Tags& tags = entry.second.value.tags;
+    return entry.first != self_ && model::may_be_synchronous(tags) &&
+           ha::usable_relay(cluster, config, entry.first, tags).empty();
+  };
+  // Strict mode keeps a standby in the sync set after its member key has expired.
+  const bool awaits_standby = cluster.sync && !cluster.sync->value.standbys.empty();
+  has_sync_candidate_ = missing && (awaits_standby || std::ranges::any_of(cluster.members, could_be_synchronous));
 }
 
 std::vector<wire::OwnMetric> FlowMonitor::metrics() const {

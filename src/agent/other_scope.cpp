@@ -74,6 +74,34 @@ std::string listed_member(const model::ClusterView& keys, const RecordedScope& f
   return led || synchronous ? name : "";
 }
 
+// The original member may be stopped for the snapshot, and its cluster may use another etcd.
+bool has_synchronous_namesake(const ConfiguredMember& member, const RecordedScope& former,
+                              const model::ClusterView& original) {
+  const RecordedScope own = RecordedScope::of(member.settings);
+  const auto inherited =
+      os::read_data_file(pg::dynamic_config_file(member.layout)).and_then([](const std::string& text) {
+        return wire::parse_dynamic_config(text);
+      });
+  if (!original.sync && (!inherited || inherited->config.synchronous_mode == model::SyncMode::off)) return false;
+  if (original.members.contains(own.member)) return listed_member(original, former, own).empty();
+  if (own.member == former.member) return own.address != former.address;
+  const auto record = read_cluster_record(member.layout).value_or(std::nullopt);
+  return record && record->members.contains(own.member);
+}
+
+// A standby cluster may share the archive on purpose, as in Patroni.
+void warn_of_shared_archive(const ConfiguredMember& member, const model::DynamicConfig& initial) {
+  const std::string inherited = pg::with_includes(member.layout.postgresql_conf()).value_or("");
+  const std::string command = pg::setting_in(inherited, "archive_command").value_or("");
+  const auto sets = [&](const auto& parameters) {
+    return parameters.contains("archive_command") && parameters.at("archive_command") == command;
+  };
+  if (command.empty() || (!sets(member.settings.postgresql.parameters) && !sets(initial.postgresql.parameters))) return;
+  fmt::print(stderr,
+             "pgdba agent: warning: the configuration has the original's archive_command; change it before you "
+             "promote this cluster, or it will write to the original's archive\n");
+}
+
 Result<void> check_standby_copy(const ConfiguredMember& member, const RecordedScope& former,
                                 const model::StandbyCluster& standby) {
   const RecordedScope own = RecordedScope::of(member.settings);
@@ -88,9 +116,7 @@ Result<void> check_standby_copy(const ConfiguredMember& member, const RecordedSc
     return fail(Errc::conflict, "that cluster is a different database system; choose another scope");
   const auto original = read_former_keys(member, former);
   if (!original) return tl::unexpected(original.error());
-  const auto namesake = original->members.find(own.member);
-  if (original->sync && standby.application_name.empty() && namesake != original->members.end() &&
-      listed_member(*original, former, own).empty())
+  if (standby.application_name.empty() && has_synchronous_namesake(member, former, *original))
     return fail(Errc::conflict,
                 fmt::format("the primary would count this server as its synchronous standby {}; change name, or set "
                             "bootstrap.dcs.standby_cluster.application_name",
@@ -115,6 +141,17 @@ Result<void> check_local_archive_settings(const ConfiguredMember& member) {
       return fail(Errc::conflict, fmt::format("the local configuration sets {}, so the copy could write to the "
                                               "original's archive; remove that setting and rerun this command",
                                               name));
+  }
+  // Only a standby has these in its files, so they cannot be compared with the original's.
+  for (const char* name : {"restore_command", "archive_cleanup_command", "recovery_end_command"}) {
+    const auto sets = [&](const auto& parameters) { return parameters.contains(name) && !parameters.at(name).empty(); };
+    const bool in_role =
+        std::ranges::any_of(local.roles, [&](const auto& role) { return sets(role.second.parameters); });
+    if (in_role || sets(local.parameters) || !pg::setting_in(custom, name).value_or("").empty())
+      return fail(Errc::conflict,
+                  fmt::format("the local configuration sets {}, so the new cluster could use or delete the "
+                              "original's archive; remove that setting and rerun this command",
+                              name));
   }
   return {};
 }
@@ -182,7 +219,7 @@ Result<void> admit_data_directory(const ConfiguredMember& member) {
                                             "{} --separate",
                                             agent_command(member)));
   const RecordedScope own = RecordedScope::of(member.settings);
-  const auto former = find_other_scope(member.layout, own.prefix());
+  const auto former = find_other_scope(member.layout, own);
   if (!former) return {};
   const std::string mismatch = fmt::format("the data directory belongs to {}, but the configuration names {}",
                                            scope_label(*former, own), scope_label(own, *former));
@@ -198,6 +235,7 @@ Result<void> admit_data_directory(const ConfiguredMember& member) {
                             "cluster, {}. To make a copy writable, run: {} --separate",
                             mismatch, unchanged ? "remove " + inherited : "set bootstrap.dcs.standby_cluster",
                             agent_command(member)));
+  warn_of_shared_archive(member, initial->config);
   auto done = check_standby_copy(member, *former, *initial->config.standby_cluster)
                   .and_then([&] { return pg::forget_cluster(member.layout); })
                   .and_then([&] { return pg::prepare(member.layout); });
@@ -216,7 +254,7 @@ pgdba::Outcome<void> separate_copy(const ConfiguredMember& member, bool confirme
   const auto lock = lock_for_separation(layout);
   if (!lock) return refusal(lock.error());
   const bool resumes = pg::is_being_separated(layout);
-  const auto former = find_other_scope(layout, RecordedScope::of(member.settings).prefix());
+  const auto former = find_other_scope(layout, RecordedScope::of(member.settings));
   if (!resumes && !former)
     return give_up(Exit::refused, fmt::format("{} does not belong to another scope than {}, so there is nothing to "
                                               "separate; to start the member, run: {}",

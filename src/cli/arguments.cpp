@@ -339,7 +339,9 @@ int main(int argc, char** argv) {
   }
   const CLI::App* at = deepest(app);
   if (!parsed.run) return which_command(app, at, at->remaining());
-  if (!app.remaining().empty()) return which_command(app, &app, app.remaining());
+  for (const CLI::App* group = at; group != nullptr; group = group->get_parent()) {
+    if (!group->remaining().empty()) return which_command(app, group, group->remaining());
+  }
   return run(app, parsed);
 }
 

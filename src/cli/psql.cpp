@@ -1,6 +1,6 @@
 // `pgdba psql [--replica]`: becomes psql, connected to the leader or to a standby, with the password from the passfile.
 #include <fmt/format.h>
-#include <sys/mman.h>
+#include <getopt.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -10,7 +10,6 @@
 #include <cstring>
 
 #include "cli/commands.h"
-#include "os/files.h"
 
 namespace pgdba::cli {
 
@@ -43,19 +42,46 @@ bool order_standby_hosts(CommandContext& context, const Deployment& deployment, 
   return true;
 }
 
-// libpq has no environment variables for keepalives. A service provides defaults that the user's arguments override; its
-// file includes the user's own services. There is no tcp_user_timeout, which would abort a COPY that waits for a lock.
-void enable_keepalives() {
-  const char* configured = std::getenv("PGSERVICEFILE");
-  const char* home = std::getenv("HOME");
-  const std::string own = configured != nullptr ? configured : fmt::format("{}/.pg_service.conf", home != nullptr ? home : "");
-  const std::string text = "[pgdba_psql]\nkeepalives_idle=10\nkeepalives_interval=5\nkeepalives_count=4\n" + os::read_file(own).value_or("");
-  os::Fd file(::memfd_create("pg_service.conf", 0));
-  const std::string path = fmt::format("/proc/{}/fd/{}", ::getpid(), file.get());
-  if (!file || ::write(file.get(), text.data(), text.size()) != std::ssize(text) || os::read_file(path).value_or("") != text) return;
-  file.release();  // psql inherits it
-  ::setenv("PGSERVICEFILE", path.c_str(), 1);
-  ::setenv("PGSERVICE", "pgdba_psql", 1);
+// Returns the database name in psql's arguments, as a pointer into them; null if there is none.
+const char* find_database_argument(std::vector<char*> argv) {
+  static constexpr const char* kWithValue[] = {"dbname", "command", "file", "field-separator", "host", "log-file", "output", "port", "pset",
+                                               "record-separator", "table-attr", "username", "set", "variable"};
+  std::vector<option> options;
+  for (const char* name : kWithValue) options.push_back({name, required_argument, nullptr, options.empty() ? 'd' : '?'});
+  for (const char* name : {"field-separator-zero", "record-separator-zero"}) options.push_back({name, no_argument, nullptr, '?'});
+  options.push_back({});
+  const int count = static_cast<int>(argv.size()) - 1;
+  const char* database = nullptr;
+  opterr = optind = 0;
+  for (int letter = 0; (letter = ::getopt_long(count, argv.data(), "c:d:f:F:h:L:o:p:P:R:T:U:v:", options.data(), nullptr)) != -1;) {
+    if (letter == 'd') database = optarg;
+  }
+  return database != nullptr ? database : argv[static_cast<size_t>(optind)];
+}
+
+std::vector<char*> argv_of(std::vector<std::string>& arguments) {
+  std::vector<char*> argv;
+  for (std::string& argument : arguments) argv.push_back(argument.data());
+  argv.push_back(nullptr);
+  return argv;
+}
+
+// libpq has no environment variables for keepalives, so the database name becomes a connection string, unless it is one
+// already. There is no tcp_user_timeout, which would abort a COPY that waits for a lock.
+void enable_keepalives(std::vector<std::string>& arguments) {
+  const std::string keepalives = "keepalives_idle=10 keepalives_interval=5 keepalives_count=4";
+  const char* found = find_database_argument(argv_of(arguments));
+  if (found == nullptr) {
+    arguments.insert(arguments.begin() + 1, "--dbname=" + keepalives);
+    return;
+  }
+  const std::string name = found;
+  if (name.empty() || name.find_first_of("=:'\\") != std::string::npos) return;
+  for (std::string& argument : arguments) {
+    if (argument.data() + argument.size() != found + name.size()) continue;
+    argument.replace(argument.size() - name.size(), name.size(), fmt::format("{} dbname='{}'", keepalives, name));
+    return;
+  }
 }
 
 }  // namespace
@@ -79,13 +105,10 @@ Done psql(CommandContext& context, const PsqlOptions& options) {
   ::unsetenv("PGPASSWORD");
   ::unsetenv("PGHOSTADDR");
   ::unsetenv("PGSERVICE");
-  enable_keepalives();
   std::vector<std::string> arguments = {program};
   arguments.insert(arguments.end(), options.arguments.begin(), options.arguments.end());
-  std::vector<char*> argv;
-  for (std::string& argument : arguments) argv.push_back(argument.data());
-  argv.push_back(nullptr);
-  ::execvp(program.c_str(), argv.data());
+  enable_keepalives(arguments);
+  ::execvp(program.c_str(), argv_of(arguments).data());
   return give_up(Exit::failed, fmt::format("cannot run psql: {}", std::strerror(errno)),
                  "sudo apt-get install postgresql-client");
 }

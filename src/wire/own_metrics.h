@@ -30,7 +30,7 @@ inline constexpr Metric kAgentMetrics[] = {
     {"pgdba_leader_changes_total", "counter", "cause", "Primary changes observed by this agent, by cause"},
     {"pgdba_sync_standbys", "gauge", "", "Standbys allowed to acknowledge commits; absent in asynchronous mode"},
     {"pgdba_no_sync_standby_seconds", "gauge", "",
-     "Time without a synchronous standby, or 0 if no registered member could be one; primary only"},
+     "Time without a synchronous standby, or 0 if etcd lists no member that could be one; primary only"},
     {"pgdba_commit_wait_seconds", "gauge", "",
      "Longest current wait of a commit for a standby or for the disk; primary only"},
     {"pgdba_replica_stalled_seconds", "gauge", "replica",

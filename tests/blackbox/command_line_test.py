@@ -21,7 +21,8 @@ def test_version(program):
 
 @pytest.mark.parametrize("arguments, hint", [
     (["stauts"], "status"), (["cluster", "swithover"], "switchover"), (["up", "--node", "3"], "--nodes"), ([], "up"),
-    (["cluster", "status", "-o", "xml"], "json")])
+    (["cluster", "status", "-o", "xml"], "json"), (["cluster", "flush", "switchover", "--yes"], "unknown command flush"),
+    (["cluster", "config", "undo", "set", "ttl=20"], "unknown command undo")])
 def test_mistakes_are_usage_errors_that_say_what_was_meant(program, arguments, hint, folder):
     done = subprocess.run([program, *arguments], capture_output=True, text=True, timeout=10, env={"HOME": folder, "PATH": os.environ["PATH"]})
     assert done.returncode == 2, done
@@ -237,14 +238,12 @@ def test_watch_goes_on_through_a_failure(cluster):
     cluster.wait_healthy()
 
 
-@pytest.mark.parametrize("target, idle", [("postgres", 10), ("keepalives_idle=300", 300), ("service=own", 500)])
-def test_psql_has_keepalives_unless_the_user_sets_them(cluster, folder, target, idle):
+@pytest.mark.parametrize("target, database, idle", [("", "postgres", 10), ("template1", "template1", 10), ("-qdtemplate1", "template1", 10),
+                                                    ("--username postgres --dbname template1", "template1", 10), ("keepalives_idle=300", "postgres", 300)])
+def test_psql_has_keepalives_unless_the_user_sets_them(cluster, target, database, idle):
     """It waited for two hours for a server that had lost power."""
-    services = os.path.join(folder, "services")
-    with open(services, "w") as file:
-        file.write("[own]\nkeepalives_idle=500\n")
-    os.chmod(folder, 0o755)
-    port, *sockets = cluster.run("psql", "--name", cluster.name, "--", "-XAt", "-c", "select inet_client_port()", "-c", "\\! sleep 0.5; cat /proc/net/tcp",
-                                 target, environment={"PGSERVICEFILE": services}).out.splitlines()
+    name, port, *sockets = cluster.run("psql", "--name", cluster.name, "--", "-XAt", "-c", "select current_database()", "-c", "select inet_client_port()",
+                                       *target.split(), "-c", "\\! sleep 0.5; cat /proc/net/tcp").out.splitlines()
+    assert name == database
     (timer,) = {fields[5] for fields in map(str.split, sockets) if fields[1].endswith(f":{int(port):04X}") and fields[3] == "01"}
     assert timer.startswith("02:") and idle - 60 < int(timer[3:], 16) / os.sysconf("SC_CLK_TCK") <= idle

@@ -81,7 +81,8 @@ def test_a_record_without_a_scope_is_stamped_only_in_its_cluster(clusters):  # n
     wait_recorded(servers, "a2", "a")
     servers.agents["a2"].stop(60)
     record = pathlib.Path(servers.data("a2") + ".pgdba/cluster.json")
-    released = {key: value for key, value in json.loads(record.read_text()).items() if key in ("version", "system_id", "term", "leader", "members", "timelines")}
+    fields = ("version", "system_id", "term", "leader", "members", "timelines")
+    released = {key: value for key, value in json.loads(record.read_text()).items() if key in fields}
     assert released["version"] == 1
     record.write_text(json.dumps(released))
     os.remove(servers.data("a2") + "/pgdba.scope")
@@ -134,6 +135,8 @@ def test_copies_become_a_staging_cluster(clusters):  # noqa: F811
     before = files(servers, "s1")
     advice = refused(servers, "s1", scope="s", parameters={"archive_command": f"cp %p {archive}/%f"})
     assert "could write to the original's archive" in run(advice, "--yes", code=3).stderr
+    advice = refused(servers, "s1", scope="s", recovery_conf={"archive_cleanup_command": f"pg_archivecleanup {archive} %r"})
+    assert "could use or delete the original's archive" in run(advice, "--yes", code=3).stderr
     assert "still lists" in run(refused(servers, "s1", scope="s", port=servers.ports["a1"]), "--yes", code=3).stderr
     advice = refused(servers, "s1", scope="s")
     assert "--yes" in run(advice, code=3).stderr and files(servers, "s1") == before
@@ -167,6 +170,20 @@ def test_a_copy_of_a_running_primary(clusters):  # noqa: F811
     servers.agents["s1"].stop(60)
     clusters.replicates("a1", "a2")
     assert servers.postmaster("a1").pid == postmaster
+
+
+def test_a_copy_of_an_adopted_server_is_recognized(site):  # noqa: F811
+    """It still has its own postgresql.conf."""
+    site.initdb("one", ports.free_ports(1)[0], "wal_log_hints=on\n")
+    site.start("one")
+    site.agent("one", bootstrap={"delay": 0})
+    site.wait_leader("one")
+    wait_recorded(site, "one", "shop")
+    site.run(f"{BIN}/pg_basebackup", "-d", site.conninfo("one"), "-D", site.make("two") + "/data", "-c", "fast", "-N")
+    run(refused(site, "two", scope="staging"), "--yes")
+    site.agent("two", scope="staging")
+    site.wait_leader("two")
+    site.sql("two", "create table added ()")
 
 
 def test_a_copy_that_shares_a_tablespace_is_refused(site):  # noqa: F811
@@ -250,9 +267,11 @@ def test_a_snapshot_begins_a_standby_cluster_and_a_typo_after_its_promotion_does
     archive = production(clusters)
     servers.agents["a2"].stop(60)
     copy(servers, "a2", "b1", with_state=False)
+    standby = {"standby_cluster": clusters.source("a1")}
+    wait_until("the key of a2 has expired", 60, lambda: "/service/a/members/a2" not in keys(servers, "/service/a/"))
+    assert "would count this server as its synchronous standby a2" in refused(servers, "b1", scope="b", dcs=standby, top={"name": "a2"})
     clusters.start("a2")
     clusters.wait_role("quorum", "a2")
-    standby = {"standby_cluster": clusters.source("a1")}
     assert "would count this server as its synchronous standby a2" in refused(servers, "b1", scope="b", dcs=standby, top={"name": "a2"})
     clusters.create("b1", **standby)
     clusters.replicates("a1", "b1")

@@ -106,7 +106,8 @@ def test_a_copy_does_not_start_at_boot_or_replace_an_original_that_it_cannot_rea
         for service in ("agent", "pooler", "keeper"):
             wait_until(f"the {service} refuses", 90, lambda: shell(clone, f"grep 'not starting: this machine is a copy' {STATE}/log/{service}.log"), every=1)
         original.pgdba("stop", "agent")
-        clone.command("nft", f"add table ip cut; add chain ip cut out {{ type filter hook output priority 0; }}; add rule ip cut out ip daddr {original.address} drop")
+        clone.command("nft", "add table ip cut; add chain ip cut out { type filter hook output priority 0; }; "
+                             f"add rule ip cut out ip daddr {original.address} drop")
         wait_until("the agent refuses", 120, lambda: shell(clone, f"grep 'not starting: .* no longer has the address' {STATE}/log/agent.log"), every=1)
         assert etcdctl(leader, "get", f"/service/prod/members/{original.name}").out == "" and shell(clone, "ss -Hltn") == ""
         assert "stays a member" in clone.pgdba(*advice(clone.pgdba("node", "start", code=1).err)[1], "--dry-run").err

@@ -21,7 +21,7 @@ from harness.timing import record_time
 from harness.waiting import wait_until
 from nodes_faults_test import etcdctl
 from nodes_lease_test import LONG_TTL, TTL, leads_etcd, long_etcd_lease, term, wait_for_writes
-from nodes_partitions_test import drop
+from nodes_partitions_test import POSTGRES, drop
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
 
@@ -142,6 +142,16 @@ def test_a_pause_of_the_only_standby_keeps_it_synchronous(cluster):
     with writes(cluster, "pause of 2.5 s"):
         cluster.replica.command("sh", "-ec", f"nft '{rules}'; sleep 2.5; nft delete table ip pause")
     assert sync_key(cluster.primary)["mod_revision"] == before
+
+
+def test_a_pooler_host_that_is_cut_off_from_the_primary_refuses_logins(cluster):
+    """It did not know that other poolers exist."""
+    drop(cluster.app, cluster.primary, POSTGRES)
+    try:
+        wait_until("the refusal", 60, lambda: "cannot reach the primary" in cluster.app.command("psql", "-wh", "127.0.0.1", "-p", 6432, code=2).err, every=1)
+    finally:
+        cluster.app.command("nft", "delete table ip cut")
+    wait_until("a write", 60, lambda: cluster.app.psql("create table if not exists after_refusal ()"), every=0.5)
 
 
 def test_a_switchover_waits_for_the_pooler_host(cluster):

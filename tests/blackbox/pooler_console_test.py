@@ -581,10 +581,10 @@ def test_show_cluster_and_health_follow_the_leader_key(bench, folder):
         assert rows[0]["term"] > 0 and rows[0]["last_change"] and rows[0]["trouble"] == ""
         record_time("pooler.cluster_view_age", rows[0]["view_age_ms"] / 1000)
         assert health() == (200, {"status": "ok", "paused": False, "leader": "n1", "term": int(rows[0]["term"]), "held_clients": 0})
-        database = next(row for row in ask("SHOW DATABASES") if row["name"] == "postgres")
-        assert (database["host"], database["port"]) == ("127.0.0.1", bench.pg_port)
         client = pooler.connect()
         client.execute("SELECT 1")
+        database = next(row for row in ask("SHOW DATABASES") if row["name"] == "postgres")
+        assert (database["host"], database["port"]) == ("127.0.0.1", bench.pg_port)
         etcd.ctl("del", "/service/demo/leader")
         wait_until("it holds", 10, lambda: ask("SHOW CLUSTER")[0]["routing"] == "held")
         answers = []

@@ -280,6 +280,7 @@ def test_the_saved_mappings_can_be_edited_and_replace_a_missing_file(cluster):
     with edited(node, with_keys(pg_ident_primary=["incomplete"])):
         assert "in the role primary" in reload(cluster, node.name).err
         with edited(node, lambda text: f"{text}saved bob app\n", "data/pg_ident.base.conf"):
+            os.utime(ident.with_name("pg_ident.base.conf"), (0, 0))  # as with mv or cp -p
             reload(cluster, node.name)
             assert "saved bob app" in ident.read_text()
             ident.unlink()

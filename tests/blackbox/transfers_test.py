@@ -191,11 +191,12 @@ def test_a_clone_waits_for_a_long_checkpoint(members):
     check_cloned_once(members, "new", "m1")
 
 
-def test_a_hung_clone_is_repeated(members):
+@pytest.mark.parametrize("sender", ["sending backup", "streaming"])
+def test_a_hung_clone_is_repeated(members, sender):
     members.start("m1").add("new", basebackup={"max-rate": "2M"})
     copy = copying(members, "new")
     wait_until("the agent reports progress", 60, lambda: "pg_basebackup, " in str(members.site.status("new")))
-    with processes.paused(members.wait_for_process("sending backup").pid):
+    with processes.paused(members.wait_for_process(f") {sender}").pid):
         members.site.said("new", "pg_basebackup received no data from 127.0.0.1", 3 * STALL_TIMEOUT)
         members.site.wait_replica("new", "m1", 180)
     assert not copy.alive()

@@ -96,15 +96,19 @@ Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& i
       return tl::unexpected(moved.error());
     return text;
   }
-  // Without a list for the current role the two files are copies, and the one that was edited last applies.
-  if (has_base && (!existing || is_our_conf(text) || is_newer(base, layout.ident_conf()))) {
-    const auto original = os::read_data_file(base);
+  // Without a list for the current role the two files are copies. An edit of the base file takes precedence.
+  const std::string last_copy = layout.in_state("pg_ident.copied");
+  if (has_base) {
+    auto original = os::read_data_file(base);
     if (!original) return original;
-    text = *original;
+    const auto copied = os::read_data_file(last_copy);
+    const bool edited = copied ? *copied != *original : is_newer(base, layout.ident_conf());
+    if (!existing || is_our_conf(text) || edited) text = *original;
   }
   if (emptied && is_our_conf(text)) text.clear();
   if (!by_role && !has_base) return text;
   if (auto kept = os::write_if_different(base, text); !kept) return tl::unexpected(kept.error());
+  if (auto kept = os::write_if_different(last_copy, text); !kept) return tl::unexpected(kept.error());
   return text;
 }
 

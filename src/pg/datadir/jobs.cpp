@@ -265,6 +265,7 @@ Task<Result<void>> run_basebackup(Server& server, HostPort source, std::vector<s
   // It gives pg_tblspc the source's mode before it makes the links in it, which fails where nobody may create tablespaces.
   copy.process.keeps_modes = has_tablespaces;
   copy.source = source_target(server, source);
+  copy.wal_directory = settings.layout.in_data("pg_wal");
   copy.progress = progress;
   auto copied = co_await run_transfer(server.loop(), std::move(copy), deadline);
   if (!copied) co_return tl::unexpected(std::move(copied.error()));

@@ -3,12 +3,16 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <filesystem>
+#include <functional>
 #include <optional>
 #include <string_view>
 #include <utility>
 
 #include "base/text.h"
 #include "os/activity.h"
+#include "os/files.h"
+#include "os/process.h"
 #include "pg/datadir/job_steps.h"
 
 namespace pgdba::pg {
@@ -41,11 +45,29 @@ Task<bool> source_responds(net::Loop& loop, net::PgTarget source, Duration timeo
   co_return connected || loop.now() < deadline;
 }
 
+// The child process that streams WAL wakes up to send its status even if nothing arrives, so the files are examined.
+bool receives_wal(const std::string& directory, pid_t basebackup, Duration within) {
+  const auto waits_for_disk = [basebackup](const os::ProcessStat& process) {
+    return process.parent == basebackup && process.state == 'D';
+  };
+  if (std::ranges::any_of(os::all_processes(), waits_for_disk)) return true;
+  const auto since = std::filesystem::file_time_type::clock::now() - within;
+  return std::ranges::any_of(os::list_folder(directory), [&](const std::string& name) {
+    std::error_code error;
+    return std::filesystem::last_write_time(directory + "/" + name, error) > since;
+  });
+}
+
 // pg_rewind waits for restore_command. pg_basebackup waits for a checkpoint before the copy, and for WAL after it.
 Task<bool> waits_outside_transfer(net::Loop& loop, const Transfer& transfer, const net::Process& child) {
   if (transfer.program == Transfer::Program::rewind) co_return os::has_child_process(child.pid());
   const std::optional<CopiedSize> copied = last_progress_report(child.output());
   if (copied && copied->done_kib < copied->total_kib) co_return false;
+  if (copied) {
+    const std::function<bool()> check =
+        std::bind_front(receives_wal, transfer.wal_directory, child.pid(), transfer.stall_timeout);
+    co_return co_await loop.offload(check);
+  }
   co_return co_await source_responds(loop, transfer.source, transfer.stall_timeout / 4);
 }
 

@@ -26,6 +26,7 @@ struct Transfer {
   Program program = Program::rewind;
   net::ProcessSpec process;
   net::PgTarget source;
+  std::string wal_directory;  // into which pg_basebackup streams
   Progress* progress = nullptr;
   Duration stall_timeout = 60s;
 };

@@ -181,6 +181,9 @@ TEST_F(Flow, a_synchronous_standby_is_missed_only_in_synchronous_mode_while_clie
   member("a").tags.nosync = member("c").tags.nosync = true;
   read(1);
   EXPECT_EQ(metric("pgdba_no_sync_standby_seconds"), "0.000");
+  cluster.sync.emplace().value.standbys = {"absent"};
+  read(1);
+  EXPECT_EQ(metric("pgdba_no_sync_standby_seconds"), "8.000");
   connect("c", 1000, "quorum");
   EXPECT_EQ(read(1).no_sync_standby_ms, 0);
 }
