@@ -13,6 +13,7 @@ import pytest
 from existing_server_test import BIN, site  # noqa: F401
 from harness import ports
 from harness.cluster import PROGRAM
+from harness.manual import manual
 from harness.servers import http
 from harness.waiting import stays, wait_until
 from standby_cluster_test import clusters  # noqa: F401
@@ -140,7 +141,8 @@ def test_copies_become_a_staging_cluster(clusters):  # noqa: F811
     assert "still lists" in run(refused(servers, "s1", scope="s", port=servers.ports["a1"]), "--yes", code=3).stderr
     advice = refused(servers, "s1", scope="s")
     assert "--yes" in run(advice, code=3).stderr and files(servers, "s1") == before
-    assert "as the primary" in run(advice, "--yes").stderr
+    documented = manual("pgdba agent /etc/staging.yml --separate").replace("/etc/staging.yml", servers.agents["s1"].path)
+    assert "as the primary" in run(documented, "--yes").stderr
     servers.agent("s1", scope="s")
     assert_separate(clusters, "s1", archive)
 

@@ -137,6 +137,7 @@ def test_the_remaining_data_server_does_not_wait_for_ttl(cluster, lost):
 
 
 def test_a_pause_of_the_only_standby_keeps_it_synchronous(cluster):
+    run(cluster.primary, manual("sudo pgdba cluster config set sole_standby_timeout=3") + " --yes")
     before = sync_key(cluster.primary)["mod_revision"]
     rules = "add table ip pause; add chain ip pause in { type filter hook input priority 0; }; add rule ip pause in iif eth0 drop"
     with writes(cluster, "pause of 2.5 s"):

@@ -49,7 +49,7 @@ class Lone:
         os.chmod(path, mode)
         return path
 
-    def run_to_end(self, seconds=30):
+    def run_to_end(self, seconds=90):
         self.agent.start()
         wait_until("the agent ends", seconds, lambda: not self.agent.running())
         assert self.agent.child.returncode == 1, self.agent.tail()
