@@ -102,12 +102,12 @@ std::string system_id_of(const pg::Layout& layout) {
 std::optional<RecordedScope> find_other_scope(const pg::Layout& layout, const RecordedScope& own) {
   const std::string prefix = own.prefix();
   const std::string system_id = system_id_of(layout);
-  if (system_id.empty() || !pg::has_record(layout) || os::target_exists(layout.unusable_mark())) return std::nullopt;
+  if (system_id.empty() || os::target_exists(layout.unusable_mark())) return std::nullopt;
   // The operator has set up the recovery of a backup, or the agent has begun it.
   if (os::target_exists(layout.in_data("recovery.signal")) || os::target_exists(pg::bring_in_mark(layout)))
     return std::nullopt;
   const wire::JsonValue record = read_json_file(path_of(layout));
-  const bool has_record = record.text("system_id") == system_id;
+  const bool has_record = pg::has_record(layout) && record.text("system_id") == system_id;
   auto beside = has_record ? scope_in(record) : std::nullopt;
   if (beside && beside->prefix() != prefix) return beside;
   // A standby leader that has just cloned a cluster with the same scope in another namespace still has its file.

@@ -340,7 +340,9 @@ int main(int argc, char** argv) {
   const CLI::App* at = deepest(app);
   if (!parsed.run) return which_command(app, at, at->remaining());
   for (const CLI::App* group = at; group != nullptr; group = group->get_parent()) {
-    if (!group->remaining().empty()) return which_command(app, group, group->remaining());
+    std::vector<std::string> unknown = group->remaining();
+    if (group != &app) std::erase(unknown, "--");
+    if (!unknown.empty()) return which_command(app, group, unknown);
   }
   return run(app, parsed);
 }

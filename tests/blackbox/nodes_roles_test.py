@@ -148,11 +148,12 @@ def test_a_pause_of_the_only_standby_keeps_it_synchronous(cluster):
 def test_a_pooler_host_that_is_cut_off_from_the_primary_refuses_logins(cluster):
     """It did not know that other poolers exist."""
     drop(cluster.app, cluster.primary, POSTGRES)
+    login = ("psql", "-wh", cluster.app.address, "-p", 6432)
     try:
-        wait_until("the refusal", 60, lambda: "cannot reach the primary" in cluster.app.command("psql", "-wh", "127.0.0.1", "-p", 6432, code=2).err, every=1)
+        wait_until("the refusal", 60, lambda: "cannot reach the primary" in cluster.replica.command(*login, code=2).err, every=1)
     finally:
         cluster.app.command("nft", "delete table ip cut")
-    wait_until("a write", 60, lambda: cluster.app.psql("create table if not exists after_refusal ()"), every=0.5)
+    wait_until("the refusal ends", 60, lambda: "password" in cluster.replica.command(*login, code=2).err, every=1)
 
 
 def test_a_switchover_waits_for_the_pooler_host(cluster):
