@@ -49,7 +49,8 @@ std::optional<RecordedScope> scope_in_data(const pg::Layout& layout) {
   if (!scope) return std::nullopt;
   if (!pg::is_our_conf(conf)) {  // an adopted server keeps its own until it restarts
     const std::string altered = os::read_data_file(layout.auto_conf()).value_or("");
-    const bool adopted = !os::target_exists(layout.base_conf()) && pg::setting_in(altered, "pgdba.ha_config");
+    const bool by_patroni = conf.find("overwritten by Patroni") != std::string::npos;
+    const bool adopted = !by_patroni && pg::setting_in(altered, "pgdba.ha_config");
     return adopted ? scope : std::nullopt;
   }
   return conf.find(pg::setting_line("cluster_name", scope->scope)) == std::string::npos ? std::nullopt : scope;

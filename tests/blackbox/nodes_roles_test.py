@@ -152,7 +152,7 @@ def test_a_pooler_host_that_is_cut_off_from_the_primary_refuses_logins(cluster):
     try:
         wait_until("the refusal", 60, lambda: "cannot reach the primary" in cluster.replica.command(*login, code=2).err, every=1)
     finally:
-        cluster.app.command("nft", "delete table ip cut")
+        cluster.primary.command("nft", "delete table ip cut")
     wait_until("the refusal ends", 60, lambda: "password" in cluster.replica.command(*login, code=2).err, every=1)
 
 
