@@ -42,10 +42,10 @@ bool Core::Impl::query_remote_servers(Lsn next) {
 
 // The newest primary, or else the most advanced standby. Its `from` is its conn_url.
 const UpstreamHistory* Core::Impl::remote_source() const {
-  const auto rank = [&](const UpstreamHistory& server) {
-    const bool same_system = !present() || server.system_id == pg().control->system_id;
-    return std::tuple(same_system, !server.in_recovery, server.timeline, server.flush_lsn,
-                      server.from == pg().on_disk.upstream_conn_url);
+  const auto rank = [&](const UpstreamHistory& answer) {
+    const bool same_system = !present() || answer.system_id == pg().control->system_id;
+    return std::tuple(same_system, !answer.in_recovery, answer.timeline, answer.flush_lsn,
+                      answer.from == pg().on_disk.upstream_conn_url);
   };
   const UpstreamHistory* best = nullptr;
   for (const std::string& url : remote_urls()) {

@@ -145,6 +145,8 @@ void Core::cancel_waiting(Client& client) {
   }
   if (!whole) return;
   client.held.erase(0, at);
+  client.session.repeated = false;  // the canceled transaction may have been a repetition
+  if (uint32_t& reads = client.session.repeated_reads; reads != 0) reads = client.held.empty() ? 0 : reads - 1;
   client.queue.unlink();
   publish(*client.pool);
   if (client.server == nullptr) client.state = ClientState::idle;

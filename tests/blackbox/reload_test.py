@@ -274,6 +274,18 @@ def test_an_edit_of_pg_ident_stays_after_the_list_of_a_role_is_removed(cluster):
         reload(cluster, node.name)
 
 
+def test_deleted_mappings_are_not_replaced_by_those_of_a_role(cluster):
+    node = cluster.replicas()[0]
+    base = pathlib.Path(node.data, "pg_ident.base.conf")
+    with edited(node, with_keys(pg_ident_replica=["readers ann app"])):
+        reload(cluster, node.name)
+        base.unlink()
+        reload(cluster, node.name)
+        assert base.read_text() == ""
+    reload(cluster, node.name)
+    assert "readers" not in base.with_name("pg_ident.conf").read_text() and not os.path.exists(f"{node.data}.pgdba/pg_ident.copied")
+
+
 def test_the_saved_mappings_can_be_edited_and_replace_a_missing_file(cluster):
     node = cluster.replicas()[0]
     ident = pathlib.Path(node.data, "pg_ident.conf")

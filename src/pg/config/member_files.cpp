@@ -35,6 +35,13 @@ bool has_ident_by_role(const FileInputs& inputs) {
   return std::ranges::any_of(inputs.roles, [](const auto& role) { return !role.second.pg_ident.empty(); });
 }
 
+constexpr const char* kLastIdentCopy = "pg_ident.copied";  // what pg_ident.base.conf contained when it was last read
+
+Result<void> forget_ident_copy(const Layout& layout) {
+  const std::string path = layout.in_state(kLastIdentCopy);
+  return os::target_exists(path) ? os::remove_durably(path) : Result<void>();
+}
+
 // False if either file is missing.
 bool is_newer(const std::string& path, const std::string& other) {
   std::error_code path_error;
@@ -94,10 +101,11 @@ Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& i
     // A general list replaces the original mappings, which must not return when that list is removed.
     if (auto moved = has_base ? os::rename_durably(base, base + ".old") : Result<void>(); !moved)
       return tl::unexpected(moved.error());
-    return text;
+    return forget_ident_copy(layout).map([&] { return text; });
   }
   // Without a list for the current role the two files are copies. An edit of the base file takes precedence.
-  const std::string last_copy = layout.in_state("pg_ident.copied");
+  const std::string last_copy = layout.in_state(kLastIdentCopy);
+  if (!has_base && is_our_conf(text) && os::target_exists(last_copy)) text.clear();  // the base file was deleted
   if (has_base) {
     auto original = os::read_data_file(base);
     if (!original) return original;
@@ -114,7 +122,9 @@ Result<std::string> unconfigured_ident(const Layout& layout, const FileInputs& i
 
 Result<void> drop_ident_copy(const Layout& layout, const FileInputs& inputs) {
   const std::string base = layout.in_data("pg_ident.base.conf");
-  return has_ident_by_role(inputs) || !os::target_exists(base) ? Result<void>() : os::remove_durably(base);
+  if (has_ident_by_role(inputs)) return {};
+  return forget_ident_copy(layout).and_then(
+      [&] { return os::target_exists(base) ? os::remove_durably(base) : Result<void>(); });
 }
 
 }  // namespace pgdba::pg

@@ -879,6 +879,18 @@ TEST_F(SessionInASwitchover, IsToldWhyItWaitsAndNotForEver) {
   EXPECT_FALSE(server->dead) << "it owes nothing";
 }
 
+// The client's next write was mistaken for the repeated read, and rolled back.
+TEST_F(SessionInASwitchover, CancelingAWaitingRepetitionEndsIt) {
+  begin();
+  client->session.repeated = true;
+  client->session.repeated_reads = 1;
+  core().client_input(*client, query("select 1"));
+  core().cancel(key_of(*client));
+  EXPECT_EQ(last_error(take(*client)).sqlstate, "57014");
+  EXPECT_FALSE(client->session.repeated);
+  EXPECT_EQ(client->session.repeated_reads, 0U);
+}
+
 TEST_F(SessionInASwitchover, MayLeaveOrChangeItsMind) {
   begin();
   core().client_input(*client, query("select 1"));
