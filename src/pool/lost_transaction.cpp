@@ -148,7 +148,8 @@ std::optional<LostTransaction> describe_loss(const Server& server, const Paramet
   lost.repeated = session.repeated;
   lost.saw_results = guard.mode == RecoveryMode::replay && guard.journal.responses().size() != 0;
   lost.ending = guard.ending;
-  lost.withheld = guard.withheld;
+  // session.parameters includes the changes that would have been reported with the next ReadyForQuery.
+  lost.withheld = guard.withheld + ParameterReports(server.ours.reports).release(server.reported);
   for (size_t i = 0; i < space.names().size(); ++i) {
     const std::optional<std::string>& value = lost.parameters->values[i];
     if (value && value != session.parameters->values[i])

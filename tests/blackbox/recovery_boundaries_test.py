@@ -141,3 +141,20 @@ def test_crash(prepared, name):
         prepared.wait_healthy()
 
     assert cut_everywhere(prepared, name, "replay" if name in BLOCKS else "retry", kill, restart) > 5
+
+
+def test_a_parameter_that_the_commit_resets_is_reported(prepared):
+    """The report was waiting for the ReadyForQuery that was lost."""
+    with contextlib.closing(LossyCluster(prepared)) as lossy, lossy.pooler(workers=1, default_pool_size=1) as pooler, pooler.wire("retry") as client:
+        before = dict(client.parameters)
+        for sql in ("begin", "set local timezone = 'Asia/Tokyo'", f"select add({next(KEYS)})"):
+            client.sql(sql)
+        seen = []
+
+        def follows_report(message):
+            seen.append(message.kind == "S" and message.body.startswith(b"TimeZone"))
+            return message.kind == "Z" and any(seen)
+
+        cut = lossy.relay.arm(when=follows_report)
+        client.sql("commit")
+        assert cut.fired and client.parameters == before

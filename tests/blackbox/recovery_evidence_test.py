@@ -339,7 +339,7 @@ def test_no_repeated_read_of_a_pipeline_commits_a_write(lossy, direct, request):
 def test_a_write_that_follows_repeated_reads_succeeds(lossy, connect, form):
     """The call, which the pooler was still holding, was counted against the reads."""
     client = connect("follows")
-    cut = cut_response(lossy, "select 'first'")
+    cut = cut_response(lossy, "select 'first'", {"simple": "T", "extended": "1"}[form])
     batches = (query(sql) if form == "simple" else parse("", sql) + bind("") + execute() + SYNC for sql in ("select 'first'", "select 2", "select store()"))
     client.send(b"".join(batches))
     assert [answer_of(client), answer_of(client)] == ["first", "2"]
@@ -411,8 +411,8 @@ def test_crash(lossy, direct, pooler, connect):
         wait_for(primary, "relation", 2 * len(cases) + len(readers) + 1)
         cluster.act("kill", primary.name)
         for replica in replicas:
-            with contextlib.suppress(RuntimeError):  # a promotion also ends the pause
-                replica.sql("select pg_wal_replay_resume()")
+            resume = "select case when pg_is_in_recovery() then pg_wal_replay_resume() end"  # a promotion also ends the pause
+            wait_until("replay is resumed", 90, lambda: replica.sql(resume) is not None)
         results = results_of(lossy, clients) | {sql: answer_of(client) for sql, client in readers.items()}
     results["psql"] = (psql.returncode, cluster.primary().sql("select count(*) from live")[0])
     cluster.act("start", primary.name)

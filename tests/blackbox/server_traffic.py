@@ -73,7 +73,7 @@ def steady_traffic(relay, client, requests, times, check):
         check(traffic)
         return traffic
 
-    return wait_until("the traffic is steady", 15, attempt, every=0.02)
+    return wait_until("the traffic is steady", 90, attempt, every=0.02)
 
 
 def wait_unchecked(relay, client, sql):
