@@ -49,11 +49,11 @@ def test_a_full_disk_is_a_problem(program, folder, lone_on_a_small_disk):
         space = os.statvfs(disk)
         os.posix_fallocate(file.fileno(), 0, space.f_bavail * space.f_frsize - (1 << 20))
     assert "could not extend file" in sql("insert into t select generate_series(1, 1000000)").stderr
+    wait_until("the agent reports it for the page", 60, lambda: "the data disk is full" in run("curl", "-s", f"http://127.0.0.1:{one.rest}/patroni").stdout)
     wait_until("status reports the disk", 30, lambda: "the disk of one (data) has" in pgdba("status", "--check").stdout)
     checked = pgdba("status", "--check")
     assert checked.returncode == 1 and checked.stdout.count("disk") == checked.stdout.count("|") == 1
     assert [line.split("\t")[:2] for line in pgdba("doctor", "-o", "tsv").stdout.splitlines() if "disk" in line] == [["now", "disk"]]
-    assert "the data disk is full" in run("curl", "-s", f"http://127.0.0.1:{one.rest}/patroni").stdout, "the page shows this"
     os.unlink(filler)
     wait_until("status is OK again", 30, lambda: pgdba("status", "--check").returncode == 0)
 
