@@ -1,6 +1,8 @@
 // The two ways to end an upgrade that has kept a member on the old version.
 #include <fmt/format.h>
 
+#include <algorithm>
+
 #include "base/human.h"
 #include "ops/upgrade/upgrade_session.h"
 
