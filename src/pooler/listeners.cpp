@@ -28,7 +28,13 @@ constexpr int kFirstInherited = 3;
 
 void set(int fd, int level, int option, int value) { ::setsockopt(fd, level, option, &value, sizeof value); }
 
-Result<int> listen_on(const sockaddr* address, socklen_t size, const std::string& text, const conf::PoolerSettings& settings, bool reuse_port) {
+Result<int> close_with_error(int fd, const std::string& address) {
+  const std::string why = std::strerror(errno);
+  ::close(fd);
+  return fail(Errc::unavailable, "cannot listen on " + address + ": " + why);
+}
+
+Result<int> bind_to(const sockaddr* address, socklen_t size, const std::string& text, const conf::PoolerSettings& settings, bool reuse_port) {
   const int fd = ::socket(address->sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   if (fd < 0) return fail(Errc::unavailable, "cannot listen on " + text + ": " + std::strerror(errno));
   if (address->sa_family != AF_UNIX) {
@@ -37,11 +43,13 @@ Result<int> listen_on(const sockaddr* address, socklen_t size, const std::string
     if (address->sa_family == AF_INET6) set(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1);
     if (settings.tcp_defer_accept) set(fd, IPPROTO_TCP, TCP_DEFER_ACCEPT, kDeferSeconds);
   }
-  if (::bind(fd, address, size) != 0 || ::listen(fd, std::max(1, settings.listen_backlog)) != 0) {
-    const std::string why = std::strerror(errno);
-    ::close(fd);
-    return fail(Errc::unavailable, "cannot listen on " + text + ": " + why);
-  }
+  if (::bind(fd, address, size) != 0) return close_with_error(fd, text);
+  return fd;
+}
+
+Result<int> listen_on(const sockaddr* address, socklen_t size, const std::string& text, const conf::PoolerSettings& settings, bool reuse_port) {
+  auto fd = bind_to(address, size, text, settings, reuse_port);
+  if (fd && ::listen(*fd, std::max(1, settings.listen_backlog)) != 0) return close_with_error(*fd, text);
   return fd;
 }
 
@@ -149,7 +157,8 @@ Result<void> Listeners::open_tcp(const conf::PoolerSettings& settings, std::vect
       const std::string text = each->ai_family == AF_INET6 ? fmt::format("[{}]:{}", host.data(), port) : fmt::format("{}:{}", host.data(), port);
       if (!settings.so_reuseport && workers > 1) {
         // The workers share the port among themselves. Another process must not come to share it by accident.
-        auto alone = listen_on(each->ai_addr, each->ai_addrlen, text, settings, false);
+        // This socket must not listen, because closing it would reset the connections in its queue.
+        auto alone = bind_to(each->ai_addr, each->ai_addrlen, text, settings, false);
         if (!alone) {
           warnings.push_back(alone.error().text);
           continue;

@@ -454,6 +454,14 @@ def test_tcp_options(pooler):
         wait_until("keepalive of both sides", 20, both)
 
 
+def test_a_client_that_connects_during_startup_is_served(pooler):
+    """With several workers, a temporary socket accepted the first connections and then reset them."""
+    pooler.write(workers=2, logfile=None)
+    # -D keeps the pooler's process ID.
+    pooler.arguments = ["strace", "-D", "-o", "/dev/null", "-e", "trace=listen", "-e", "inject=listen:delay_exit=500000", *pooler.arguments]
+    assert Pooler.start(pooler).value() == 1  # does not wait for the log
+
+
 def test_several_workers_share_everything(pooler):
     pooler.write(workers=3, max_client_conn=200)
     pooler.start()
