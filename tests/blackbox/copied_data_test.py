@@ -288,3 +288,12 @@ def test_a_snapshot_begins_a_standby_cluster_and_a_typo_after_its_promotion_does
     clusters.wait_role("primary", "b1")
     assert clusters.content("b1") == ["1", "2", "100"]
     stays("the archive has only the original's timeline", 1, lambda: all(file.startswith("00000001") for file in os.listdir(archive)))
+
+
+def test_a_standby_copy_warns_of_the_archive_of_the_original(clusters):  # noqa: F811
+    servers = clusters.site
+    archive = production(clusters)
+    servers.agents["a2"].stop(60)
+    copy(servers, "a2", "b1")
+    servers.agent("b1", scope="b", dcs={"standby_cluster": clusters.source("a1")}, parameters={"archive_command": f"cp %p {archive}/%f"})
+    servers.said("b1", "the configuration has the original's archive_command", 60)
