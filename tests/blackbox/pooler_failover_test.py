@@ -152,7 +152,7 @@ def another_pooler(cluster, folder, name="second", **settings):
     with open(os.path.join(folder, f"{name}.log"), "w") as log:
         process = subprocess.Popen([cluster.program, "pooler", ini], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
     with open(cluster.endpoints.passfile) as file:
-        lines = file.read()
+        lines = "".join(line for line in file if f":{cluster.pooler_port}:" in line)
     with open(cluster.endpoints.passfile, "a") as file:
         file.write(lines.replace(f":{cluster.pooler_port}:", f":{port}:"))
     try:
