@@ -3,6 +3,7 @@
 #include <functional>
 #include <utility>
 
+#include "base/sql_lexer.h"
 #include "pool/core.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
@@ -12,8 +13,16 @@ namespace pgdba::pool {
 
 namespace {
 
+// The result of these is that of a cursor or of another statement, and PostgreSQL lets it change.
+bool has_variable_result(const Statement& statement) {
+  sql::Lexer lexer(statement.text());
+  const sql::Token word = lexer.next();
+  return word.is("fetch") || word.is("execute");
+}
+
 // The parameter types, and what PostgreSQL compares before it says that a result has changed.
-size_t shape_of(std::string_view parameter_description, std::string_view result_message) {
+size_t shape_of(const Statement& statement, std::string_view parameter_description, std::string_view result_message) {
+  if (has_variable_result(statement)) return std::hash<std::string_view>{}(parameter_description) | 1;
   std::string text = std::string(parameter_description) + result_message[0];
   const auto columns = wire::parse_row_description(result_message.substr(wire::kHeadSize));
   for (const wire::Column& column : columns.value_or(std::vector<wire::Column>()))
@@ -119,7 +128,7 @@ void StatementRelay::on_described(Server& server, std::string_view result_messag
   const StatementRef statement = std::exchange(naming.parsed, nullptr);
   naming.looks = false;
   if (statement == nullptr) return;
-  const size_t shape = shape_of(naming.parsed_types, result_message);
+  const size_t shape = shape_of(*statement, naming.parsed_types, result_message);
   if (!naming.handed_over.empty()) {
     if (statement->shape != 0 && statement->shape != shape)
       server.client->session.outdated_names.push_back(naming.handed_over);

@@ -397,6 +397,18 @@ def test_an_outdated_statement_in_a_failed_transaction_gets_the_answer_that_it_g
             each.pgconn.exec_(b"rollback")
 
 
+def test_a_prepared_fetch_follows_its_cursor(pooler, postgres):
+    """The pooler reported a changed result type when it prepared the statement on a server that had the cursor."""
+    direct = psycopg.connect(host="127.0.0.1", port=postgres.port, user="joe", dbname="test", autocommit=True)
+    with direct, two(pooler(default_pool_size=2)) as (pooled, other):
+        for each in (direct, pooled):
+            each.pgconn.prepare(b"s", b"/* next */ FETCH 2 from held")
+        other.execute("begin")
+        for each in (direct, pooled):
+            each.execute("declare held cursor with hold for select generate_series(1, 9)")
+            assert each.pgconn.exec_prepared(b"s", None).ntuples == 2
+
+
 def test_more_statements_than_the_driver_keeps(pooler):
     # psycopg frees the oldest by DEALLOCATE: "prepared statement "_pg3_0" does not exist".
     with two(pooler(max_prepared_statements=20)) as (a, b):
