@@ -133,7 +133,9 @@ Core::Impl::Divergence Core::Impl::find_divergence(std::string& why) {
     timeline = pg().answers->timeline;
     end = pg().answers->flush_lsn;
   }
-  if (mixed.termless && timeline_collides(timeline, *up)) {
+  // Data without a nonce may have been promoted outside the cluster, as a separated copy is (R1).
+  const bool unidentified = rules.r1_unique_timelines && !pg().timeline_nonces.contains(timeline);
+  if ((mixed.termless || unidentified) && timeline_collides(timeline, *up)) {
     why = fmt::format("local timeline {} differs from the leader's timeline with that number", timeline);
     return Divergence::clone;
   }

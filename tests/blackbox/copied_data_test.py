@@ -154,6 +154,28 @@ def test_copies_become_a_staging_cluster(clusters):  # noqa: F811
     assert clusters.content("a1") == ["1", "2"]
 
 
+def test_copies_that_were_separated_independently_do_not_follow_each_other(clusters):  # noqa: F811
+    """Both had a timeline 2. The second one applied the leader's WAL to its own data, and served reads."""
+    servers = clusters.site
+    clusters.create("a1", "a2")
+    wait_recorded(servers, "a2", "a")
+    for name in ("s1", "s2"):
+        clusters.replicates("a1", "a2")
+        servers.agents["a2"].stop(60)
+        copy(servers, "a2", name)
+        clusters.start("a2")
+        assert "as the primary" in run(refused(servers, name, scope="s"), "--yes").stderr
+    servers.agent("s1", scope="s")
+    servers.wait_leader("s1")
+    servers.sql("s1", "insert into t select generate_series(100, 9000)")
+    servers.agent("s2", scope="s")
+    servers.said("s2", "differs from the leader's timeline", 60)
+    assert http(f"http://127.0.0.1:{servers.agents['s2'].rest}/replica")[0] == 503
+    assert http(f"http://127.0.0.1:{servers.agents['s2'].rest}/reinitialize", "POST", '{"force": true}', seconds=60)[0] == 200
+    servers.wait_replica("s2", "s1")
+    wait_until("s2 has the rows of s1", 60, lambda: clusters.content("s2") == clusters.content("s1"))
+
+
 def test_a_copy_of_a_running_primary(clusters):  # noqa: F811
     """Its files name the processes of the original, which runs on the same machine."""
     servers = clusters.site
