@@ -143,6 +143,16 @@ void find_standby_leader_problems(Sight& sight, const MemberSight& leader) {
   }
 }
 
+// For a member that was not queried. The leader knows only of the standbys that stream from it.
+bool may_be_streaming(const Sight& sight, const MemberSight& member) {
+  const MemberSight* leader = sight.leader_sight();
+  if (leader == nullptr || !leader->status || !sight.leader_answers) return true;
+  if (model::is_nostream(member.tags) || !model::replicates_from(member.tags).empty()) return true;
+  return std::ranges::any_of(leader->status->replication, [&](const WalSender& sender) {
+    return sender.application_name == member.name && sender.state == "streaming";
+  });
+}
+
 void find_problems(Sight& sight) {
   if (!sight.leader) sight.problems.emplace_back("no leader");
   if (sight.standby_cluster() && sight.leader_sight()->status) {
@@ -162,7 +172,7 @@ void find_problems(Sight& sight) {
     if (member.status && runs_as_primary(*member.status)) primaries.push_back(member.name);
     if (sight.leader && member.name == *sight.leader) continue;
     const bool runs = member.state == "running" || member.state == "in archive recovery";
-    bool streams = member.replicates() || (runs && !member.status);
+    bool streams = member.replicates() || (runs && !member.status && may_be_streaming(sight, member));
     if (member.status && runs_as_primary(*member.status)) {
       sight.problems.push_back(fmt::format("{} runs as primary without the leader lock", member.name));
     } else if (runs && !streams) {

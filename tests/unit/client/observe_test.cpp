@@ -179,6 +179,16 @@ TEST(Compose, since_when_the_leader_leads_comes_from_the_history) {
   EXPECT_EQ(sight_of({first}).leader_since, std::nullopt) << "a leads, but the history does not know it yet";
 }
 
+TEST(Compose, a_member_that_was_not_queried_streams_only_if_the_leader_lists_it) {
+  auto a = primary("a", 1000);
+  a.replication.resize(1);
+  a.replication[0].application_name = "b";
+  a.replication[0].state = "streaming";
+  MemberAnswers leader = answer(a, "a");
+  for (wire::MemberReport& member : leader.report->members) member.state = "running";
+  EXPECT_EQ(sight_of({leader}).problems, std::vector<std::string>{"c is running but not streaming"});
+}
+
 // Patroni 3.0 (Debian 12) has no replication_state: its replicas looked as if they did not stream.
 TEST(Compose, an_old_patroni_streams_when_its_leader_says_so) {
   auto a = primary("a", 1000);
