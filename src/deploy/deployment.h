@@ -106,6 +106,8 @@ class Deployment {
   // Compares pgdba's services with the executables on disk. Agents also report themselves (survey_members()).
   virtual ProgramSurvey survey_services(net::Loop&, const Sight&, Duration /*timeout*/) const { return {}; }
   virtual Done down(Context& context, const DownOptions& options) const = 0;
+  // Fails on a clone of a server, where a command would act on the original cluster.
+  virtual Outcome<void> check_not_a_copy(net::Loop& /*loop*/) const { return {}; }
   virtual Outcome<void> check_reinit(const std::string& /*leader*/) const { return {}; }
 
   virtual BackupEnvironment backup_environment() const { return {}; }

@@ -29,6 +29,7 @@ ClusterAction::ClusterAction(Context& c, std::shared_ptr<const Deployment> found
 Outcome<std::unique_ptr<ClusterAction>> ClusterAction::begin(Context& context, const deploy::TargetOptions& options) {
   auto found = deploy::find_deployment(context, options);
   if (!found) return tl::unexpected(found.error());
+  if (auto own = (*found)->check_not_a_copy(context.loop); !own) return tl::unexpected(own.error());
   auto out = std::make_unique<ClusterAction>(context, std::move(*found));
   // A little longer than status waits: what follows rests on it.
   const BootTime timeout = context.loop.after(kSlowMemberTimeout);

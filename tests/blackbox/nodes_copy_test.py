@@ -62,8 +62,9 @@ def test_a_copy_is_refused_and_joins_as_a_new_server(db):
     leader, _, original = leader_first(db)
     with clone_of(original, leader, 4) as clone:
         before = membership(leader)
-        for command in (["start"], ["set-address", "--yes"], ["leave", "--yes"], ["recover", "--yes"]):
-            refusal = clone.pgdba("node", *command, code=3).err
+        for command in ("psql -- -c VACUUM", "cluster config set ttl=33 --yes", "node rebuild-etcd --yes", "node start", "node set-address --yes",
+                        "node leave --yes", "node recover --yes"):
+            refusal = clone.pgdba(*command.split(), code=3).err
             assert f"a copy of {original.name}, which is running at {original.address}" in refusal
         assert shell(clone, "ss -Hltn") == ""
         reset = clone.pgdba(*advice(refusal)[0], "--yes").err

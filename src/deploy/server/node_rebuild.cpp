@@ -13,6 +13,7 @@
 #include "deploy/server/etcd_files.h"
 #include "deploy/server/membership.h"
 #include "deploy/server/node_common.h"
+#include "deploy/server/node_copy.h"
 
 namespace pgdba::deploy {
 
@@ -129,6 +130,7 @@ Done node_rebuild_etcd(Context& context, const NodeOptions& options) {
   if (!node) return tl::unexpected(node.error());
   if (!node->self.etcd)
     return give_up(Exit::refused, "this server has no etcd member", "the same command on a server that has one");
+  if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
   if (auto good = check_own_address(*node); !good) return tl::unexpected(good.error());
   add_servers_known_to_peers(context, *node);
   const auto names = check_rebuild(context, *node);

@@ -7,6 +7,7 @@
 
 #include "deploy/server/etcd_check.h"
 #include "deploy/server/node_common.h"
+#include "deploy/server/node_copy.h"
 #include "os/files.h"
 
 namespace pgdba::deploy {
@@ -92,7 +93,12 @@ Outcome<Connections> ServerDeployment::connections() const {
   return out;
 }
 
-Outcome<PsqlLaunch> ServerDeployment::psql(Context&) const {
+Outcome<void> ServerDeployment::check_not_a_copy(net::Loop& loop) const {
+  return refuse_copy(loop, node_);
+}
+
+Outcome<PsqlLaunch> ServerDeployment::psql(Context& context) const {
+  if (auto own = check_not_a_copy(context.loop); !own) return tl::unexpected(own.error());
   return connections().map([&](const Connections& found) { return PsqlLaunch{found, node_.bin_dir, node_.pg_major}; });
 }
 

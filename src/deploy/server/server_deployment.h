@@ -20,6 +20,7 @@ class ServerDeployment final : public ExternalDeployment {
   std::vector<CertificateExpiry> certificates(Context& context) const override;
   Outcome<Connections> connections() const override;
   Outcome<PsqlLaunch> psql(Context& context) const override;
+  Outcome<void> check_not_a_copy(net::Loop& loop) const override;
   Door member_connection(const Sight& sight, size_t index) const override;
   Outcome<PasswordStore> password_store() const override;
   Outcome<std::shared_ptr<PasswordHosts>> password_hosts() const override;
