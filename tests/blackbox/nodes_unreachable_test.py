@@ -16,6 +16,7 @@ from harness.releases import wait_healthy
 from harness.sites import direct
 from harness.waiting import stays, wait_until
 from nodes_drivers_test import CONNECT_DEADLINE, INSERT, PASSWORD, PSQL, Client, url
+from nodes_faults_test import etcdctl
 from nodes_lease_test import etcd_suspended, primary_first
 from nodes_partitions_test import ALL, POSTGRES, drop
 from pooler_drivers_test import java
@@ -191,6 +192,7 @@ def test_the_pooler_of_an_isolated_primary_refuses_logins(site):
 def test_clients_wait_while_an_etcd_outage_leaves_no_primary(site):
     site.primary.pgdba("cluster", "config", "set", "failure_timeout=0", "--yes")
     try:
+        wait_until("the replica lease has ended", 60, lambda: "failure_timeout" not in etcdctl(site.first, "get", "/service/prod/pgdba/term").out)
         with etcd_suspended(site.servers):
             wait_until("the pooler holds its clients", 60, lambda: health(site.first)[0] == 503)
             stays("no pooler refuses clients", BEYOND_THE_LIMIT, lambda: not any(map(refuses, site.servers)), every=1)
