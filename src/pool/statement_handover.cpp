@@ -65,6 +65,12 @@ bool StatementRelay::hand_over_statements(Client& client, const Traces& traces) 
 // has replaced it, and the client receives that error as its result.
 Step StatementRelay::query_names_statements(Client& client, const Traces& traces) {
   Server& server = *client.server;
+  // Whether a Parse can succeed depends on the state in which the earlier requests leave the transaction.
+  const auto is_protocol_statement = [&](const std::string& name) {
+    return client.session.statements && client.session.statements->find(name) != nullptr;
+  };
+  if (!server.requests.empty() && std::ranges::any_of(traces.statements, is_protocol_statement))
+    server.naming.forgets = true;
   if (core_.names_in_doubt(server) && core_.waits_for_names(client)) return Step::incomplete;
   const bool waited = std::exchange(server.naming.query_waits, false);
   if (std::exchange(server.naming.query_failed, false)) {

@@ -409,6 +409,21 @@ def test_a_prepared_fetch_follows_its_cursor(pooler, postgres):
             assert each.pgconn.exec_prepared(b"s", None).ntuples == 2
 
 
+@pytest.mark.parametrize("before, pipeline", [([], ["begin", "select 1 / 0", "select 2", "execute s", "rollback", "execute s"]),
+                                              (["begin", "select 1 / 0"], ["rollback", "execute s"])], ids=["fails", "recovers"])
+def test_execute_in_a_pipeline_that_changes_the_transaction_state(pooler, postgres, before, pipeline):
+    """The pooler prepared the statement behind a query that failed, and the client received no answer."""
+    def answers(port):
+        with Wire(port, "joe", "test") as client:
+            for request in (parse("s", "select 1") + SYNC, *map(query, before)):
+                client.send(request)
+                client.until("Z")
+            client.send(*map(query, pipeline))
+            return [[fields_of(body)["C"] if kind == "E" else kind for kind, body in client.until("Z")] for _ in pipeline]
+
+    assert answers(pooler().port) == answers(postgres.port)
+
+
 def test_more_statements_than_the_driver_keeps(pooler):
     # psycopg frees the oldest by DEALLOCATE: "prepared statement "_pg3_0" does not exist".
     with two(pooler(max_prepared_statements=20)) as (a, b):
