@@ -20,7 +20,9 @@ inline std::string bring_in_mark(const Layout& layout) {
 
 // The last value that a configuration file gives a setting, without its quotes.
 std::optional<std::string> setting_in(std::string_view text, std::string_view name);
-// One line of a configuration file, with the value quoted.
+// `postgres -c` accepts more names than a configuration file does, and one such line makes every reload fail.
+bool is_valid_in_file(std::string_view name, std::string_view value = {});
+// One line of a configuration file, with the value quoted. Empty if it would be invalid.
 std::string setting_line(std::string_view name, std::string_view value);
 // The text of a configuration file with that of the files that it includes in their places.
 Result<std::string> with_includes(const std::string& path);

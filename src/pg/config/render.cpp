@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <array>
+#include <cctype>
 #include <cstdlib>
 
 #include "base/text.h"
@@ -175,7 +176,18 @@ std::string ha_conf(const Settings& settings, const FileInputs& inputs, const Pg
 
 }  // namespace
 
+bool is_valid_in_file(std::string_view name, std::string_view value) {
+  const auto is_identifier = [](std::string_view word) {
+    const auto is_part = [](unsigned char c) { return c >= 0x80 || c == '_' || std::isalnum(c) != 0; };
+    return !word.empty() && std::isdigit(static_cast<unsigned char>(word.front())) == 0 && std::ranges::all_of(word, is_part);
+  };
+  const size_t dot = name.find('.');
+  return is_identifier(name.substr(0, dot)) && (dot == std::string_view::npos || is_identifier(name.substr(dot + 1))) &&
+         value.find('\0') == std::string_view::npos;
+}
+
 std::string setting_line(std::string_view name, std::string_view value) {
+  if (!is_valid_in_file(name, value)) return {};
   return fmt::format("{} = {}\n", name, quote(value));
 }
 

@@ -12,6 +12,7 @@
 #include "pg/config/hba.h"
 #include "pg/config/ident.h"
 #include "pg/config/member_files.h"
+#include "pg/config/own_files.h"
 #include "pg/config/own_settings.h"
 #include "pg/config/start_settings.h"
 #include "pg/datadir/elsewhere.h"
@@ -201,7 +202,15 @@ Result<PgConfig> read_ha_config(const Layout& layout) {
 Task<Result<CheckedParameters>> check_parameters(net::Loop& loop, const Install& install, std::string folder,
                                                  std::map<std::string, std::string> parameters, BootTime deadline) {
   CheckedParameters out;
-  out.good = std::move(parameters);
+  for (auto& [name, value] : parameters) {
+    const std::string folded = lower(name);
+    const bool directive = folded == "include" || folded == "include_dir" || folded == "include_if_exists";
+    if (is_valid_in_file(name, value) && !directive) {
+      out.good.emplace(name, std::move(value));
+    } else {
+      out.warnings.push_back(fmt::format("a parameter was left out: {} is not valid in a configuration file", log::quoted(name)));
+    }
+  }
   for (size_t round = out.good.size() + 1; round > 0; --round) {
     net::ProcessSpec spec;
     spec.argv = {install.program("postgres"), "-D", folder, "-C", "port", "-c", "config_file=/dev/null"};
@@ -221,7 +230,7 @@ Task<Result<CheckedParameters>> check_parameters(net::Loop& loop, const Install&
     message = message.substr(0, message.find('\n'));
     std::string culprit;
     for (const auto& [name, value] : out.good) {
-      if (message.find(fmt::format("parameter \"{}\"", name)) != std::string_view::npos) culprit = name;
+      if (lower(message).find(fmt::format("parameter \"{}\"", lower(name))) != std::string::npos) culprit = name;
     }
     for (const auto& [name, value] : out.good) {
       if (culprit.empty() && message.find(fmt::format("\"{}\"", name)) != std::string_view::npos) culprit = name;
