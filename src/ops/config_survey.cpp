@@ -74,7 +74,7 @@ Result<deploy::Resources> measure_member(ClusterAction& action, const std::vecto
 std::vector<MemberSurvey> survey_members(ClusterAction& action) {
   std::vector<deploy::Door> connections;
   for (size_t i = 0; i < action.before.members.size(); ++i)
-    connections.push_back(action.deployment->member_connection(action.before, i));
+    connections.push_back(inspection_connection(*action.deployment, action.before, i));
   const auto results =
       query_each(action.context.loop, connections, {kInstallationQuery, kConfiguredQuery}, kSurveyTimeout);
   std::vector<MemberSurvey> members(connections.size());

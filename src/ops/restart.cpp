@@ -11,6 +11,7 @@
 #include "ops/restart_pending.h"
 #include "ops/restart_plan.h"
 #include "ops/restart_updates.h"
+#include "ops/unlogged_tables.h"
 #include "wire/json_value.h"
 #include "wire/patroni_rest.h"
 
@@ -353,6 +354,7 @@ Done restart_with_report(Context& context, const MembersOptions& options, Restar
     if (auto able = check_restartable(action, *names); !able) return tl::unexpected(able.error());
     warn_of_missing(action, *names);
     const RestartPlan plan = plan_restart(action.before, *names, options.pending);
+    if (plan.hand_over) warn_of_unlogged_tables(action);
     steps.push_back(fmt::format("would restart {}\n", plan.describe()));
     questions.push_back(restart_question(plan));
   }

@@ -8,6 +8,7 @@
 #include "base/text.h"
 #include "model/tags.h"
 #include "ops/move.h"
+#include "ops/unlogged_tables.h"
 #include "wire/patroni_rest.h"
 
 namespace pgdba::ops {
@@ -170,6 +171,7 @@ Outcome<LeaderChange> move_leader(Context& context, const MoveOptions& options) 
                     before.members.size() > 1 ? before.members.back().name : "MEMBER"));
   if (auto leads = check_leader(action, options); !leads) return tl::unexpected(leads.error());
   if (auto safe = check_safe_soon(action, options); !safe) return tl::unexpected(safe.error());
+  if (!options.failover) warn_of_unlogged_tables(action);
   std::string to = options.candidate.empty() ? "the best replica" : options.candidate;
   std::string from = before.leader.value_or("nobody");
   if (progress.dry_run()) {

@@ -119,7 +119,7 @@ Outcome<ActivitySampler> ActivitySampler::open(Context& context, const TopOption
 std::vector<deploy::Door> ActivitySampler::member_connections(const Sight& status) const {
   std::vector<deploy::Door> members;
   for (size_t i = 0; i < status.members.size(); ++i) {
-    deploy::Door& member = members.emplace_back(action_->deployment->member_connection(status, i));
+    deploy::Door& member = members.emplace_back(inspection_connection(*action_->deployment, status, i));
     member.target.user = login_.user;
     member.target.password = login_.password;
     member.target.passfile = login_.passfile;

@@ -9,12 +9,13 @@ namespace {
 // A program that is asked to look changes nothing, and nothing waits for it.
 void only_look(net::PgTarget& target, Duration patience) {
   target.application_name = "pgdba_doctor";
-  target.settings = {{"default_transaction_read_only", "on"},
-                     {"statement_timeout", std::to_string(to_ms(patience))},
-                     {"lock_timeout", "500"},
-                     // ALTER DATABASE and ALTER ROLE can set these to values with which the queries fail.
-                     {"default_transaction_isolation", "read committed"},
-                     {"role", "none"}};
+  target.settings.insert(target.settings.end(),
+                         {{"default_transaction_read_only", "on"},
+                          {"statement_timeout", std::to_string(to_ms(patience))},
+                          {"lock_timeout", "500"},
+                          // ALTER DATABASE and ALTER ROLE can set these to values with which the queries fail.
+                          {"default_transaction_isolation", "read committed"},
+                          {"role", "none"}});
 }
 
 double seconds_of(WallTime time) {
@@ -25,7 +26,11 @@ Task<Told> ask(net::Loop& loop, net::PgTarget target, std::vector<std::string> q
   Told out;
   out.answers.resize(questions.size());
   net::PgConnection db(loop);
-  auto connected = co_await db.connect(std::move(target), deadline);
+  auto connected = co_await db.connect(target, deadline);
+  // Only a superuser can disable login triggers.
+  if (!connected && db.sqlstate() == "42501" &&
+      std::erase_if(target.settings, [](const auto& setting) { return setting.first == "event_triggers"; }) > 0)
+    connected = co_await db.connect(std::move(target), deadline);
   if (!connected) {
     out.problem = connected.error().text;
     co_return out;
@@ -58,6 +63,14 @@ Task<Result<std::vector<Told>>> ask_all(net::Loop& loop, std::vector<Task<Told>>
 }
 
 }  // namespace
+
+deploy::Door inspection_connection(const deploy::Deployment& deployment, const wire::Sight& sight, size_t index) {
+  deploy::Door connection = deployment.member_connection(sight, index);
+  const auto& status = sight.members.at(index).status;
+  if (status && status->server_version.value_or(0) >= 170000)
+    connection.target.settings.emplace_back("event_triggers", "off");
+  return connection;
+}
 
 std::vector<Told> ask_postgres(net::Loop& loop, const std::vector<deploy::Door>& doors,
                                const std::vector<std::vector<std::string>>& questions, Duration patience) {

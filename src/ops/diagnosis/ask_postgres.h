@@ -11,6 +11,9 @@
 
 namespace pgdba::ops {
 
+// The connection to a member without its login triggers, which could not write in a read-only session.
+deploy::Door inspection_connection(const deploy::Deployment& deployment, const wire::Sight& sight, size_t index);
+
 struct Told {
   std::vector<std::optional<net::Rows>> answers;  // one for each question
   std::string problem;                            // why some are missing; empty: none is

@@ -206,7 +206,7 @@ Examination examine_without_sql(Context& context, Rest& rest, const Deployment& 
   deployment.check_etcd(context, seen.full, timeout);
   if (seen.full.quorum && !seen.full.quorum->unchecked.empty())
     seen.unknown.push_back({"", seen.full.quorum->unchecked});
-  for (size_t i = 0; i < sight.members.size(); ++i) seen.doors.push_back(deployment.member_connection(sight, i));
+  for (size_t i = 0; i < sight.members.size(); ++i) seen.doors.push_back(inspection_connection(deployment, sight, i));
   close_doors(seen);
   const Commands commands(deployment, sight, seen.doors);
   const std::string reason = why_nobody_leads(rest, deployment.target(), sight, timeout);

@@ -1,0 +1,11 @@
+// Unlogged tables are not replicated, so every change of the primary empties them.
+#pragma once
+
+#include "ops/action.h"
+
+namespace pgdba::ops {
+
+// Names those on the leader, or reports that they could not be looked up. Takes at most a few seconds.
+void warn_of_unlogged_tables(ClusterAction& action);
+
+}  // namespace pgdba::ops
