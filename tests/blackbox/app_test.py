@@ -133,5 +133,6 @@ def test_rotate_names_an_expired_password(cluster):
 def test_an_external_cluster_uses_the_callers_credentials(cluster):
     command = ("app", "create", "external", "--patroni-url", f"http://127.0.0.1:{cluster.primary().rest_port}", "-o", "json")
     assert "PGPASSWORD" in cluster.run(*command, code=None).json()["next"]
-    (owner,) = cluster.run(*command, environment=cluster.environment(PGPASSFILE=cluster.endpoints.passfile)).json()["roles"]
+    owner, reader = cluster.run(*command, "--read-only", environment=cluster.environment(PGPASSFILE=cluster.endpoints.passfile)).json()["roles"]
     assert query(owner, "select pg_is_in_recovery()") == (False,) and owner["replica_url"] is None
+    assert query(reader, "select pg_is_in_recovery()") == (False,)

@@ -13,6 +13,10 @@ namespace pgdba::ops {
 
 namespace {
 
+void replace_parameter(std::string& url, std::string_view from, std::string_view to) {
+  if (const size_t at = url.find(from); at != std::string::npos) url.replace(at, from.size(), to);
+}
+
 // One command's connection to the primary, and the state of its application.
 class AppCommand {
  public:
@@ -118,7 +122,12 @@ Outcome<void> AppCommand::check_conflicts() const {
 AppLogin AppCommand::login_of(bool read_only) const {
   const std::string role = read_only ? app_.reader_name() : app_.name;
   const deploy::Urls urls = connections_.urls(role, app_.name);
-  const deploy::Url& url = connections_.poolers.empty() ? urls : urls.pooler;
+  deploy::Url url = connections_.poolers.empty() ? urls : urls.pooler;
+  if (read_only && connections_.poolers.empty()) {
+    // The sessions of this role are read-only on the primary too. PgJDBC cannot tell them from those on a standby.
+    replace_parameter(url.libpq, "target_session_attrs=read-write", "target_session_attrs=primary");
+    replace_parameter(url.jdbc, "targetServerType=primary", "targetServerType=any");
+  }
   return {role, read_only, url.libpq, url.jdbc, app_.alias_is_taken ? "" : urls.pooler_ro, {}};
 }
 

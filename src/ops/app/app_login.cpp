@@ -4,6 +4,8 @@
 
 #include <thread>
 
+#include "net/pq_url.h"
+
 namespace pgdba::ops {
 
 namespace {
@@ -46,6 +48,15 @@ Outcome<void> verify_app_login(Context& context, const std::vector<net::PgTarget
     std::this_thread::sleep_for(250ms);
   }
   if (result) {
+    do {
+      result = net::log_in_with_url(login.url, login.password);
+      if (!result) std::this_thread::sleep_for(250ms);
+    } while (!result && context.loop.now() < deadline);
+    if (!result)
+      return give_up(
+          Exit::partly,
+          fmt::format("the password is set, but the URL of {} does not work: {}", login.role, result.error().text),
+          "pgdba status");
     context.progress.phase(
         fmt::format("{} logged in {}", login.role,
                     poolers.empty() ? "on the primary; no pooler is registered" : "through the pooler"));
