@@ -13,6 +13,7 @@
 #include "conf/dynamic_postgresql.h"
 #include "conf/effective.h"
 #include "net/log.h"
+#include "pg/config/debian_cluster.h"
 #include "pg/config/hba.h"
 #include "pg/config/member_files.h"
 #include "wire/config_json.h"
@@ -87,6 +88,11 @@ Task<void> SettingsCheck::poll() {
     recheck_at_ = {};
     co_return;
   }
+  // While PostgreSQL starts, the file is about to be renamed.
+  const std::function<std::vector<std::string>()> find_debian = [settings = local_.settings()] {
+    return pg::debian_cluster_warnings(settings.layout, settings.config_dir);
+  };
+  if (local_.reading().answers) debian_warnings_ = co_await loop_.offload(find_debian);
   const pg::FileInputs inputs = local_.server().inputs();
   const std::function<std::string()> read = [layout = local_.settings().layout, inputs] {
     return pg::trial_files_fingerprint(layout, inputs);
@@ -101,6 +107,7 @@ Task<void> SettingsCheck::poll() {
 void SettingsCheck::describe(wire::PgdbaStatus& status) const {
   if (bad_setting_ && checked_ == local_.server().inputs()) status.bad_setting = bad_setting_;
   if (failed_checks_ >= kFailedChecksBeforeWarning) status.warnings.push_back(check_error_);
+  status.warnings.insert(status.warnings.end(), debian_warnings_.begin(), debian_warnings_.end());
   if (read_only_ && node_.believes_leader())
     status.warnings.push_back(fmt::format("{} is on, so the primary rejects writes by default", kReadOnlySetting));
 }

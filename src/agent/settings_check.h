@@ -60,6 +60,7 @@ class SettingsCheck {
   std::optional<wire::BadSetting> bad_setting_;  // of checked_
   int failed_checks_ = 0;                        // in a row
   std::string check_error_;
+  std::vector<std::string> debian_warnings_;
   bool read_only_ = false;
   BootTime request_until_{};  // requests share a scratch directory, so they run one at a time
 };

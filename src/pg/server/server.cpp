@@ -13,6 +13,7 @@
 #include "os/durable.h"
 #include "pg/archive/archive_gap.h"
 #include "pg/archive/archive_queue.h"
+#include "pg/config/debian_cluster.h"
 #include "pg/config/ident.h"
 #include "pg/datadir/control.h"
 #include "pg/datadir/marks.h"
@@ -278,8 +279,9 @@ Task<Result<void>> Server::start(bool as_primary, BootTime deadline) {
   abandon.dismiss();
   auto started = co_await wait_for_sockets(log_start, deadline);
   // `pg_ctl restart` would take our command line from it, and with it the files that are only for us.
-  std::function<Result<void>()> forget = [layout]() -> Result<void> {
+  std::function<Result<void>()> forget = [layout, config_dir = settings_.config_dir]() -> Result<void> {
     ::unlink(layout.in_data("postmaster.opts").c_str());
+    detach_from_debian(layout, config_dir);
     return {};
   };
   if (started) (void)co_await on_files(forget);
