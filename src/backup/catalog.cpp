@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "backup/stanza_choice.h"
 #include "base/lsn.h"
 #include "base/text.h"
 
@@ -26,13 +27,28 @@ Result<Stanza> ask_stanza(Runner& runner, const Repository& repository) {
   if (!stanzas) return tl::unexpected(stanzas.error());
   const std::string problem = stanzas->empty() ? "no stanza was found" : stanzas->front().problem;
   if (problem.empty()) return std::move(stanzas->front());
-  if (problem == "missing stanza path")
+  if (problem == "missing stanza path") {
+    const auto others = list_repository(runner, repository, "backup").value_or(std::vector<std::string>());
     return fail(Errc::unavailable,
-                fmt::format("could not find {}; check whether it was moved or is not mounted", place));
+                fmt::format("could not find {}; check whether it was moved or is not mounted{}", place,
+                            others.empty() ? "" : ", or select one of these with --stanza: " + join(others, ", ")));
+  }
   return fail(Errc::unavailable, fmt::format("{} cannot be used: {}", place, problem.substr(0, problem.find('\n'))));
 }
 
-Result<Stanza> find_stanza(Runner& runner, Repository repository, const std::string& cluster) {
+Result<StanzaContent> read_stanza(Runner& runner, const Repository& repository) {
+  return ask_stanza(runner, repository).and_then([&](Stanza stanza) {
+    return ask_pgbackrest(runner, repository, {"--recurse", "--output=json", "repo-ls", archive_directory(stanza)})
+        .and_then(parse_archive)
+        .map([&](Archive archive) {
+          return StanzaContent{std::move(stanza), std::move(archive)};
+        });
+  });
+}
+
+// `selection` explains the choice if there was one.
+Result<StanzaContent> find_stanza(Runner& runner, Repository repository, const std::string& cluster,
+                                  std::string& selection) {
   if (auto ours = check_not_wal_g(runner, repository); !ours) return tl::unexpected(ours.error());
   const auto all = list_repository(runner, repository, "backup");
   if (!all) return tl::unexpected(all.error());
@@ -43,18 +59,30 @@ Result<Stanza> find_stanza(Runner& runner, Repository repository, const std::str
   if (several || (names.empty() && !all->empty()))
     return fail(Errc::denied,
                 fmt::format("{} has backups of {}; select one with --stanza", repository.plan.repo, join(*all, ", ")));
-  Result<Stanza> best = fail(Errc::denied, repository.plan.repo + " has no backup");
+  std::vector<StanzaContent> stanzas;
   for (const std::string& name : names) {
     repository.plan.stanza = name;
-    auto stanza = ask_stanza(runner, repository);
+    auto content = read_stanza(runner, repository);
     // One that cannot be read may be the newest.
-    if (!stanza && names.size() > 1)
-      stanza.error().text += fmt::format(". Use --stanza to select one of {}", join(names, ", "));
-    if (!stanza) return stanza;
-    if (!stanza->backups.empty() && (!best || best->backups.back().stop < stanza->backups.back().stop))
-      best = std::move(stanza);
+    if (!content && names.size() > 1)
+      content.error().text += fmt::format(". Use --stanza to select one of {}", join(names, ", "));
+    if (!content) return content;
+    stanzas.push_back(std::move(*content));
   }
-  return best;
+  if (std::ranges::all_of(stanzas, [](const StanzaContent& each) { return each.stanza.backups.empty(); }))
+    return fail(Errc::denied, repository.plan.repo + " has no backup");
+  const size_t newest = newest_stanza(stanzas);
+  std::string others;
+  for (size_t i = 0; i < stanzas.size(); ++i) others += i == newest ? "" : "\n  " + describe(stanzas[i]);
+  if (stanzas[newest].stanza.backups.empty())
+    return fail(Errc::denied,
+                fmt::format("the newest WAL is in stanza {}, which cannot be restored. To restore older data, "
+                            "select one of these with --stanza:{}",
+                            describe(stanzas[newest]), others));
+  if (!others.empty())
+    selection =
+        fmt::format("using the newest stanza, {}. --stanza selects another one:{}", describe(stanzas[newest]), others);
+  return std::move(stanzas[newest]);
 }
 
 JsonValue::List items_of(const JsonValue& json) {
@@ -94,15 +122,15 @@ Result<void> check_not_wal_g(Runner& runner, const Repository& repository) {
 
 Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::string& cluster,
                             uint32_t primary_timeline) {
-  auto stanza =
-      repository.plan.stanza.empty() ? find_stanza(runner, repository, cluster) : ask_stanza(runner, repository);
-  if (!stanza) return tl::unexpected(stanza.error());
-  repository.plan.stanza = stanza->name;
-  const std::string folder = fmt::format("archive/{}/{}", stanza->name, stanza->archive_id);
-  auto archive =
-      ask_pgbackrest(runner, repository, {"--recurse", "--output=json", "repo-ls", folder}).and_then(parse_archive);
-  if (!archive) return tl::unexpected(archive.error());
-  drop_foreign_timelines(*archive, stanza->backups, primary_timeline);
+  std::string selection;
+  auto content = repository.plan.stanza.empty() ? find_stanza(runner, repository, cluster, selection)
+                                                : read_stanza(runner, repository);
+  if (!content) return tl::unexpected(content.error());
+  Stanza& stanza = content->stanza;
+  Archive& archive = content->archive;
+  repository.plan.stanza = stanza.name;
+  const std::string folder = archive_directory(stanza);
+  drop_foreign_timelines(archive, stanza.backups, primary_timeline);
   const auto read_forks = [&](uint32_t timeline) {
     if (timeline <= 1) return std::vector<Fork>();
     // A timeline that began before the archiving did has no history there, and no backup before it.
@@ -110,24 +138,25 @@ Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::st
         ask_pgbackrest(runner, repository, {"repo-get", fmt::format("{}/{:08X}.history", folder, timeline)})
             .value_or(""));
   };
-  std::vector<Fork> forks = read_forks(archive->timeline);
-  mark_abandoned(stanza->backups, *archive, forks);
-  Catalog out{*stanza, spans(stanza->backups, *archive, forks), std::nullopt, archive->bytes};
-  out.history_gaps = find_history_gaps(stanza->backups, *archive, forks, read_forks);
+  std::vector<Fork> forks = read_forks(archive.timeline);
+  mark_abandoned(stanza.backups, archive, forks);
+  Catalog out{stanza, spans(stanza.backups, archive, forks), std::nullopt, archive.bytes};
+  out.history_gaps = find_history_gaps(stanza.backups, archive, forks, read_forks);
   for (auto gap = out.history_gaps.rbegin(); gap != out.history_gaps.rend(); ++gap)
     out.spans.insert(out.spans.begin(), gap->spans.begin(), gap->spans.end());
   for (Span& span : out.spans) {  // a backup ends within the second that pgBackRest names
     span.from += 1s;
     span.to = std::max(span.to, span.from);
   }
-  if (!archive->segments.empty()) out.newest_wal = archive->segments.rbegin()->second;
-  for (const Backup& backup : stanza->backups) out.stored += backup.stored;
+  if (!archive.segments.empty()) out.newest_wal = archive.segments.rbegin()->second;
+  for (const Backup& backup : stanza.backups) out.stored += backup.stored;
   out.earlier = list_repository(runner, repository, "backup").value_or(std::vector<std::string>());
   std::erase_if(out.earlier, [&](const std::string& name) {
-    return name == stanza->name || cluster_of(name) != cluster_of(stanza->name);
+    return name == stanza.name || cluster_of(name) != cluster_of(stanza.name);
   });
-  out.archive = std::move(*archive);
+  out.archive = std::move(archive);
   out.forks = std::move(forks);
+  out.selection = std::move(selection);
   return out;
 }
 
@@ -160,6 +189,7 @@ JsonValue json_of(const Catalog& catalog) {
   out.set("stanza", catalog.stanza.name).set("postgres", catalog.stanza.postgres).set("stored_bytes", catalog.stored);
   out.set("timeline", int64_t{catalog.archive.timeline});
   out.set("other_stanzas", JsonValue::List(catalog.earlier.begin(), catalog.earlier.end()));
+  if (!catalog.selection.empty()) out.set("selection", catalog.selection);
   return out.set("restorable", std::move(restorable)).set("backups", std::move(backups));
 }
 
@@ -172,6 +202,7 @@ Catalog catalog_of(const JsonValue& json) {
     out.spans.push_back({time_in(item, "from"), time_in(item, "to"), texts_of(item["backups"]), item.text("missing")});
   }
   out.archive.timeline = static_cast<uint32_t>(json.integer("timeline"));
+  out.selection = json.text("selection");
   out.earlier = texts_of(json["other_stanzas"]);
   for (const JsonValue& item : items_of(json["backups"])) {
     Backup& backup = out.stanza.backups.emplace_back();

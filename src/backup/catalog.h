@@ -21,12 +21,13 @@ struct Catalog {
   Archive archive{};
   std::vector<Fork> forks{};
   std::vector<HistoryGap> history_gaps{};
+  std::string selection{};  // if the stanza was chosen among several, a description of all
 
   [[nodiscard]] WalRoute route(const Backup& backup) const;
 };
 
 // Of the plan's stanza. Without one: of the cluster named `cluster`, or of the only one; and of several that had this
-// name one after the other, of the one with the newest backup. denied: there is none, or no single one.
+// name one after the other, of the one with the newest WAL. denied: there is none, or no single one.
 // `primary_timeline`: see drop_foreign_timelines().
 Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::string& cluster = {},
                             uint32_t primary_timeline = 0);

@@ -7,6 +7,7 @@
 #include <thread>
 
 #include "backup/job.h"
+#include "backup/stanza_choice.h"
 #include "base/text.h"
 #include "pg/archive/archive_queue.h"
 #include "pg/server/processes.h"
@@ -24,10 +25,6 @@ constexpr Duration kRequeueing = 5s;  // for the agent to undo an ALTER SYSTEM
 uint32_t current_timeline(const pg::Layout& layout) {
   const auto histories = pg::read_histories(layout);
   return histories && !histories->empty() ? histories->back().timeline : 1;
-}
-
-std::string archive_directory(const Stanza& stanza) {
-  return fmt::format("archive/{}/{}", stanza.name, stanza.archive_id);
 }
 
 bool is_queued(const Job& job, const std::string& name) {

@@ -3,6 +3,7 @@
 
 #include "backup/job.h"
 #include "backup/restore.h"
+#include "backup/role_passwords.h"
 #include "base/text.h"
 #include "os/durable.h"
 #include "pg/datadir/elsewhere.h"
@@ -70,7 +71,7 @@ Answer stage_job(Job& job) {
   const NewHome home{job.member.text("bin_dir"),
                      job.layout.in_run("r"),
                      {job.login("superuser"), job.login("replication"), job.login("rewind")},
-                     keep_service_roles(job),
+                     keep_service_roles(job) + read_password_statements(job, {}).value_or(kRevertedPasswordsQuery),
                      {},
                      job.layout.postgresql_conf()};
   const auto restored = restore_server(job.runner, *repository, order, home, say);

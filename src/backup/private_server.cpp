@@ -18,6 +18,7 @@ namespace pgdba::backup {
 namespace {
 
 constexpr uint16_t kPort = 5432;  // only a part of its socket's name
+constexpr int64_t kLeastOrigins = 1000;
 
 net::PgTarget private_target(const std::string& socket_dir, const std::string& user, const std::string& database,
                              int major) {
@@ -116,6 +117,11 @@ Result<void> PrivateServer::launch(const Settings& more) {
       preloaded_libraries(configuration + "\n" + os::read_file(layout.auto_conf()).value_or(""), more_libraries_);
   if (auto written = os::write_atomic(socket_dir_ + "/conf", preloaded.settings); !written) return written;
   Settings settings = control_file_settings(*control);
+  // Recovery needs an entry for each replication origin, and subscriptions may have been added after the backup.
+  const std::string origins =
+      pg::data_dir_major(data_dir_) >= 18 ? "max_active_replication_origins" : "max_replication_slots";
+  const int64_t configured = parse_int(pg::setting_in(configuration, origins).value_or("")).value_or(0);
+  settings.emplace_back(origins, std::to_string(std::max(configured, kLeastOrigins)));
   settings.insert(settings.end(), more.begin(), more.end());
   // A hot standby needs as many worker slots as its primary had, so the libraries' workers could not be kept out.
   const bool hot_standby = std::ranges::count(more, Settings::value_type("hot_standby", "on")) > 0;

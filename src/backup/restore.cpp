@@ -192,7 +192,11 @@ Result<Restored> restore_server(Runner& runner, const Repository& repository, co
   if (!disabled) return tl::unexpected(disabled.error());
   if (!disabled->empty()) say("restored subscriptions are disabled until ALTER SUBSCRIPTION … ENABLE");
   auto done = set_passwords(server, home.roles);
-  if (done && !home.more_sql.empty()) done = server.ask(home.more_sql).map([](const net::Rows&) {});
+  if (done && !home.more_sql.empty()) {
+    done = server.ask(home.more_sql).map([&](const net::Rows& rows) {
+      for (size_t row = 0; row < rows.size(); ++row) out.warnings.emplace_back(rows.text(row, size_t{0}).value_or(""));
+    });
+  }
   if (done) done = server.stop();
   if (done) done = disk.sync();
   if (done) done = make_ownerless(order.data_dir);

@@ -36,8 +36,8 @@ Result<void> restore_files(Runner& runner, const Repository& repository, const R
 // What the restored server needs of the cluster that it is going to begin.
 struct NewHome {
   std::string bin_dir, socket_dir;
-  std::vector<pg::Login> roles;  // the superuser first
-  std::string more_sql{};
+  std::vector<pg::Login> roles;          // the superuser first
+  std::string more_sql{};                // rows that it returns are warnings
   std::vector<std::string> neighbors{};  // the original cluster's data directories on this host
   std::string configuration{};           // postgresql.conf of the member whose data is replaced; empty: a new cluster
 };

@@ -123,6 +123,8 @@ void add_backup_commands(CLI::App& app, Parsed& parsed) {
       ->type_name("LABEL");
   command->add_option("--data-dir", options->data_dir, "Directory for the new cluster (default: as for `pgdba up`)")
       ->type_name("DIR");
+  command->add_option("--pg-bin-dir", options->pg_bin_dir, "Directory of the PostgreSQL programs for the new cluster")
+      ->type_name("DIR");
   command
       ->add_option("--port-offset", options->port_offset,
                    "Port offset of the new cluster, 0 to 50000 (default: the first free one)")
@@ -136,7 +138,7 @@ void add_backup_commands(CLI::App& app, Parsed& parsed) {
   command
       ->add_flag("--in-place", options->in_place,
                  "Replace the data of the cluster itself; its members keep the old data")
-      ->excludes("--as", "--data-dir", "--port-offset");
+      ->excludes("--as", "--data-dir", "--pg-bin-dir", "--port-offset");
   command->add_option("--confirm", options->confirm, "Confirm with the cluster name instead of at the prompt")
       ->needs("--in-place")
       ->type_name("NAME");

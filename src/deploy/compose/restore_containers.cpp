@@ -93,6 +93,8 @@ Outcome<backup::Restored> ComposeDeployment::restore_as_new(Context& context, Re
   if (auto placed = place_new_cluster(context, start); !placed) return tl::unexpected(placed.error());
   if (!start.data_dir.empty())
     return give_up(Exit::usage, "--data-dir cannot be used with containers, which store their data in volumes");
+  if (!start.pg_bin_dir.empty())
+    return give_up(Exit::usage, "--pg-bin-dir cannot be used with containers, whose image has the programs");
   const std::string folder = context.registry.docker_folder(start.name) + "/compose";
   auto config = local::ask_docker(local::compose_call(cluster().compose->folder, "", {"config", "--format", "json"}))
                     .and_then(wire::parse_json_value);

@@ -111,7 +111,8 @@ Outcome<void> ProcessDeployment::create_repository(const std::string& directory)
 
 Outcome<backup::Restored> ProcessDeployment::restore_as_new(Context& context, RestoreRequest request) const {
   request.cluster.nodes = static_cast<int>(cluster().nodes.size());
-  if (request.postgres == std::to_string(cluster().pg_major)) request.cluster.pg_bin_dir = cluster().bin_dir;
+  if (request.cluster.pg_bin_dir.empty() && request.postgres == std::to_string(cluster().pg_major))
+    request.cluster.pg_bin_dir = cluster().bin_dir;
   request.cluster.profile = local::to_string(cluster().profile);
   return restore_as_processes(context, std::move(request));
 }

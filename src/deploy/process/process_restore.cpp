@@ -32,13 +32,14 @@ Outcome<local::ClusterFile> plan_restore(Context& context, RestoreRequest& reque
   UpOptions& wanted = request.cluster;
   wanted.secure_etcd = true;
   if (auto placed = place_new_cluster(context, wanted); !placed) return tl::unexpected(placed.error());
+  const int major = static_cast<int>(parse_int(request.postgres).value_or(-1));
   for (const std::string& data_dir : request.neighbors) {
-    const int major = static_cast<int>(parse_int(request.postgres).value_or(-1));
     const auto used = pg::selected_programs(pg::Layout::beside(data_dir), major);
     if (wanted.pg_bin_dir.empty() && used && os::is_folder(used->bin_dir)) wanted.pg_bin_dir = used->bin_dir;
   }
   const std::string packaged = local::packaged_bin_dir(request.postgres);
-  if (wanted.pg_bin_dir.empty() && os::is_folder(packaged)) wanted.pg_bin_dir = packaged;
+  if (wanted.pg_bin_dir.empty() && os::exists(packaged + "/postgres")) wanted.pg_bin_dir = packaged;
+  if (wanted.pg_bin_dir.empty()) wanted.pg_bin_dir = pg::find_install("", major).value_or(pg::Install()).bin_dir;
   auto root = find_root(context, wanted);
   if (!root) return tl::unexpected(root.error());
   if (auto problem = local::problem_with_root(*root))
@@ -56,7 +57,7 @@ Outcome<local::ClusterFile> plan_restore(Context& context, RestoreRequest& reque
     return give_up(Exit::failed,
                    fmt::format("the backup is from PostgreSQL {}, but only version {} was found", postgres,
                                made->cluster.pg_major),
-                   "sudo apt-get install postgresql-" + postgres);
+                   "sudo apt-get install postgresql-" + postgres + "   or the same command with --pg-bin-dir DIR");
   if (auto free = check_ports(local::Machine(made->cluster)); !free)
     return give_up(free.error().exit, free.error().text, "the same command without --port-offset");
   return made->cluster;

@@ -51,7 +51,7 @@ struct RestoreOptions {
   std::string to;
   std::string backup;  // its label; empty: the newest that leads there
   std::string as;      // the new cluster; empty: NAME-restored
-  std::string data_dir;
+  std::string data_dir, pg_bin_dir;
   int port_offset = -1;  // -1: the first that is free
   double timeout_s = 90;
   bool in_place = false;

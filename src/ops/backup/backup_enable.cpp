@@ -60,7 +60,8 @@ Outcome<Setup> plan_setup(Context& context, const BackupOptions& options, const 
   if (auto made = make_keys(options, out); !made) return tl::unexpected(made.error());
   wire::BackupPlan& plan = out.repository.plan;
   if (auto read = read_schedule(options, context.loop.wall_now(), plan); !read) return tl::unexpected(read.error());
-  if (plan.stanza.empty()) plan.stanza = backup::new_stanza(site.name());
+  const bool closed = site.stanza_is_closed() && !out.takes_over && plan.stanza == site.plan->stanza;
+  if (plan.stanza.empty() || closed) plan.stanza = backup::new_stanza(site.name());
   plan.enabled = true;
   plan.keys = backup::random_word();
   plan.since = context.loop.wall_now();

@@ -53,6 +53,7 @@ Outcome<Origin> ask_here(Context& context, Origin origin) {
   if (!catalog)
     return give_up(catalog.error().code == Errc::denied ? Exit::refused : Exit::failed, catalog.error().text);
   origin.catalog = std::move(*catalog);
+  if (!origin.catalog.selection.empty()) context.progress.say(origin.catalog.selection);
   plan.stanza = origin.catalog.stanza.name;
   if (origin.name.empty()) origin.name = backup::cluster_of(plan.stanza);
   return origin;
@@ -91,7 +92,7 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
   if (!catalog) return tl::unexpected(catalog.error());
   out.catalog = backup::catalog_of(*catalog);
   // The leader is asked after the archive, so that a failover in between cannot make a new timeline look foreign.
-  if (its_own && leader_timeline(site.action->before) < out.catalog.archive.timeline) {
+  if (its_own && !site.stanza_is_closed() && leader_timeline(site.action->before) < out.catalog.archive.timeline) {
     const uint32_t timeline = leader_timeline(site.action->look_again(2s));
     if (timeline != 0 && timeline < out.catalog.archive.timeline) {
       catalog = site.run(site.any_member(), listing.set("timeline", int64_t{timeline}));
@@ -100,6 +101,12 @@ Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& plac
       out.timeline = timeline;
     }
   }
+  if (!out.catalog.selection.empty()) progress.say(out.catalog.selection);
+  if (its_own && site.stanza_is_closed())
+    progress.warn(
+        fmt::format("stanza {} ends before the last upgrade or in-place restore; to back up the current data, run: "
+                    "pgdba backup enable{}",
+                    out.catalog.stanza.name, site.flag()));
   out.repository.plan.stanza = out.catalog.stanza.name;
   out.name = its_own ? site.name() : backup::cluster_of(out.catalog.stanza.name);
   return choose_reader(out).map([&] { return out; });

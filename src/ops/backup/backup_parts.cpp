@@ -201,4 +201,15 @@ wire::JsonValue archiving_patch(const wire::BackupPlan& plan, wire::JsonValue pa
   return parameters_patch(std::move(parameters)).set(wire::kBackupKey, json_of(plan));
 }
 
+wire::JsonValue new_data_patch(const BackupSite& site, const std::string& stanza, wire::JsonValue parameters) {
+  if (!site.plan) return parameters_patch(std::move(parameters));
+  if (!site.plan->enabled)
+    return parameters_patch(std::move(parameters))
+        .set(wire::kBackupKey, json_of(*site.plan).set(kClosedStanza, site.plan->stanza));
+  wire::BackupPlan next = *site.plan;
+  next.stanza = stanza;
+  next.since = site.action->context.loop.wall_now();
+  return archiving_patch(next, std::move(parameters));
+}
+
 }  // namespace pgdba::ops

@@ -19,6 +19,8 @@ inline wire::JsonValue job(const char* kind) {
 // The same about a repository that is not, or not yet, the cluster's.
 wire::JsonValue job(const char* kind, const backup::Repository& repository);
 
+inline constexpr std::string_view kClosedStanza = "closed_stanza";  // a field of the backup plan
+
 // A running cluster.
 struct BackupSite {
   static Outcome<BackupSite> find(Context& context, const deploy::TargetOptions& options);
@@ -37,6 +39,10 @@ struct BackupSite {
   }
   [[nodiscard]] std::string flag() const { return action->target.flag(); }
   [[nodiscard]] Failure no_backups() const;
+  // The plan's stanza has the backups of data that was upgraded or replaced while backups were disabled.
+  [[nodiscard]] bool stanza_is_closed() const {
+    return plan && config[wire::kBackupKey].text(kClosedStanza) == plan->stanza;
+  }
 
   // Shows what the job says, and returns its result. Exit::unreachable: the member or the job was lost on the way.
   [[nodiscard]] Outcome<wire::JsonValue> run(const MemberSight& member, const wire::JsonValue& order) const;
@@ -54,5 +60,7 @@ struct BackupSite {
 wire::JsonValue parameters_patch(wire::JsonValue parameters);
 // The plan, and the commands that go with it, beside other parameters.
 wire::JsonValue archiving_patch(const wire::BackupPlan& plan, wire::JsonValue parameters = {});
+// For data with a new identity. With backups enabled, it continues in `stanza`; otherwise `backup enable` creates one.
+wire::JsonValue new_data_patch(const BackupSite& site, const std::string& stanza, wire::JsonValue parameters);
 
 }  // namespace pgdba::ops

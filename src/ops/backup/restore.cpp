@@ -33,6 +33,7 @@ Done restore_new_cluster(Context& context, const RestoreOptions& options, const 
   deploy::UpOptions cluster;
   cluster.name = options.as.empty() ? origin.name + "-restored" : options.as;
   cluster.data_dir = options.data_dir;
+  cluster.pg_bin_dir = options.pg_bin_dir;
   cluster.timeout_s = options.timeout_s;
   cluster.on_ready = options.on_ready;
   if (options.port_offset >= 0) cluster.port_offset = options.port_offset;

@@ -28,16 +28,10 @@ Outcome<void> check_movable(const BackupSite& site, const Origin& origin, const 
 
 // The restored data gets a place of its own in the repository.
 wire::JsonValue patch_after(const BackupSite& site, const std::string& stanza, const std::string& id) {
-  wire::JsonValue patch, plan;
-  if (auto next = site.plan) {
-    next->stanza = stanza;
-    next->since = site.action->context.loop.wall_now();
-    if (next->enabled) patch = archiving_patch(*next);
-    plan = json_of(*next);
-  }
-  // Somebody's own commands lead to the archive of the data that goes.
-  if (patch.is_null())
-    patch = parameters_patch(wire::JsonValue().set("archive_command", "true").set("restore_command", nullptr));
+  // The operator's own commands lead to the archive of the data that is replaced.
+  wire::JsonValue patch =
+      new_data_patch(site, stanza, wire::JsonValue().set("archive_command", "true").set("restore_command", nullptr));
+  wire::JsonValue plan = patch[wire::kBackupKey];
   return patch.set(wire::kBackupKey, plan.set("restored", id));
 }
 

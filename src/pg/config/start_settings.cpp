@@ -11,6 +11,8 @@
 
 #include "base/text.h"
 #include "os/durable.h"
+#include "pg/config/own_files.h"
+#include "pg/server/install.h"
 
 namespace pgdba::pg {
 
@@ -20,6 +22,7 @@ namespace fs = std::filesystem;
 
 constexpr std::string_view kPrepared = "max_prepared_transactions";
 constexpr std::string_view kSlots = "max_replication_slots";
+constexpr std::string_view kOrigins = "max_active_replication_origins";
 constexpr std::string_view kWalLevel = "wal_level";
 
 // PostgreSQL's own defaults, which hold where nothing is configured.
@@ -42,6 +45,13 @@ bool is_logical_slot(const fs::path& slot) {
   return database != 0;
 }
 
+// The file has a magic number, 16 bytes for each origin, and a checksum.
+size_t count_origins(const Layout& layout) {
+  std::error_code missing;
+  const auto size = fs::file_size(layout.in_data("pg_logical/replorigin_checkpoint"), missing);
+  return missing ? 0 : size / 16;
+}
+
 }  // namespace
 
 bool is_bounded_by_primary(std::string_view name) {
@@ -60,6 +70,13 @@ StartFacts read_start_facts(const Layout& layout, const ControlData& control) {
     if (!entry.is_directory(none) || entry.path().extension() == ".tmp") continue;
     ++facts.slots;
     facts.logical_slot = facts.logical_slot || is_logical_slot(entry.path());
+  }
+  if (data_dir_major(layout.data_dir) < 18) {
+    facts.slots = std::max(facts.slots, count_origins(layout));
+  } else if (!setting_in(with_includes(layout.postgresql_conf()).value_or("") +
+                             os::read_data_file(layout.auto_conf()).value_or(""),
+                         kOrigins)) {
+    facts.origins = count_origins(layout);
   }
   const bool clean = control.file.state == model::ControlState::shut_down;
   facts.prepared_transactions =
@@ -100,7 +117,8 @@ StartSettings start_settings(const std::map<std::string, std::string>& parameter
       at_least(name, *value, unset, "there may be prepared transactions");
     }
   }
-  at_least(kSlots, static_cast<int64_t>(facts.slots), 10, "required by the existing replication slots");
+  at_least(kSlots, static_cast<int64_t>(facts.slots), 10, "required by the existing replication slots or origins");
+  at_least(kOrigins, static_cast<int64_t>(facts.origins), 10, "required by the existing replication origins");
   auto level = out.values.find(std::string(kWalLevel));
   if (facts.logical_slot && level != out.values.end() && level->second != "logical") {
     out.raised.push_back(fmt::format(

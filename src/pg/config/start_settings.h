@@ -27,7 +27,8 @@ bool goes_to_command_line(std::string_view name);
 
 // What lies in the data directory, beside pg_control.
 struct StartFacts {
-  size_t slots = 0;
+  size_t slots = 0;    // before version 18, replication origins need as many
+  size_t origins = 0;  // from version 18 on; 0 if a configuration file sets their limit
   bool logical_slot = false;
   bool prepared_transactions = false;  // some are on disk, or the WAL since the last checkpoint may hold some
 };

@@ -1,0 +1,60 @@
+#include "backup/stanza_choice.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "backup/moment.h"
+
+namespace pgdba::backup {
+
+namespace {
+
+// A backup waits up to a minute for its last segment.
+constexpr Duration kArchivedWithBackup = 2min;
+
+// The time of a WAL file is its modification time, which a copy of the repository may not have preserved.
+bool has_copied_times(const StanzaContent& content) {
+  if (content.stanza.backups.empty()) return false;
+  const Backup& newest = content.stanza.backups.back();
+  const auto segment = content.archive.segments.find(newest.wal_stop);
+  return segment != content.archive.segments.end() && segment->second > newest.stop + kArchivedWithBackup;
+}
+
+WallTime last_backup_time(const StanzaContent& content) {
+  return content.stanza.backups.empty() ? WallTime{} : content.stanza.backups.back().stop;
+}
+
+WallTime last_wal_time(const StanzaContent& content) {
+  WallTime last{};
+  for (const auto& [name, time] : content.archive.segments) last = std::max(last, time);
+  return last;
+}
+
+}  // namespace
+
+std::string archive_directory(const Stanza& stanza) {
+  return fmt::format("archive/{}/{}", stanza.name, stanza.archive_id);
+}
+
+size_t newest_stanza(const std::vector<StanzaContent>& stanzas) {
+  const bool copied = std::ranges::any_of(stanzas, has_copied_times);
+  const auto last_write = [&](const StanzaContent& content) {
+    const bool unreliable = content.stanza.backups.empty() ? copied : has_copied_times(content);
+    return std::pair(unreliable ? last_backup_time(content) : last_wal_time(content), last_backup_time(content));
+  };
+  return static_cast<size_t>(std::ranges::max_element(stanzas, {}, last_write) - stanzas.begin());
+}
+
+std::string describe(const StanzaContent& content) {
+  const Stanza& stanza = content.stanza;
+  const std::string backups = stanza.backups.empty()
+                                  ? "no backup"
+                                  : fmt::format("backups from {} to {}", format_here(stanza.backups.front().stop),
+                                                format_here(stanza.backups.back().stop));
+  std::string wal = content.archive.segments.empty() ? "no WAL" : "last WAL " + format_here(last_wal_time(content));
+  if (has_copied_times(content)) wal = "the times of its WAL were lost in a copy";
+  return fmt::format("{} (PostgreSQL {}, {}, {})", stanza.name, stanza.postgres, backups, wal);
+}
+
+}  // namespace pgdba::backup

@@ -1,0 +1,34 @@
+#include "backup/stanza_choice.h"
+
+#include <gtest/gtest.h>
+
+namespace pgdba::backup {
+namespace {
+
+// Times are in hours. The first segment is the last one of the backup.
+StanzaContent stanza_with(std::optional<int> backup_at, const std::vector<int>& segments_at) {
+  StanzaContent out;
+  for (const int hour : segments_at)
+    out.archive.segments[std::to_string(out.archive.segments.size())] = WallTime{} + std::chrono::hours(hour);
+  if (backup_at) {
+    Backup& backup = out.stanza.backups.emplace_back();
+    backup.stop = WallTime{} + std::chrono::hours(*backup_at);
+    backup.wal_stop = "0";
+  }
+  return out;
+}
+
+TEST(StanzaChoice, PrefersNewerWalToANewerBackup) {
+  EXPECT_EQ(newest_stanza({stanza_with(1, {1, 5}), stanza_with(2, {2, 3})}), 0U);
+}
+
+TEST(StanzaChoice, ConsidersWalWithoutABackupButNotAnEmptyStanza) {
+  EXPECT_EQ(newest_stanza({stanza_with(1, {1, 2}), stanza_with({}, {3}), stanza_with({}, {})}), 1U);
+}
+
+TEST(StanzaChoice, UsesTheBackupsIfACopyHasLostTheTimes) {
+  EXPECT_EQ(newest_stanza({stanza_with(4, {10, 10}), stanza_with(2, {11, 11}), stanza_with({}, {12})}), 0U);
+}
+
+}  // namespace
+}  // namespace pgdba::backup
