@@ -30,7 +30,9 @@ struct Directory {
   Lsn checkpoint, wal_end;
   std::optional<Server> shut_down_as;
   bool disabled = false;
-  uint64_t inodes = 0;  // equal in directories that share files
+  bool can_start = true;        // false: its programs were removed
+  Time rejects_logins_until{};  // of the replication role
+  uint64_t inodes = 0;          // equal in directories that share files
 
   [[nodiscard]] bool has(const Rows& rows) const { return !system.empty() && (rows & ~(converted | logged)).none(); }
 };
@@ -144,6 +146,7 @@ class Cluster {
   // failures.cpp
   void maybe_fail(double weight);
   void fail(Member& member);
+  void damage_kept_member();
   void lose_disk(Member& member);
   void lose_etcd();
 

@@ -81,7 +81,14 @@ bool Cluster::begin_job(Member& member, UpgradeJob job) {
       if (disk.staged.system.empty()) return disk.data.major == record.to;
       if (disk.retired.system.empty()) disk.retired = std::exchange(disk.data, {});
       return true;
+    case UpgradeJob::rehearse: return disk.data.can_start;
+    case UpgradeJob::verify_primary: {
+      const auto& leader = member.agent->keys->leader;
+      return leader && serves(named(leader->value)) && now() >= named(leader->value).disk.data.rejects_logins_until;
+    }
     case UpgradeJob::discard:
+      require(!etcd_->in(Phase::reverted) || now() >= named(etcd_->record->kept).disk.data.rejects_logins_until,
+              member.name, "deleted its data although it cannot log in to the primary");
       require(
           etcd_lost_ || !etcd_->in(Phase::upgraded) || etcd_->record->kept != member.name || disk.data.system.empty(),
           member.name, "deleted the data that was kept for a rollback");
@@ -94,7 +101,10 @@ bool Cluster::begin_job(Member& member, UpgradeJob job) {
 ha::UpgradeJobResult Cluster::complete_job(Member& member, UpgradeJob job) {
   Disk& disk = member.disk;
   switch (job) {
-    case UpgradeJob::checkpoint: break;
+    case UpgradeJob::checkpoint:
+    case UpgradeJob::rehearse:
+    case UpgradeJob::verify_primary:
+    case UpgradeJob::restore_passwords: break;
     case UpgradeJob::stop:
     case UpgradeJob::stop_standby:
       shut_down(member);

@@ -43,8 +43,23 @@ void Cluster::fail(Member& member) {
       return begin("crash of all hosts", member.down_until);
     case 11: member.agent.reset(); return count(member.name, "fault: agent restart");
     default:
+      if (!may_lose_disk_ && !may_lose_etcd_) damage_kept_member();
       if (may_lose_disk_) lose_disk(member);
       if (may_lose_etcd_) lose_etcd();
+  }
+}
+
+// Before a rollback is requested, so that its checks can find the fault.
+void Cluster::damage_kept_member() {
+  if (etcd_lost_ || !etcd_->in(Phase::upgraded)) return;
+  Member& kept = named(etcd_->record->kept);
+  if (kept.disk.data.system != etcd_->record->old_system) return;
+  if (random_.chance(0.5)) {
+    count(kept.name, "fault: old programs removed");
+    kept.disk.data.can_start = false;
+  } else {
+    count(kept.name, "fault: outdated replication password");
+    kept.disk.data.rejects_logins_until = now() + draw(random_, 5s, 50s);
   }
 }
 

@@ -66,6 +66,8 @@ void Cluster::apply(const Member& from, const ha::UpgradeWrite& write) {
 void Cluster::replace_system(Keys& keys, const ha::UpgradeWrite& write) {
   const bool forward = write.record.on_new_version();
   if (forward) ++commits_;
+  require(forward || named(write.record.kept).disk.data.can_start, write.record.kept,
+          "rolled back to data that cannot start");
   if (!forward) acknowledged_ &= ~systems_[write.record.new_system].acknowledged;
   current_system_ = write.system;
   keys.initialize = keys.keyed(write.system);

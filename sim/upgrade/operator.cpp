@@ -57,7 +57,8 @@ void Cluster::end_upgrade(Member& member) {
       random_.chance(0.15))
     return submit(member, ha::Upgrader::request_rollback(std::move(record), seen));
   const bool finishes = seen.leader && serves(named(seen.leader->value));
-  const bool cancels = record.phase == Phase::reverting && !faults_stopped_ && !etcd_lost_;
+  const bool cancels =
+      record.phase == Phase::reverting && !etcd_lost_ && (!faults_stopped_ || !named(record.kept).disk.data.can_start);
   if (!(finishes || cancels) || !random_.chance(faults_stopped_ ? 0.5 : 0.02)) return;
   record.phase = Phase::finished;
   submit(member, {std::move(record)});

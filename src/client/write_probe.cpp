@@ -15,8 +15,11 @@ namespace pgdba::client {
 namespace {
 
 // Null where nobody can write: an error each time would fill that node's log.
-std::string probe_write() {
-  return wire::probe_transaction("SELECT CASE WHEN NOT pg_is_in_recovery() THEN pg_logical_emit_message(true, 'pgdba', '') END");
+std::string probe_write(int first_major = 0) {
+  return wire::probe_transaction(fmt::format(
+      "SELECT CASE WHEN pg_is_in_recovery() THEN NULL WHEN current_setting('server_version_num')::int < {} THEN '0/0' "
+      "ELSE pg_logical_emit_message(true, 'pgdba', '') END",
+      first_major * 10000));
 }
 
 bool wrote(const Result<net::Rows>& rows) { return rows && rows->text(0, 0).has_value(); }
@@ -29,11 +32,11 @@ Task<Result<void>> log_in_to(net::PgConnection& db, net::PgTarget target, BootTi
   co_return connected;
 }
 
-Task<Result<void>> connect_and_write(net::Loop& loop, net::PgTarget target, BootTime deadline) {
+Task<Result<void>> connect_and_write(net::Loop& loop, net::PgTarget target, BootTime deadline, int first_major = 0) {
   net::PgConnection db(loop);
   auto connected = co_await log_in_to(db, std::move(target), deadline);
   if (!connected) co_return connected;
-  auto rows = co_await db.query(probe_write(), {}, deadline);
+  auto rows = co_await db.query(probe_write(first_major), {}, deadline);
   if (!rows) co_return tl::unexpected(rows.error());
   if (!wrote(rows)) co_return fail(Errc::unavailable, "the node is a standby");
   co_return Result<void>{};
@@ -57,6 +60,7 @@ Task<Result<void>> connect_only(net::Loop& loop, net::PgTarget target, BootTime 
 struct WriteProbe::Impl {
   net::Loop loop;
   std::thread thread;
+  int first_major = 0;
   mutable std::mutex mutex;  // guards what follows
   int acknowledged = 0;
   std::optional<BootTime> last;
@@ -80,7 +84,7 @@ struct WriteProbe::Impl {
           continue;
         }
       }
-      auto rows = co_await db.query(probe_write(), {}, loop.after(patience));
+      auto rows = co_await db.query(probe_write(first_major), {}, loop.after(patience));
       if (!rows) db.close();  // it may be in a failed transaction
       if (wrote(rows)) note(loop.now());
       co_await loop.sleep_for(wrote(rows) ? 10ms : 20ms);
@@ -88,10 +92,13 @@ struct WriteProbe::Impl {
   }
 };
 
-WriteProbe::WriteProbe(const std::vector<net::PgTarget>& poolers, const std::vector<net::PgTarget>& members) : impl_(std::make_unique<Impl>()) {
+WriteProbe::WriteProbe(const std::vector<net::PgTarget>& poolers, const std::vector<net::PgTarget>& members, int first_major)
+    : impl_(std::make_unique<Impl>()) {
+  impl_->first_major = first_major;
   net::forget_libpq_environment();  // PGPASSWORD of whoever calls would beat the passfile
   // Applications wait for the drain and for the pooler's new connections, too; a client of the nodes sees neither.
-  if (!poolers.empty() && write_once(impl_->loop, poolers.front(), 1s)) {
+  const BootTime deadline = impl_->loop.after(1s);
+  if (!poolers.empty() && net::run_blocking(impl_->loop, connect_and_write(impl_->loop, poolers.front(), deadline, first_major), deadline + 100ms)) {
     impl_->loop.spawn(impl_->write_on(poolers.front(), 60s), "probe of the pooler");
   } else {
     for (const net::PgTarget& member : members) impl_->loop.spawn(impl_->write_on(member, 2s), "probe of " + member.describe());

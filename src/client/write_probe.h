@@ -17,8 +17,9 @@ namespace pgdba::client {
 
 class WriteProbe {
  public:
-  // Starts at once. Only the first pooler is used.
-  WriteProbe(const std::vector<net::PgTarget>& poolers, const std::vector<net::PgTarget>& members);
+  // Starts at once. Only the first pooler is used. A primary older than `first_major` is only read, because pg_upgrade
+  // refuses a logical slot that has not consumed the probe's WAL.
+  WriteProbe(const std::vector<net::PgTarget>& poolers, const std::vector<net::PgTarget>& members, int first_major = 0);
   ~WriteProbe();
   WriteProbe(const WriteProbe&) = delete;
   WriteProbe& operator=(const WriteProbe&) = delete;

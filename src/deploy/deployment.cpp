@@ -11,10 +11,10 @@ void LocalFiles::add_member(const std::string& member, const std::string& data_d
     configs.push_back({report_prefix + name, data_dir + "/" + name});
 }
 
-std::unique_ptr<client::WriteProbe> Deployment::start_write_probe() const {
+std::unique_ptr<client::WriteProbe> Deployment::start_write_probe(int first_major) const {
   const auto found = connections();
   if (!found || found->members.front().passfile.empty()) return nullptr;
-  auto probe = std::make_unique<client::WriteProbe>(found->poolers, found->members);
+  auto probe = std::make_unique<client::WriteProbe>(found->poolers, found->members, first_major);
   probe->wait_acknowledged(3, 1s);
   return probe;
 }

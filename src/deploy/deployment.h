@@ -95,7 +95,7 @@ class Deployment {
   virtual Outcome<PasswordStore> password_store() const = 0;
   virtual Outcome<std::shared_ptr<PasswordHosts>> password_hosts() const = 0;
   // Returns null if the caller cannot read the superuser's password.
-  std::unique_ptr<client::WriteProbe> start_write_probe() const;
+  std::unique_ptr<client::WriteProbe> start_write_probe(int first_major = 0) const;
 
   // Validates and expands the names for read_logs(). No name selects all sources.
   virtual Outcome<std::vector<std::string>> log_sources(const std::vector<std::string>& wanted) const = 0;

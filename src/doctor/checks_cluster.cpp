@@ -42,7 +42,12 @@ constexpr std::array kClusterChecks = {
           .mend = "{mend}"},
     Check{.name = "failure",
           .asks = kProblems,
-          .urgent = [](const Fact& fact) { return has_remedy(fact) ? std::optional(Urgency::now) : std::nullopt; },
+          // The operator decides when to give up the way back from an upgrade.
+          .urgent =
+              [](const Fact& fact) {
+                return has_remedy(fact) ? std::optional(fact.is("kept", "t") ? Urgency::soon : Urgency::now)
+                                        : std::nullopt;
+              },
           .says = "{text}",
           .mend = "{remedy}"},
     Check{

@@ -130,7 +130,14 @@ UpgradeDecision Upgrader::step(const UpgradeView& view) {
 
 void Upgrader::observe() {
   if (phase_.id != record().id) jobs_ = {jobs_.running, {}, {}, {}};
-  if (phase_.id != record().id || phase_.phase != record().phase) phase_ = {record().id, record().phase, view_->now};
+  if (phase_.id != record().id || phase_.phase != record().phase) {
+    phase_ = {record().id, record().phase, view_->now};
+    // These results hold only in the phase that requested them.
+    for (const UpgradeJob job : {UpgradeJob::rehearse, UpgradeJob::verify_primary}) {
+      jobs_.done.erase(job);
+      if (jobs_.running == job) jobs_.running.reset();
+    }
+  }
   const Etcd last = std::exchange(etcd_, {cluster().cluster_id, cluster().raft_term, cluster().revision});
   if (last.revision != 0 &&
       (etcd_.cluster_id != last.cluster_id || etcd_.raft_term < last.raft_term || etcd_.revision < last.revision))
@@ -369,6 +376,10 @@ void Upgrader::release_clients() {
   // In synchronous mode, G4 has the same effect.
   const bool alone = record().on_new_version() && has_replica && !view_->has_standby;
   if (!view_->accepts_clients || (alone && view_->now < phase_.since + kUpgradeSilence)) return;
+  // After a failure, the command repeats the job and reports the result.
+  if (record().phase == UpgradePhase::reverted && self_ == record().kept && jobs_.error.empty() &&
+      require(UpgradeJob::restore_passwords) == nullptr)
+    return;
   out_.write = {record()};
   out_.write->record.hold = {};
 }
@@ -425,7 +436,9 @@ void Upgrader::discard_for_clone() {
   // A restored etcd shows a primary that may no longer exist. Only a live one confirms its lock.
   const model::Revision beat = cluster().beat ? cluster().beat->mod : 0;
   if (!phase_.lock_beat || beat < *phase_.lock_beat) phase_.lock_beat = beat;
-  if (beat > *phase_.lock_beat) set_stage(Stage::discarding);
+  if (beat <= *phase_.lock_beat) return;
+  if (rules_.u7_login_before_discard && require(UpgradeJob::verify_primary) == nullptr) return;
+  set_stage(Stage::discarding);
 }
 
 void Upgrader::confirm_stop() {
@@ -452,6 +465,8 @@ void Upgrader::roll_back() {
 }
 
 void Upgrader::commit_rollback() {
+  // Until the commit, the operator can still return to the new version.
+  if (rules_.u6_rehearse_rollback && require(UpgradeJob::rehearse) == nullptr) return;
   const model::TermRecord last = term_record(cluster());
   if (!last_primary_expires(record(), cluster())) {
     phase_.all_ready_at.reset();

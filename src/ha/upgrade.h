@@ -23,7 +23,9 @@ struct UpgradeRules {
   bool u4_commit_when_ready = true;
   bool u5_decision_first = true;
   bool u6_outdated_stays_down = true;
+  bool u6_rehearse_rollback = true;
   bool u7_stop_before_rollback = true;
+  bool u7_login_before_discard = true;
 };
 
 struct UpgradeView {
@@ -43,14 +45,17 @@ struct UpgradeView {
 // Local work. At most one job runs at a time.
 enum class UpgradeJob {
   checkpoint,
-  stop,          // a fast shutdown, or else an immediate one
-  stop_standby,  // the same, after it has had time to replay the record's checkpoint
-  convert,       // pg_upgrade
-  link,          // builds the new directory of a standby
-  undo,          // makes the old directory usable, and deletes the new one
-  install,       // exchanges the directories and the programs
-  clean,         // deletes the old directory
-  discard,       // deletes the data, and selects the programs of the cluster's version
+  stop,               // a fast shutdown, or else an immediate one
+  stop_standby,       // the same, after it has had time to replay the record's checkpoint
+  convert,            // pg_upgrade
+  link,               // builds the new directory of a standby
+  undo,               // makes the old directory usable, and deletes the new one
+  install,            // exchanges the directories and the programs
+  clean,              // deletes the old directory
+  discard,            // deletes the data, and selects the programs of the cluster's version
+  rehearse,           // starts the kept data as an isolated standby, and stops it again
+  verify_primary,     // logs in to the leader for replication, and compares its system identifier
+  restore_passwords,  // sets those that were current before the rollback
 };
 
 struct UpgradeJobResult {

@@ -1,4 +1,6 @@
 // Rebuilds the statistics after an upgrade. Unlike vacuumdb, ANALYZE also covers partitioned tables.
+#include <fmt/format.h>
+
 #include "upgrade/databases.h"
 
 namespace pgdba::upgrade {
@@ -10,19 +12,45 @@ constexpr const char* kOutdatedExtensions = R"(
                 name, current_database(), installed_version, default_version)
   FROM pg_available_extensions WHERE installed_version <> default_version)";
 
+constexpr const char* kAnalyzableTables =
+    "SELECT oid::regclass FROM pg_class WHERE relkind IN ('r', 'm', 'p') AND relpersistence <> 't' ORDER BY oid";
+
+// Before version 17, index expressions are evaluated with the session's search path. One that fails ends ANALYZE, which
+// is then repeated for each table.
+Result<void> analyze_database(Job& job, const std::string& database, Column& warnings) {
+  const SessionSettings settings = {{"search_path", std::string(kDatabaseDefault)}};
+  if (query(job, "ANALYZE", database, settings)) return {};
+  const auto tables = query(job, kAnalyzableTables, database);
+  if (!tables) return tl::unexpected(tables.error());
+  for (const std::string& table : *tables) {
+    const auto analyzed = query(job, "ANALYZE " + table, database, settings);
+    if (analyzed) continue;
+    if (const auto connected = query(job, "SELECT 1"); !connected) return tl::unexpected(connected.error());
+    warnings.push_back(fmt::format("could not analyze table {}: {}", table, analyzed.error().text));
+  }
+  return {};
+}
+
 }  // namespace
 
 Answer analyze_job(Job& job) {
+  const auto databases = connectable_databases(job);
+  if (!databases) return tl::unexpected(databases.error());
   // From version 18 on, pg_upgrade keeps most statistics. Before that, rough ones are better than waiting for exact
-  // ones.
+  // ones. Errors are reported by the second pass.
   if (job.member.integer("postgres") < 18) {
-    if (auto rough = query_all_databases(job, "ANALYZE", {{"default_statistics_target", "1"}}); !rough)
-      return tl::unexpected(rough.error());
-    backup::say("preliminary statistics are available");
+    for (const std::string& database : *databases)
+      (void)query(job, "ANALYZE", database,
+                  {{"search_path", std::string(kDatabaseDefault)}, {"default_statistics_target", "1"}});
+    backup::say("computing exact statistics");
   }
-  if (auto exact = query_all_databases(job, "ANALYZE"); !exact) return tl::unexpected(exact.error());
-  return query_all_databases(job, kOutdatedExtensions).map([](const Column& warnings) {
-    return wire::JsonValue(wire::JsonValue().set("warnings", wire::JsonValue::List(warnings.begin(), warnings.end())));
+  Column warnings;
+  for (const std::string& database : *databases) {
+    if (auto done = analyze_database(job, database, warnings); !done) return tl::unexpected(done.error());
+  }
+  return query_all_databases(job, kOutdatedExtensions).map([&](const Column& outdated) {
+    warnings.insert(warnings.end(), outdated.begin(), outdated.end());
+    return warnings_json(warnings);
   });
 }
 

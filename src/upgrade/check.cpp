@@ -2,42 +2,22 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
-#include <algorithm>
-#include <filesystem>
 #include <set>
 
 #include "base/text.h"
 #include "os/durable.h"
 #include "pg/archive/archive.h"
-#include "pg/config/own_files.h"
-#include "pg/config/own_settings.h"
 #include "pg/config/trial_start.h"
 #include "pg/datadir/elsewhere.h"
 #include "upgrade/databases.h"
 #include "upgrade/pg_upgrade.h"
 #include "upgrade/transfer.h"
+#include "upgrade/trials.h"
 #include "upgrade/workspace.h"
 
 namespace pgdba::upgrade {
 
 namespace {
-
-// Returns statements that fail on the new version if it lacks an extension, a setting, a column of a system view, or a
-// library. `pg_upgrade --check` finds only the last of these, and only on the primary.
-constexpr const char* kRequirements = R"(
-  SELECT format('DO %L', format('BEGIN ASSERT %s, %L; END', condition, message)) FROM (
-    SELECT format('EXISTS (SELECT FROM pg_available_extensions WHERE name = %L)', extname),
-           format('extension %s is not installed (database %s)', extname, current_database()) FROM pg_extension
-    UNION SELECT format('current_setting(%L, true) IS NOT NULL', name), format('a setting was removed: ALTER ROLE %s%s RESET %s',
-                        coalesce(nullif(setrole, 0)::regrole::text, 'ALL'), ' IN DATABASE ' || quote_ident(datname), name)
-      FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) s, split_part(s, '=', 1) name
-      WHERE name NOT LIKE '%.%'
-    UNION SELECT format('EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass(%L) AND attname = %L)', attrelid::regclass, attname),
-                 format('%s in database %s uses %s.%s', pg_describe_object(classid, objid, 0), current_database(), attrelid::regclass, attname)
-      FROM pg_depend JOIN pg_attribute ON (attrelid, attnum) = (refobjid, refobjsubid)
-      WHERE refclassid = 'pg_class'::regclass AND refobjid < 16384 AND objid >= 16384) required (condition, message)
-  UNION SELECT format('LOAD %L', probin) FROM pg_proc WHERE probin IS NOT NULL AND oid >= 16384
-    AND prolang = (SELECT oid FROM pg_language WHERE lanname = 'c'))";
 
 // pg_upgrade refuses these without saying what to do.
 constexpr const char* kObstacles = R"(
@@ -72,7 +52,8 @@ Result<pg::Install> find_new_programs(const Job& job) {
   if (install->major() <= job.member.integer("postgres"))
     return fail(Errc::denied, fmt::format("{} has PostgreSQL {}, and the cluster already runs {}", install->bin_dir,
                                           install->major(), job.member.integer("postgres")));
-  for (const char* name : {"initdb", "pg_upgrade", "pg_controldata", "pg_basebackup", "pg_rewind"}) {
+  for (const char* name : {"initdb", "pg_upgrade", "pg_controldata", "pg_basebackup", "pg_rewind", "pg_dump",
+                           "pg_dumpall", "pg_restore", "psql"}) {
     if (::access(install->program(name).c_str(), X_OK) != 0)
       return os::fail_errno(Errc::denied, install->program(name));
   }
@@ -94,7 +75,7 @@ Result<void> check_directories(Job& job, int major) {
   const auto sizes = query_all_databases(job, kCatalogSize);
   if (!sizes) return tl::unexpected(sizes.error());
   uint64_t bytes =
-      uint64_t{128} << 20;  // initdb and WAL; the catalogs need space for their dump, their WAL and themselves
+      uint64_t{192} << 20;  // initdb, a copy and WAL; the catalogs need space for their dump, their WAL and themselves
   for (const std::string& size : *sizes) bytes += 3 * static_cast<uint64_t>(parse_int(size).value_or(0));
   return job.check_room(bytes);
 }
@@ -117,66 +98,6 @@ Result<void> check_archive(const Job& job) {
   return {};
 }
 
-// Starts the new version in single-user mode with the member's settings, and loads what the databases need.
-Result<void> check_new_server(Job& job, const pg::Install& install) {
-  const Workspace work(job.layout);
-  auto statements = query_all_databases(job, kRequirements);
-  if (!statements) return tl::unexpected(statements.error());
-  // Single-user mode ends a statement at a line break, even inside a name.
-  for (std::string& statement : *statements) std::ranges::replace(statement, '\n', ' ');
-  std::string settings = pg::setting_line("include_if_exists", job.layout.base_conf());
-  for (const auto& [name, value] : *job.order["new_parameters"].as_object()) {
-    if (value.as_text() != nullptr && !pg::is_own_setting(name)) settings += pg::setting_line(name, *value.as_text());
-  }
-  settings += pg::setting_line("include_if_exists", job.layout.auto_conf());
-  const std::set<std::string> unique(statements->begin(), statements->end());
-  auto written = os::write_atomic(work.file("trial.conf"), settings, 0600, false);
-  if (written)
-    written = os::write_atomic(work.file("trial.sql"), fmt::format("{}\n", fmt::join(unique, "\n")), 0600, false);
-  if (!written) return written;
-  std::vector<std::string> argv = {"sh",
-                                   "-c",
-                                   R"(exec "$@" <"$0")",
-                                   work.file("trial.sql"),
-                                   install.program("postgres"),
-                                   "--single",
-                                   "-F",
-                                   "-D",
-                                   work.new_data(),
-                                   "--config_file=" + work.file("trial.conf"),
-                                   "--data_directory=" + work.new_data(),
-                                   "--shared_buffers=16MB",
-                                   "--huge_pages=off",
-                                   "--archive_mode=off",
-                                   "--log_destination=stderr",
-                                   "--log_min_messages=warning",
-                                   "--lc_messages=C",
-                                   "--log_checkpoints=off",
-                                   "--plpgsql.check_asserts=on",
-                                   "template1"};
-  std::string output;
-  const auto ran = job.runner.run(std::move(argv), 5min, {{kProcessMarker, work.root}},
-                                  [&](const std::string& so_far) { output = so_far; });
-  std::vector<std::string> errors;
-  for (const std::string& line : split(ran.value_or(output), '\n')) {
-    for (const std::string_view severity : {"ERROR:  ", "FATAL:  ", "LOG:  "}) {
-      const size_t at = line.find(severity);
-      if (at == std::string::npos || (ran && severity == "LOG:  ") || line.ends_with("contains errors")) continue;
-      errors.push_back(line.substr(0, line.find(" in file \"" + work.root)).substr(at + severity.size()));
-    }
-  }
-  if (ran && errors.empty()) return {};
-  if (ran)
-    return fail(Errc::denied,
-                fmt::format("PostgreSQL {} lacks what the databases use: {}", install.major(), join(errors, "; ")));
-  const std::string cause = errors.empty() ? ran.error().text : join(errors, "; ");
-  const bool altered = cause.find("postgresql.auto.conf") != std::string::npos;
-  return fail(
-      Errc::denied,
-      fmt::format("PostgreSQL {} does not start with the current settings: {}; {}", install.major(), cause,
-                  altered ? "run ALTER SYSTEM RESET on this member" : "change the setting, or add --set NAME=null"));
-}
-
 Answer check_member(Job& job) {
   const Workspace work(job.layout);
   const auto install = find_new_programs(job);
@@ -191,17 +112,23 @@ Answer check_member(Job& job) {
   if (good) good = create_new_cluster(job, *install);
   if (good && ::link(job.layout.in_data("PG_VERSION").c_str(), work.file("link").c_str()) != 0)
     return os::fail_errno(Errc::denied, "could not create a hard link in " + work.root);
-  if (good) good = check_new_server(job, *install);
-  if (good && job.member["plan"].boolean("enabled")) good = backup::check_pgbackrest_supports(job, work.new_data());
-  if (good && leads) good = run_pg_upgrade(job, install->bin_dir, Mode::check);
   if (!good) return backup::answer_of(good);
+  auto warnings = try_member_start(job, *install);
+  if (!warnings) return tl::unexpected(warnings.error());
+  if (job.member["plan"].boolean("enabled")) good = backup::check_pgbackrest_supports(job, work.new_data());
+  if (!good) return backup::answer_of(good);
+  if (leads) {
+    const auto notes = run_pg_upgrade(job, install->bin_dir, Mode::check);
+    good = notes.and_then([&](const Column&) { return try_schema_restore(job, *install); });
+    if (!good) return backup::answer_of(good);
+    warnings->insert(warnings->end(), notes->begin(), notes->end());
+  }
   const auto losses = query(
       job, fmt::format(kLosses, job.member.integer("postgres"), net::quote_literal(job.order.text("member_slots"))));
   if (!losses) return tl::unexpected(losses.error());
-  wire::JsonValue out;
-  return out.set("bin_dir", install->bin_dir)
-      .set("to", install->major())
-      .set("warnings", wire::JsonValue::List(losses->begin(), losses->end()));
+  warnings->insert(warnings->begin(), losses->begin(), losses->end());
+  wire::JsonValue out = warnings_json(*warnings);
+  return out.set("bin_dir", install->bin_dir).set("to", install->major());
 }
 
 }  // namespace

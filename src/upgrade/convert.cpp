@@ -1,13 +1,16 @@
 // The primary's part: the new cluster is created while clients are served, and filled after the shutdown.
 #include <fmt/format.h>
 
+#include "base/text.h"
 #include "os/durable.h"
 #include "pg/archive/archive.h"
+#include "pg/config/debian_cluster.h"
 #include "pg/datadir/control.h"
 #include "pg/server/program_names.h"
 #include "upgrade/databases.h"
 #include "upgrade/manifest.h"
 #include "upgrade/pg_upgrade.h"
+#include "upgrade/stanza.h"
 
 namespace pgdba::upgrade {
 
@@ -19,6 +22,36 @@ Result<std::string> new_system_identifier(Job& job) {
   return control.and_then(pg::parse_controldata).map([](const pg::ControlData& data) {
     return std::to_string(data.file.system_id);
   });
+}
+
+// pg_upgrade renames the old pg_control, so a copy is read.
+Result<std::string> old_next_xid(Job& job) {
+  const std::string copy = job.scratch.path + "/control", control = job.layout.in_data("global/pg_control");
+  auto copied = os::make_private_folder(copy + "/global");
+  if (copied) copied = os::copy_durably(os::exists(control) ? control : control + ".old", copy + "/global/pg_control");
+  auto output = copied.and_then([&] {
+    return job.runner.run({pg::program_path(job.member.text("bin_dir"), "pg_controldata"), copy}, 1min,
+                          {{"LANGUAGE", ""}});
+  });
+  if (!output) return output;
+  for (const std::string& line : split(*output, '\n')) {
+    if (line.starts_with("Latest checkpoint's NextXID:")) return line.substr(line.rfind(' ') + 1);
+  }
+  return fail(Errc::invalid, "pg_controldata did not report the next transaction ID");
+}
+
+// U2
+Result<void> convert_without_writes(Job& job) {
+  const auto before = old_next_xid(job);
+  if (!before) return tl::unexpected(before.error());
+  const auto after = run_pg_upgrade(job, job.order.text("bin_dir"), Mode::link).and_then([&](const Column&) {
+    return old_next_xid(job);
+  });
+  if (!after) return tl::unexpected(after.error());
+  if (*after == *before) return {};
+  return fail(Errc::conflict, fmt::format("the old cluster was modified while pg_upgrade ran: its next transaction ID "
+                                          "changed from {} to {}",
+                                          *before, *after));
 }
 
 // Older backups must be restorable up to the shutdown, and the old WAL is deleted after the upgrade.
@@ -41,20 +74,22 @@ Result<void> archive_remaining_wal(Job& job) {
 
 Answer prepare_job(Job& job) {
   const bool leads = job.member.boolean("leads");
+  pg::detach_from_debian(job.layout, job.order.text("config_dir"));
+  wire::JsonValue out = warnings_json(pg::debian_cluster_warnings(job.layout, job.order.text("config_dir")));
   Result<void> done;
   if (leads) {
     done = pg::find_install(job.order.text("bin_dir")).and_then([&](const pg::Install& install) {
       return create_new_cluster(job, install);
     });
-    if (done) done = backup::make_new_stanza(job, Workspace(job.layout).new_data());
+    if (done) done = create_upgrade_stanza(job);
   }
   // Whatever is written now need not be written while clients wait.
   if (done)
     done =
         query(job, "CHECKPOINT").and_then([&](const Column&) { return os::FileSystem(job.layout.state_dir).sync(); });
-  if (!done || !leads) return backup::answer_of(done);
+  if (!done || !leads) return done.map([&] { return out; });
   return new_system_identifier(job).map(
-      [](const std::string& id) { return wire::JsonValue(wire::JsonValue().set("new_system", id)); });
+      [&](const std::string& id) { return wire::JsonValue(out.set("new_system", id)); });
 }
 
 Answer convert_job(Job& job) {
@@ -64,7 +99,7 @@ Answer convert_job(Job& job) {
   auto done = archive_remaining_wal(job);
   if (done) done = work.begin(static_cast<int>(job.order.integer("to")));
   if (done) done = os::remove_durably(job.layout.standby_signal());  // U2
-  if (done) done = run_pg_upgrade(job, job.order.text("bin_dir"), Mode::link);
+  if (done) done = convert_without_writes(job);
   if (done) done = os::write_durably(job.layout.standby_signal(), "");
   if (done) done = work.seal(job.order.text("id"));
   if (done) done = write_manifest(work);

@@ -7,7 +7,10 @@ Result<Column> query(Job& job, const std::string& sql, const std::string& databa
   target.sslmode = "disable";
   target.settings = pg::own_session_settings(static_cast<int>(job.member.integer("postgres")));
   target.settings.emplace_back("jit", "off");
-  target.settings.insert(target.settings.end(), settings.begin(), settings.end());
+  for (const auto& setting : settings) {
+    std::erase_if(target.settings, [&](const auto& own) { return own.first == setting.first; });
+    if (setting.second != kDatabaseDefault) target.settings.push_back(setting);
+  }
   auto rows = job.runner.ask(std::move(target), sql, backup::kLongWork);
   if (!rows) return tl::unexpected(std::move(rows.error()).context("database " + database));
   Column out;
@@ -15,12 +18,16 @@ Result<Column> query(Job& job, const std::string& sql, const std::string& databa
   return out;
 }
 
-Result<Column> query_all_databases(Job& job, const std::string& sql, const SessionSettings& settings) {
-  auto databases = query(job, "SELECT datname FROM pg_database WHERE datallowconn ORDER BY 1");
+Result<Column> connectable_databases(Job& job) {
+  return query(job, "SELECT datname FROM pg_database WHERE datallowconn ORDER BY 1");
+}
+
+Result<Column> query_all_databases(Job& job, const std::string& sql) {
+  auto databases = connectable_databases(job);
   if (!databases) return databases;
   Column out;
   for (const std::string& database : *databases) {
-    auto values = query(job, sql, database, settings);
+    auto values = query(job, sql, database);
     if (!values) return values;
     out.insert(out.end(), values->begin(), values->end());
   }

@@ -11,9 +11,17 @@ namespace pgdba::upgrade {
 using Column = std::vector<std::string>;
 using SessionSettings = std::vector<std::pair<std::string, std::string>>;
 
+inline wire::JsonValue warnings_json(const Column& warnings) {
+  return wire::JsonValue().set("warnings", wire::JsonValue::List(warnings.begin(), warnings.end()));
+}
+
+// In `settings`, this value leaves a setting at the default of the database.
+inline constexpr std::string_view kDatabaseDefault = "DEFAULT";
+
+Result<Column> connectable_databases(Job& job);
 // Both return the first column of the result.
 Result<Column> query(Job& job, const std::string& sql, const std::string& database = "postgres",
                      const SessionSettings& settings = {});
-Result<Column> query_all_databases(Job& job, const std::string& sql, const SessionSettings& settings = {});
+Result<Column> query_all_databases(Job& job, const std::string& sql);
 
 }  // namespace pgdba::upgrade

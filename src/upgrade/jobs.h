@@ -12,8 +12,9 @@ using backup::Answer;
 using backup::Job;
 
 // While the old version is running:
-Answer check_job(Job& job);    // leaves nothing behind; returns the programs that it found, and warnings
-Answer prepare_job(Job& job);  // on the primary, creates the new cluster and its stanza, and returns its identifier
+Answer check_job(Job& job);        // leaves nothing behind; returns the programs that it found, and warnings
+Answer prepare_job(Job& job);      // on the primary, creates the new cluster and its stanza, and returns its identifier
+Answer drop_stanza_job(Job& job);  // removes that stanza if it was never used
 
 // While PostgreSQL is stopped:
 Answer convert_job(Job& job);
@@ -24,5 +25,10 @@ Answer install_job(Job& job);
 // While the new version is running:
 Answer clean_job(Job& job);
 Answer analyze_job(Job& job);  // returns warnings
+
+// For a rollback, on the kept member:
+Answer rehearse_job(Job& job);           // starts the old data as a standby, and stops it again (U6)
+Answer save_passwords_job(Job& job);     // reads them from the upgraded primary
+Answer restore_passwords_job(Job& job);  // sets them once, after the promotion; returns warnings
 
 }  // namespace pgdba::upgrade

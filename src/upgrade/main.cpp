@@ -12,7 +12,11 @@ int job_main() {
                           {"undo", undo_job},
                           {"install", install_job},
                           {"clean", clean_job},
-                          {"analyze", analyze_job}});
+                          {"analyze", analyze_job},
+                          {"drop_stanza", drop_stanza_job},
+                          {"rehearse", rehearse_job},
+                          {"save_passwords", save_passwords_job},
+                          {"restore_passwords", restore_passwords_job}});
 }
 
 }  // namespace pgdba::upgrade

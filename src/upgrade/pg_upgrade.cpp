@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <array>
 #include <filesystem>
 #include <set>
 #include <thread>
@@ -27,10 +28,16 @@ constexpr const char* kInitdbFacts = R"(SELECT (to_jsonb(d) || jsonb_build_objec
     OR (name LIKE '%.%' AND name NOT LIKE 'pgdba.%' AND source = 'configuration file'))))::text AS facts
   FROM pg_database d WHERE datname = 'template0')";
 
-// pg_upgrade starts each server several times. PostgreSQL 17.0 to 17.5 do not start with a limit on the WAL of slots.
-constexpr const char* kUpgradeSettings =
-    "shared_buffers = 128MB\nhuge_pages = off\nlogging_collector = off\nlog_destination = stderr\nssl = off\n"
-    "max_slot_wal_keep_size = -1\nmax_logical_replication_workers = 0\n";
+// pg_upgrade starts each server several times. A background worker that wrote meanwhile would use transaction IDs that
+// the new cluster assigns again. PostgreSQL 17.0 to 17.5 do not start with a limit on the WAL of slots.
+constexpr std::array<std::string_view, 8> kUpgradeSettings = {"shared_buffers=128MB",
+                                                              "huge_pages=off",
+                                                              "logging_collector=off",
+                                                              "log_destination=stderr",
+                                                              "ssl=off",
+                                                              "max_slot_wal_keep_size=-1",
+                                                              "max_logical_replication_workers=0",
+                                                              "max_worker_processes=0"};
 
 std::vector<std::string> initdb_options(const wire::JsonValue& facts, int major) {
   std::vector<std::string> out = {"--no-sync",
@@ -54,7 +61,7 @@ std::vector<std::string> initdb_options(const wire::JsonValue& facts, int major)
 
 // With an empty archive command, WAL stays marked for archiving in case the old version resumes.
 Result<void> write_old_server_settings(const Job& job, const Workspace& work) {
-  std::string text = pg::setting_line("include", job.layout.postgresql_conf()) + kUpgradeSettings;
+  std::string text = pg::setting_line("include", job.layout.postgresql_conf());
   text += pg::setting_line("hba_file", work.file("pg_hba.conf")) + pg::setting_line("archive_command", "");
   if (job.member.integer("postgres") >= 15) text += pg::setting_line("archive_library", "");
   return os::write_atomic(work.file("pg_hba.conf"), "local all all trust\n", 0600, false).and_then([&] {
@@ -99,7 +106,45 @@ std::string failure_text(const std::string& output, const Workspace& work) {
   return join(words, " ").substr(0, 1000);
 }
 
+// A step that ends with "warning" is followed by an explanation, which can name a file with a list of objects.
+Column warnings_in(const std::string& output, const Workspace& work) {
+  Column warnings;
+  bool inside = false;
+  for (const std::string& line : split(output, '\n')) {
+    if (line.starts_with("Checking ") || line.starts_with('*')) {
+      inside = line.ends_with(" warning");
+      if (inside) warnings.emplace_back("pg_upgrade:");
+    } else if (const std::string text(trim(line)); inside && text.starts_with(work.root)) {
+      std::vector<std::string> objects = split(trim(os::read_file(text).value_or("")), '\n');
+      for (std::string& object : objects) object = std::string(trim(object));
+      warnings.back() += " " + join(objects, ", ").substr(0, 1000);
+    } else if (inside && !text.empty()) {
+      warnings.back() += " " + (text.ends_with("is in the file:") ? "Affected:" : text);
+    }
+  }
+  return warnings;
+}
+
 }  // namespace
+
+std::string bootstrap_superuser(const Workspace& work) {
+  return os::read_file(work.file("user")).value_or("");
+}
+
+// A login trigger could write, or wait for a standby.
+std::vector<std::pair<std::string, std::string>> upgrade_environment(const Job& job) {
+  const Workspace work(job.layout);
+  const char* triggers = job.member.integer("postgres") >= 17 ? " -c event_triggers=off" : "";
+  return {{kProcessMarker, work.root},
+          {"PGPASSFILE", work.file("pgpass")},
+          {"PGOPTIONS", fmt::format("-c synchronous_commit=off{}", triggers)}};
+}
+
+std::vector<std::string> upgrade_server_options() {
+  std::vector<std::string> options;
+  for (const std::string_view setting : kUpgradeSettings) options.push_back(fmt::format("--{}", setting));
+  return options;
+}
 
 Result<void> create_new_cluster(Job& job, const pg::Install& install) {
   const Workspace work(job.layout);
@@ -120,22 +165,24 @@ Result<void> create_new_cluster(Job& job, const pg::Install& install) {
   for (const auto& [name, value] : *settings.as_object()) {
     if (value.as_text() != nullptr) text += pg::setting_line(name, *value.as_text());
   }
-  return os::write_atomic(work.new_data() + "/postgresql.conf", text + kUpgradeSettings).and_then([&] {
+  return os::write_atomic(work.new_data() + "/postgresql.conf", text).and_then([&] {
     return os::write_atomic(work.file("user"), facts->text("user"));
   });
 }
 
-Result<void> run_pg_upgrade(Job& job, const std::string& bin_dir, Mode mode) {
+Result<Column> run_pg_upgrade(Job& job, const std::string& bin_dir, Mode mode) {
   const Workspace work(job.layout);
   const int port = job.socket().port == 50432 ? 50433 : 50432;  // only names a socket in the private directory
+  const std::string options = join(upgrade_server_options(), " ");
   std::vector<std::string> argv = {"sh", "-c", R"(cd "$0" && exec "$@")", work.root, bin_dir + "/pg_upgrade", "--link"};
-  argv.insert(
-      argv.end(),
-      {"--old-bindir=" + job.member.text("bin_dir"), "--new-bindir=" + bin_dir, "--old-datadir=" + job.layout.data_dir,
-       "--new-datadir=" + work.new_data(), "--socketdir=" + job.layout.run_dir,
-       "--username=" + os::read_file(work.file("user")).value_or(""), fmt::format("--new-port={}", port),
-       fmt::format("--old-port={}", mode == Mode::check ? job.socket().port : port),
-       fmt::format("--old-options=-c config_file='{}'", work.file("old.conf"))});
+  argv.insert(argv.end(), {"--old-bindir=" + job.member.text("bin_dir"), "--new-bindir=" + bin_dir,
+                           "--old-datadir=" + job.layout.data_dir, "--new-datadir=" + work.new_data(),
+                           "--socketdir=" + job.layout.run_dir, "--username=" + bootstrap_superuser(work),
+                           fmt::format("--new-port={}", port),
+                           fmt::format("--old-port={}", mode == Mode::check ? job.socket().port : port),
+                           fmt::format("--old-options={} -c config_file='{}'", options, work.file("old.conf")),
+                           "--new-options=" + options});
+  if (mode == Mode::check) argv.emplace_back("--retain");  // the lists that its warnings refer to
   argv.push_back(mode == Mode::check
                      ? "--check"
                      : fmt::format("--jobs={}", std::clamp(std::thread::hardware_concurrency(), 1U, 8U)));
@@ -144,12 +191,11 @@ Result<void> run_pg_upgrade(Job& job, const std::string& bin_dir, Mode mode) {
   if (written)
     written = os::write_atomic(work.file("pgpass"), pg::passfile_line({"*", job.socket().port}, job.login("superuser")),
                                0600, false);
-  if (!written) return written;
+  if (!written) return tl::unexpected(written.error());
   std::string output;
-  const auto ran = job.runner.run(std::move(argv), backup::kLongWork,
-                                  {{kProcessMarker, work.root}, {"PGPASSFILE", work.file("pgpass")}},
+  const auto ran = job.runner.run(std::move(argv), backup::kLongWork, upgrade_environment(job),
                                   [&](const std::string& so_far) { output = so_far; });
-  if (ran) return {};
+  if (ran) return warnings_in(*ran, work);
   const std::string logs = job.layout.in_state("upgrade.log"), details = collect_details(work, logs);
   const std::string text = failure_text(output, work) + " " + details;
   return fail(Errc::denied,

@@ -19,15 +19,6 @@ namespace fs = std::filesystem;
 
 namespace {
 
-// Configuration files, certificates, logs, and whatever else the operator keeps in the data directory.
-bool is_carried_over(const std::string& name) {
-  static const std::set<std::string> kObsolete = {"pgdba.timelines",      "pgdba.novote",       "pgdba.initdb",
-                                                  "patroni.dynamic.json", "current_logfiles",   "backup_manifest",
-                                                  "lost+found",           "pg_upgrade_output.d"};
-  return !is_cluster_entry(name) && !kObsolete.contains(name) && !name.starts_with("postmaster.") &&
-         !name.ends_with(".signal") && !name.starts_with("backup_label") && !name.starts_with("tablespace_map");
-}
-
 // A file of another owner cannot be linked.
 void link_or_copy(const fs::path& from, const fs::path& to, std::error_code& error) {
   fs::create_hard_link(from, to, error);
@@ -61,6 +52,14 @@ bool is_cluster_entry(const std::string& name) {
       "pg_multixact", "pg_notify",   "pg_replslot", "pg_serial",    "pg_snapshots", "pg_stat",
       "pg_stat_tmp",  "pg_subtrans", "pg_tblspc",   "pg_twophase",  "pg_wal",       "pg_xact"};
   return kNames.contains(name);
+}
+
+bool is_carried_over(const std::string& name) {
+  static const std::set<std::string> kObsolete = {"pgdba.timelines",      "pgdba.novote",       "pgdba.initdb",
+                                                  "patroni.dynamic.json", "current_logfiles",   "backup_manifest",
+                                                  "lost+found",           "pg_upgrade_output.d"};
+  return !is_cluster_entry(name) && !kObsolete.contains(name) && !name.starts_with("postmaster.") &&
+         !name.ends_with(".signal") && !name.starts_with("backup_label") && !name.starts_with("tablespace_map");
 }
 
 std::map<std::string, std::string> tablespaces_of(const std::string& data_dir) {

@@ -39,5 +39,7 @@ std::string version_directory(const std::string& location, int major);
 Result<void> check_tablespaces_unused(const std::string& data_dir, int major);
 // Whether an entry at the top of a data directory is created by PostgreSQL and belongs to its data.
 bool is_cluster_entry(const std::string& name);
+// Configuration files, certificates, logs, and whatever else the operator keeps in the data directory.
+bool is_carried_over(const std::string& name);
 
 }  // namespace pgdba::upgrade

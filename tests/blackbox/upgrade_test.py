@@ -14,7 +14,7 @@ from harness import backups
 from harness.client import ask
 from harness.cluster import PROGRAM
 from harness.pooler import Pooler, open_folder
-from harness.upgrades import check_members, install_newer_pgbackrest, major, programs, upgrade, writers
+from harness.upgrades import check_members, install_newer_pgbackrest, major, programs, upgrade, with_pg_upgrade, writers
 from harness.waiting import wait_until
 from tablespace_test import as_the_released_version_made_it, disk
 
@@ -170,6 +170,8 @@ def test_checks_refuse_and_change_nothing(old):
                                  ("alter system set trace_recovery_messages = debug1", "ALTER SYSTEM RESET", "alter system reset all"),
                                  ('create view "a\n$$\'" as select checkpoints_timed from pg_stat_bgwriter', "uses pg_stat_bgwriter.checkpoints_timed",
                                   'drop view "a\n$$\'"'),
+                                 # pg_upgrade --check does not notice that this column no longer exists.
+                                 ("create view gone as select daticulocale from pg_database", "VIEW gone", "drop view gone"),
                                  ("create database closed allow_connections false", "closed ALLOW_CONNECTIONS true", "drop database closed")):
         primary.sql(cause)
         assert message in refusal(*to(18))
@@ -196,11 +198,10 @@ def test_a_removed_setting_of_a_database_is_refused(old):
 def test_a_failure_of_pg_upgrade_costs_clients_only_a_wait(old):
     cluster = old()
     primary = cluster.primary()
-    # pg_upgrade --check does not notice that this column no longer exists.
-    script(primary, "create view gone as select daticulocale from pg_database; create unlogged table scratch as select 7 n")
+    primary.sql("create unlogged table scratch as select 7 n")
     with writers(cluster.pooled()):
-        message = upgrade(cluster, *to(18), code=1).err
-    assert "daticulocale" in message and "VIEW gone" in message and "runs PostgreSQL 16 as before" in message
+        message = upgrade(cluster, "--pg-bin-dir", with_pg_upgrade(cluster, 18, '"$real" "$@"; echo out of order; exit 1'), code=1).err
+    assert "pg_upgrade failed" in message and "runs PostgreSQL 16 as before" in message
     assert cluster.wait_healthy() is primary and primary.sql("table scratch")[0] == "7"
     check_members(cluster, 16)
 

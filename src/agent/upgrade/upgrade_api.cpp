@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <set>
+
 #include "agent/rest/access.h"
 #include "agent/rest/api.h"
 #include "agent/upgrade/files_route.h"
@@ -33,7 +35,9 @@ Task<net::Response> UpgradeApi::answer(const net::Request& request, const net::P
 
 Task<Result<JsonValue>> UpgradeApi::perform(JsonValue order) {
   const std::string kind = order.text("job");
-  if (kind == "check" || kind == "prepare" || kind == "analyze") co_return start_job(std::move(order));
+  static const std::set<std::string_view> kJobs = {"check",    "prepare",        "drop_stanza",      "analyze",
+                                                   "rehearse", "save_passwords", "restore_passwords"};
+  if (kJobs.contains(kind)) co_return start_job(std::move(order));
   if (kind != "state") {
     auto write = kind == "start" ? announcement(order) : amendment(order);
     if (!write) co_return tl::unexpected(write.error());
@@ -74,7 +78,18 @@ Result<void> UpgradeApi::check_cluster() const {
 
 Result<JsonValue> UpgradeApi::start_job(JsonValue order) {
   const model::ClusterView& cluster = *node_.cluster();
-  if (order.text("job") != "analyze") {
+  const std::string kind = order.text("job");
+  const model::Upgrade* record = driver_.record();
+  const auto is_in = [&](model::Upgrade::Phase phase) {
+    return record != nullptr && record->id == order.text("id") && record->phase == phase;
+  };
+  if (kind == "rehearse" || kind == "save_passwords") {
+    if (!is_in(model::Upgrade::Phase::upgraded) || !driver_.has_old_data())
+      return fail(Errc::denied, "it no longer has the data of the old version");
+    order.set("undo_patch", record->undo_patch);
+  } else if (kind == "restore_passwords") {
+    if (!is_in(model::Upgrade::Phase::reverted)) return fail(Errc::denied, "the rollback is not committed");
+  } else if (kind != "analyze") {
     if (auto good = check_cluster(); !good) return tl::unexpected(good.error());
     std::vector<std::string> slots;
     for (const auto& [name, member] : cluster.members) {

@@ -125,7 +125,8 @@ Task<void> UpgradeDriver::step() {
   if (decision.job) {
     // After the decision, a job depends only on the member's own mark.
     const bool current = record_ && record_->undecided() && record_->id == view_.mark.record.id;
-    model::Upgrade record = current ? *record_ : view_.mark.record;
+    const bool after_rollback = record_ && decision.job == ha::UpgradeJob::restore_passwords;
+    model::Upgrade record = current || after_rollback ? *record_ : view_.mark.record;
     if (!job_.done()) co_await job_.stop();
     job_ = loop_.start(run_job(*decision.job, std::move(record)), "upgrade job");
   }

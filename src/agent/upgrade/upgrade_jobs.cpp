@@ -2,12 +2,16 @@
 
 #include <fmt/format.h>
 
+#include "agent/dynamic.h"
 #include "net/log.h"
 #include "os/durable.h"
+#include "pg/config/hba.h"
 #include "pg/config/member_files.h"
+#include "pg/conninfo.h"
 #include "pg/datadir/control.h"
 #include "pg/server/programs.h"
 #include "wire/backup_plan.h"
+#include "wire/config_json.h"
 #include "wire/upgrade_json.h"
 
 namespace pgdba::agent {
@@ -26,6 +30,9 @@ Task<ha::UpgradeJobResult> UpgradeJobs::run(ha::UpgradeJob job, model::Upgrade r
     case UpgradeJob::undo: done = co_await run_process("undo", record); break;
     case UpgradeJob::install: done = co_await run_process("install", record); break;
     case UpgradeJob::clean: done = co_await run_process("clean", record); break;
+    case UpgradeJob::rehearse: done = co_await run_process("rehearse", record); break;
+    case UpgradeJob::restore_passwords: done = co_await run_process("restore_passwords", record, 5s); break;
+    case UpgradeJob::verify_primary: done = co_await verify_primary(); break;
     case UpgradeJob::discard: done = co_await discard(record); break;
   }
   ha::UpgradeJobResult result;
@@ -35,8 +42,17 @@ Task<ha::UpgradeJobResult> UpgradeJobs::run(ha::UpgradeJob job, model::Upgrade r
 
 Result<std::shared_ptr<BackupJob>> UpgradeJobs::start_process(wire::JsonValue order) {
   const conf::AgentSettings& settings = node_.settings();
-  wire::JsonValue parameters = wire::JsonValue::object(), tls;
-  const pg::FileInputs inputs = pg::inputs_for_role(local_.server().inputs(), "primary");
+  wire::JsonValue parameters = wire::JsonValue::object(), local_parameters, tls;
+  const auto wanted =
+      order.text("job") == "rehearse" ? inputs_after_rollback(order.text("undo_patch")) : local_.server().inputs();
+  if (!wanted) return tl::unexpected(wanted.error());
+  const pg::FileInputs inputs = pg::inputs_for_role(*wanted, "primary");
+  if (order.text("job") == "rehearse")
+    order.set("access_rules",
+              pg::render_hba(local_.settings(), inputs.pg_hba, false, "", local_.install().major()).text);
+  for (const auto& [name, value] : settings.postgresql.parameters) local_parameters.set(name, true);
+  order.set("local_parameters", std::move(local_parameters)).set("config_dir", local_.settings().config_dir);
+  order.set("configured_bin_dir", local_.settings().bin_dir);
   for (const auto* group : {&inputs.parameters, &inputs.recovery}) {
     for (const auto& [name, value] : *group) parameters.set(name, value);
   }
@@ -54,12 +70,41 @@ Result<std::shared_ptr<BackupJob>> UpgradeJobs::start_process(wire::JsonValue or
   return BackupJobs(loop_, node_, local_, "upgrade-job").start(order, config[wire::kBackupKey]);
 }
 
-Task<Result<void>> UpgradeJobs::run_process(const char* name, const model::Upgrade& record) {
+Result<pg::FileInputs> UpgradeJobs::inputs_after_rollback(const std::string& undo_patch) const {
+  return wire::patch_config(node_.cluster()->config_json, undo_patch).and_then([&](const wire::PatchedConfig& patched) {
+    return wire::parse_dynamic_config(patched.json).map([&](const wire::ConfigReading& reading) {
+      std::vector<std::string> ignored;
+      return file_inputs(with_dynamic_settings(node_.settings(), patched.json).settings, reading.config,
+                         local_.install().version, ignored);
+    });
+  });
+}
+
+// With the login that a clone will use.
+Task<Result<void>> UpgradeJobs::verify_primary() {
+  const model::ClusterView& cluster = *node_.cluster();
+  const auto leader = cluster.leader ? cluster.members.find(cluster.leader->value) : cluster.members.end();
+  if (leader == cluster.members.end() || !cluster.initialize) co_return fail(Errc::unavailable, "there is no leader");
+  const std::string name = leader->first, system = cluster.initialize->value;
+  const auto address = pg::parse_conn_url(leader->second.value.conn_url);
+  if (!address) co_return tl::unexpected(address.error());
+  net::PgTarget target = pg::target_for(*address, local_.settings().replication, "postgres", "pgdba_upgrade");
+  target.replication = true;
+  net::PgConnection connection(loop_);
+  if (auto connected = co_await connection.connect(std::move(target), loop_.after(10s)); !connected)
+    co_return tl::unexpected(std::move(connected.error()).context("could not log in to " + name + " for replication"));
+  const auto rows = co_await connection.query("IDENTIFY_SYSTEM", {}, loop_.after(10s));
+  if (!rows) co_return tl::unexpected(rows.error());
+  if (rows->text(0, "systemid") != system) co_return fail(Errc::conflict, name + " has the data of another cluster");
+  co_return Result<void>();
+}
+
+Task<Result<void>> UpgradeJobs::run_process(const char* name, const model::Upgrade& record, Duration timeout) {
   wire::JsonValue order = wire::json_of(record);
   const std::string bin_dir = order["members"][node_.settings().name].text("bin_dir");
   const auto job = start_process(order.set("job", name).set("bin_dir", bin_dir));
   if (!job) co_return tl::unexpected(job.error());
-  const wire::JsonValue report = co_await (*job)->report(loop_.after(24h));
+  const wire::JsonValue report = co_await (*job)->report(loop_.after(timeout));
   for (const wire::JsonValue& line : *report["said"].as_list()) log::info("upgrade", "{}", *line.as_text());
   if (report["result"].is_null()) co_return fail(Errc::unavailable, report.text("error", "timed out"));
   co_return Result<void>();

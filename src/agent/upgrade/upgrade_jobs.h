@@ -15,7 +15,9 @@ class UpgradeJobs {
   Result<std::shared_ptr<BackupJob>> start_process(wire::JsonValue order);
 
  private:
-  Task<Result<void>> run_process(const char* name, const model::Upgrade& record);
+  Task<Result<void>> run_process(const char* name, const model::Upgrade& record, Duration timeout = 24h);
+  [[nodiscard]] Result<pg::FileInputs> inputs_after_rollback(const std::string& undo_patch) const;
+  Task<Result<void>> verify_primary();
   Task<void> await_replay(Lsn checkpoint);
   Task<ha::UpgradeJobResult> stop(model::ControlState clean_state);
   Task<Result<void>> discard(const model::Upgrade& record);

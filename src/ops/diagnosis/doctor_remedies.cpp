@@ -23,6 +23,8 @@ std::string command_to_change(doctor::Fact row, const std::string& source, const
   }
   row.set("setting_name", name).set("statement", "alter system reset " + name);
   if (source == "alter_system") return doctor::fill("{psql} -c {statement:shell} -c 'select pg_reload_conf()'", row);
+  if (const std::string file = row.text("sourcefile"); !file.empty() && !file.ends_with("/postgresql.conf"))
+    return doctor::fill("pgdba cluster reload {member}{flag}   (after correcting {setting_name} in {sourcefile})", row);
   return doctor::fill(
       "pgdba cluster reload {member}{flag}   (after correcting {setting_name} in its patroni.yml or "
       "postgresql.base.conf)",
@@ -71,7 +73,7 @@ void add_remedy(const Sight& sight, const MemberSight& member, doctor::Fact& pro
   if (own.bad_setting && (shows(own.bad_setting->text) || shows(own.failure))) {
     problem.set("remedy", setting_remedy(member, *own.bad_setting, problem));
   } else if (member.kept_back()) {
-    problem.set("remedy", "pgdba cluster upgrade --finish" + problem.text("flag"));
+    problem.set("kept", "t").set("remedy", "pgdba cluster upgrade --finish --dry-run" + problem.text("flag"));
   } else if (!own.job.empty() && own.failure.empty()) {
     problem.set("state", "creating replica");
   } else if (shows(own.failure)) {

@@ -23,6 +23,14 @@ std::string upgrade_activity(const model::Upgrade& record) {
   return step == Step::stopped ? "running pg_upgrade on " + record.source : "upgrading the replicas";
 }
 
+// After a failure, the next upgrade removes it.
+void drop_unused_stanza(UpgradeSession& session) {
+  const MemberSight* source = session.sight().find(session.record.source);
+  if (source == nullptr || !session.site.plan || !session.site.plan->enabled) return;
+  if (const auto dropped = session.site.run(*source, job("drop_stanza")); !dropped)
+    session.progress().warn("an empty stanza may remain in the repository: " + dropped.error().text);
+}
+
 // The source aborts the upgrade when these requests stop.
 Outcome<void> await_upgrade_decision(UpgradeSession& session) {
   const net::Loop& loop = session.site.action->context.loop;
@@ -50,6 +58,7 @@ Outcome<void> await_upgrade_decision(UpgradeSession& session) {
   session.progress().phase(fmt::format("returning to PostgreSQL {}", session.record.from));
   const auto resumed = session.wait_for_members(session.record.from, "");
   if (!resumed) return give_up(Exit::failed, fmt::format("{}; {}", why, resumed.error().text), resumed.error().next);
+  drop_unused_stanza(session);
   return give_up(Exit::failed, fmt::format("{}; the cluster runs PostgreSQL {} as before", why, session.record.from),
                  why.find("were still open") != std::string::npos
                      ? "the same command later, or with --terminate-clients"
@@ -59,17 +68,17 @@ Outcome<void> await_upgrade_decision(UpgradeSession& session) {
 Outcome<void> analyze_and_back_up(UpgradeSession& session) {
   session.progress().phase("rebuilding statistics");
   const auto analyzed = session.site.run_on_leader(job("analyze"));
-  if (!analyzed) return tl::unexpected(analyzed.error());
-  session.add_warnings(*analyzed);
-  auto done = session.site.read_config();
-  if (done && session.site.plan && session.site.plan->enabled) done = session.take_backup(true);
+  if (analyzed) session.add_warnings(*analyzed);
+  // The backup does not depend on the statistics.
+  auto done = session.back_up_if_enabled(true);
+  if (done && !analyzed) return tl::unexpected(analyzed.error());
   return done ? session.request(session.site.any_member().name, "completed") : done;
 }
 
 Outcome<void> complete_upgrade(UpgradeSession& session) {
   const model::Upgrade& record = session.record;
   std::unique_ptr<client::WriteProbe> probe =
-      record.phase == UpgradePhase::announced ? session.site.action->deployment->start_write_probe() : nullptr;
+      record.phase == UpgradePhase::announced ? session.site.action->deployment->start_write_probe(record.to) : nullptr;
   if (auto decided = await_upgrade_decision(session); !decided) return decided;
   const std::string kept = record.phase == UpgradePhase::upgraded ? record.kept : "";
   auto started = session.wait_for_members(record.to, kept);
@@ -136,7 +145,10 @@ Outcome<void> upgrade_to_version(UpgradeSession& session) {
           progress.confirm("Upgrade " + what + "? Pooled clients will wait, and direct connections will be closed.");
       !confirmed)
     return confirmed;
-  return start_upgrade(session).and_then([&] { return complete_upgrade(session); });
+  auto started = start_upgrade(session);
+  // Without a response, the upgrade may have begun.
+  if (!started && started.error().exit != Exit::unreachable) drop_unused_stanza(session);
+  return started.and_then([&] { return complete_upgrade(session); });
 }
 
 }  // namespace

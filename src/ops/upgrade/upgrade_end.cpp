@@ -10,6 +10,43 @@ namespace pgdba::ops {
 
 namespace {
 
+// An agent of an earlier release has neither this job nor those for the passwords.
+bool is_unsupported(const Failure& failure) {
+  return failure.text.ends_with(": unrecognized request") || failure.text.ends_with("has changed; repeat the command");
+}
+
+Outcome<void> rehearse_rollback(UpgradeSession& session, const MemberSight& kept) {
+  session.progress().phase(fmt::format("starting PostgreSQL {} on {} as a test", session.record.from, kept.name));
+  const auto rehearsed = session.site.run(kept, job("rehearse").set("id", session.record.id));
+  if (rehearsed) return {};
+  if (!is_unsupported(rehearsed.error()))
+    return give_up(Exit::refused, rehearsed.error().text + "; nothing was changed",
+                   "the same command, after correcting the cause");
+  session.progress().warn(kept.name + " runs an older pgdba, which cannot test its data or keep the current passwords");
+  return {};
+}
+
+// The repository needs the backup to show which history is current.
+Outcome<void> complete_rollback(UpgradeSession& session) {
+  const model::Upgrade& record = session.record;
+  auto started = session.wait_for_members(record.from, "");
+  if (started) session.progress().phase(fmt::format("all members run PostgreSQL {} again", record.from));
+  Outcome<void> done;
+  if (const MemberSight* kept = session.sight().find(record.kept); kept != nullptr && kept->status) {
+    const auto restored = session.site.run(*kept, job("restore_passwords").set("id", record.id));
+    if (restored) session.add_warnings(*restored);
+    if (!restored && !is_unsupported(restored.error()))
+      done = give_up(Exit::partly,
+                     "the cluster is rolled back, but roles may have their earlier passwords: " + restored.error().text,
+                     "the same command again");
+  }
+  if (!started && started.error().exit != Exit::partly) return started;
+  if (const auto taken = session.back_up_if_enabled(false); !taken && done)
+    done = give_up(Exit::partly, "the cluster is rolled back, but has no new backup yet: " + taken.error().text,
+                   "pgdba backup" + session.site.flag());
+  return done ? started : done;
+}
+
 Outcome<void> request_rollback(UpgradeSession& session) {
   const model::Upgrade& record = session.record;
   Progress& progress = session.progress();
@@ -20,6 +57,7 @@ Outcome<void> request_rollback(UpgradeSession& session) {
     return give_up(Exit::refused,
                    record.kept + " has the old data, but cannot be promoted; remove its nofailover tag first");
   if (session.sight().pause) return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume");
+  if (auto rehearsed = rehearse_rollback(session, *kept); !rehearsed) return rehearsed;
   const double age =
       std::chrono::duration<double>(session.site.action->context.loop.wall_now() - record.stopped_at).count();
   const std::string what = fmt::format(
@@ -37,6 +75,9 @@ Outcome<void> request_rollback(UpgradeSession& session) {
     return give_up(Exit::refused, "a rollback must be confirmed with the cluster name; nothing was changed",
                    "the same command with --confirm " + name);
   progress.restart_clock();
+  if (const auto saved = session.site.run(*kept, job("save_passwords").set("id", record.id));
+      !saved && !is_unsupported(saved.error()))
+    return tl::unexpected(saved.error());
   return session.request(record.kept, "rollback");
 }
 
@@ -96,10 +137,11 @@ Outcome<void> roll_back_upgrade(UpgradeSession& session) {
   if (record.phase == Phase::upgraded) {
     if (auto requested = request_rollback(session); !requested || session.progress().dry_run()) return requested;
   }
-  if (auto decided = await_rollback_decision(session); !decided) return decided;
-  return session.wait_for_members(record.from, "").map([&] {
-    session.progress().phase(fmt::format("all members run PostgreSQL {} again", record.from));
-  });
+  if (session.progress().dry_run()) {
+    session.plan(fmt::format("complete what remains of the rollback to PostgreSQL {}", record.from));
+    return {};
+  }
+  return await_rollback_decision(session).and_then([&] { return complete_rollback(session); });
 }
 
 }  // namespace pgdba::ops

@@ -8,6 +8,7 @@
 #include "ops/standby_cluster.h"
 #include "ops/upgrade/upgrade_session.h"
 #include "os/files.h"
+#include "pg/config/own_files.h"
 
 namespace pgdba::ops {
 
@@ -24,6 +25,8 @@ Outcome<JsonValue> upgrade_settings(const UpgradeSession& session) {
     std::string name = lower(setting.substr(0, equals));
     if (name.starts_with("postgresql.parameters.")) name.erase(0, std::string_view("postgresql.parameters.").size());
     const std::string value = setting.substr(equals + 1);
+    if (value != "null" && !pg::is_valid_in_file(name))
+      return give_up(Exit::usage, fmt::format("--set: \"{}\" is not a valid parameter name", name));
     out.set(name, value == "null" ? JsonValue() : JsonValue(value));
   }
   return out;
@@ -51,18 +54,14 @@ Outcome<std::string> choose_kept_member(const UpgradeSession& session) {
 void set_upgrade_patches(UpgradeSession& session, const JsonValue& settings, const std::string& stanza) {
   const JsonValue& config = session.site.config;
   const JsonValue& current = config["postgresql"]["parameters"];
-  JsonValue previous, patch = parameters_patch(settings);
+  JsonValue previous, previous_plan = config[wire::kBackupKey];
   for (const auto& [name, value] : *settings.as_object()) previous.set(name, current[name]);
   previous.set("archive_command", current.text("archive_command", "true"))
       .set("restore_command", current["restore_command"]);
-  if (auto plan = session.site.plan) {
-    plan->stanza = stanza;
-    plan->since = session.site.action->context.loop.wall_now();
-    patch = plan->enabled ? archiving_patch(*plan, settings) : patch.set(wire::kBackupKey, json_of(*plan));
-  }
-  session.record.patch = wire::format_json_value(patch, JsonStyle::compact);
-  session.record.undo_patch = wire::format_json_value(
-      parameters_patch(previous).set(wire::kBackupKey, config[wire::kBackupKey]), JsonStyle::compact);
+  if (session.site.plan) previous_plan.set(kClosedStanza, config[wire::kBackupKey][kClosedStanza]);
+  session.record.patch = wire::format_json_value(new_data_patch(session.site, stanza, settings), JsonStyle::compact);
+  session.record.undo_patch =
+      wire::format_json_value(parameters_patch(previous).set(wire::kBackupKey, previous_plan), JsonStyle::compact);
 }
 
 }  // namespace
@@ -126,10 +125,13 @@ Outcome<void> start_upgrade(UpgradeSession& session) {
   session.progress().phase(fmt::format("preparing PostgreSQL {}", record.to));
   const auto prepared = session.site.run(leader, order);
   if (!prepared) return tl::unexpected(prepared.error());
+  session.add_warnings(*prepared);
   record.new_system = prepared->text("new_system");
   for (const MemberSight& member : session.sight().members) {
     if (member.name == leader.name) continue;
-    if (const auto done = session.site.run(member, order); !done) return tl::unexpected(done.error());
+    const auto done = session.site.run(member, order);
+    if (!done) return tl::unexpected(done.error());
+    session.add_warnings(*done);
   }
   return session.site.run(leader, job("start").set("record", wire::json_of(record))).map([](const JsonValue&) {});
 }

@@ -105,4 +105,9 @@ Outcome<void> UpgradeSession::take_backup(bool full) {
   return backup_now(site.action->context, backup).map([](Exit) {});
 }
 
+Outcome<void> UpgradeSession::back_up_if_enabled(bool full) {
+  auto read = site.read_config();
+  return read && site.plan && site.plan->enabled ? take_backup(full) : read;
+}
+
 }  // namespace pgdba::ops

@@ -22,6 +22,7 @@ struct UpgradeSession {
   // Until clients are served by `major`, and the members other than `except` run it as well.
   Outcome<void> wait_for_members(int major, const std::string& except);
   Outcome<void> take_backup(bool full);
+  Outcome<void> back_up_if_enabled(bool full);
 };
 
 // upgrade_plan.cpp. Checks all members, and fills in `record`.

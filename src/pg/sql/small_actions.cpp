@@ -1,6 +1,8 @@
 // The actions of the local lane that are a few statements each; see actions.h.
 #include <fmt/format.h>
 
+#include <algorithm>
+
 #include "base/text.h"
 #include "pg/actions.h"
 #include "pg/conninfo.h"
@@ -20,6 +22,22 @@ struct ProbeSession {
 };
 Task<void> commit_probe(std::shared_ptr<ProbeSession> session, BootTime deadline) {
   session->ended = co_await session->db->query(wire::probe_transaction(), {}, deadline);
+}
+
+// pg_upgrade refuses a logical slot that has a commit left to decode, so an idle slot gets a record that is not one.
+// False: there is no such slot, or the WAL writer has not flushed the record in time.
+Task<bool> flush_without_commit(Server& server, BootTime deadline) {
+  if (server.install().major() < 17) co_return false;
+  const auto logged = co_await server.query(
+      "SELECT pg_log_standby_snapshot() WHERE EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT active)", {}, deadline);
+  if (!logged || logged->empty()) co_return false;
+  const std::string sql = "SELECT pg_current_wal_flush_lsn() >= " + net::quote_literal(logged->text(0, 0).value_or(""));
+  for (const BootTime limit = std::min(deadline, server.loop().after(500ms)); server.loop().now() < limit;) {
+    const auto flushed = co_await server.query(sql, {}, deadline);
+    if (!flushed || flushed->text(0, 0) == "t") co_return flushed.has_value();
+    co_await server.loop().sleep_for(10ms);
+  }
+  co_return false;
 }
 
 }  // namespace
@@ -62,6 +80,8 @@ Task<Result<bool>> probe_sync(Server& server, BootTime deadline) {
 }
 
 Task<Result<void>> write_wal(Server& server, BootTime deadline) {
+  const bool flushed = co_await flush_without_commit(server, deadline);
+  if (flushed) co_return Result<void>{};
   // A transaction, since only a commit flushes; under synchronous_commit = local it waits for nobody.
   auto done = co_await server.query(wire::probe_transaction(), {}, deadline);
   if (done) co_return Result<void>{};

@@ -19,6 +19,16 @@ def programs(version):
     return subprocess.run([tree.ROOT / "tools" / "postgres-version", str(version)], check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
+def with_pg_upgrade(cluster, version, commands):
+    """A copy of the program directory in which these shell commands replace the conversion. "$real" is pg_upgrade."""
+    directory = shutil.copytree(programs(version), os.path.join(cluster.base, "programs"), copy_function=os.symlink)
+    script = pathlib.Path(directory, "pg_upgrade")
+    script.unlink()
+    script.write_text(f'#!/bin/sh\nreal={programs(version)}/pg_upgrade\ncase "$*" in *--check*) exec "$real" "$@";; esac\n{commands}\n')
+    script.chmod(0o755)
+    return directory
+
+
 def install_newer_pgbackrest(directory):
     """Copies Debian 13's pgBackRest, which supports PostgreSQL 17, with its libraries. Returns a command that activates it in a mount namespace."""
     root = subprocess.run([tree.TOOL, "13", "--packages", "pgbackrest"], check=True, stdout=subprocess.PIPE, text=True).stdout.split()[-1]

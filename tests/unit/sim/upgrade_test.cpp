@@ -13,7 +13,7 @@ TEST(SimulatedUpgrade, IsSafeAndEnds) {
     counts.merge(report.counts);
   }
   for (const char* event : {"phase aborted", "phase finished", "phase reverted", "fault: disk loss",
-                            "fault: etcd wiped", "fault: etcd restored"})
+                            "fault: etcd wiped", "fault: etcd restored", "fault: old programs removed"})
     EXPECT_TRUE(counts.contains(event)) << event;
 }
 
@@ -48,7 +48,8 @@ class UpgradeRollback : public testing::Test {
     record = ha::Upgrader::request_rollback(record, cluster).record;
   }
 
-  // Runs one member alone for a minute, in which only its stop job succeeds. Returns whether the rollback is committed.
+  // Runs one member alone for a minute, in which only a stop and a rehearsal succeed. Returns whether the rollback is
+  // committed.
   bool run_member(const std::string& name, Stage stage) {
     ha::Upgrader upgrader(name);
     ha::UpgradeView view;
@@ -59,7 +60,8 @@ class UpgradeRollback : public testing::Test {
     view.ttl = 10s;
     for (; view.now < BootTime{} + 60s; view.now += 1s) {
       const ha::UpgradeDecision decision = upgrader.step(view);
-      if (decision.job == ha::UpgradeJob::stop) upgrader.job_ended({}, view.now);
+      if (decision.job == ha::UpgradeJob::stop || decision.job == ha::UpgradeJob::rehearse)
+        upgrader.job_ended({}, view.now);
       if (decision.write) record = decision.write->record;
     }
     return record.phase == model::Upgrade::Phase::reverted;

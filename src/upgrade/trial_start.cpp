@@ -1,0 +1,192 @@
+// Starts the new version on an empty cluster as the agent would start it after the upgrade.
+#include "pg/config/trial_start.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <filesystem>
+#include <set>
+
+#include "base/human.h"
+#include "base/text.h"
+#include "base/units.h"
+#include "pg/config/own_files.h"
+#include "upgrade/pg_upgrade.h"
+#include "upgrade/trial_server.h"
+#include "upgrade/trials.h"
+#include "upgrade/workspace.h"
+
+namespace pgdba::upgrade {
+
+namespace fs = std::filesystem;
+
+namespace {
+
+// Returns statements that fail on the new version if it lacks an extension, a setting, a column of a system view, or a
+// library. `pg_upgrade --check` finds only the last of these, and only on the primary.
+constexpr const char* kRequirements = R"(
+  SELECT format('DO %L', format('BEGIN ASSERT %s, %L; END', condition, message)) FROM (
+    SELECT format('EXISTS (SELECT FROM pg_available_extensions WHERE name = %L)', extname),
+           format('extension %s is not installed (database %s)', extname, current_database()) FROM pg_extension
+    UNION SELECT format('current_setting(%L, true) IS NOT NULL', name), format('a setting was removed: ALTER ROLE %s%s RESET %s',
+                        coalesce(nullif(setrole, 0)::regrole::text, 'ALL'), ' IN DATABASE ' || quote_ident(datname), name)
+      FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) s, split_part(s, '=', 1) name
+      WHERE name NOT LIKE '%.%'
+    UNION SELECT format('EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass(%L) AND attname = %L)', attrelid::regclass, attname),
+                 format('%s in database %s uses %s.%s', pg_describe_object(classid, objid, 0), current_database(), attrelid::regclass, attname)
+      FROM pg_depend JOIN pg_attribute ON (attrelid, attnum) = (refobjid, refobjsubid)
+      WHERE refclassid = 'pg_class'::regclass AND refobjid < 16384 AND objid >= 16384) required (condition, message)
+  UNION SELECT format('LOAD %L', probin) FROM pg_proc WHERE probin IS NOT NULL AND oid >= 16384
+    AND prolang = (SELECT oid FROM pg_language WHERE lanname = 'c'))";
+
+// Settings can name files relative to the data directory, so the operator's files are linked.
+Result<void> create_trial_directory(const Workspace& work, const std::string& directory) {
+  std::error_code error;
+  fs::copy(work.new_data(), directory, fs::copy_options::recursive, error);
+  for (const std::string& name : os::list_folder(work.layout.data_dir)) {
+    if (error || !is_carried_over(name)) continue;
+    fs::remove(fs::path(directory) / name, error);
+    if (!error) fs::create_symlink(work.layout.in_data(name), fs::path(directory) / name, error);
+  }
+  if (error) return fail(Errc::unavailable, fmt::format("could not prepare {}: {}", directory, error.message()));
+  return {};
+}
+
+// These paths lead out of the data directory, and so have no link in the trial's.
+void resolve_outside_paths(const Job& job, const std::string& configuration, std::vector<std::string>& options) {
+  const std::string text =
+      pg::with_includes(configuration).value_or("") + os::read_file(job.layout.auto_conf()).value_or("");
+  for (const char* name :
+       {"ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_crl_dir", "ssl_dh_params_file"}) {
+    if (const std::string path = pg::setting_in(text, name).value_or(""); path.starts_with("../"))
+      options.push_back(fmt::format("--{}={}", name, job.layout.in_data(path)));
+  }
+}
+
+// What a second server can allocate without taking memory from the first one.
+int64_t spare_memory() {
+  const std::vector<std::string> lines = split(os::read_file("/proc/meminfo").value_or(""), '\n');
+  const auto field = [&](std::string_view name) -> int64_t {
+    const auto line = std::ranges::find_if(lines, [&](const std::string& each) { return each.starts_with(name); });
+    return line == lines.end() ? 0 : parse_bytes(trim(std::string_view(*line).substr(name.size()))).value_or(0);
+  };
+  if (trim(os::read_file("/proc/sys/vm/overcommit_memory").value_or("")) != "2") return field("MemAvailable:");
+  return std::min(field("MemAvailable:"), (field("CommitLimit:") - field("Committed_AS:")) / 2);
+}
+
+// 0: the settings are invalid, which the start reports.
+int64_t shared_buffers_bytes(Job& job, const pg::Install& install, const std::string& directory,
+                             const std::vector<std::string>& options) {
+  std::vector<std::string> argv = {install.program("postgres"), "-C", "shared_buffers", "-D", directory};
+  argv.insert(argv.end(), options.begin(), options.end());
+  const std::vector<std::string> lines = split(trim(job.runner.run(std::move(argv), 1min).value_or("")), '\n');
+  return lines.empty() ? 0 : parse_int(lines.back()).value_or(0) * 8192;
+}
+
+// The setting that PostgreSQL's message names, or empty.
+std::string rejected_setting(const std::string& message, bool at_login) {
+  constexpr std::string_view kParameter = "parameter \"";
+  if (const size_t at = message.find(kParameter); at != std::string::npos) {
+    const size_t begin = at + kParameter.size();
+    return lower(message.substr(begin, message.find('"', begin) - begin));
+  }
+  const bool library = message.find("could not access file") != std::string::npos ||
+                       message.find("could not load library") != std::string::npos;
+  if (!library) return {};
+  return at_login ? "session_preload_libraries" : "shared_preload_libraries";
+}
+
+// Names the place whose value is in effect.
+std::string advice_on(const Job& job, const std::string& message, bool at_login) {
+  if (message.find("in the pg_hba rule") != std::string::npos) return "change the rule, and reload the configuration";
+  const std::string name = rejected_setting(message, at_login);
+  if (name.empty()) return "change the setting, or add --set NAME=VALUE";
+  if (pg::read_auto_conf(job.layout).contains(name))
+    return fmt::format("run ALTER SYSTEM RESET {} on this member", name);
+  if (!job.order["local_parameters"][name].is_null())
+    return fmt::format("change {} in the configuration file of this member's agent, and reload it", name);
+  if (!job.order["new_parameters"][name].is_null()) return fmt::format("add --set {0}=null, or --set {0}=VALUE", name);
+  return fmt::format("change {} in {}, or in a file that it includes", name, base_configuration(job.layout));
+}
+
+Column overridden_changes(const Job& job) {
+  Column warnings;
+  const auto altered = pg::read_auto_conf(job.layout);
+  if (job.order["set"].as_object() == nullptr) return warnings;
+  for (const auto& [name, value] : *job.order["set"].as_object()) {
+    if (!altered.contains(name) && job.order["local_parameters"][name].is_null()) continue;
+    warnings.push_back(fmt::format("--set {} has no effect on {}, where {} overrides it", name, job.member.text("name"),
+                                   altered.contains(name) ? "ALTER SYSTEM" : "the agent's configuration file"));
+  }
+  return warnings;
+}
+
+// If the memory does not suffice for two servers, it is compared with the size of the machine instead.
+Result<void> start_with_member_settings(Job& job, const pg::Install& install, const std::string& directory,
+                                        TrialServer& server, Column& warnings) {
+  const Workspace work(job.layout);
+  const std::string configuration = work.file("trial.conf");
+  auto options = write_member_settings(job, configuration, new_parameters(job));
+  if (!options) return tl::unexpected(options.error());
+  options->emplace_back("--archive_mode=off");
+  resolve_outside_paths(job, configuration, *options);
+  const auto rules = os::read_file(job.layout.live_hba_conf());
+  if (!rules) return tl::unexpected(rules.error());
+  const int64_t needed = shared_buffers_bytes(job, install, directory, *options);
+  if (needed < spare_memory()) {
+    auto started = server.start(*options, *rules);
+    if (started || (started.error().text.find("shared memory") == std::string::npos &&
+                    started.error().text.find("semaphores") == std::string::npos))
+      return started;
+  }
+  pg::Trial trial{install, pg::Layout::beside(directory), {}, work.file("size")};
+  trial.inputs.parameters = new_parameters(job);
+  trial.inputs.custom_conf = base_configuration(job.layout);
+  for (const std::string& option : *options) {
+    const size_t equals = option.find('=');
+    if (option.starts_with("--ssl_")) trial.inputs.parameters[option.substr(2, equals - 2)] = option.substr(equals + 1);
+  }
+  net::Loop& loop = job.runner.loop();
+  const auto fault = net::run_blocking(loop, pg::try_settings(loop, trial, loop.after(1min)), loop.after(2min));
+  if (!fault) return tl::unexpected(fault.error());
+  if (const std::optional<pg::SettingFault>& found = *fault)
+    return fail(Errc::invalid, found->text + (found->setting.empty() ? "" : " (parameter \"" + found->setting + "\")"));
+  warnings.push_back(fmt::format(
+      "not checked on {}: whether PostgreSQL {} can allocate its shared memory, because a second server with {} of "
+      "shared_buffers does not fit",
+      job.member.text("name"), install.major(), human_bytes(static_cast<uint64_t>(needed))));
+  options->insert(options->end(), {"--shared_buffers=16MB", "--huge_pages=off"});
+  return server.start(*options, *rules);
+}
+
+}  // namespace
+
+Result<Column> try_member_start(Job& job, const pg::Install& install) {
+  const Workspace work(job.layout);
+  const auto statements = query_all_databases(job, kRequirements);
+  if (!statements) return tl::unexpected(statements.error());
+  const std::string directory = work.file("trial");
+  if (auto created = create_trial_directory(work, directory); !created) return tl::unexpected(created.error());
+  Column warnings = overridden_changes(job), missing;
+  TrialServer server(job, install, directory, bootstrap_superuser(work));
+  auto started = start_with_member_settings(job, install, directory, server, warnings);
+  const bool running = started.has_value();
+  if (running) started = server.query("SELECT 1").map([](const net::Rows&) {});
+  if (!started) {
+    std::string cause = started.error().text;
+    if (const size_t file = cause.find(" in file \"" + work.root); file != std::string::npos)
+      cause.erase(file, cause.find(';', file) - file);
+    return fail(Errc::denied, fmt::format("PostgreSQL {} does not start with the current settings: {}; {}",
+                                          install.major(), cause, advice_on(job, cause, running)));
+  }
+  for (const std::string& statement : std::set(statements->begin(), statements->end())) {
+    if (auto done = server.query(statement, {{"plpgsql.check_asserts", "on"}, {"search_path", "pg_catalog"}}); !done)
+      missing.push_back(done.error().text.substr(0, done.error().text.find(" CONTEXT:")));
+  }
+  if (!missing.empty())
+    return fail(Errc::denied,
+                fmt::format("PostgreSQL {} lacks what the databases use: {}", install.major(), join(missing, "; ")));
+  return server.stop().and_then([&] { return os::remove_tree(directory); }).map([&] { return warnings; });
+}
+
+}  // namespace pgdba::upgrade
