@@ -83,7 +83,7 @@ REGULAR = {
 LONG_OBSTACLES = {
     **dict.fromkeys(("long-copies", "long-healing", "long-package", "long-progress", "long-released", "long-servers", "long-stress", "long-timeouts"),
                     machine.lacks_root),
-    "long-upgrade": lacks_root_or_micromamba,
+    **dict.fromkeys(("long-life", "long-upgrade"), lacks_root_or_micromamba),
 }
 LONG_WITH_MANUAL = ("long-backup", "long-docker", "long-matrix", "long-monitoring", "long-package", "long-servers", "long-upgrade")
 LONG_COMPILATIONS = ["src", "sim fuzz tests"]

@@ -1,0 +1,62 @@
+"""Draws plans."""
+import dataclasses
+import random
+
+from harness.random_faults import draw_episode
+
+from . import backup_steps, cluster_steps, local_steps, server_steps, site_steps, upgrade_steps  # noqa: F401 (they fill KINDS)
+from .faults import FAULT_KINDS, FILES, PROGRAMS
+from .kinds import KINDS, State
+from .plan import Plan, Setup, Step
+
+LENGTH = 14
+REFUSAL_WEIGHT = 0.25
+
+# Each kind of step once, undisturbed.
+TOURS = {
+    "up": "config backup_enable app_create backup switchover app_rotate restore_in_place discard_old upgrade rotate_passwords app_rotate rollback "
+          "restore_elsewhere restart reinit reload pause resume rotate_passwords set_password tune restart_pending failover stop_start kill_start "
+          "freeze_thaw down_up cluster_recover drill backup_disable upgrade finish",
+    "servers": "app_create monitoring_enable monitoring_disable node_stop_start rebuild_etcd set_address upgrade finish join leave replace node_recover "
+               "site_create site_swap forced_promotion unlink",
+}
+
+
+def tour(environment):
+    return Plan(Setup(environment, 14 if environment == "up" else 17, slot=True), tuple(map(Step, TOURS[environment].split())))
+
+
+def draw_faults(generator, environment, count, first_delay):
+    faults = []
+    for fault in draw_episode(generator)[:count]:
+        kind = generator.choice(FAULT_KINDS[environment])
+        victims = {"missing program": PROGRAMS, "missing file": FILES}.get(kind, [fault.victim])
+        faults.append(dataclasses.replace(fault, kind=kind, victim=generator.choice(victims), delay=fault.delay if faults else first_delay))
+    return tuple(faults)
+
+
+def draw_step(generator, environment, state):
+    kinds = [kind for kind in KINDS.values() if kind.applies(state)]
+    (kind,) = generator.choices(kinds, [kind.weight * (REFUSAL_WEIGHT if kind.refused(state) else 1) for kind in kinds])
+    step = Step(kind.name, generator.randrange(120))
+    if kind.name == "faults":
+        return dataclasses.replace(step, faults=draw_faults(generator, environment, generator.randint(1, 4), 0))
+    if kind.refused(state):
+        return step
+    if kind.with_faults and generator.random() < 0.25:
+        step = dataclasses.replace(step, faults=draw_faults(generator, environment, generator.randint(1, 2), round(generator.uniform(0, kind.seconds), 2)))
+    if kind.interruptible and generator.random() < 0.25:
+        step = dataclasses.replace(step, signal=generator.choice(("SIGINT", "SIGKILL")), signal_after=round(generator.uniform(0, kind.seconds), 2))
+    return step
+
+
+def draw(seed, environment, length=LENGTH):
+    generator = random.Random(f"{environment} {seed}")
+    setup = Setup(environment, generator.choice((14, 14, 17)), slot=generator.random() < 0.5)
+    state, steps = State.initial(setup), []
+    for _ in range(length):
+        steps.append(draw_step(generator, environment, state))
+        state = KINDS[steps[-1].kind].after(state)
+    if KINDS["restore_elsewhere"].applies(state):
+        steps.append(Step("restore_elsewhere"))
+    return Plan(setup, tuple(steps))
