@@ -7,6 +7,7 @@
 #include "base/text.h"
 #include "os/durable.h"
 #include "pg/archive/archive.h"
+#include "pg/config/own_files.h"
 #include "pg/config/trial_start.h"
 #include "pg/datadir/elsewhere.h"
 #include "upgrade/databases.h"
@@ -98,6 +99,15 @@ Result<void> check_archive(const Job& job) {
   return {};
 }
 
+Result<void> check_parameter_names(const Job& job) {
+  if (job.order["set"].as_object() == nullptr) return {};
+  for (const auto& [name, value] : *job.order["set"].as_object()) {
+    if (!value.is_null() && !pg::is_valid_in_file(name))
+      return fail(Errc::denied, fmt::format("--set: \"{}\" is not a valid parameter name", name));
+  }
+  return {};
+}
+
 Answer check_member(Job& job) {
   const Workspace work(job.layout);
   const auto install = find_new_programs(job);
@@ -107,6 +117,7 @@ Answer check_member(Job& job) {
   if (!obstacles) return tl::unexpected(obstacles.error());
   if (!obstacles->empty()) return fail(Errc::denied, join(*obstacles, "; "));
   auto good = check_directories(job, install->major());
+  if (good) good = check_parameter_names(job);
   if (good) good = check_archive(job);
   if (good && !leads) good = check_source_reachable(job);
   if (good) good = create_new_cluster(job, *install);

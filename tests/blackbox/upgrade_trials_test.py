@@ -34,7 +34,7 @@ def test_the_trial_uses_the_real_settings_and_names_their_place(old):  # noqa: F
 
     assert "shared_buffers" in check("--set", "shared_buffers=7TB", code=3)
     assert "server.crt" in check("--set", "ssl=on", code=3)
-    assert "not a valid parameter name" in check("--set", "work-mem=1MB", code=2)
+    assert "not a valid parameter name" in check("--set", "work-mem=1MB", code=3)
     assert "--set session_preload_libraries=" in check("--set", "session_preload_libraries=absent", code=3)
     base = pathlib.Path(primary.data, "postgresql.base.conf")
     original = base.read_text()

@@ -8,7 +8,6 @@
 #include "ops/standby_cluster.h"
 #include "ops/upgrade/upgrade_session.h"
 #include "os/files.h"
-#include "pg/config/own_files.h"
 
 namespace pgdba::ops {
 
@@ -25,8 +24,6 @@ Outcome<JsonValue> upgrade_settings(const UpgradeSession& session) {
     std::string name = lower(setting.substr(0, equals));
     if (name.starts_with("postgresql.parameters.")) name.erase(0, std::string_view("postgresql.parameters.").size());
     const std::string value = setting.substr(equals + 1);
-    if (value != "null" && !pg::is_valid_in_file(name))
-      return give_up(Exit::usage, fmt::format("--set: \"{}\" is not a valid parameter name", name));
     out.set(name, value == "null" ? JsonValue() : JsonValue(value));
   }
   return out;
