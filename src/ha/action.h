@@ -109,7 +109,7 @@ struct SyncSlots { std::vector<std::string> drop; std::set<std::string> make; st
 struct CopySlots { std::set<std::string> names; std::string from; std::string conn_url; };
 
 // ---- at once, in memory -------------------------------------------------------------------------------------------
-// The guardian's page. A deadline arms it; nullopt disarms (standby, pause).
+// The guardian's page. A deadline arms it; nullopt disarms (standby, pause). A paused primary keeps the other fields.
 struct SetDeadline {
   std::optional<BootTime> deadline;
   model::LeaseId lease = 0;

@@ -170,6 +170,7 @@ void Core::Impl::begin() {
     writability.may_write = true;
     writability.guardian_armed = v->guardian_page.deadline.has_value();
     writability.deadline = v->guardian_page.deadline;
+    if (!writability.guardian_armed) writability.paused_lock = v->guardian_page.leader_mod;
     writability.by_name = !rules.l5_readopt_by_lease;
     if (writability.by_name) return;
     lease.adopt(v->guardian_page);
@@ -253,16 +254,19 @@ void Core::Impl::arm() {
     starting_primary = starting_primary || (start && start->as_primary) || std::holds_alternative<Promote>(a.body);
   }
   bool want = (writability.may_write || starting_primary) && lease.owns_lock() && lease.deadline() && !idle;
+  const model::Revision paused_lock = idle && writability.may_write && tenure.led ? lease.lock_mod() : 0;
   if (want && (!writability.guardian_armed || writability.deadline != deadline())) {
     writability.guardian_armed = true;
+    writability.paused_lock = 0;
     writability.deadline = deadline();
     ActionId id = given.next_id++;
     SetDeadline set{deadline(), lease.deadline_lease(), lease.lock_mod(), newest_term};
     d.actions.insert(d.actions.begin(), Action{id, set, "the leader lock is confirmed until this deadline"});
-  } else if (writability.guardian_armed && (idle || (!writability.may_write && !starting_primary))) {
+  } else if ((writability.guardian_armed || writability.paused_lock != paused_lock) && (idle || (!writability.may_write && !starting_primary))) {
     writability.guardian_armed = false;
     writability.deadline.reset();
-    emit(SetDeadline{}, idle ? "paused" : "not a primary");
+    writability.paused_lock = paused_lock;
+    emit(paused_lock == 0 ? SetDeadline{} : SetDeadline{std::nullopt, lease.deadline_lease(), paused_lock, newest_term}, idle ? "paused" : "not a primary");
   }
   if (starting_primary) {
     writability.may_write = true;
@@ -369,6 +373,8 @@ void Core::Impl::rest_in_pause() {
     upkeep.led_incarnation = pg().incarnation;
     if (switchover_duty()) return;
     if (sync_active() || !c().config) lead();
+  } else if (!c().leader) {
+    reacquire_in_pause();
   }
 }
 

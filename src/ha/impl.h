@@ -412,6 +412,7 @@ struct Core::Impl {
   bool awaits_take_back();           // as a voter
   [[nodiscard]] bool may_take_back() const;
   bool take_back();                  // of a lock whose key has vanished; true: it has the step
+  void reacquire_in_pause();
 
   // ---- recover.cpp ------------------------------------------------------------------------------------------------
   [[nodiscard]] bool no_cluster() const { return !c().initialize || c().initialize->value.empty(); }  // that etcd knows

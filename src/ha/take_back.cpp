@@ -10,6 +10,8 @@
 // an owner who cannot prove its lock: in asynchronous mode others count the lease time from when they saw the key last
 // (L3), which may be so long before the last proof.
 //
+// A paused primary has no deadline, so only the first condition applies to it, however long the key has been missing.
+//
 // Invariant: voters give the primary time for this. An election takes only tens of milliseconds, so it would otherwise
 // replace a primary whose agent is briefly delayed. Safety does not depend on this wait.
 #include <fmt/format.h>
@@ -86,6 +88,24 @@ bool Core::Impl::take_back() {
        fmt::format("the leader key has disappeared, and there has been no other leader since term {}", newest_term),
        TxnFor::move_lease);
   return true;
+}
+
+// Without the lock, the end of the pause would stop the primary and start an election.
+void Core::Impl::reacquire_in_pause() {
+  if (!running() || pg().answers->in_recovery || pg().novote || lease.owns_lock() || !dcs_ready()) return;
+  if (!c().term || etcd.reset_at || mixed.termless || in_standby_term()) return;
+  const model::TermRecord& last = c().term->value;
+  if (last.leader != self.name || last.term < newest_term) return;
+  if (last.timeline != pg().answers->timeline || !term_of(last.timeline)) return;
+  if (sync_active() && c().sync->value.leader != self.name) return;
+  Txn txn;
+  txn.compares.push_back(unchanged(KeyKind::leader, c().leader));
+  txn.compares.push_back(unchanged(KeyKind::sync, c().sync));
+  const auto same_sync = sync_active() ? std::optional(c().sync->value) : std::nullopt;
+  take_lock(
+      std::move(txn), "return", std::nullopt, same_sync,
+      fmt::format("the lock expired during the pause, and there has been no other leader since term {}", last.term),
+      true);
 }
 
 }  // namespace pgdba::ha

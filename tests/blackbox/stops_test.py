@@ -5,6 +5,7 @@ import shutil
 
 import pytest
 
+from harness import processes
 from harness.archive import nothing_is_missing, turn_on
 from harness.cluster import fresh_folder
 from harness.traffic import traffic
@@ -144,18 +145,23 @@ def test_a_restart_right_after_a_change_puts_it_in_force(cluster):
     assert {node.name: node.sql("show track_activity_query_size")[0] for node in cluster.nodes.values()} == dict.fromkeys(cluster.nodes, value)
 
 
-def test_an_agent_ends_in_pause_and_leaves_postgres_alone(cluster):
-    """It ignored SIGTERM until the pause was over, or somebody killed it."""
+@pytest.mark.parametrize("lock_expires", [False, True])
+def test_an_agent_ends_in_pause_and_leaves_postgres_alone(cluster, lock_expires):
+    """It ignored SIGTERM until the pause was over. Its successor lacked the lock, so `resume` stopped the primary."""
     leader = cluster.primary()
     cluster.run("cluster", "pause", "--name", cluster.name)
     try:
         agent, postmaster = leader.agent(), leader.postmaster()
-        agent.send(15)
-        wait_until("the agent has ended", 30, lambda: leader.agent() is None or leader.agent().pid != agent.pid)
-        assert postmaster.alive() and leader.is_primary()
+        with processes.paused(cluster.supervisor().pid):
+            agent.send(15)
+            wait_until("the agent has ended", 30, lambda: not agent.alive())
+            if lock_expires:
+                wait_until("the lock has expired", 60, lambda: not cluster.etcdctl("get", f"/service/{cluster.name}/leader").strip())
+            assert postmaster.alive() and leader.is_primary()
+        cluster.run("start", "--name", cluster.name)
+        wait_until("the next agent holds the lock", 30, lambda: leader.rest("/primary")[0] == 200)
     finally:
         cluster.run("start", "--name", cluster.name)
-        wait_until("an agent is back", 20, leader.agent)
         cluster.run("cluster", "resume", "--name", cluster.name, "--yes")
     cluster.wait_healthy()
-    assert cluster.primary() is leader
+    assert postmaster.alive() and cluster.primary() is leader

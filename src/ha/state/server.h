@@ -40,6 +40,8 @@ struct Writability {
   bool by_name = false;    // the mutation of L5: a lock that bears our name is taken for ours
   bool guardian_armed = false;
   std::optional<BootTime> deadline;  // as the guardian has it
+  model::Revision paused_lock =
+      0;  // the revision of the lock that the disarmed guardian records for the next agent (L5)
 };
 
 // The cluster as the disks know it, should etcd lose its data (D1-D3).

@@ -225,6 +225,21 @@ TEST(Failover, in_pause_nothing_is_started_or_handed_over) {
   )");
 }
 
+TEST(Failover, a_paused_primary_reacquires_an_expired_lock_unless_another_member_has_led) {
+  for (const bool superseded : {false, true}) {
+    Rig a("a");
+    a.on("is suspended beyond its lease", [&](Rig& rig, const std::string&) {
+      rig.view.now += 1min;
+      if (superseded) rig.leads("b");
+      ++rig.etcd.revision;
+      rig.etcd.leader.reset();
+    });
+    const std::string told = a.run("operator: pause\na: is suspended beyond its lease\nwait 3s");
+    ASSERT_EQ(a.etcd.leader.has_value(), !superseded) << told;
+    EXPECT_EQ(a.run("operator: resume").find("stops") != std::string::npos, superseded);
+  }
+}
+
 // The primary has the lock again and does not become a primary, for it waits for the word of its voters that they have
 // no more WAL. A stopped server has no position to tell, so a voter starts after a while.
 TEST(Failover, a_stopped_voter_starts_to_tell_its_position) {
