@@ -172,10 +172,12 @@ void find_problems(Sight& sight) {
     if (member.status && runs_as_primary(*member.status)) primaries.push_back(member.name);
     if (sight.leader && member.name == *sight.leader) continue;
     const bool runs = member.state == "running" || member.state == "in archive recovery";
-    bool streams = member.replicates() || (runs && !member.status && may_be_streaming(sight, member));
+    // A member's key still says "streaming" if its WAL receiver hangs after the leader has closed the connection.
+    const bool denied = !member.status && member.state == "streaming" && !may_be_streaming(sight, member);
+    bool streams = (member.replicates() && !denied) || (runs && !member.status && may_be_streaming(sight, member));
     if (member.status && runs_as_primary(*member.status)) {
       sight.problems.push_back(fmt::format("{} runs as primary without the leader lock", member.name));
-    } else if (runs && !streams) {
+    } else if ((runs || denied) && !streams) {
       sight.problems.push_back(fmt::format("{} is running but not streaming", member.name));
     } else if (!streams) {
       sight.problems.push_back(fmt::format("{} is {}{}", member.name, member.state, outage_details(member)));

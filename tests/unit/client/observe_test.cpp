@@ -185,8 +185,10 @@ TEST(Compose, a_member_that_was_not_queried_streams_only_if_the_leader_lists_it)
   a.replication[0].application_name = "b";
   a.replication[0].state = "streaming";
   MemberAnswers leader = answer(a, "a");
-  for (wire::MemberReport& member : leader.report->members) member.state = "running";
-  EXPECT_EQ(sight_of({leader}).problems, std::vector<std::string>{"c is running but not streaming"});
+  for (const char* state : {"running", "streaming"}) {
+    for (wire::MemberReport& member : leader.report->members) member.state = state;
+    EXPECT_EQ(sight_of({leader}).problems, std::vector<std::string>{"c is running but not streaming"}) << state;
+  }
 }
 
 // Patroni 3.0 (Debian 12) has no replication_state: its replicas looked as if they did not stream.
