@@ -40,7 +40,7 @@ Answer clone_job(Job& job) {
       pgbackrest(job.runner, *repository,
                  {"--pg1-path=" + job.layout.data_dir, "--tablespace-map-all=" + job.scratch.path + "/tablespaces",
                   "--set=" + *label, "--type=standby", "restore"},
-                 kLongWork);
+                 kRestoreLimits);
   if (!done) return tl::unexpected(done.error());
   if (!pg::folders_elsewhere(job.layout).empty()) return fail(Errc::denied, "the backup has tablespaces");
   return wire::JsonValue::object();

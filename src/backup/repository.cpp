@@ -169,11 +169,11 @@ std::string cluster_of(const std::string& stanza) {
 }
 
 Result<std::string> pgbackrest(Runner& runner, const Repository& repository, const std::vector<std::string>& arguments,
-                               Duration patience, const Runner::Progress& progress) {
+                               TimeLimits limits, const Runner::Progress& progress) {
   std::vector<std::string> argv = {"pgbackrest", "--config=" + repository.settings_file()};
   if (!repository.plan.stanza.empty()) argv.push_back("--stanza=" + repository.plan.stanza);
   argv.insert(argv.end(), arguments.begin(), arguments.end());
-  auto said = runner.run(std::move(argv), patience, {{"PGPASSFILE", repository.passfile()}}, progress);
+  auto said = runner.run(std::move(argv), limits, {{"PGPASSFILE", repository.passfile()}}, progress);
   if (!said && said.error().code == Errc::not_found)
     return fail(Errc::unavailable,
                 "pgbackrest is required for backups but is not installed: sudo apt-get install pgbackrest");

@@ -63,7 +63,7 @@ std::string cluster_of(const std::string& stanza);
 std::string random_word();
 
 Result<std::string> pgbackrest(Runner& runner, const Repository& repository, const std::vector<std::string>& arguments,
-                               Duration patience, const Runner::Progress& progress = {});
+                               TimeLimits limits, const Runner::Progress& progress = {});
 // For commands whose output is their answer.
 Result<std::string> ask_pgbackrest(Runner& runner, const Repository& repository, std::vector<std::string> arguments);
 // Makes the stanza for this data. One that exists must be of this data.

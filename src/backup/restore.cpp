@@ -164,7 +164,7 @@ std::vector<std::string> restore_arguments(const RestoreOrder& order) {
 Result<void> restore_files(Runner& runner, const Repository& repository, const RestoreOrder& order,
                            const Runner::Progress& progress) {
   if (auto made = os::make_private_folder(order.data_dir); !made) return made;
-  auto done = pgbackrest(runner, repository, restore_arguments(order), kLongWork, progress);
+  auto done = pgbackrest(runner, repository, restore_arguments(order), kRestoreLimits, progress);
   if (!done) return tl::unexpected(done.error());
   return {};
 }

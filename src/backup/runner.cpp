@@ -8,11 +8,14 @@
 #include "backup/restore.h"
 #include "base/text.h"
 #include "net/process.h"
+#include "os/activity.h"
 #include "pg/conninfo.h"
 
 namespace pgdba::backup {
 
 namespace {
+
+constexpr Duration kActivityPoll = 5s;
 
 struct Ran {
   net::ExitStatus status;
@@ -21,9 +24,12 @@ struct Ran {
 
 // By reference: the caller waits for its end.
 Task<Result<Ran>> run_to_end(net::Loop& loop, net::ProcessSpec& spec, const Runner::Progress& progress,
-                             BootTime deadline) {
+                             TimeLimits limits) {
+  const BootTime deadline = loop.after(limits.total);
   auto process = net::Process::start(loop, std::move(spec));
   if (!process) co_return tl::unexpected(process.error());
+  os::GroupActivityMonitor activity((*process)->pid());
+  BootTime active_at = loop.now();
   for (;;) {
     auto ended = co_await (*process)->wait(std::min(deadline, loop.after(500ms)));
     if (ended) {
@@ -35,10 +41,14 @@ Task<Result<Ran>> run_to_end(net::Loop& loop, net::ProcessSpec& spec, const Runn
     }
     if (ended.error().code != Errc::timeout) co_return tl::unexpected(ended.error());
     if (progress) progress((*process)->output());
-    if (loop.now() < deadline) continue;
+    if (!limits.idle || (loop.now() >= active_at + kActivityPoll && activity.poll())) active_at = loop.now();
+    const bool hangs = limits.idle && loop.now() >= active_at + *limits.idle;
+    if (loop.now() < deadline && !hangs) continue;
     (void)(*process)->kill_group(SIGTERM);  // pgBackRest removes its locks then
     (void)co_await (*process)->wait(loop.after(5s));
-    co_return fail(Errc::timeout, "timed out");
+    (void)(*process)->kill_group(SIGKILL);
+    if (!hangs) co_return fail(Errc::timeout, "timed out");
+    co_return fail(Errc::timeout, fmt::format("made no progress for {} s and was stopped", to_ms(*limits.idle) / 1000));
   }
 }
 
@@ -50,7 +60,7 @@ Task<Result<net::Rows>> ask_once(net::Loop& loop, net::PgTarget target, std::str
 
 }  // namespace
 
-Result<std::string> Runner::run(std::vector<std::string> argv, Duration patience,
+Result<std::string> Runner::run(std::vector<std::string> argv, TimeLimits limits,
                                 std::vector<std::pair<std::string, std::string>> environment,
                                 const Progress& progress) {
   const std::string name = argv.front().substr(argv.front().rfind('/') + 1);
@@ -76,8 +86,7 @@ Result<std::string> Runner::run(std::vector<std::string> argv, Duration patience
     if (!user) return tl::unexpected(user.error());
     spec.run_as = std::move(*user);
   }
-  const BootTime deadline = loop_.after(patience);
-  auto ran = net::run_blocking(loop_, run_to_end(loop_, spec, progress, deadline), deadline + 10s);
+  auto ran = net::run_blocking(loop_, run_to_end(loop_, spec, progress, limits), loop_.after(limits.total + 10s));
   if (!ran) return tl::unexpected(std::move(ran.error()).context(name));
   if (ran->status.success()) return std::move(ran->output);
   const std::string why = problem_in(ran->output);

@@ -1,7 +1,9 @@
 // Runs programs as the cluster's user, whoever has called pgdba, and waits for them.
 #pragma once
 
+#include <chrono>
 #include <functional>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -16,6 +18,17 @@ namespace pgdba::backup {
 inline constexpr Duration kQuestion = 2min;     // a repository may be on a slow disk
 inline constexpr Duration kLongWork = 7 * 24h;  // what reads or writes the whole database
 
+struct TimeLimits {
+  template <class Rep, class Period>
+  constexpr TimeLimits(std::chrono::duration<Rep, Period> whole, std::optional<Duration> inactive = std::nullopt)
+      : total(whole), idle(inactive) {}
+
+  Duration total;
+  std::optional<Duration> idle;  // for which the program and its children neither run nor wait for a disk
+};
+// pgBackRest itself reports a repository that has been silent for a minute.
+inline constexpr TimeLimits kRestoreLimits{kLongWork, 90s};
+
 class Runner {
  public:
   Runner(net::Loop& loop, os::Identity identity) : loop_(loop), identity_(std::move(identity)) {}
@@ -23,7 +36,7 @@ class Runner {
   // Everything that it printed; invalid with what it said if it failed. `progress` gets the output so far, twice a
   // second and after a failure. A PGOPTIONS in `environment` is appended to the default one.
   using Progress = std::function<void(const std::string&)>;
-  Result<std::string> run(std::vector<std::string> argv, Duration patience,
+  Result<std::string> run(std::vector<std::string> argv, TimeLimits limits,
                           std::vector<std::pair<std::string, std::string>> environment = {},
                           const Progress& progress = {});
   Result<net::Rows> ask(net::PgTarget server, std::string sql, Duration patience = 30s);  // on a connection of its own

@@ -33,6 +33,16 @@ bool ActivityMonitor::poll() {
   return stat->state != 'S' && !stat->frozen();
 }
 
+bool GroupActivityMonitor::poll() {
+  bool active = false;
+  for (const ProcessStat& process : all_processes()) {
+    const pid_t pid = process.id.pid;
+    if (pid != parent_ && process.parent != parent_) continue;
+    if (monitors_.try_emplace(pid, pid).first->second.poll()) active = true;
+  }
+  return active;
+}
+
 bool has_child_process(pid_t pid) {
   return std::ranges::any_of(all_processes(), [pid](const ProcessStat& process) { return process.parent == pid; });
 }

@@ -5,6 +5,7 @@
 #include <sys/types.h>
 
 #include <cstdint>
+#include <map>
 #include <optional>
 
 namespace pgdba::os {
@@ -19,6 +20,17 @@ class ActivityMonitor {
  private:
   pid_t pid_;
   std::optional<int64_t> context_switches_;
+};
+
+// The same for a process and its children. Each call reads the list of all processes.
+class GroupActivityMonitor {
+ public:
+  explicit GroupActivityMonitor(pid_t parent) : parent_(parent) {}
+  [[nodiscard]] bool poll();
+
+ private:
+  pid_t parent_;
+  std::map<pid_t, ActivityMonitor> monitors_;
 };
 
 bool has_child_process(pid_t pid);

@@ -9,6 +9,8 @@ import pytest
 
 from existing_server_test import BIN, site  # noqa: F401
 from harness import processes
+from harness.backups import enable
+from harness.client import ask
 from harness.servers import http, kill_everything_below
 from harness.waiting import stays, wait_until
 
@@ -200,3 +202,39 @@ def test_a_hung_clone_is_repeated(members, sender):
         members.site.said("new", "pg_basebackup received no data from 127.0.0.1", 3 * STALL_TIMEOUT)
         members.site.wait_replica("new", "m1", 180)
     assert not copy.alive()
+
+
+def test_a_hung_clone_of_a_source_that_has_grown_is_repeated(members):
+    """The progress showed 100 %, so the WAL that kept arriving counted as progress."""
+    cluster = members.start("m1").site
+    members.add("new", basebackup={"max-rate": "4M"})
+    copy = copying(members, "new")
+    sender = members.wait_for_process(") sending backup")
+    with processes.paused(sender.pid):
+        for database in ("postgres", "template1"):
+            ask(f"{cluster.conninfo('m1')} dbname={database}", "create table grown as select repeat('x', 1000) from generate_series(1, 25000)", 60)
+        cluster.sql("m1", "checkpoint")
+    wait_until("the copy exceeds the estimate", 120, lambda: cluster.sql("m1", "select backup_streamed = backup_total from pg_stat_progress_basebackup")[0] == "t")
+    time.sleep(2.5)  # pg_basebackup reports once a second
+
+    def stopped_despite_new_wal():
+        cluster.sql("m1", "insert into grown values ('y')")
+        return not copy.alive()
+    with processes.paused(sender.pid):
+        wait_until("pg_basebackup is stopped", 3 * STALL_TIMEOUT, stopped_despite_new_wal, every=1)
+    cluster.said("new", "pg_basebackup received no data from 127.0.0.1", 30)
+    cluster.wait_replica("new", "m1", 180)
+
+
+def test_a_hung_restore_from_the_repository_is_replaced_by_a_base_backup(make_cluster):
+    cluster = make_cluster(nodes=2)
+    cluster.up()
+    enable(cluster, "--clone")
+    cluster.wait_healthy()
+    (replica,) = cluster.replicas()
+    assert replica.rest("/reinitialize", "POST", {})[0] == 200
+    worker = wait_until("pgBackRest restores", 60, lambda: [one for one in processes.below(cluster.base) if "restore:local" in one.command], every=0.01)[0]
+    with processes.paused(worker.pid):
+        wait_until("the restore is stopped", 3 * STALL_TIMEOUT, lambda: "made no progress" in cluster.run("logs", replica.name, "-n", 200).out, every=2)
+        assert not worker.alive()
+    cluster.wait_healthy(180)

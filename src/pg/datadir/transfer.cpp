@@ -23,18 +23,21 @@ constexpr Duration kTransferPoll = 300ms;
 
 struct CopiedSize {
   int64_t done_kib = 0;
-  int64_t total_kib = 0;
+  int64_t total_kib = 0;  // an estimate, which a growing source exceeds
+  bool complete = false;
 };
 
 // Parses the last line of the form "  12345/678901 kB (1%), 0/1 tablespace".
 std::optional<CopiedSize> last_progress_report(std::string_view output) {
   const size_t unit = output.rfind(" kB (");
   if (unit == std::string_view::npos) return std::nullopt;
-  output = output.substr(0, unit);
-  output = trim(output.substr(output.find_last_of("\r\n") + 1));
-  const size_t slash = output.find('/');
-  if (slash == std::string_view::npos) return std::nullopt;
-  return CopiedSize{parse_int(output.substr(0, slash)).value_or(0), parse_int(output.substr(slash + 1)).value_or(0)};
+  const std::string_view before = output.substr(0, unit);
+  const auto sizes = split(trim(before.substr(before.find_last_of("\r\n") + 1)), '/');
+  if (sizes.size() != 2) return std::nullopt;
+  const auto words = split(output.substr(unit + 1), ' ');
+  const auto tablespaces = split(words.size() > 2 ? words[2] : "", '/');
+  return CopiedSize{parse_int(sizes[0]).value_or(0), parse_int(sizes[1]).value_or(0),
+                    tablespaces.size() == 2 && tablespaces[0] == tablespaces[1]};
 }
 
 // A refusal is a response too: the source may have no free connection slot.
@@ -62,7 +65,7 @@ bool receives_wal(const std::string& directory, pid_t basebackup, Duration withi
 Task<bool> waits_outside_transfer(net::Loop& loop, const Transfer& transfer, const net::Process& child) {
   if (transfer.program == Transfer::Program::rewind) co_return os::has_child_process(child.pid());
   const std::optional<CopiedSize> copied = last_progress_report(child.output());
-  if (copied && copied->done_kib < copied->total_kib) co_return false;
+  if (copied && !copied->complete) co_return false;
   if (copied) {
     const std::function<bool()> check =
         std::bind_front(receives_wal, transfer.wal_directory, child.pid(), transfer.stall_timeout);
