@@ -1,4 +1,5 @@
 """The command line itself: what it says to a mistake, to a script, to a terminal, and with which exit code it ends."""
+import contextlib
 import json
 import os
 import pty
@@ -10,6 +11,7 @@ import time
 import pytest
 
 from harness import ports
+from harness.client import Session
 from harness.manual import manual
 from harness.waiting import wait_until
 
@@ -48,7 +50,8 @@ def test_action_without_terminal_and_without_yes_refuses(cluster):
 def test_exit_codes_of_a_cluster_that_is_down(make_cluster):
     cluster = make_cluster(nodes=1)
     cluster.up()
-    cluster.down()
+    with contextlib.closing(Session(cluster.pooled().conninfo(), 10)):  # an idle client must not delay the shutdown
+        assert "killed" not in cluster.down("--timeout", 20).err
     assert "up" in cluster.run("status", "--name", cluster.name, code=5).err
     assert cluster.run("status", "--check", "--name", cluster.name, code=2).out.startswith("PGDBA CRITICAL")
     for words in (["switchover"], ["failover", "--candidate", "pg-primary"], ["restart"], ["reload"], ["reinit", "pg-primary"], ["pause"],

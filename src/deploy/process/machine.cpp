@@ -157,7 +157,8 @@ Result<Reached> Machine::stop(const std::string& name, Duration timeout) const {
   Reached reached = count(processes(name));
   auto id = supervised_.running(name);
   if (id) {
-    os::send_signal(*id, SIGTERM);
+    // After SIGTERM, the pooler would also wait for idle clients.
+    os::send_signal(*id, name == kPooler ? SIGINT : SIGTERM);
     // A frozen one would never notice.
     os::signal_node(mark(name), SIGCONT);
     os::wait_gone({*id}, timeout);
@@ -169,7 +170,8 @@ Result<Reached> Machine::stop(const std::string& name, Duration timeout) const {
   auto until = std::min(give_up, os::boot_now() + grace);
   while (!processes(name).empty() && os::boot_now() < until) std::this_thread::sleep_for(10ms);
   if (processes(name).empty()) return reached;
-  reached.killed = true;
+  // Before the timeout, only helper processes such as pgBackRest can remain.
+  reached.killed = os::boot_now() >= give_up;
   auto killed = os::kill_node(mark(name), 10s);
   if (!killed) return tl::unexpected(killed.error());
   return reached;

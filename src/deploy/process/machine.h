@@ -61,7 +61,7 @@ class Machine {
   Result<void> want(const std::string& name, Want want) const {
     return os::exists(supervised_.folder()) ? supervised_.write_want(name, want) : Result<void>{};
   }
-  // Clean: SIGTERM to the agent (which stops its PostgreSQL), etcd or the pooler; after `patience` everything that is left dies.
+  // Clean: SIGTERM to the agent (which stops its PostgreSQL) or etcd, SIGINT to the pooler; after `timeout` everything that is left is killed.
   Result<Reached> stop(const std::string& name, Duration timeout) const;
   // SIGKILL to every process of the node, as nearly at once as can be.
   Result<Reached> kill(const std::string& name) const;
