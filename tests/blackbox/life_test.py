@@ -4,8 +4,10 @@ import sys
 
 import pytest
 
+from harness.pooler import BIN
 from harness.promises import promise
-from life.generator import KINDS, tour
+from life.generator import KINDS, draw, tour
+from life.plan import Plan, Setup
 from life.search import Search
 
 SECONDS = int(os.environ.get("PGDBA_LIFE_SECONDS", 1200))
@@ -30,6 +32,13 @@ def require_success(failure):
     if failure:
         promise(failure.check not in ("lost writes", "unexpected writes", "two primaries", "contents"), str(failure))
         pytest.fail(str(failure), pytrace=False)
+
+
+def test_a_short_life(search):
+    """A password change, a crash, and an interrupted `reinit`."""
+    plan = Plan(Setup("up", int(BIN.split("/")[-2]), installed=True), draw(615, "up", length=3).steps)
+    require_success(search.run(plan))
+    assert sum(search.occurred("step").values()) == len(plan.steps) and search.occurred("fault")
 
 
 @pytest.mark.timeout(2100)

@@ -46,9 +46,10 @@ def server_member(machine):
 class Environment(contextlib.ExitStack):
     """After create(), the calling thread and the threads that it starts are in the network of the cluster's clients."""
 
-    def __init__(self, version, transcript):
+    def __init__(self, setup, transcript):
         super().__init__()
-        self.versions, self.transcript = (version, version + 1), transcript
+        self.version, self.transcript = setup.version, transcript
+        self.versions = () if setup.installed else (setup.version, setup.version + 1)
         self.members = []
         self.site = None  # the only member of the second site
         self.numbers = itertools.count(1)
@@ -58,7 +59,7 @@ class Environment(contextlib.ExitStack):
         self.callback(shutil.rmtree, self.repository)
         shutil.chown(self.repository, "postgres")
         self.switch = self.enter_context(contextlib.closing(RecordingSwitch(self.transcript)))
-        self.transcript.note(f"each machine has PostgreSQL {self.versions[0]} and {self.versions[1]}, and shares {self.repository}")
+        self.transcript.note(f"each machine has PostgreSQL {' and '.join(map(str, self.versions or [self.version]))}, and shares {self.repository}")
         self.create_cluster(operator)
 
     def new_machine(self):
@@ -79,7 +80,7 @@ class UpCluster(Environment):
     def create_cluster(self, operator):
         machine = self.new_machine()
         self.enter_context(network_of(machine))
-        operator.run(machine, "up", "--name", NAME, "--data-dir", UP_DIRECTORY, "--profile", "standard", "--pg-bin-dir", bin_dir(self.versions[0]), *TIMEOUT)
+        operator.run(machine, "up", "--name", NAME, "--data-dir", UP_DIRECTORY, "--profile", "standard", "--pg-bin-dir", bin_dir(self.version), *TIMEOUT)
         self.members = [Member(name, machine, f"{UP_DIRECTORY}/{name}", 5432 + number)
                         for number, name in enumerate(("pg-primary", "pg-replica-1", "pg-replica-2"))]
 
@@ -93,7 +94,7 @@ class ServerCluster(Environment):
     def create_cluster(self, operator):
         self.enter_context(network_of(self.enter_context(contextlib.closing(Machine(self.switch, 250)))))
         first, *others = machines = [self.new_machine() for _ in range(3)]
-        options = ("--pg-bin-dir", bin_dir(self.versions[0]), *TIMEOUT)
+        options = ("--pg-bin-dir", bin_dir(self.version), *TIMEOUT)
         token = operator.run(first, "node", "create", "--cluster", NAME, *options).out.split()[-1]
         for machine in others:
             operator.run(machine, "node", "join", token, *options)

@@ -9,17 +9,21 @@ from .plan import require
 
 ADVICE_ROUNDS = 3
 PAUSED_SECONDS = 15
+NOTE_SECONDS = 40
 
 
 def wait_for_health(life, seconds):
     """Returns None, or what is still missing after that time."""
-    false_ok, deadline = FalseOk(life), time.monotonic() + seconds
+    false_ok, deadline, next_note = FalseOk(life), time.monotonic() + seconds, time.monotonic() + NOTE_SECONDS
     while True:
         try:
             return require_health(life)
         except (AssertionError, Unreachable, RuntimeError, OSError, ValueError, KeyError) as error:
             if time.monotonic() >= deadline:
                 return repr(error)
+            if time.monotonic() >= next_note:
+                life.transcript.note(f"still not healthy: {error!r:.400}")
+                next_note += NOTE_SECONDS
         false_ok.poll()
         time.sleep(0.5)
 

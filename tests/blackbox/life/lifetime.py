@@ -36,7 +36,7 @@ class Point:
 class Life:
     def __init__(self, setup, transcript):
         self.setup, self.transcript, self.state = setup, transcript, State.initial(setup)
-        self.environment = ENVIRONMENTS[setup.environment](setup.version, transcript)
+        self.environment = ENVIRONMENTS[setup.environment](setup, transcript)
         self.operator, self.ledger = Operator(self), Ledger(self.environment)
         self.workload, self.credentials = database.Workload(self), Credentials()
         self.has_schema = False

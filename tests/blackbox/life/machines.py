@@ -50,7 +50,8 @@ class Machine(Server):
                 shutil.copytree(programs(version), installed / str(version) / "bin", copy_function=os.symlink)
             subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_SIZE},mode=755", "pgdba-test", self.disk], check=True, timeout=20)
         super().boot()
-        self.command("mount", "--bind", installed, "/usr/lib/postgresql")
+        if self.versions:
+            self.command("mount", "--bind", installed, "/usr/lib/postgresql")
 
     def connect(self):
         """The hardware address outlasts a reboot, as on a real server."""

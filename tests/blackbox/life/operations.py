@@ -4,6 +4,7 @@ import shlex
 import signal
 import subprocess
 import threading
+import time
 
 from harness.cluster import PROGRAM, Run
 from harness.journal import CheckedThread
@@ -15,6 +16,7 @@ from .health import FalseOk
 from .plan import Violation, require
 
 COMMAND_SECONDS = 420
+SLOW_SECONDS = 90
 REFUSED = 3
 CATALOG = ("select current_setting('server_version'), (select string_agg(datname, ' ' order by datname) from pg_database),"
            " (select md5(string_agg(role::text, '' order by oid)) from pg_authid role)")
@@ -42,11 +44,14 @@ class Operator:
         self.transcript.command(machine.name, ("pgdba", *words), stdin)
         self.transcript.count("command", command_of(words))
         piped = ("sh", "-c", f'exec "$@" <<END\n{stdin}\nEND', "sh") if stdin else ()
+        began = time.monotonic()
         try:
             # A test that runs in the background of a shell ignores SIGINT, and the command would inherit that.
             result = machine.command("env", "--default-signal=INT", *piped, PROGRAM, *words, seconds=COMMAND_SECONDS, code=None)
         except subprocess.TimeoutExpired as error:
             raise Violation("hang", f"`pgdba {shlex.join(words)}` still ran after {COMMAND_SECONDS} s: {error.stderr}") from None
+        if time.monotonic() - began > SLOW_SECONDS:
+            self.transcript.note(f"slow command: {' '.join(result.err.split())}")
         if result.code != 0:
             self.transcript.note(f"exit code {result.code}: {' '.join(result.err.split())[-300:]}")
         require(code in (None, result.code), "exit code", f"expected exit code {code}: {result}")
