@@ -9,7 +9,7 @@ import pytest
 
 from existing_server_test import BIN, site  # noqa: F401
 from harness import processes
-from harness.backups import enable
+from harness.backups import enable, repository
 from harness.client import ask
 from harness.servers import http, kill_everything_below
 from harness.waiting import stays, wait_until
@@ -232,9 +232,10 @@ def test_a_hung_restore_from_the_repository_is_replaced_by_a_base_backup(make_cl
     enable(cluster, "--clone")
     cluster.wait_healthy()
     (replica,) = cluster.replicas()
-    assert replica.rest("/reinitialize", "POST", {})[0] == 200
-    worker = wait_until("pgBackRest restores", 60, lambda: [one for one in processes.below(cluster.base) if "restore:local" in one.command], every=0.01)[0]
-    with processes.paused(worker.pid):
-        wait_until("the restore is stopped", 3 * STALL_TIMEOUT, lambda: "made no progress" in cluster.run("logs", replica.name, "-n", 200).out, every=2)
-        assert not worker.alive()
-    cluster.wait_healthy(180)
+    largest = max(pathlib.Path(repository(cluster), "backup").glob("*/*F/*/**/*"), key=lambda path: path.stat().st_size)
+    largest.unlink()
+    os.mkfifo(largest)  # opening it blocks
+    cluster.run("cluster", "reinit", replica.name, "--yes", "--timeout", 300, seconds=330)
+    assert "made no progress for 90 s" in cluster.run("logs", replica.name, "-n", 500).out
+    assert not [process.command for process in processes.below(cluster.base) if "restore:local" in process.command]
+    cluster.wait_healthy()
