@@ -142,6 +142,7 @@ const std::map<std::string_view, Recipe> kRecipes = {
               plan.ttl = 10s;
             }}},
     {"l8", {SyncMode::off, {Kind::scene}, 10s, calm_and_long}},
+    {"l9", {SyncMode::off, {Kind::scene}, 30s, calm_and_long}},
     {"l6", {SyncMode::quorum, {Kind::power_loss}, 8s, calm}},
     {"c1", {SyncMode::quorum, {Kind::kill_agent}, 15s, calm}},
     {"c2", {SyncMode::quorum, {Kind::kill_agent}, 15s,
@@ -278,7 +279,7 @@ const std::map<std::string_view, Recipe> kRecipes = {
 const std::vector<Focus>& focuses() {
   static const std::vector<Focus> all = {
       {"w1", 20}, {"w2", 20},  {"w3", 20}, {"w4", 20},  {"w5", 60},  {"w6", 20}, {"w7", 20},  {"w8", 60}, {"w9", 20}, {"w11", 20},
-      {"w12", 20}, {"w13", 600}, {"w14", 20}, {"l1", 20}, {"l2", 20}, {"l3", 20}, {"l5", 20}, {"l7", 20}, {"l8", 20}, {"g1", 20},  {"g2", 20}, {"g4", 20}, {"g7", 20}, {"g8", 20},
+      {"w12", 20}, {"w13", 600}, {"w14", 20}, {"l1", 20}, {"l2", 20}, {"l3", 20}, {"l5", 20}, {"l7", 20}, {"l8", 20}, {"l9", 20}, {"g1", 20},  {"g2", 20}, {"g4", 20}, {"g7", 20}, {"g8", 20},
       {"h1", 20}, {"h2", 20},  {"h3", 60}, {"h4", 60},  {"y1", 20}, {"y2", 600}, {"y3", 200}, {"y4", 20}, {"y6", 60}, {"r1", 20}, {"r2", 20},
       {"k1", 20}, {"k2", 20},
       {"r3", 20, true}, {"r4", 60, true}, {"s1", 20}, {"l6", 20}, {"d1", 20}, {"d2", 20},

@@ -211,6 +211,18 @@ class Scene {
     });
   }
 
+  // L's agent ends during a pause, and the pause ends before the agent returns.
+  void l9() {
+    const auto set_pause = [&world = w](bool pause) {
+      model::DynamicConfig config = world.etcd.state().config->value;
+      config.pause = pause;
+      world.etcd.put_config(config);
+    };
+    set_pause(true);
+    later(1s, [this] { w.node(l).kill_agent(4 * ttl); });
+    later(draw(dice, 2s, 3 * ttl), [set_pause] { set_pause(false); });
+  }
+
   // The offer of the lock is not taken back before L starts again; the candidate comes late, without L's new writes.
   void open_offer() {
     w.when(
@@ -481,7 +493,7 @@ void play_scene(World& world, std::string_view rule, uint64_t dice) {
   static const std::map<std::string_view, void (Scene::*)()> scenes = {
       {"w1", &Scene::w1}, {"w2", &Scene::w2}, {"w4", &Scene::w4}, {"w6", &Scene::w6}, {"w9", &Scene::w9}, {"w11", &Scene::w11},
       {"l3", &Scene::l3}, {"l5", &Scene::l5}, {"h2", &Scene::h2}, {"s1", &Scene::s1}, {"y1", &Scene::y1}, {"y4", &Scene::y4}, {"r2", &Scene::r2}, {"r6", &Scene::r6},
-      {"w14", &Scene::w14}, {"l7", &Scene::l7}, {"l8", &Scene::l8}, {"d1", &Scene::d1}, {"d2", &Scene::d2}, {"g7", &Scene::g7}, {"g8", &Scene::g8},
+      {"w14", &Scene::w14}, {"l7", &Scene::l7}, {"l8", &Scene::l8}, {"l9", &Scene::l9}, {"d1", &Scene::d1}, {"d2", &Scene::d2}, {"g7", &Scene::g7}, {"g8", &Scene::g8},
       {"q1", &Scene::q1}, {"q2", &Scene::q2}, {"q3", &Scene::q3}, {"q4", &Scene::q4}, {"q5", &Scene::q5}, {"q6", &Scene::q6}, {"q7", &Scene::q7},
       {"t1", &Scene::t1}, {"t2", &Scene::t2}, {"w15", &Scene::w15}, {kPatroniFocus, &Scene::migrate},
   };

@@ -291,6 +291,7 @@ bool Core::Impl::keep_in_order() {
   if (!pg().bootstrap_failed.empty()) return true;
   mark_panic();
   if (hands_off()) {
+    move_lock_to_new_ttl();
     if (owner()) keep_failure_timeout();
     if (owner()) keep_failsafe_key();
     return true;

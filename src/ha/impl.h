@@ -55,6 +55,7 @@
 
 #include "ha/core.h"
 #include "ha/grantor.h"
+#include "ha/last_primary.h"
 #include "ha/lease.h"
 #include "ha/remote_wal.h"
 #include "ha/situation.h"
@@ -100,6 +101,7 @@ struct Core::Impl {
   Grantor grantor;
   SoleStandby sole_standby;
   FailsafeConsent consent;
+  LastPrimary last_primary;
 
   // ---- the step under way ---------------------------------------------------------------------------------------
   const View* v = nullptr;
@@ -317,6 +319,7 @@ struct Core::Impl {
   bool voters_have_no_more(const model::Position& end, bool chosen);
   [[nodiscard]] const Peer* answer_since_stop(const std::string& name) const;
   void try_switchover_end();
+  bool last_primary_may_run(const std::string& name);
   void race_for_lock();
 
   // ---- manual_failover.cpp ----------------------------------------------------------------------------------------

@@ -32,6 +32,7 @@ const std::vector<RuleName>& rule_names() {
       {"c7", &Rules::c7_voters_have_all_wal, "the sync set of a promotion lists only members that have all WAL"},
       {"l7", &Rules::l7_nobody_between, "a lock that vanished is taken back only if nobody has led in between"},
       {"l8", &Rules::l8_lease_of_before, "a restarted agent counts the last leader's lease from its own start"},
+      {"l9", &Rules::l9_last_primary_stopped, "no asynchronous election while the last primary still responds as one"},
       {"g1", &Rules::g1_all_dead, "no hand-over or restart while a backend lives"},
       {"g2", &Rules::g2_standby_signal_at_rest, "a data directory at rest has standby.signal"},
       {"g4", &Rules::g4_gate, "no client before the end of WAL is on n members"},

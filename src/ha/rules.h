@@ -33,6 +33,7 @@ struct LockRules {
   bool l6_standby_cluster = true;      // no member is promoted while the configuration names a remote primary
   bool l7_nobody_between = true;       // a lock that vanished is taken back only while sync and term are unchanged
   bool l8_lease_of_before = true;      // without voters a restarted agent counts the last leader's lease from its own start
+  bool l9_last_primary_stopped = true;  // without voters no member takes over while the last primary still responds as one
 };
 
 struct WallRules {

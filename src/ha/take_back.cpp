@@ -98,6 +98,9 @@ void Core::Impl::reacquire_in_pause() {
   if (last.leader != self.name || last.term < newest_term) return;
   if (last.timeline != pg().answers->timeline || !term_of(last.timeline)) return;
   if (sync_active() && c().sync->value.leader != self.name) return;
+  // The operator may have promoted another member by hand.
+  const auto is_newer = [&](const auto& member) { return member.second.value.timeline > last.timeline; };
+  if (std::ranges::any_of(c().members, is_newer)) return;
   Txn txn;
   txn.compares.push_back(unchanged(KeyKind::leader, c().leader));
   txn.compares.push_back(unchanged(KeyKind::sync, c().sync));

@@ -404,11 +404,25 @@ BootTime Core::Impl::last_lease_ended() const {
   return etcd.leader_seen_at + (now < etcd.longer_leases.first ? std::max(b.ttl, etcd.longer_leases.second) : b.ttl);
 }
 
+// L9. An agent that started after the lock had expired finds the address in the configuration of its standby.
+bool Core::Impl::last_primary_may_run(const std::string& name) {
+  const model::PgConfig& standby = pg().on_disk;
+  if (!last_primary.knows(name) && standby.upstream_member == name) last_primary.note_address(name, standby.upstream_conn_url);
+  if (!rules.l9_last_primary_stopped || !last_primary.knows(name)) return false;
+  if (auto query = last_primary.next_query(now)) emit(std::move(*query), "checking whether the last primary has stopped");
+  wake(now + LastPrimary::kQueryInterval);
+  return !last_primary.was_queried(now) || last_primary.responded_as_primary(now, b.ttl);
+}
+
 // Asynchronous mode, as Patroni: by lease, the healthiest that can be reached. A key that vanished has expired only if it
 // was released, or its owner's agent says that it is no primary, or ttl has passed since it was last seen owned (L3).
 void Core::Impl::race_for_lock() {
   d.state = "no leader: racing for the lock";
   observe(50ms);
+  if (last_primary.responded_as_primary(now, b.ttl)) {
+    d.state = fmt::format("no leader: {} is still a primary", last_primary.name());
+    d.problems.push_back(fmt::format("PostgreSQL on {} still runs as a primary without the leader lock; start its agent, or stop that server", last_primary.name()));
+  }
   if (promotion_barred()) return start_standby(why_promotion_barred());
   // A copy that was made and not confirmed yet is as good as any asynchronous standby.
   const bool doubtful = pg().novote && !pg().fresh_copy;
@@ -437,12 +451,13 @@ void Core::Impl::race_for_lock() {
     d.state = fmt::format("no leader: {} may still be a primary under the replica lease; enable synchronous_mode again, or run: pgdba cluster recover", old);
     return;
   }
+  const bool may_run = !released && !resigned && !polled && last_primary_may_run(old);
   if (!released && !expired && !resigned && !polled) {
     wake(last_lease_ended());
     d.state = "no leader: waiting for the previous lease to expire";
     return;
   }
-  if (defers_to_candidate()) return;
+  if (may_run || defers_to_candidate()) return;
   const bool requested = requested_candidate() == self.name;
   if (!requested && on_outdated_timeline()) return;
   if (!requested && c().status && lag_bytes(c().status->value.optime, pg().answers->flush_lsn) > config().maximum_lag_on_failover) {

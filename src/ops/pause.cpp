@@ -8,6 +8,25 @@
 
 namespace pgdba::ops {
 
+namespace {
+
+Outcome<void> confirm_resume(Progress& progress, const Sight& sight) {
+  std::vector<std::string> unlocked;
+  for (const MemberSight& member : sight.members) {
+    const bool primary = member.status && member.status->role == model::Role::primary && member.status->state == model::PgState::running;
+    if (primary && sight.leader != member.name) unlocked.push_back(member.name);
+  }
+  if (unlocked.empty()) {
+    if (!sight.leader) progress.warn("there is no leader; if the last primary still runs without its agent, start that agent");
+    return {};
+  }
+  progress.warn(fmt::format("running as a primary without the leader lock: {}; resuming stops such a server, and can discard its writes",
+                            join(unlocked, ", ")));
+  return progress.confirm("Resume anyway?");
+}
+
+}  // namespace
+
 Done pause(Context& context, const PauseOptions& options) {
   auto begun = ClusterAction::begin(context, options.target);
   if (!begun) return tl::unexpected(begun.error());
@@ -27,6 +46,7 @@ Done pause(Context& context, const PauseOptions& options) {
                                 : "would resume automatic failover\n");
     return Exit::done;
   }
+  if (auto sure = options.pause ? Outcome<void>() : confirm_resume(progress, action.before); !sure) return tl::unexpected(sure.error());
   auto answer = action.send(client::best_endpoint(action.before), "PATCH", "/config",
                             options.pause ? "{\"pause\": true}" : "{\"pause\": null}", 10s);
   if (!answer) return tl::unexpected(answer.error());

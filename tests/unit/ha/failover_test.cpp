@@ -226,11 +226,13 @@ TEST(Failover, in_pause_nothing_is_started_or_handed_over) {
 }
 
 TEST(Failover, a_paused_primary_reacquires_an_expired_lock_unless_another_member_has_led) {
-  for (const bool superseded : {false, true}) {
+  for (const std::string other : {"follows", "has led", "was promoted by hand"}) {
+    const bool superseded = other != "follows";
     Rig a("a");
     a.on("is suspended beyond its lease", [&](Rig& rig, const std::string&) {
       rig.view.now += 1min;
-      if (superseded) rig.leads("b");
+      if (other == "has led") rig.leads("b");
+      if (other == "was promoted by hand") rig.etcd.members["b"].value.timeline = 2;
       ++rig.etcd.revision;
       rig.etcd.leader.reset();
     });

@@ -1,0 +1,76 @@
+"""The end of a pause in an asynchronous cluster, where only the lock keeps a second primary from accepting writes."""
+import os
+import signal
+import subprocess
+import time
+
+import pytest
+
+from existing_server_test import site  # noqa: F401
+from harness.cluster import PROGRAM
+from harness.hooks import members
+from harness.servers import http
+from harness.waiting import stays, wait_until
+
+TTL = 6
+
+pytestmark = pytest.mark.timeout(300)
+
+
+@pytest.fixture
+def paused(site):  # noqa: F811
+    pair = members(site, 2, ttl=TTL)
+    assert pair[0].rest("config", "PATCH", pause=True) == 200
+    wait_until("both members are paused", 30, lambda: all(site.status(name).get("pause") for name in site.agents))
+    return pair
+
+
+def resume(site, *options):  # noqa: F811
+    urls = ",".join(f"http://127.0.0.1:{agent.rest}" for agent in site.agents.values())
+    return subprocess.run([PROGRAM, "cluster", "resume", "--patroni-url", urls, *options], capture_output=True, text=True, timeout=60,
+                          stdin=subprocess.DEVNULL, env={"HOME": site.folder, "PATH": os.environ["PATH"]})
+
+
+def stop_agent(member, other):
+    member.agent.child.terminate()
+    member.agent.child.wait(60)
+    wait_until("the lock has expired", 60, lambda: other.site.status("m2").get("cluster_unlocked"))
+
+
+def test_no_replica_is_promoted_beside_a_primary_without_an_agent(site, paused):  # noqa: F811
+    leader, replica = paused
+    stop_agent(leader, replica)
+    resumed = resume(site)
+    assert resumed.returncode == 0 and "start that agent" in resumed.stderr, resumed
+    stays("m2 remains a standby", 3 * TTL, lambda: replica.sql("select pg_is_in_recovery()") == ("t",), every=0.5)
+    assert "PostgreSQL on m1 still runs as a primary" in str(site.status("m2"))
+    site.postmaster("m1").send(signal.SIGINT)
+    site.wait_leader("m2", 90)
+
+
+def test_resume_asks_before_it_stops_a_primary_that_was_promoted_by_hand(site, paused):  # noqa: F811
+    leader, replica = paused
+    stop_agent(leader, replica)
+    assert replica.sql("select pg_promote()") == ("t",)
+    wait_until("etcd shows the new timeline", 30, lambda: '"timeline":2' in http(f"http://127.0.0.1:{replica.agent.rest}/cluster")[1].replace(" ", ""))
+    leader.agent.start()
+    wait_until("m1 responds", 30, lambda: site.status("m1")["role"] == "primary")
+    stays("m1 leaves the lock alone", TTL, lambda: leader.rest("primary") == 503, every=0.5)
+    refused = resume(site)
+    assert refused.returncode != 0 and "running as a primary without the leader lock: m1, m2" in refused.stderr, refused
+    assert site.status("m2")["pause"]
+
+
+def test_the_lock_follows_a_longer_ttl_during_a_pause(site, paused):  # noqa: F811
+    """It stayed on the short lease, so its deadline could be too close when the pause ended."""
+    leader, _ = paused
+    postmaster = site.postmaster("m1")
+    assert leader.rest("config", "PATCH", ttl=30) == 200
+    site.said("m1", "moving the leader lock to a new lease", 60)
+    leader.agent.child.terminate()
+    leader.agent.child.wait(60)
+    time.sleep(TTL)
+    leader.agent.start()
+    wait_until("m1 holds the lock", 30, lambda: leader.rest("primary") == 200)
+    assert resume(site).returncode == 0
+    stays("the primary keeps running", 3, postmaster.alive, every=0.5)
