@@ -127,9 +127,7 @@ void Action::watch_failover(const client::WriteProbe* probe) {
 
 bool stays_stopped_in_pause(const Sight& sight, const std::string& name) {
   const MemberSight* member = sight.find(name);
-  if (member == nullptr || !member->status || !member->status->pause || !member->status->pgdba) return false;
-  const bool stopped = member->status->state == model::PgState::stopped || member->status->state == model::PgState::crashed;
-  return stopped && member->status->pgdba->situation_name == "paused";
+  return member != nullptr && member->stays_stopped_in_pause();
 }
 
 // After `start` and `thaw`: back in means streaming and counted on by the leader, or leading.

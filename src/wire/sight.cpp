@@ -147,7 +147,9 @@ void find_standby_leader_problems(Sight& sight, const MemberSight& leader) {
 bool may_be_streaming(const Sight& sight, const MemberSight& member) {
   const MemberSight* leader = sight.leader_sight();
   if (leader == nullptr || !leader->status || !sight.leader_answers) return true;
-  if (model::is_nostream(member.tags) || !model::replicates_from(member.tags).empty()) return true;
+  if (model::is_nostream(member.tags)) return true;
+  const MemberSight* relay = sight.find(model::replicates_from(member.tags));
+  if (relay != nullptr && relay != leader && relay != &member && member.state != "running") return true;
   return std::ranges::any_of(leader->status->replication, [&](const WalSender& sender) {
     return sender.application_name == member.name && sender.state == "streaming";
   });
@@ -281,6 +283,12 @@ const ClusterReport* best_report(const std::vector<MemberAnswers>& answers) {
     }
   }
   return best;
+}
+
+bool MemberSight::stays_stopped_in_pause() const {
+  if (!status || !status->pause || !status->pgdba) return false;
+  const bool stopped = status->state == model::PgState::stopped || status->state == model::PgState::crashed;
+  return stopped && status->pgdba->situation_name == "paused";
 }
 
 bool MemberSight::replicates() const {

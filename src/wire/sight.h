@@ -53,6 +53,7 @@ struct MemberSight {
   [[nodiscard]] bool in_sync() const { return role == "quorum_standby" || role == "sync_standby"; }
   [[nodiscard]] bool replicates() const;  // streams, or replays the archive because of the nostream tag
   [[nodiscard]] bool kept_back() const { return status && status->pgdba && status->pgdba->situation_name == kKeptBack; }
+  [[nodiscard]] bool stays_stopped_in_pause() const;  // its agent runs, but does not start PostgreSQL
 };
 
 struct FlowProblem {

@@ -256,11 +256,12 @@ def test_stop_in_pause_shuts_postgres_down_cleanly(cluster):
     try:
         stopped = cluster.act("stop", replica.name)
         state = subprocess.check_output([controldata, replica.data], text=True, env={"LC_ALL": "C"})
-        started = cluster.act("start", replica.name, wait=True, code=None)
+        started = [cluster.act("start", replica.name, wait=True, code=None), cluster.run("up", "--name", cluster.name, "--timeout", 30, code=None)]
     finally:
         cluster.run("cluster", "resume", "--name", cluster.name, "--yes")
     assert "killed" not in stopped.err + stopped.out and "shut down in recovery" in state
-    assert started.code == 6 and "the cluster is paused" in started.err, started
+    for result in started:
+        assert result.code == 6 and "the cluster is paused" in result.err, result
 
 
 def test_switchover_and_restart_in_pause(cluster):

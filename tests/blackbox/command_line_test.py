@@ -50,7 +50,8 @@ def test_action_without_terminal_and_without_yes_refuses(cluster):
 def test_exit_codes_of_a_cluster_that_is_down(make_cluster):
     cluster = make_cluster(nodes=1)
     cluster.up()
-    with contextlib.closing(Session(cluster.pooled().conninfo(), 10)):  # an idle client must not delay the shutdown
+    with contextlib.closing(Session(cluster.pooled().conninfo(), 10)) as client:  # an idle client must not delay the shutdown
+        client.query("listen news", 10)
         assert "killed" not in cluster.down("--timeout", 20).err
     assert "up" in cluster.run("status", "--name", cluster.name, code=5).err
     assert cluster.run("status", "--check", "--name", cluster.name, code=2).out.startswith("PGDBA CRITICAL")

@@ -74,7 +74,7 @@ Outcome<void> Waiting::leader() {
   BootTime next = context_.loop.after(2s);
   auto done = until("a leader", [&] {
     look_now();
-    if (full_.sight.leader && full_.sight.leader_answers) return true;
+    if ((full_.sight.leader && full_.sight.leader_answers) || !check_pause()) return true;
     if (!cluster().compose || context_.loop.now() < next) return false;
     next = context_.loop.after(1s);
     for (const auto& node : cluster().nodes) {
@@ -84,7 +84,17 @@ Outcome<void> Waiting::leader() {
     return !denied.empty();
   });
   if (!denied.empty()) return tl::unexpected(wrong_password(denied));
-  return done;
+  return done && !full_.sight.leader_answers ? check_pause() : done;
+}
+
+Outcome<void> Waiting::check_pause() const {
+  std::vector<std::string> stopped;
+  for (const MemberSight& member : full_.sight.members) {
+    if (member.stays_stopped_in_pause()) stopped.push_back(member.name);
+  }
+  if (stopped.empty()) return {};
+  return give_up(Exit::partly, "the cluster is paused, so the agent does not start PostgreSQL on " + join(stopped, ", "),
+                 "pgdba cluster resume" + deployment_.target().flag());
 }
 
 Outcome<void> Waiting::write() {
@@ -141,14 +151,16 @@ Outcome<void> Waiting::pooler() {
 }
 
 Outcome<void> Waiting::replicas() {
-  return until("every other node to stream", [&] {
+  const auto done = until("every other node to stream", [&] {
     look_now();
+    if (!check_pause()) return true;
     const Sight& sight = full_.sight;
     return sight.leader_answers && sight.members.size() >= cluster().nodes.size() &&
            std::ranges::all_of(sight.members, [&](const MemberSight& member) {
              return sight.leader == member.name || member.replicates() || member.kept_back();
            });
   });
+  return done ? check_pause() : done;
 }
 
 Outcome<void> Waiting::synchronous() {

@@ -42,6 +42,7 @@ class Waiting {
  private:
   bool pooler_checked_ = true;
   [[nodiscard]] Failure wrong_password(const std::string& why) const;
+  [[nodiscard]] Outcome<void> check_pause() const;  // fails if a pause keeps a member stopped
   Outcome<void> until(const std::string& what, const std::function<bool()>& holds);
   [[nodiscard]] const local::ClusterFile& cluster() const { return deployment_.cluster(); }
 

@@ -22,6 +22,8 @@ namespace pgdba::local {
 
 namespace {
 
+constexpr Duration kPoolerDrainTime = 5s;
+
 // Backends overwrite their command line with a title: "postgres: pg: checkpointer".
 bool is_postmaster(const os::ProcessStat& process) {
   return process.name.starts_with("postgres") && !os::command_line(process.id.pid).starts_with("postgres: ");
@@ -157,11 +159,11 @@ Result<Reached> Machine::stop(const std::string& name, Duration timeout) const {
   Reached reached = count(processes(name));
   auto id = supervised_.running(name);
   if (id) {
-    // After SIGTERM, the pooler would also wait for idle clients.
+    // After SIGTERM, the pooler would wait for all idle clients. After SIGINT, it waits for those that hold a server connection.
     os::send_signal(*id, name == kPooler ? SIGINT : SIGTERM);
     // A frozen one would never notice.
     os::signal_node(mark(name), SIGCONT);
-    os::wait_gone({*id}, timeout);
+    os::wait_gone({*id}, name == kPooler ? std::min(timeout, kPoolerDrainTime) : timeout);
   }
   // The guardian and the last processes of PostgreSQL follow within moments.
   Duration grace = id ? Duration(2s) : Duration(0s);
@@ -170,7 +172,7 @@ Result<Reached> Machine::stop(const std::string& name, Duration timeout) const {
   auto until = std::min(give_up, os::boot_now() + grace);
   while (!processes(name).empty() && os::boot_now() < until) std::this_thread::sleep_for(10ms);
   if (processes(name).empty()) return reached;
-  // Before the timeout, only helper processes such as pgBackRest can remain.
+  // Before the timeout, only the pooler and helper processes such as pgBackRest can remain.
   reached.killed = os::boot_now() >= give_up;
   auto killed = os::kill_node(mark(name), 10s);
   if (!killed) return tl::unexpected(killed.error());

@@ -69,16 +69,23 @@ Outcome<void> wait_for_own_postgres(Context& context, const node::NodeFile& node
   const Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
   bool superseded = false;
+  bool paused = false;
   auto ready = wait_until(context, node, deadline, "PostgreSQL on this server", [&]() -> Result<void> {
     const Sight sight = client::observe(rest, target, 1s);
     const MemberSight* self = sight.find(node.self.name);
     if (self == nullptr || !self->status) return fail(Errc::unavailable, "its agent is not responding");
     superseded = wire::site_status_of(sight).text("role") == "superseded";
-    if (superseded) return {};
+    paused = self->stays_stopped_in_pause();
+    if (superseded || paused) return {};
     if (sight.leader == self->name ? sight.leader_answers : self->replicates() || self->kept_back()) return {};
     if (!sight.leader) return fail(Errc::unavailable, "the cluster has no leader");
     return fail(Errc::unavailable, self->state == "running" ? "it is not streaming" : "its state is " + self->state);
   });
+  if (paused) {
+    return give_up(Exit::partly,
+                   "the services are running, but the cluster is paused, so the agent does not start PostgreSQL",
+                   "sudo pgdba cluster resume");
+  }
   if (!superseded) return ready;
   return give_up(Exit::partly, "the services are running, but reject clients because the other site was promoted",
                  "sudo pgdba cluster demote");

@@ -2,6 +2,8 @@
 
 #include <gtest/gtest.h>
 
+#include <tuple>
+
 namespace pgdba::client {
 namespace {
 
@@ -188,6 +190,13 @@ TEST(Compose, a_member_that_was_not_queried_streams_only_if_the_leader_lists_it)
   for (const char* state : {"running", "streaming"}) {
     for (wire::MemberReport& member : leader.report->members) member.state = state;
     EXPECT_EQ(sight_of({leader}).problems, std::vector<std::string>{"c is running but not streaming"}) << state;
+  }
+  wire::MemberReport& c = leader.report->members.back();
+  ASSERT_EQ(c.name, "c");
+  for (const auto& [source, state, healthy] : {std::tuple("b", "streaming", true), {"b", "running", false}, {"a", "streaming", false}}) {
+    c.tags.other["replicatefrom"] = "\"" + std::string(source) + "\"";
+    c.state = state;
+    EXPECT_EQ(sight_of({leader}).problems.empty(), healthy) << source << " " << state;
   }
 }
 
