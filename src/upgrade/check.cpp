@@ -37,6 +37,8 @@ constexpr const char* kLosses = R"(
   UNION ALL SELECT format('subscription %s in database %s will be disabled and lose its state; afterwards, truncate its tables '
       'before you enable and refresh it, because all rows are copied again', subname, datname)
     FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE {0} < 17
+  UNION ALL SELECT format('replication origin %s will be lost, with its position', roname)
+    FROM pg_replication_origin WHERE roname !~ '^pg_[0-9_]+$'
   UNION ALL SELECT 'the commit timestamps of existing transactions will be lost' WHERE current_setting('track_commit_timestamp')::bool)";
 
 Result<pg::Install> find_new_programs(const Job& job) {
@@ -139,7 +141,7 @@ Answer check_member(Job& job) {
   if (!losses) return tl::unexpected(losses.error());
   warnings->insert(warnings->begin(), losses->begin(), losses->end());
   wire::JsonValue out = warnings_json(*warnings);
-  return out.set("bin_dir", install->bin_dir).set("to", install->major());
+  return out.set("bin_dir", install->bin_dir).set("to", install->major()).set("started", true);
 }
 
 }  // namespace

@@ -2,6 +2,12 @@
 
 namespace pgdba::upgrade {
 
+Column first_column(const net::Rows& rows) {
+  Column out;
+  for (size_t row = 0; row < rows.size(); ++row) out.emplace_back(rows.text(row, size_t{0}).value_or(""));
+  return out;
+}
+
 Result<Column> query(Job& job, const std::string& sql, const std::string& database, const SessionSettings& settings) {
   net::PgTarget target = pg::target_for(job.socket(), job.login("superuser"), database, "pgdba_upgrade");
   target.sslmode = "disable";
@@ -13,9 +19,7 @@ Result<Column> query(Job& job, const std::string& sql, const std::string& databa
   }
   auto rows = job.runner.ask(std::move(target), sql, backup::kLongWork);
   if (!rows) return tl::unexpected(std::move(rows.error()).context("database " + database));
-  Column out;
-  for (size_t row = 0; row < rows->size(); ++row) out.emplace_back(rows->text(row, size_t{0}).value_or(""));
-  return out;
+  return first_column(*rows);
 }
 
 Result<Column> connectable_databases(Job& job) {

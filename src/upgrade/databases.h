@@ -18,6 +18,8 @@ inline wire::JsonValue warnings_json(const Column& warnings) {
 // In `settings`, this value leaves a setting at the default of the database.
 inline constexpr std::string_view kDatabaseDefault = "DEFAULT";
 
+Column first_column(const net::Rows& rows);
+
 Result<Column> connectable_databases(Job& job);
 // Both return the first column of the result.
 Result<Column> query(Job& job, const std::string& sql, const std::string& database = "postgres",

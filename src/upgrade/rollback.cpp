@@ -3,6 +3,8 @@
 
 #include "backup/backup_settings.h"
 #include "backup/role_passwords.h"
+#include "base/text.h"
+#include "net/password.h"
 #include "os/durable.h"
 #include "pg/config/config_files.h"
 #include "pg/server/programs.h"
@@ -16,7 +18,45 @@ std::string saved_passwords_file(const Job& job) {
   return job.layout.in_state("upgrade.passwords");
 }
 
-Result<void> start_kept_data(Job& job) {
+// The new version may have advanced the slots on the publishers, and the old data would skip those changes.
+constexpr const char* kSubscriptionWarnings = R"(
+  SELECT format('the rollback disables subscription %s in database %s. If it has run since the upgrade, its tables lack those '
+                'changes: truncate them and create it again. Otherwise, enable it', subname, datname)
+  FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE subenabled)";
+constexpr const char* kDisableSubscriptions = "UPDATE pg_subscription SET subenabled = false WHERE subenabled";
+
+// Loads the libraries that the data needs. Returns warnings.
+Result<Column> check_kept_databases(TrialServer& server, int major) {
+  const auto column = [&](const std::string& sql, const std::string& database) {
+    return server.query(sql, pg::own_session_settings(major), database).map(first_column);
+  };
+  const auto databases =
+      column("SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2", "template1");
+  if (!databases) return databases;
+  for (const std::string& database : *databases) {
+    const auto loaded = column(kLibraryStatements, database).and_then([&](const Column& statements) {
+      return column(join(statements, ";") + "; SELECT 1", database);
+    });
+    if (!loaded) return tl::unexpected(Error(loaded.error()).context("database " + database));
+  }
+  return column(kSubscriptionWarnings, "template1");
+}
+
+// Without them, the other members could not log in after a change of these passwords.
+Result<std::string> own_password_statements(const Job& job) {
+  std::string sql;
+  for (const char* name : {"superuser", "replication", "rewind"}) {
+    const pg::Login role = job.login(name);
+    if (role.password.empty()) continue;
+    const auto verifier = net::scram_verifier(role.password, role.user);
+    if (!verifier) return verifier;
+    sql += fmt::format("UPDATE pg_authid SET rolpassword = {} WHERE rolname = {};", net::quote_literal(*verifier),
+                       net::quote_literal(role.user));
+  }
+  return sql;
+}
+
+Result<Column> start_kept_data(Job& job) {
   // G2: without this file, the trial would start a primary.
   if (!os::exists(job.layout.standby_signal()))
     return fail(Errc::conflict, job.layout.standby_signal() + " is missing");
@@ -40,17 +80,15 @@ Result<void> start_kept_data(Job& job) {
     options->push_back(fmt::format("--{}={}", name, value));
   options->emplace_back("--hot_standby=on");
   TrialServer server(job, *install, job.layout.data_dir, job.login("superuser").user);
-  auto done = server.start(*options, job.order.text("access_rules"));
-  if (done)
-    done = server.query("SELECT count(*) FROM pg_database", pg::own_session_settings(install->major()))
-               .map([](const net::Rows&) {});
-  return done.and_then([&] { return server.stop(); });
+  return server.start(*options, job.order.text("access_rules"))
+      .and_then([&] { return check_kept_databases(server, install->major()); })
+      .and_then([&](const Column& warnings) { return server.stop().map([&] { return warnings; }); });
 }
 
 }  // namespace
 
 Answer rehearse_job(Job& job) {
-  return backup::answer_of(start_kept_data(job)).map_error([&](const Error& error) {
+  return start_kept_data(job).map(warnings_json).map_error([&](const Error& error) {
     return Error{Errc::denied, fmt::format("PostgreSQL {} does not start with the kept data: {}",
                                            pg::data_dir_major(job.layout.data_dir), error.text)};
   });
@@ -70,10 +108,16 @@ Answer restore_passwords_job(Job& job) {
   wire::JsonValue saved = os::read_file(saved_passwords_file(job)).and_then(wire::parse_json_value).value_or(nullptr);
   if (saved.text("id") != job.order.text("id")) saved = nullptr;
   if (!saved["warnings"].is_null()) return wire::JsonValue().set("warnings", saved["warnings"]);
-  const auto warnings =
-      query(job, saved.text("statements", backup::kRevertedPasswordsQuery), "template1",
-            {{"log_statement", "none"}, {"log_min_error_statement", "panic"}, {"lock_timeout", "10s"}});
+  const auto own_passwords = own_password_statements(job);
+  if (!own_passwords) return tl::unexpected(own_passwords.error());
+  const SessionSettings settings = {
+      {"log_statement", "none"}, {"log_min_error_statement", "panic"}, {"lock_timeout", "10s"}};
+  const auto subscriptions = query(job, kSubscriptionWarnings, "template1");
+  if (!subscriptions) return tl::unexpected(subscriptions.error());
+  const std::string passwords = saved.text("statements", *own_passwords + backup::kRevertedPasswordsQuery);
+  auto warnings = query(job, fmt::format("{}; {}", kDisableSubscriptions, passwords), "template1", settings);
   if (!warnings) return tl::unexpected(warnings.error());
+  warnings->insert(warnings->end(), subscriptions->begin(), subscriptions->end());
   wire::JsonValue result = warnings_json(*warnings);
   result.set("id", job.order.text("id"));
   return os::write_durably(saved_passwords_file(job), wire::format_json_value(result)).map([&] { return result; });

@@ -11,6 +11,7 @@
 #include "os/process.h"
 #include "pg/config/own_files.h"
 #include "pg/config/own_settings.h"
+#include "pg/config/trial_start.h"
 #include "pg/server/processes.h"
 #include "upgrade/workspace.h"
 
@@ -82,6 +83,7 @@ Result<void> TrialServer::start(const std::vector<std::string>& options, const s
   }
   const Workspace work(job_.layout);
   auto prepared = work.stop_processes();  // those of a job that was killed
+  if (prepared) prepared = check_log_directory(options);
   if (prepared) prepared = os::make_private_folder(socket_dir_);
   if (prepared) prepared = os::write_atomic(hba_file_, "local all all trust\n" + access_rules, 0600, false);
   if (!prepared) return prepared;
@@ -108,6 +110,23 @@ Result<void> TrialServer::start(const std::vector<std::string>& options, const s
   auto ready = wait_ready(access_rules);
   if (!ready) (void)stop();
   return ready;
+}
+
+std::string TrialServer::configured_value(const std::vector<std::string>& options, const std::string& name) {
+  std::vector<std::string> argv = {install_.program("postgres"), "-C", name, "-D", data_dir_};
+  argv.insert(argv.end(), options.begin(), options.end());
+  const std::vector<std::string> lines = split(trim(job_.runner.run(std::move(argv), 1min).value_or("")), '\n');
+  return lines.empty() ? "" : lines.back();
+}
+
+// The trial itself runs without the logging collector.
+Result<void> TrialServer::check_log_directory(const std::vector<std::string>& options) {
+  if (configured_value(options, "logging_collector") != "on") return {};
+  const auto fault = pg::find_directory_fault(
+      job_.layout, {{"logging_collector", "on"}, {"log_directory", configured_value(options, "log_directory")}});
+  if (!fault) return {};
+  return fail(Errc::invalid,
+              fmt::format("{} (parameter \"{}\")", fault->text.substr(fault->text.find(": ") + 2), fault->setting));
 }
 
 bool TrialServer::has_exited(Duration timeout) {
@@ -144,8 +163,9 @@ Result<void> TrialServer::stop() {
   return {};
 }
 
-Result<net::Rows> TrialServer::query(const std::string& sql, const SessionSettings& settings) {
-  net::PgTarget target = pg::target_for({socket_dir_, kTrialPort}, {superuser_, {}, {}}, "template1", "pgdba_upgrade");
+Result<net::Rows> TrialServer::query(const std::string& sql, const SessionSettings& settings,
+                                     const std::string& database) {
+  net::PgTarget target = pg::target_for({socket_dir_, kTrialPort}, {superuser_, {}, {}}, database, "pgdba_upgrade");
   target.sslmode = "disable";
   target.settings = settings;
   return job_.runner.ask(std::move(target), sql, 5min);
@@ -155,9 +175,9 @@ std::vector<std::string> TrialServer::client_options() const {
   return {"--host=" + socket_dir_, fmt::format("--port={}", kTrialPort), "--username=" + superuser_};
 }
 
-std::map<std::string, std::string> new_parameters(const Job& job) {
+std::map<std::string, std::string> new_parameters(const Job& job, const char* field) {
   std::map<std::string, std::string> out;
-  for (const auto& [name, value] : *job.order["new_parameters"].as_object()) {
+  for (const auto& [name, value] : *job.order[field].as_object()) {
     if (value.as_text() != nullptr && !pg::is_own_setting(name)) out[name] = *value.as_text();
   }
   return out;

@@ -28,10 +28,15 @@ class TrialServer {
   Result<void> start(const std::vector<std::string>& options, const std::string& access_rules = {});
   Result<void> stop();
 
-  Result<net::Rows> query(const std::string& sql, const SessionSettings& settings = {});  // in template1
+  // The value that a start with these options would give the parameter. Empty if the settings are invalid.
+  std::string configured_value(const std::vector<std::string>& options, const std::string& name);
+
+  Result<net::Rows> query(const std::string& sql, const SessionSettings& settings = {},
+                          const std::string& database = "template1");
   [[nodiscard]] std::vector<std::string> client_options() const;
 
  private:
+  Result<void> check_log_directory(const std::vector<std::string>& options);
   Result<void> wait_ready(const std::string& access_rules);
   [[nodiscard]] bool has_exited(Duration timeout);
 
@@ -42,11 +47,19 @@ class TrialServer {
   std::unique_ptr<net::Process> process_;
 };
 
+// Returns a LOAD statement for each library that the functions of a database use, or that a role preloads.
+inline constexpr const char* kLibraryStatements = R"(
+  SELECT format('LOAD %L', probin) FROM pg_proc WHERE probin IS NOT NULL AND oid >= 16384
+    AND prolang = (SELECT oid FROM pg_language WHERE lanname = 'c')
+  UNION SELECT format('LOAD %L', CASE WHEN s LIKE 'local%' AND library !~ '/' THEN '$libdir/plugins/' ELSE '' END || library)
+    FROM pg_db_role_setting, unnest(setconfig) s, regexp_split_to_table(substr(s, strpos(s, '=') + 1), ',') item, btrim(item, ' "') library
+    WHERE s ~ '^(session|local)_preload_libraries=' AND library <> '')";
+
 // Writes the member's postgresql.conf with these parameters to `path`, and returns the options that select it.
 Result<std::vector<std::string>> write_member_settings(const Job& job, const std::string& path,
                                                        const std::map<std::string, std::string>& parameters);
 // The parameters that the member will have after the upgrade or the rollback.
-std::map<std::string, std::string> new_parameters(const Job& job);
+std::map<std::string, std::string> new_parameters(const Job& job, const char* field = "new_parameters");
 // The file that the generated postgresql.conf includes.
 std::string base_configuration(const pg::Layout& layout);
 

@@ -22,8 +22,8 @@ namespace fs = std::filesystem;
 
 namespace {
 
-// Returns statements that fail on the new version if it lacks an extension, a setting, a column of a system view, or a
-// library. `pg_upgrade --check` finds only the last of these, and only on the primary.
+// Returns statements that fail on the new version if it lacks an extension, a setting or a column of a system view.
+// `pg_upgrade --check` finds none of these.
 constexpr const char* kRequirements = R"(
   SELECT format('DO %L', format('BEGIN ASSERT %s, %L; END', condition, message)) FROM (
     SELECT format('EXISTS (SELECT FROM pg_available_extensions WHERE name = %L)', extname),
@@ -35,9 +35,7 @@ constexpr const char* kRequirements = R"(
     UNION SELECT format('EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass(%L) AND attname = %L)', attrelid::regclass, attname),
                  format('%s in database %s uses %s.%s', pg_describe_object(classid, objid, 0), current_database(), attrelid::regclass, attname)
       FROM pg_depend JOIN pg_attribute ON (attrelid, attnum) = (refobjid, refobjsubid)
-      WHERE refclassid = 'pg_class'::regclass AND refobjid < 16384 AND objid >= 16384) required (condition, message)
-  UNION SELECT format('LOAD %L', probin) FROM pg_proc WHERE probin IS NOT NULL AND oid >= 16384
-    AND prolang = (SELECT oid FROM pg_language WHERE lanname = 'c'))";
+      WHERE refclassid = 'pg_class'::regclass AND refobjid < 16384 AND objid >= 16384) required (condition, message))";
 
 // Settings can name files relative to the data directory, so the operator's files are linked.
 Result<void> create_trial_directory(const Workspace& work, const std::string& directory) {
@@ -72,15 +70,6 @@ int64_t spare_memory() {
   };
   if (trim(os::read_file("/proc/sys/vm/overcommit_memory").value_or("")) != "2") return field("MemAvailable:");
   return std::min(field("MemAvailable:"), (field("CommitLimit:") - field("Committed_AS:")) / 2);
-}
-
-// 0: the settings are invalid, which the start reports.
-int64_t shared_buffers_bytes(Job& job, const pg::Install& install, const std::string& directory,
-                             const std::vector<std::string>& options) {
-  std::vector<std::string> argv = {install.program("postgres"), "-C", "shared_buffers", "-D", directory};
-  argv.insert(argv.end(), options.begin(), options.end());
-  const std::vector<std::string> lines = split(trim(job.runner.run(std::move(argv), 1min).value_or("")), '\n');
-  return lines.empty() ? 0 : parse_int(lines.back()).value_or(0) * 8192;
 }
 
 // The setting that PostgreSQL's message names, or empty.
@@ -123,16 +112,17 @@ Column overridden_changes(const Job& job) {
 
 // If the memory does not suffice for two servers, it is compared with the size of the machine instead.
 Result<void> start_with_member_settings(Job& job, const pg::Install& install, const std::string& directory,
-                                        TrialServer& server, Column& warnings) {
+                                        const std::map<std::string, std::string>& parameters, TrialServer& server,
+                                        Column& warnings) {
   const Workspace work(job.layout);
   const std::string configuration = work.file("trial.conf");
-  auto options = write_member_settings(job, configuration, new_parameters(job));
+  auto options = write_member_settings(job, configuration, parameters);
   if (!options) return tl::unexpected(options.error());
   options->emplace_back("--archive_mode=off");
   resolve_outside_paths(job, configuration, *options);
   const auto rules = os::read_file(job.layout.live_hba_conf());
   if (!rules) return tl::unexpected(rules.error());
-  const int64_t needed = shared_buffers_bytes(job, install, directory, *options);
+  const int64_t needed = parse_int(server.configured_value(*options, "shared_buffers")).value_or(0) * 8192;
   if (needed < spare_memory()) {
     auto started = server.start(*options, *rules);
     if (started || (started.error().text.find("shared memory") == std::string::npos &&
@@ -140,7 +130,7 @@ Result<void> start_with_member_settings(Job& job, const pg::Install& install, co
       return started;
   }
   pg::Trial trial{install, pg::Layout::beside(directory), {}, work.file("size")};
-  trial.inputs.parameters = new_parameters(job);
+  trial.inputs.parameters = parameters;
   trial.inputs.custom_conf = base_configuration(job.layout);
   for (const std::string& option : *options) {
     const size_t equals = option.find('=');
@@ -159,17 +149,31 @@ Result<void> start_with_member_settings(Job& job, const pg::Install& install, co
   return server.start(*options, *rules);
 }
 
+Result<void> try_replica_start(Job& job, const pg::Install& install, const std::string& directory, TrialServer& server,
+                               Column& warnings) {
+  const auto parameters = new_parameters(job, "new_replica_parameters");
+  if (parameters == new_parameters(job)) return {};
+  auto started = start_with_member_settings(job, install, directory, parameters, server, warnings);
+  if (started) started = server.query("SELECT 1").and_then([&](const net::Rows&) { return server.stop(); });
+  if (started) return {};
+  return fail(
+      Errc::denied,
+      fmt::format(
+          "PostgreSQL {} does not start with the settings of a replica: {}; change postgresql.parameters_replica",
+          install.major(), started.error().text));
+}
+
 }  // namespace
 
 Result<Column> try_member_start(Job& job, const pg::Install& install) {
   const Workspace work(job.layout);
-  const auto statements = query_all_databases(job, kRequirements);
+  const auto statements = query_all_databases(job, fmt::format("{} UNION {}", kRequirements, kLibraryStatements));
   if (!statements) return tl::unexpected(statements.error());
   const std::string directory = work.file("trial");
   if (auto created = create_trial_directory(work, directory); !created) return tl::unexpected(created.error());
   Column warnings = overridden_changes(job), missing;
   TrialServer server(job, install, directory, bootstrap_superuser(work));
-  auto started = start_with_member_settings(job, install, directory, server, warnings);
+  auto started = start_with_member_settings(job, install, directory, new_parameters(job), server, warnings);
   const bool running = started.has_value();
   if (running) started = server.query("SELECT 1").map([](const net::Rows&) {});
   if (!started) {
@@ -186,7 +190,10 @@ Result<Column> try_member_start(Job& job, const pg::Install& install) {
   if (!missing.empty())
     return fail(Errc::denied,
                 fmt::format("PostgreSQL {} lacks what the databases use: {}", install.major(), join(missing, "; ")));
-  return server.stop().and_then([&] { return os::remove_tree(directory); }).map([&] { return warnings; });
+  return server.stop()
+      .and_then([&] { return try_replica_start(job, install, directory, server, warnings); })
+      .and_then([&] { return os::remove_tree(directory); })
+      .map([&] { return warnings; });
 }
 
 }  // namespace pgdba::upgrade

@@ -1,14 +1,18 @@
 """Which data, backups and passwords are current after an upgrade, a rollback or an in-place restore."""
 import os
+import pathlib
 import shutil
+import subprocess
 
 import psycopg
 import pytest
 
 from app_test import app, query
 from harness import backups
+from harness.pooler import running_postgres
 from harness.upgrades import major, programs, upgrade
-from upgrade_test import manage, old, to  # noqa: F401
+from harness.waiting import wait_until
+from upgrade_test import manage, old, script, to  # noqa: F401
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -41,6 +45,48 @@ def test_a_rollback_without_the_old_programs_is_refused(make_cluster):
             cluster.act("kill", node.name)
     upgrade(cluster, "--rollback", "--dry-run")
     assert major(kept) == 16 and kept.postmaster() is None
+
+
+def test_a_rollback_needs_the_old_libraries_and_names_what_it_ends(old):  # noqa: F811
+    """It exited with 0, although an index was unusable, backups were off, and a subscription had skipped rows."""
+    cluster = old(14)
+    library = {version: pathlib.Path(cluster.base, f"lib{version}", "sound.so") for version in (14, 15)}
+    for version, path in library.items():
+        path.parent.mkdir(0o755)
+        shutil.copy(f"{programs(version)}/../lib/fuzzystrmatch.so", path)
+    manage(cluster, "config", "set", f"postgresql.parameters.dynamic_library_path={library[14].parent}:$libdir")
+    with running_postgres("wal_level=logical") as publisher:
+        publisher.sql("create table feed (n int primary key); create publication feed for table feed")
+        script(cluster.wait_healthy(), "create function sound(text) returns text language c as 'sound', 'soundex'; create table feed (n int primary key);"
+               f"create subscription feed connection 'host=127.0.0.1 port={publisher.port} user=postgres' publication feed")
+        upgrade(cluster, *to(15), "--set", f"dynamic_library_path={library[15].parent}:$libdir")
+        backups.enable(cluster)
+        hidden = library[14].rename(library[14].with_suffix(".hidden"))
+        assert 'could not access file "sound"' in upgrade(cluster, "--rollback", "--confirm", cluster.name, code=3).err
+        hidden.rename(library[14])
+        planned = upgrade(cluster, "--rollback", "--dry-run").err
+        assert "disables subscription feed" in planned and "end with the rollback" in planned
+        assert f"pgdba backup enable --repo {backups.repository(cluster)}" in upgrade(cluster, "--rollback", "--confirm", cluster.name).err.splitlines()[-1]
+        assert cluster.primary().sql("select subenabled from pg_subscription") == ("f",)
+        wait_until("the apply worker has exited", 60, lambda: cluster.primary().sql("select count(pid) from pg_stat_subscription") == ("0",))
+    backups.enable(cluster)
+    assert backups.listed(cluster)["postgres"] == "14"
+
+
+def test_a_rollback_without_a_primary_keeps_the_passwords_of_the_agents(old):  # noqa: F811
+    """The other members could not log in to the kept one."""
+    cluster = old(16)
+    kept = cluster[upgrade(cluster, *to(18), "-o", "json").json()["kept"]]
+    cluster.primary().sql("alter role replicator password 'Changed1'")
+    setting = cluster.popen("cluster", "set-password", "replicator", "--name", cluster.name, stdin=subprocess.PIPE)
+    setting.communicate("Changed1\n", timeout=120)
+    assert setting.returncode == 0
+    for node in cluster.nodes.values():
+        if node is not kept:
+            cluster.act("kill", node.name)
+    upgrade(cluster, "--rollback", "--confirm", cluster.name, code=6)
+    cluster.run("start", "--name", cluster.name, "--timeout", 180, seconds=200)
+    assert cluster.wait_healthy(120) is kept and {major(node) for node in cluster.nodes.values()} == {16}
 
 
 def test_the_repository_alone_returns_the_history_after_a_rollback(old):  # noqa: F811

@@ -159,3 +159,22 @@ def test_an_aborted_upgrade_removes_its_stanza(old):  # noqa: F811
     upgrade(cluster, "--pg-bin-dir", with_pg_upgrade(cluster, 15, "exit 1"), code=1)
     for directory in ("archive", "backup"):
         assert os.listdir(os.path.join(backups.repository(cluster), directory)) == [backups.listed(cluster)["stanza"]]
+
+
+def test_the_trial_covers_the_log_directory_and_the_settings_of_roles_and_replicas(old):  # noqa: F811
+    """Each of these passed the checks, and then kept a server or an application out. PostgreSQL 17 has no old_snapshot."""
+    cluster = old(16, nodes=1)
+    primary = cluster.primary()
+
+    def check(*arguments, code):
+        return upgrade(cluster, *to(18), "--without-backup", "--dry-run", *arguments, code=code).err
+
+    assert "not a writable directory" in check("--set", "logging_collector=on", "--set", "log_directory=/nonexistent/18", code=3)
+    script(primary, "create role app; alter role app set session_preload_libraries = auto_explain, old_snapshot")
+    assert "old_snapshot" in check(code=3)
+    primary.sql("alter role app set session_preload_libraries = auto_explain")
+    manage(cluster, "config", "set", "postgresql.parameters_replica.shared_preload_libraries=old_snapshot")
+    assert "settings of a replica" in check(code=3)
+    manage(cluster, "config", "set", "postgresql.parameters_replica.shared_preload_libraries=auto_explain")
+    primary.sql("select pg_replication_origin_create('mine')")
+    assert "replication origin mine will be lost" in check(code=0)

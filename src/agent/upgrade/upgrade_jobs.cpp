@@ -16,6 +16,28 @@
 
 namespace pgdba::agent {
 
+namespace {
+
+// `changes` apply to postgresql.parameters of the cluster, so they yield to the role's and the member's own values.
+wire::JsonValue role_parameters(const pg::FileInputs& common, const char* role, const conf::AgentSettings& settings,
+                                const wire::JsonValue& changes) {
+  const pg::FileInputs inputs = pg::inputs_for_role(common, role);
+  wire::JsonValue out = wire::JsonValue::object();
+  for (const auto* group : {&inputs.parameters, &inputs.recovery}) {
+    for (const auto& [name, value] : *group) out.set(name, value);
+  }
+  if (changes.as_object() == nullptr) return out;
+  for (const auto& [name, value] : *changes.as_object()) {
+    const auto own = inputs.parameters.find(name), shared = common.parameters.find(name);
+    const bool overridden =
+        own != inputs.parameters.end() && (shared == common.parameters.end() || shared->second != own->second);
+    if (!overridden && !settings.postgresql.parameters.contains(name)) out.set(name, value);
+  }
+  return out;
+}
+
+}  // namespace
+
 Task<ha::UpgradeJobResult> UpgradeJobs::run(ha::UpgradeJob job, model::Upgrade record) {
   using ha::UpgradeJob;
   Result<void> done;
@@ -42,7 +64,7 @@ Task<ha::UpgradeJobResult> UpgradeJobs::run(ha::UpgradeJob job, model::Upgrade r
 
 Result<std::shared_ptr<BackupJob>> UpgradeJobs::start_process(wire::JsonValue order) {
   const conf::AgentSettings& settings = node_.settings();
-  wire::JsonValue parameters = wire::JsonValue::object(), local_parameters, tls;
+  wire::JsonValue local_parameters, tls;
   const auto wanted =
       order.text("job") == "rehearse" ? inputs_after_rollback(order.text("undo_patch")) : local_.server().inputs();
   if (!wanted) return tl::unexpected(wanted.error());
@@ -53,19 +75,14 @@ Result<std::shared_ptr<BackupJob>> UpgradeJobs::start_process(wire::JsonValue or
   for (const auto& [name, value] : settings.postgresql.parameters) local_parameters.set(name, true);
   order.set("local_parameters", std::move(local_parameters)).set("config_dir", local_.settings().config_dir);
   order.set("configured_bin_dir", local_.settings().bin_dir);
-  for (const auto* group : {&inputs.parameters, &inputs.recovery}) {
-    for (const auto& [name, value] : *group) parameters.set(name, value);
-  }
-  order.set("parameters", parameters);
-  if (const auto* changes = order["set"].as_object()) {
-    for (const auto& [name, value] : *changes) {
-      if (!settings.postgresql.parameters.contains(name)) parameters.set(name, value);
-    }
-  }
+  const wire::JsonValue changes = order["set"];
+  order.set("parameters", role_parameters(*wanted, "primary", settings, nullptr));
+  order.set("new_parameters", role_parameters(*wanted, "primary", settings, changes));
+  order.set("new_replica_parameters", role_parameters(*wanted, "replica", settings, changes));
   const conf::CtlSettings& ctl = settings.ctl;
   tls.set("cacert", ctl.cacert.empty() ? settings.restapi.cafile : ctl.cacert).set("insecure", ctl.insecure);
   tls.set("certfile", ctl.certfile).set("keyfile", ctl.keyfile).set("keyfile_password", ctl.keyfile_password.reveal());
-  order.set("new_parameters", std::move(parameters)).set("tls", std::move(tls));
+  order.set("tls", std::move(tls));
   const wire::JsonValue config = wire::parse_json_value(node_.cluster()->config_json).value_or(nullptr);
   return BackupJobs(loop_, node_, local_, "upgrade-job").start(order, config[wire::kBackupKey]);
 }

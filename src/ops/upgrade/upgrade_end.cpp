@@ -18,12 +18,24 @@ bool is_unsupported(const Failure& failure) {
 Outcome<void> rehearse_rollback(UpgradeSession& session, const MemberSight& kept) {
   session.progress().phase(fmt::format("starting PostgreSQL {} on {} as a test", session.record.from, kept.name));
   const auto rehearsed = session.site.run(kept, job("rehearse").set("id", session.record.id));
-  if (rehearsed) return {};
+  if (rehearsed) {
+    session.add_warnings(*rehearsed);
+    return {};
+  }
   if (!is_unsupported(rehearsed.error()))
     return give_up(Exit::refused, rehearsed.error().text + "; nothing was changed",
                    "the same command, after correcting the cause");
   session.progress().warn(kept.name + " runs an older pgdba, which cannot test its data or keep the current passwords");
   return {};
+}
+
+// Empty unless backups were enabled or moved after the upgrade.
+std::string abandoned_repository(const UpgradeSession& session) {
+  const auto& plan = session.site.plan;
+  if (!plan || !plan->enabled || session.record.phase != model::Upgrade::Phase::upgraded) return {};
+  const auto earlier =
+      wire::parse_backup_plan(wire::parse_json_value(session.record.undo_patch).value_or(nullptr)[wire::kBackupKey]);
+  return earlier && earlier->enabled && earlier->repo == plan->repo ? "" : plan->repo;
 }
 
 // The repository needs the backup to show which history is current.
@@ -58,6 +70,12 @@ Outcome<void> request_rollback(UpgradeSession& session) {
                    record.kept + " has the old data, but cannot be promoted; remove its nofailover tag first");
   if (session.sight().pause) return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume");
   if (auto rehearsed = rehearse_rollback(session, *kept); !rehearsed) return rehearsed;
+  if (const std::string repository = abandoned_repository(session); !repository.empty()) {
+    session.add_warning(
+        fmt::format("backups to {0} began after the upgrade, and end with the rollback. Their newest data is then "
+                    "the discarded data, until you run: pgdba backup enable --repo {0}",
+                    repository));
+  }
   const double age =
       std::chrono::duration<double>(session.site.action->context.loop.wall_now() - record.stopped_at).count();
   const std::string what = fmt::format(
@@ -134,6 +152,7 @@ Outcome<void> roll_back_upgrade(UpgradeSession& session) {
     return give_up(Exit::refused, "no member has the old data any more; restore a backup instead",
                    "pgdba restore --help");
   if (record.phase < Phase::upgraded) return give_up(Exit::refused, "there is no upgrade to roll back", "pgdba status");
+  const std::string repository = abandoned_repository(session);
   if (record.phase == Phase::upgraded) {
     if (auto requested = request_rollback(session); !requested || session.progress().dry_run()) return requested;
   }
@@ -141,7 +160,11 @@ Outcome<void> roll_back_upgrade(UpgradeSession& session) {
     session.plan(fmt::format("complete what remains of the rollback to PostgreSQL {}", record.from));
     return {};
   }
-  return await_rollback_decision(session).and_then([&] { return complete_rollback(session); });
+  auto done = await_rollback_decision(session).and_then([&] { return complete_rollback(session); });
+  if (!repository.empty() && record.phase == Phase::reverted)
+    session.add_warning(
+        fmt::format("the cluster no longer archives to {0}; run: pgdba backup enable --repo {0}", repository));
+  return done;
 }
 
 }  // namespace pgdba::ops

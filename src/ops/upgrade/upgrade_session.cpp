@@ -45,11 +45,14 @@ Outcome<void> UpgradeSession::request(const std::string& member, const char* kin
   return {};
 }
 
+void UpgradeSession::add_warning(const std::string& text) {
+  if (std::ranges::count(summary.warnings, text) == 0) progress().warn(summary.warnings.emplace_back(text));
+}
+
 void UpgradeSession::add_warnings(const wire::JsonValue& result) {
   if (result["warnings"].as_list() == nullptr) return;
   for (const wire::JsonValue& warning : *result["warnings"].as_list()) {
-    if (warning.as_text() == nullptr || std::ranges::count(summary.warnings, *warning.as_text()) > 0) continue;
-    progress().warn(summary.warnings.emplace_back(*warning.as_text()));
+    if (warning.as_text() != nullptr) add_warning(*warning.as_text());
   }
 }
 

@@ -17,6 +17,7 @@ struct UpgradeSession {
   [[nodiscard]] const Sight& sight() const { return site.action->before; }
   // Sends a request about `record` to a member, and updates `record` from the response.
   Outcome<void> request(const std::string& member, const char* kind);
+  void add_warning(const std::string& text);
   void add_warnings(const wire::JsonValue& result);
   void plan(const std::string& text);
   // Until clients are served by `major`, and the members other than `except` run it as well.

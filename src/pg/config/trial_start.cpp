@@ -115,25 +115,6 @@ Result<void> create_scratch(const Trial& trial) {
   return os::write_durably(trial.scratch + "/postgresql.conf", trial_conf(trial.layout, trial.inputs));
 }
 
-// The trial ends before the postmaster uses these directories.
-std::optional<SettingFault> find_directory_fault(const Layout& layout, const SettingValues& values) {
-  const auto writable = [](const std::string& path) { return ::access(path.c_str(), W_OK | X_OK) == 0; };
-  const auto fault = [](const char* setting, const std::string& path) {
-    return SettingFault{fmt::format("{}: {} \"{}\" is not a writable directory", kWouldNotStart, setting, path),
-                        setting};
-  };
-  for (const std::string& directory : list_items(setting_value(values, "unix_socket_directories"))) {
-    if (!directory.starts_with('@') && !writable(resolved_in_data(layout, directory)))
-      return fault("unix_socket_directories", directory);
-  }
-  if (!parse_bool(setting_value(values, "logging_collector")).value_or(false)) return std::nullopt;
-  std::string logs = resolved_in_data(layout, setting_value(values, "log_directory", "log"));
-  while (logs.size() > 1 && logs.ends_with('/')) logs.pop_back();
-  // PostgreSQL creates the last component.
-  if (!writable(os::target_exists(logs) ? logs : os::folder_of(logs))) return fault("log_directory", logs);
-  return std::nullopt;
-}
-
 Result<TrialFacts> prepare_trial(const Trial& trial) {
   if (auto created = create_scratch(trial); !created) return tl::unexpected(created.error());
   TrialFacts facts;
@@ -290,6 +271,25 @@ Task<TrialResult> run_trial(net::Loop& loop, Trial trial, TrialFacts facts, Boot
 }
 
 }  // namespace
+
+// The trial ends before the postmaster uses these directories.
+std::optional<SettingFault> find_directory_fault(const Layout& layout, const SettingValues& values) {
+  const auto writable = [](const std::string& path) { return ::access(path.c_str(), W_OK | X_OK) == 0; };
+  const auto fault = [](const char* setting, const std::string& path) {
+    return SettingFault{fmt::format("{}: {} \"{}\" is not a writable directory", kWouldNotStart, setting, path),
+                        setting};
+  };
+  for (const std::string& directory : list_items(setting_value(values, "unix_socket_directories"))) {
+    if (!directory.starts_with('@') && !writable(resolved_in_data(layout, directory)))
+      return fault("unix_socket_directories", directory);
+  }
+  if (!parse_bool(setting_value(values, "logging_collector")).value_or(false)) return std::nullopt;
+  std::string logs = resolved_in_data(layout, setting_value(values, "log_directory", "log"));
+  while (logs.size() > 1 && logs.ends_with('/')) logs.pop_back();
+  // PostgreSQL creates the last component.
+  if (!writable(os::target_exists(logs) ? logs : os::folder_of(logs))) return fault("log_directory", logs);
+  return std::nullopt;
+}
 
 Task<Result<std::optional<SettingFault>>> try_settings(net::Loop& loop, Trial trial, BootTime deadline) {
   const std::function<Result<TrialFacts>()> prepare = [trial] { return prepare_trial(trial); };

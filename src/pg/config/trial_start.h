@@ -34,6 +34,10 @@ struct Trial {
 // Covers `inputs`, postgresql.base.conf and ALTER SYSTEM. An error means that the trial could not run.
 Task<Result<std::optional<SettingFault>>> try_settings(net::Loop& loop, Trial trial, BootTime deadline);
 
+// Checks the socket and log directories that these settings name. Blocking.
+std::optional<SettingFault> find_directory_fault(const Layout& layout,
+                                                 const std::map<std::string, std::string>& values);
+
 // The settings made with ALTER SYSTEM. Blocking.
 std::map<std::string, std::string> read_auto_conf(const Layout& layout);
 

@@ -144,8 +144,8 @@ class Cluster:
         kept = {key: value for key, value in os.environ.items() if key in ("PATH", "TERM", "ASAN_OPTIONS", "TSAN_OPTIONS")}
         return {**kept, "HOME": self.home, "LANG": "C.UTF-8", "PGDBA_LOG_ACTIONS": "1", **more}
 
-    def popen(self, *arguments, **more):
-        return subprocess.Popen([self.program, *map(str, arguments)], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+    def popen(self, *arguments, stdin=subprocess.DEVNULL, **more):
+        return subprocess.Popen([self.program, *map(str, arguments)], stdin=stdin, stdout=subprocess.PIPE,
                                 stderr=subprocess.PIPE, text=True, env=self.environment(), cwd="/", **as_user(self.user), **more)
 
     def run(self, *arguments, seconds=60, code=0, environment=None):
