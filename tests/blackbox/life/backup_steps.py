@@ -7,6 +7,7 @@ from harness.backups import next_second
 from harness.lan import network_of
 from harness.waiting import wait_until
 
+from .database import FIXED_SEARCH_PATH
 from .environments import NAME, TIMEOUT
 from .kinds import step
 from .plan import require
@@ -73,10 +74,11 @@ def backup(life, choice):
 @step("backup drill", seconds=5, when=enabled)
 def drill(life, choice):
     """pg_amcheck empties the search path, so the restore test would be incomplete, as the manual says of a check that cannot run."""
-    life.execute("alter function sort_key set search_path = public", "reports")
+    life.execute(*reversed(FIXED_SEARCH_PATH))
     if not life.operator.run_step(life.machine(choice), "backup", "drill").disturbed:
         wait_until("status shows the restore test", 90, lambda: life.status(life.machine())["backup"]["drill"]["ok"], every=1)
-    life.execute("alter function sort_key reset search_path", "reports")
+    if not life.setup.plain:
+        life.execute("alter function sort_key reset search_path", "reports")
 
 
 @step("restore", weight=6, seconds=10, while_paused=True, when=enabled, refused=lambda state: state.paused or state.site or not state.complete,

@@ -30,6 +30,7 @@ SCHEMA = [
         create index on birds (sort_key(name)); create index on birds using gin (name gin_trgm_ops); end $$"""),
     ("reports", "vacuum analyze"),  # a later commit of autovacuum would be a change that the slot has not delivered
 ]
+FIXED_SEARCH_PATH = ("reports", "alter function sort_key set search_path = public")
 LOGIN_TRIGGER = """do $$ begin create table logins (name text);
     create function record_login() returns event_trigger language plpgsql security definer
         as 'begin if not pg_is_in_recovery() then insert into public.logins values (session_user); end if; end';
@@ -53,7 +54,7 @@ def create(life):
         operator.run(machine, "cluster", "config", "set", "postgresql.parameters.wal_level=logical", "--yes")
         operator.run(machine, "cluster", "restart", "--pending", "--yes")
     life.heal()
-    for database, statement in SCHEMA + (LOGIN_TRIGGERS if life.setup.version >= 17 else []):
+    for database, statement in SCHEMA + ([FIXED_SEARCH_PATH] if life.setup.plain else LOGIN_TRIGGERS if life.setup.version >= 17 else []):
         life.execute(statement, database)
     if life.setup.slot:
         operator.run(machine, "cluster", "config", "set", DECLARE_SLOT, "--yes")

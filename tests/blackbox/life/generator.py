@@ -52,7 +52,8 @@ def draw_step(generator, environment, state):
 
 def draw(seed, environment, length=LENGTH):
     generator = random.Random(f"{environment} {seed}")
-    setup = Setup(environment, generator.choice((14, 14, 17)), slot=generator.random() < 0.5)
+    # A life ends at its first failure. If every database had every feature, one defect would hide the others.
+    setup = Setup(environment, generator.choice((14, 14, 17)), slot=generator.random() < 0.5, plain=seed % 2 == 0)
     state, steps = State.initial(setup), []
     for _ in range(length):
         steps.append(draw_step(generator, environment, state))

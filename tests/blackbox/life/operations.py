@@ -84,8 +84,16 @@ class Operator:
         if first.code == 0 or done():
             return Outcome(first, True, first.err)
         self.transcript.count("disturbance", "repetition")
-        second = self.run(machine, *resolved(), stdin=stdin)
+        second = self.repeat(machine, resolved, stdin)
         return Outcome(second, False, first.err + second.err)
+
+    def repeat(self, machine, words, stdin):
+        """A member continues the job of an interrupted command, and refuses another one until that has ended."""
+        deadline = time.monotonic() + COMMAND_SECONDS
+        while (result := self.run(machine, *words(), code=None, stdin=stdin)).code == REFUSED and "in progress" in result.err and time.monotonic() < deadline:
+            time.sleep(3)
+        require(result.code == 0, "exit code", f"expected exit code 0: {result}")
+        return result
 
     def run_disturbed(self, machine, words, stdin, watch):
         results = []

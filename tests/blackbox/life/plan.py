@@ -10,6 +10,7 @@ class Setup:
     environment: str  # "up" or "servers"
     version: int  # of PostgreSQL; an upgrade leads to the next one
     slot: bool = False  # the database has a logical replication slot
+    plain: bool = False  # it has no login trigger, and no index that depends on the search path
     installed: bool = False  # the distribution's programs are used, so there is no version to upgrade to
 
 
