@@ -71,7 +71,7 @@ void Core::Impl::absorb() {
         if (const auto* query = std::get_if<FetchHistory>(&was.body); query != nullptr && query->from == model::kRemotePrimary) {
           remote.queries[query->conn_url] = {false, now, ok ? "" : done.text.empty() ? "no response" : done.text};
         }
-        if (const auto* query = std::get_if<FetchHistory>(&was.body)) last_primary.completed(*query, now, ok ? v->upstream : std::nullopt);
+        if (const auto* query = std::get_if<FetchHistory>(&was.body)) last_primary.completed(*query, now, shows_primary(*query, done));
         if (const auto* sent = std::get_if<RequestConsent>(&was.body)) note_consent_reply(*sent, was.at, done);
         if (done.id == own_start.search) own_start.found = done.starts;
         if (std::holds_alternative<ProbeLink>(was.body) && ok && done.succeeded) grantor.link().connected(done.answered_at);
@@ -252,6 +252,8 @@ void Core::Impl::note_cluster() {
   note_leader_key();
   if (const auto leader = c().members.find(leader_name()); leader != c().members.end()) {
     last_primary.note_address(leader->first, leader->second.value.conn_url);
+  } else if (const model::PgConfig& standby = pg().on_disk; c().term && c().term->value.leader == standby.upstream_member && !last_primary.knows(standby.upstream_member)) {
+    last_primary.note_address(standby.upstream_member, standby.upstream_conn_url);  // this agent started after the lock had expired
   }
   if (etcd.reset_at && c().leader) {
     // Rewritten by the leader: with the lock, or after it had seen our member key say so (a leader may not have noticed

@@ -319,6 +319,7 @@ struct Core::Impl {
   bool voters_have_no_more(const model::Position& end, bool chosen);
   [[nodiscard]] const Peer* answer_since_stop(const std::string& name) const;
   void try_switchover_end();
+  [[nodiscard]] bool shows_primary(const FetchHistory& query, const Completion& done) const;
   bool last_primary_may_run(const std::string& name);
   void race_for_lock();
 
@@ -610,6 +611,7 @@ struct Core::Impl {
   // Whether our WAL is an ancestor of the leader's, and what mends it if not.
   enum class Divergence { unknown, none, rewind, clone };
   Divergence find_divergence(std::string& why);
+  [[nodiscard]] const UpstreamHistory* upstream() const;        // the last response of a server of this cluster, or null
   [[nodiscard]] const UpstreamHistory* leader_history() const;  // as the leader of this term has reported it, or null
   Divergence divergence_in_standby_cluster(std::string& why);  // in remote_primary.cpp
   [[nodiscard]] bool before_fork(const std::string& leader, model::Term term) const;

@@ -23,11 +23,11 @@ std::optional<FetchHistory> LastPrimary::next_query(BootTime now) {
   return FetchHistory{name_, conn_url_};
 }
 
-void LastPrimary::completed(const FetchHistory& query, BootTime now, const std::optional<UpstreamHistory>& response) {
+void LastPrimary::completed(const FetchHistory& query, BootTime now, bool is_primary) {
   if (!in_flight_ || query.from != name_) return;
   in_flight_ = false;
   completed_at_ = now;
-  if (response && response->from == name_ && !response->in_recovery) primary_at_ = now;
+  if (is_primary) primary_at_ = now;
 }
 
 bool LastPrimary::was_queried(BootTime now) const {

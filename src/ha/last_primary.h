@@ -10,7 +10,6 @@
 
 #include "base/time.h"
 #include "ha/action.h"
-#include "ha/view.h"
 
 namespace pgdba::ha {
 
@@ -23,7 +22,7 @@ class LastPrimary {
 
   // Returns the query that is due, if any. Its end must be reported to completed().
   std::optional<FetchHistory> next_query(BootTime now);
-  void completed(const FetchHistory& query, BootTime now, const std::optional<UpstreamHistory>& response);
+  void completed(const FetchHistory& query, BootTime now, bool is_primary);
 
   [[nodiscard]] bool was_queried(BootTime now) const;
   [[nodiscard]] bool responded_as_primary(BootTime now, Duration ttl) const;

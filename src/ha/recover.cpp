@@ -300,6 +300,9 @@ void Core::Impl::order_recovery(const Request& request) {
   if (!c().leader && consent.request && bound_by_consent())
     refusal = fmt::format("{} may still be the primary in failsafe mode: stop it, wait for ttl, and try again",
                           consent.request->leader);
+  if (!c().leader && last_primary.responded_as_primary(now, b.ttl))
+    refusal = fmt::format("PostgreSQL on {} still runs as a primary: start its agent, or stop it and wait for ttl",
+                          last_primary.name());
   if (!present()) refusal = "this member has no data";
   if (not_ours()) refusal = kNotAlone;
   if (present() && !no_cluster() && of_another_cluster()) {

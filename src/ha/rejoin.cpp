@@ -76,7 +76,7 @@ bool Core::Impl::caught_up() {
   const model::Term term = current_term();
   if (rejoining.catch_up.started != server.started_since || rejoining.catch_up.term != term) {
     if (!c().leader) return false;
-    const auto& up = v->upstream;
+    const UpstreamHistory* up = upstream();
     const BootTime since = std::max(server.started_since, leader_seen_first(term));
     if (!up || up->from != leader_name() || up->in_recovery || (up->term != 0 && up->term != term) ||
         up->asked_at < since) {
@@ -88,11 +88,17 @@ bool Core::Impl::caught_up() {
   return running() && pg().answers->flush_lsn >= rejoining.catch_up.end;
 }
 
+// Another cluster's server can respond at the address of a lost member.
+const UpstreamHistory* Core::Impl::upstream() const {
+  if (!v->upstream || !v->cluster) return nullptr;
+  return no_cluster() || c().initialize->value == std::to_string(v->upstream->system_id) ? &*v->upstream : nullptr;
+}
+
 const UpstreamHistory* Core::Impl::leader_history() const {
-  const auto& up = v->upstream;
+  const UpstreamHistory* up = upstream();
   if (!up || up->from != leader_name() || (up->in_recovery && !led_by_standby())) return nullptr;
   const model::Term term = current_term();
-  return (up->term == 0 || up->term == term) && up->asked_at >= leader_seen_first(term) ? &*up : nullptr;
+  return (up->term == 0 || up->term == term) && up->asked_at >= leader_seen_first(term) ? up : nullptr;
 }
 
 // A rewound server does not finish starting without WAL from its source. After a change of leader it is stopped, so
@@ -177,8 +183,8 @@ Core::Impl::Divergence Core::Impl::find_divergence(std::string& why) {
 
 // Marks the timelines of the leader's history before they are streamed (R1). Returns true if a mark is being written.
 bool Core::Impl::mark_leader_timelines() {
-  if (!v->upstream) return false;
-  const UpstreamHistory& leader = *v->upstream;
+  if (upstream() == nullptr) return false;
+  const UpstreamHistory& leader = *upstream();
   // A replica or a standby leader can have another timeline than the one that etcd records under that number (C2).
   const bool may_collide = led_by_standby() || (copied_from_leader() && !sources.cloned_replica.empty());
   for (const auto& [timeline, record] : c().timelines) {
@@ -274,7 +280,7 @@ void Core::Impl::rejoin(const std::string& why, bool by_clone) {
     return;
   }
   // Nothing whole is destroyed before its source was seen alive: the leader may own the lock and have lost its disk.
-  const auto& up = v->upstream;
+  const UpstreamHistory* up = upstream();
   const model::Term term = current_term();
   const bool alive = up && up->from == leader && (!up->in_recovery || led_by_standby()) &&
                      (up->term == 0 || up->term == term) && now <= up->asked_at + b.ttl;

@@ -97,7 +97,7 @@ bool Core::Impl::lacks_wal(const std::string& leader, const model::Member& membe
     wake(patient);
     return false;
   }
-  const auto& up = v->upstream;
+  const UpstreamHistory* up = upstream();
   const bool answered = up && up->from == leader && (!up->in_recovery || led_by_standby()) && up->next == missing.at &&
                         up->asked_at >= patient;
   if (!answered || now >= up->asked_at + waits::kNextWal) {

@@ -404,10 +404,14 @@ BootTime Core::Impl::last_lease_ended() const {
   return etcd.leader_seen_at + (now < etcd.longer_leases.first ? std::max(b.ttl, etcd.longer_leases.second) : b.ttl);
 }
 
-// L9. An agent that started after the lock had expired finds the address in the configuration of its standby.
+// A server that refuses the login, for example during a smart shutdown, is still the one that this member streams from.
+bool Core::Impl::shows_primary(const FetchHistory& query, const Completion& done) const {
+  if (done.outcome == Completion::Outcome::done) return upstream() != nullptr && upstream()->from == query.from && !upstream()->in_recovery;
+  return done.text.find("FATAL") != std::string::npos && running() && pg().answers->streaming_from == query.from;
+}
+
+// L9. An agent with that name proves nothing, because it may belong to another server.
 bool Core::Impl::last_primary_may_run(const std::string& name) {
-  const model::PgConfig& standby = pg().on_disk;
-  if (!last_primary.knows(name) && standby.upstream_member == name) last_primary.note_address(name, standby.upstream_conn_url);
   if (!rules.l9_last_primary_stopped || !last_primary.knows(name)) return false;
   if (auto query = last_primary.next_query(now)) emit(std::move(*query), "checking whether the last primary has stopped");
   wake(now + LastPrimary::kQueryInterval);
@@ -451,7 +455,7 @@ void Core::Impl::race_for_lock() {
     d.state = fmt::format("no leader: {} may still be a primary under the replica lease; enable synchronous_mode again, or run: pgdba cluster recover", old);
     return;
   }
-  const bool may_run = !released && !resigned && !polled && last_primary_may_run(old);
+  const bool may_run = !released && old != self.name && !polled && last_primary_may_run(old);
   if (!released && !expired && !resigned && !polled) {
     wake(last_lease_ended());
     d.state = "no leader: waiting for the previous lease to expire";

@@ -39,7 +39,7 @@ struct CloneMethod {
 struct ClonePlan {
   std::vector<CloneMethod> methods;  // tried in order; empty: pg_basebackup
   std::string own_host;              // as the other members address it
-  uint64_t system_id = 0;            // required of a backup if there is no source to ask; 0: any
+  uint64_t system_id = 0;            // required of the source and of a backup; 0: any
   bool replay_archive = false;       // the copy must be able to start without an upstream server
 };
 

@@ -1,4 +1,4 @@
-"""The end of a pause in an asynchronous cluster, where only the lock keeps a second primary from accepting writes."""
+"""Elections and the end of a pause in an asynchronous cluster, where only the lock keeps a second primary from accepting writes."""
 import os
 import signal
 import subprocess
@@ -7,6 +7,7 @@ import time
 import pytest
 
 from existing_server_test import site  # noqa: F401
+from harness import ports
 from harness.cluster import PROGRAM
 from harness.hooks import members
 from harness.servers import http
@@ -25,9 +26,9 @@ def paused(site):  # noqa: F811
     return pair
 
 
-def resume(site, *options):  # noqa: F811
+def pgdba(site, *words):  # noqa: F811
     urls = ",".join(f"http://127.0.0.1:{agent.rest}" for agent in site.agents.values())
-    return subprocess.run([PROGRAM, "cluster", "resume", "--patroni-url", urls, *options], capture_output=True, text=True, timeout=60,
+    return subprocess.run([PROGRAM, *words, "--patroni-url", urls], capture_output=True, text=True, timeout=60,
                           stdin=subprocess.DEVNULL, env={"HOME": site.folder, "PATH": os.environ["PATH"]})
 
 
@@ -40,9 +41,15 @@ def stop_agent(member, other):
 def test_no_replica_is_promoted_beside_a_primary_without_an_agent(site, paused):  # noqa: F811
     leader, replica = paused
     stop_agent(leader, replica)
-    resumed = resume(site)
+    replica.kill()
+    replica.agent.start()
+    wait_until("m2 responds", 30, lambda: site.status("m2")["pause"])
+    resumed = pgdba(site, "cluster", "resume")
     assert resumed.returncode == 0 and "start that agent" in resumed.stderr, resumed
+    wait_until("m2 runs", 60, lambda: replica.sql("select 1"))
     stays("m2 remains a standby", 3 * TTL, lambda: replica.sql("select pg_is_in_recovery()") == ("t",), every=0.5)
+    refused = pgdba(site, "cluster", "recover", "--yes")
+    assert refused.returncode != 0 and "m1 still runs as a primary" in refused.stderr, refused
     assert "PostgreSQL on m1 still runs as a primary" in str(site.status("m2"))
     site.postmaster("m1").send(signal.SIGINT)
     site.wait_leader("m2", 90)
@@ -56,7 +63,7 @@ def test_resume_asks_before_it_stops_a_primary_that_was_promoted_by_hand(site, p
     leader.agent.start()
     wait_until("m1 responds", 30, lambda: site.status("m1")["role"] == "primary")
     stays("m1 leaves the lock alone", TTL, lambda: leader.rest("primary") == 503, every=0.5)
-    refused = resume(site)
+    refused = pgdba(site, "cluster", "resume")
     assert refused.returncode != 0 and "running as a primary without the leader lock: m1, m2" in refused.stderr, refused
     assert site.status("m2")["pause"]
 
@@ -72,5 +79,20 @@ def test_the_lock_follows_a_longer_ttl_during_a_pause(site, paused):  # noqa: F8
     time.sleep(TTL)
     leader.agent.start()
     wait_until("m1 holds the lock", 30, lambda: leader.rest("primary") == 200)
-    assert resume(site).returncode == 0
+    assert pgdba(site, "cluster", "resume").returncode == 0
     stays("the primary keeps running", 3, postmaster.alive, every=0.5)
+
+
+def test_a_foreign_server_at_the_address_of_the_lost_leader_is_ignored(site):  # noqa: F811
+    """The replica replaced the only copy of the data with a clone of that server."""
+    leader, replica = members(site, 2, ttl=10)
+    leader.sql("create table kept as select 42 n")
+    site.initdb("foreign", ports.free_ports(1)[0])
+    site.start("foreign")
+    site.sql("foreign", "create role replicator replication login password 'b'")
+    site.stop("foreign")
+    wait_until("m2 has the table", 30, lambda: replica.sql("table kept"))
+    leader.kill()
+    site.start("foreign", "-p", str(site.ports["m1"]))
+    site.wait_leader("m2", 90)
+    assert replica.sql("table kept") == ("42",)

@@ -50,6 +50,11 @@ class CloneJob {
     net::Loop& loop = server_.loop();
     auto answer = co_await fetch_history(server_, conn_url, std::min(deadline_, loop.after(5s)));
     if (!answer) co_return tl::unexpected(std::move(answer.error()).context("the source of the clone"));
+    if (plan_.system_id != 0 && plan_.system_id != answer->system_id) {
+      co_return fail(Errc::unavailable,
+                     fmt::format("the server at {} belongs to a different database system: {}, expected {}", origin_,
+                                 answer->system_id, plan_.system_id));
+    }
     plan_.system_id = answer->system_id;
     data_ = co_await ask_source(server_, *address, std::min(deadline_, loop.after(5s)));
     std::function<Result<void>()> measure = [path = layout_.data_dir, need = data_.bytes] {
