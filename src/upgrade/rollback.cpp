@@ -8,11 +8,14 @@
 #include "os/durable.h"
 #include "pg/config/config_files.h"
 #include "pg/server/programs.h"
+#include "upgrade/libraries.h"
 #include "upgrade/trial_server.h"
 
 namespace pgdba::upgrade {
 
 namespace {
+
+constexpr uint64_t kRoomForWal = uint64_t{64} << 20;
 
 std::string saved_passwords_file(const Job& job) {
   return job.layout.in_state("upgrade.passwords");
@@ -20,9 +23,9 @@ std::string saved_passwords_file(const Job& job) {
 
 // The new version may have advanced the slots on the publishers, and the old data would skip those changes.
 constexpr const char* kSubscriptionWarnings = R"(
-  SELECT format('the rollback disables subscription %s in database %s. If it has run since the upgrade, its tables lack those '
+  SELECT format('subscription %s in database %s is disabled after the rollback. If it has run since the upgrade, its tables lack those '
                 'changes: truncate them and create it again. Otherwise, enable it', subname, datname)
-  FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE subenabled)";
+  FROM pg_subscription JOIN pg_database d ON d.oid = subdbid)";
 constexpr const char* kDisableSubscriptions = "UPDATE pg_subscription SET subenabled = false WHERE subenabled";
 
 // Loads the libraries that the data needs. Returns warnings.
@@ -34,12 +37,20 @@ Result<Column> check_kept_databases(TrialServer& server, int major) {
       column("SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2", "template1");
   if (!databases) return databases;
   for (const std::string& database : *databases) {
-    const auto loaded = column(kLibraryStatements, database).and_then([&](const Column& statements) {
+    const auto loaded = column(kFunctionLibraries, database).and_then([&](const Column& statements) {
       return column(join(statements, ";") + "; SELECT 1", database);
     });
     if (!loaded) return tl::unexpected(Error(loaded.error()).context("database " + database));
   }
-  return column(kSubscriptionWarnings, "template1");
+  auto warnings = column(kSubscriptionWarnings, "template1");
+  // These settings can be changed only after the rollback, so they do not prevent it.
+  for (const char* setting : {"session_preload_libraries", "local_preload_libraries"}) {
+    const auto statements = column(preloaded_libraries_query(setting), "template1");
+    if (!warnings || !statements) return warnings ? statements : warnings;
+    for (const std::string& error : server.errors_of(*statements, pg::own_session_settings(major)))
+      warnings->push_back("logins will fail: " + error);
+  }
+  return warnings;
 }
 
 // Without them, the other members could not log in after a change of these passwords.
@@ -50,13 +61,15 @@ Result<std::string> own_password_statements(const Job& job) {
     if (role.password.empty()) continue;
     const auto verifier = net::scram_verifier(role.password, role.user);
     if (!verifier) return verifier;
-    sql += fmt::format("UPDATE pg_authid SET rolpassword = {} WHERE rolname = {};", net::quote_literal(*verifier),
-                       net::quote_literal(role.user));
+    sql += fmt::format(
+        "UPDATE pg_authid SET rolpassword = {}, rolvaliduntil = CASE WHEN rolvaliduntil > now() THEN rolvaliduntil END "
+        "WHERE rolname = {} AND rolpassword IS NOT NULL;",
+        net::quote_literal(*verifier), net::quote_literal(role.user));
   }
   return sql;
 }
 
-Result<Column> start_kept_data(Job& job) {
+Result<Column> start_kept_data(Job& job, const std::map<std::string, std::string>& wanted) {
   // G2: without this file, the trial would start a primary.
   if (!os::exists(job.layout.standby_signal()))
     return fail(Errc::conflict, job.layout.standby_signal() + " is missing");
@@ -65,8 +78,7 @@ Result<Column> start_kept_data(Job& job) {
   net::Loop& loop = job.runner.loop();
   // The agent also omits the parameters that only the new version has.
   const auto parameters = net::run_blocking(
-      loop, pg::check_parameters(loop, *install, job.layout.run_dir, new_parameters(job), loop.after(1min)),
-      loop.after(2min));
+      loop, pg::check_parameters(loop, *install, job.layout.run_dir, wanted, loop.after(1min)), loop.after(2min));
   if (!parameters) return tl::unexpected(parameters.error());
   const auto control =
       job.runner.run({install->program("pg_controldata"), job.layout.data_dir}, 1min, {{"LANGUAGE", ""}});
@@ -88,7 +100,11 @@ Result<Column> start_kept_data(Job& job) {
 }  // namespace
 
 Answer rehearse_job(Job& job) {
-  return start_kept_data(job).map(warnings_json).map_error([&](const Error& error) {
+  if (auto room = job.check_room(kRoomForWal); !room) return backup::answer_of(room);
+  const auto as_primary = new_parameters(job), as_replica = new_parameters(job, "new_replica_parameters");
+  auto warnings = as_replica == as_primary ? Result<Column>() : start_kept_data(job, as_replica);
+  if (warnings) warnings = start_kept_data(job, as_primary);
+  return warnings.map(warnings_json).map_error([&](const Error& error) {
     return Error{Errc::denied, fmt::format("PostgreSQL {} does not start with the kept data: {}",
                                            pg::data_dir_major(job.layout.data_dir), error.text)};
   });

@@ -6,6 +6,7 @@
 #include <array>
 #include <csignal>
 #include <filesystem>
+#include <set>
 
 #include "base/text.h"
 #include "os/process.h"
@@ -169,6 +170,15 @@ Result<net::Rows> TrialServer::query(const std::string& sql, const SessionSettin
   target.sslmode = "disable";
   target.settings = settings;
   return job_.runner.ask(std::move(target), sql, 5min);
+}
+
+Column TrialServer::errors_of(const Column& statements, const SessionSettings& settings) {
+  Column errors;
+  for (const std::string& statement : std::set(statements.begin(), statements.end())) {
+    if (const auto done = query(statement, settings); !done)
+      errors.push_back(done.error().text.substr(0, done.error().text.find(" CONTEXT:")));
+  }
+  return errors;
 }
 
 std::vector<std::string> TrialServer::client_options() const {

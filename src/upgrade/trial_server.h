@@ -33,6 +33,7 @@ class TrialServer {
 
   Result<net::Rows> query(const std::string& sql, const SessionSettings& settings = {},
                           const std::string& database = "template1");
+  Column errors_of(const Column& statements, const SessionSettings& settings);  // runs each of them once
   [[nodiscard]] std::vector<std::string> client_options() const;
 
  private:
@@ -46,14 +47,6 @@ class TrialServer {
   std::optional<os::FileLock> lock_;
   std::unique_ptr<net::Process> process_;
 };
-
-// Returns a LOAD statement for each library that the functions of a database use, or that a role preloads.
-inline constexpr const char* kLibraryStatements = R"(
-  SELECT format('LOAD %L', probin) FROM pg_proc WHERE probin IS NOT NULL AND oid >= 16384
-    AND prolang = (SELECT oid FROM pg_language WHERE lanname = 'c')
-  UNION SELECT format('LOAD %L', CASE WHEN s LIKE 'local%' AND library !~ '/' THEN '$libdir/plugins/' ELSE '' END || library)
-    FROM pg_db_role_setting, unnest(setconfig) s, regexp_split_to_table(substr(s, strpos(s, '=') + 1), ',') item, btrim(item, ' "') library
-    WHERE s ~ '^(session|local)_preload_libraries=' AND library <> '')";
 
 // Writes the member's postgresql.conf with these parameters to `path`, and returns the options that select it.
 Result<std::vector<std::string>> write_member_settings(const Job& job, const std::string& path,

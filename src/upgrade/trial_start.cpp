@@ -5,12 +5,12 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <set>
 
 #include "base/human.h"
 #include "base/text.h"
 #include "base/units.h"
 #include "pg/config/own_files.h"
+#include "upgrade/libraries.h"
 #include "upgrade/pg_upgrade.h"
 #include "upgrade/trial_server.h"
 #include "upgrade/trials.h"
@@ -167,11 +167,15 @@ Result<void> try_replica_start(Job& job, const pg::Install& install, const std::
 
 Result<Column> try_member_start(Job& job, const pg::Install& install) {
   const Workspace work(job.layout);
-  const auto statements = query_all_databases(job, fmt::format("{} UNION {}", kRequirements, kLibraryStatements));
+  const auto statements =
+      query_all_databases(job, fmt::format("{} UNION {} UNION {}", kRequirements, kFunctionLibraries,
+                                           preloaded_libraries_query("session_preload_libraries")));
   if (!statements) return tl::unexpected(statements.error());
+  const auto plugins = query(job, preloaded_libraries_query("local_preload_libraries"));
+  if (!plugins) return tl::unexpected(plugins.error());
   const std::string directory = work.file("trial");
   if (auto created = create_trial_directory(work, directory); !created) return tl::unexpected(created.error());
-  Column warnings = overridden_changes(job), missing;
+  Column warnings = overridden_changes(job);
   TrialServer server(job, install, directory, bootstrap_superuser(work));
   auto started = start_with_member_settings(job, install, directory, new_parameters(job), server, warnings);
   const bool running = started.has_value();
@@ -183,10 +187,11 @@ Result<Column> try_member_start(Job& job, const pg::Install& install) {
     return fail(Errc::denied, fmt::format("PostgreSQL {} does not start with the current settings: {}; {}",
                                           install.major(), cause, advice_on(job, cause, running)));
   }
-  for (const std::string& statement : std::set(statements->begin(), statements->end())) {
-    if (auto done = server.query(statement, {{"plpgsql.check_asserts", "on"}, {"search_path", "pg_catalog"}}); !done)
-      missing.push_back(done.error().text.substr(0, done.error().text.find(" CONTEXT:")));
-  }
+  const SessionSettings settings = {{"plpgsql.check_asserts", "on"}, {"search_path", "pg_catalog"}};
+  // An ordinary role must not be able to prevent the upgrade.
+  for (const std::string& error : server.errors_of(*plugins, settings))
+    warnings.push_back("logins will fail: " + error);
+  const Column missing = server.errors_of(*statements, settings);
   if (!missing.empty())
     return fail(Errc::denied,
                 fmt::format("PostgreSQL {} lacks what the databases use: {}", install.major(), join(missing, "; ")));

@@ -65,7 +65,7 @@ def test_a_rollback_needs_the_old_libraries_and_names_what_it_ends(old):  # noqa
         assert 'could not access file "sound"' in upgrade(cluster, "--rollback", "--confirm", cluster.name, code=3).err
         hidden.rename(library[14])
         planned = upgrade(cluster, "--rollback", "--dry-run").err
-        assert "disables subscription feed" in planned and "end with the rollback" in planned
+        assert "subscription feed in database postgres is disabled" in planned and "end with the rollback" in planned
         assert f"pgdba backup enable --repo {backups.repository(cluster)}" in upgrade(cluster, "--rollback", "--confirm", cluster.name).err.splitlines()[-1]
         assert cluster.primary().sql("select subenabled from pg_subscription") == ("f",)
         wait_until("the apply worker has exited", 60, lambda: cluster.primary().sql("select count(pid) from pg_stat_subscription") == ("0",))

@@ -170,11 +170,13 @@ def test_the_trial_covers_the_log_directory_and_the_settings_of_roles_and_replic
         return upgrade(cluster, *to(18), "--without-backup", "--dry-run", *arguments, code=code).err
 
     assert "not a writable directory" in check("--set", "logging_collector=on", "--set", "log_directory=/nonexistent/18", code=3)
-    script(primary, "create role app; alter role app set session_preload_libraries = auto_explain, old_snapshot")
-    assert "old_snapshot" in check(code=3)
+    script(primary, "create role app login; alter role app set session_preload_libraries = auto_explain, old_snapshot")
+    assert "(session_preload_libraries of role app)" in check(code=3)
     primary.sql("alter role app set session_preload_libraries = auto_explain")
     manage(cluster, "config", "set", "postgresql.parameters_replica.shared_preload_libraries=old_snapshot")
     assert "settings of a replica" in check(code=3)
     manage(cluster, "config", "set", "postgresql.parameters_replica.shared_preload_libraries=auto_explain")
     primary.sql("select pg_replication_origin_create('mine')")
-    assert "replication origin mine will be lost" in check(code=0)
+    primary.sql("alter role app set local_preload_libraries = absent, '/forbidden.so'")
+    warnings = check(code=0)
+    assert "replication origin mine will be lost" in warnings and "plugins/absent" in warnings and "forbidden" not in warnings

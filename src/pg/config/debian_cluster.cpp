@@ -21,7 +21,8 @@ bool names_data_directory(const std::string& directory, const Layout& layout) {
   std::string named = directory + "/pgdata";
   for (const char* file : {"/postgresql.base.conf", "/postgresql.conf"})
     named = setting_in(os::read_data_file(directory + file).value_or(""), "data_directory").value_or(named);
-  return os::real_path(named) == os::real_path(layout.data_dir);
+  // The data may have been moved into a subdirectory of a mount point.
+  return !named.empty() && (os::real_path(layout.data_dir) + "/").starts_with(os::real_path(named) + "/");
 }
 
 // Of every version, because the data may have been upgraded.
