@@ -619,6 +619,7 @@ struct Core::Impl {
   // Has all that the leader had when it was asked, after our last start.
   bool caught_up();
   bool mark_leader_timelines();
+  [[nodiscard]] bool leader_agent_seen_after(BootTime time) const;
   // Whether this data directory may be destroyed now, as far as the others are concerned; `waiting` says what for.
   bool may_replace(bool by_clone, std::string& waiting);
   void rejoin(const std::string& why, bool by_clone);

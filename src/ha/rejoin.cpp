@@ -202,6 +202,13 @@ bool Core::Impl::mark_leader_timelines() {
   return false;
 }
 
+// While the lock of a lost leader lasts, an older copy of the database can respond at its address.
+bool Core::Impl::leader_agent_seen_after(BootTime time) const {
+  const auto peer = v->peers.find(leader_name());
+  return etcd.beat_seen.second > time ||
+         (peer != v->peers.end() && peer->second.asked_at >= time && peer->second.is_primary);
+}
+
 bool Core::Impl::may_replace(bool by_clone, std::string& waiting) {
   const std::string leader = leader_name();
   auto member = c().members.find(leader);
@@ -287,6 +294,12 @@ void Core::Impl::rejoin(const std::string& why, bool by_clone) {
   if (pg().data == model::DataDir::present && !alive) {
     d.state = fmt::format("{}: waiting for {} to respond as the primary", why, leader);
     return ask_history(leader, member->second.value, term);
+  }
+  if (pg().data == model::DataDir::present && member->second.value.runs_pgdba() &&
+      !leader_agent_seen_after(up->asked_at)) {
+    d.state = fmt::format("{}: waiting for the agent of {} to confirm that it leads", why, leader);
+    probe(leader, 100ms);
+    return wake(now + 100ms);
   }
   if (!local_ready()) {
     d.state = under_way<Clone>() ? fmt::format("cloning from {}", copy_source())

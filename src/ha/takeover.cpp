@@ -423,6 +423,8 @@ bool Core::Impl::last_primary_may_run(const std::string& name) {
 void Core::Impl::race_for_lock() {
   d.state = "no leader: racing for the lock";
   observe(50ms);
+  const std::string old = c().term ? c().term->value.leader : "";
+  const bool may_run = !lock_was_released() && old != self.name && !has_voters() && last_primary_may_run(old);
   if (last_primary.responded_as_primary(now, b.ttl)) {
     d.state = fmt::format("no leader: {} is still a primary", last_primary.name());
     d.problems.push_back(fmt::format("PostgreSQL on {} still runs as a primary without the leader lock; start its agent, or stop that server", last_primary.name()));
@@ -446,7 +448,6 @@ void Core::Impl::race_for_lock() {
   BootTime vanished = etcd.leader_seen_at;
   const bool released = lock_was_released();
   bool expired = now >= last_lease_ended();
-  std::string old = c().term ? c().term->value.leader : "";
   auto old_peer = v->peers.find(old);
   bool resigned = old == self.name || (old_peer != v->peers.end() && old_peer->second.asked_at > vanished &&
                                        old_peer->second.api_answered && !old_peer->second.is_primary);
@@ -455,7 +456,6 @@ void Core::Impl::race_for_lock() {
     d.state = fmt::format("no leader: {} may still be a primary under the replica lease; enable synchronous_mode again, or run: pgdba cluster recover", old);
     return;
   }
-  const bool may_run = !released && old != self.name && !polled && last_primary_may_run(old);
   if (!released && !expired && !resigned && !polled) {
     wake(last_lease_ended());
     d.state = "no leader: waiting for the previous lease to expire";

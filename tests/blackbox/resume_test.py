@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from existing_server_test import site  # noqa: F401
+from existing_server_test import BIN, site  # noqa: F401
 from harness import ports
 from harness.cluster import PROGRAM
 from harness.hooks import members
@@ -96,3 +96,20 @@ def test_a_foreign_server_at_the_address_of_the_lost_leader_is_ignored(site):  #
     site.start("foreign", "-p", str(site.ports["m1"]))
     site.wait_leader("m2", 90)
     assert replica.sql("table kept") == ("42",)
+
+
+def test_an_older_copy_at_the_address_of_the_lost_leader_is_ignored(site):  # noqa: F811
+    leader, replica = members(site, 2, ttl=10)
+    copy = os.path.join(site.make("copy"), "data")
+    site.run(f"{BIN}/pg_basebackup", "-D", copy, "-h", "127.0.0.1", "-p", site.ports["m1"], "-U", "replicator", "-c", "fast", "-N")
+    os.remove(f"{copy}/standby.signal")
+    for statement in ("select pg_switch_wal()", "create table kept as select 42 n") + ("insert into kept table kept", "select pg_switch_wal()") * 2:
+        leader.sql(statement)
+    wait_until("m2 has the rows", 30, lambda: replica.sql("select count(*) from kept") == ("4",))
+    leader.kill()
+    options = f"-p {site.ports['m1']} -k {copy} -c hba_file={copy}/pg_hba.conf -c ident_file={copy}/pg_ident.conf -c data_directory={copy}"
+    site.run(f"{BIN}/pg_ctl", "-w", "-D", copy, "-l", f"{copy}/log.txt", "-o", options, "start")
+    site.said("m2", "waiting for the agent of m1 to confirm", 60)
+    site.run(f"{BIN}/pg_ctl", "-w", "-D", copy, "-m", "immediate", "stop")
+    site.wait_leader("m2", 90)
+    assert replica.sql("select count(*) from kept") == ("4",)
