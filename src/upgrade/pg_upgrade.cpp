@@ -131,13 +131,13 @@ std::string bootstrap_superuser(const Workspace& work) {
   return os::read_file(work.file("user")).value_or("");
 }
 
-// A login trigger could write, or wait for a standby.
+// A login trigger could write, or wait for a standby. The owner of a database can name a library that does not exist.
 std::vector<std::pair<std::string, std::string>> upgrade_environment(const Job& job) {
   const Workspace work(job.layout);
   const char* triggers = job.member.integer("postgres") >= 17 ? " -c event_triggers=off" : "";
   return {{kProcessMarker, work.root},
           {"PGPASSFILE", work.file("pgpass")},
-          {"PGOPTIONS", fmt::format("-c synchronous_commit=off{}", triggers)}};
+          {"PGOPTIONS", fmt::format("-c synchronous_commit=off -c local_preload_libraries={}", triggers)}};
 }
 
 std::vector<std::string> upgrade_server_options() {

@@ -43,11 +43,13 @@ Result<Column> check_kept_databases(TrialServer& server, int major) {
     if (!loaded) return tl::unexpected(Error(loaded.error()).context("database " + database));
   }
   auto warnings = column(kSubscriptionWarnings, "template1");
+  if (!warnings) return warnings;
   // These settings can be changed only after the rollback, so they do not prevent it.
   for (const char* setting : {"session_preload_libraries", "local_preload_libraries"}) {
     const auto statements = column(preloaded_libraries_query(setting), "template1");
-    if (!warnings || !statements) return warnings ? statements : warnings;
-    for (const std::string& error : server.errors_of(*statements, pg::own_session_settings(major)))
+    if (!statements)
+      warnings->push_back(fmt::format("{} of the roles was not checked: {}", setting, statements.error().text));
+    for (const std::string& error : server.errors_of(statements.value_or(Column()), pg::own_session_settings(major)))
       warnings->push_back("logins will fail: " + error);
   }
   return warnings;

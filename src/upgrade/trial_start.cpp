@@ -172,7 +172,6 @@ Result<Column> try_member_start(Job& job, const pg::Install& install) {
                                            preloaded_libraries_query("session_preload_libraries")));
   if (!statements) return tl::unexpected(statements.error());
   const auto plugins = query(job, preloaded_libraries_query("local_preload_libraries"));
-  if (!plugins) return tl::unexpected(plugins.error());
   const std::string directory = work.file("trial");
   if (auto created = create_trial_directory(work, directory); !created) return tl::unexpected(created.error());
   Column warnings = overridden_changes(job);
@@ -189,7 +188,8 @@ Result<Column> try_member_start(Job& job, const pg::Install& install) {
   }
   const SessionSettings settings = {{"plpgsql.check_asserts", "on"}, {"search_path", "pg_catalog"}};
   // An ordinary role must not be able to prevent the upgrade.
-  for (const std::string& error : server.errors_of(*plugins, settings))
+  if (!plugins) warnings.push_back("local_preload_libraries of the roles was not checked: " + plugins.error().text);
+  for (const std::string& error : server.errors_of(plugins.value_or(Column()), settings))
     warnings.push_back("logins will fail: " + error);
   const Column missing = server.errors_of(*statements, settings);
   if (!missing.empty())
