@@ -11,7 +11,7 @@ from harness.restore_oracle import Contents, read_contents
 from . import database, healing
 from .backup_steps import check_repository
 from .credentials import Credentials
-from .environments import ENVIRONMENTS
+from .environments import ENVIRONMENTS, TIMEOUT
 from .generator import KINDS
 from .kinds import State
 from .ledger import Ledger, Loss
@@ -78,6 +78,10 @@ class Life:
         self.ledger.timelines_since = time.monotonic()
         self.workload.model = copy.deepcopy(point.contents)
         self.credentials.return_to(point.passwords, messages)
+        # Recovery needs the earlier value of a parameter that has been lowered since.
+        if any(member["pending_restart"] for member in self.status(self.machine())["members"]):
+            self.heal()
+            self.operator.run(self.machine(), "cluster", "restart", "--pending", "--yes", *TIMEOUT)
 
     def create(self):
         self.environment.create(self.operator)
