@@ -202,11 +202,15 @@ bool Core::Impl::mark_leader_timelines() {
   return false;
 }
 
-// While the lock of a lost leader lasts, an older copy of the database can respond at its address.
+constexpr Duration kLeaderConfirmationAge = 2s;
+
+// While the leader's PostgreSQL is down, an older copy of the database can respond at its address.
 bool Core::Impl::leader_agent_seen_after(BootTime time) const {
+  const BootTime since = std::max(time, now - kLeaderConfirmationAge);
+  if (etcd.beat_seen.second > since && c().members.at(leader_name()).value.state == model::PgState::running)
+    return true;
   const auto peer = v->peers.find(leader_name());
-  return etcd.beat_seen.second > time ||
-         (peer != v->peers.end() && peer->second.asked_at >= time && peer->second.is_primary);
+  return peer != v->peers.end() && peer->second.asked_at >= since && peer->second.is_primary && peer->second.running;
 }
 
 bool Core::Impl::may_replace(bool by_clone, std::string& waiting) {
@@ -295,9 +299,9 @@ void Core::Impl::rejoin(const std::string& why, bool by_clone) {
     d.state = fmt::format("{}: waiting for {} to respond as the primary", why, leader);
     return ask_history(leader, member->second.value, term);
   }
-  if (pg().data == model::DataDir::present && member->second.value.runs_pgdba() &&
+  if (local_ready() && pg().data == model::DataDir::present && member->second.value.runs_pgdba() &&
       !leader_agent_seen_after(up->asked_at)) {
-    d.state = fmt::format("{}: waiting for the agent of {} to confirm that it leads", why, leader);
+    d.state = fmt::format("{}: waiting for the agent of {} to confirm that it runs the primary", why, leader);
     probe(leader, 100ms);
     return wake(now + 100ms);
   }

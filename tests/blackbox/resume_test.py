@@ -98,7 +98,8 @@ def test_a_foreign_server_at_the_address_of_the_lost_leader_is_ignored(site):  #
     assert replica.sql("table kept") == ("42",)
 
 
-def test_an_older_copy_at_the_address_of_the_lost_leader_is_ignored(site):  # noqa: F811
+@pytest.mark.parametrize("agent_returns", [False, True])
+def test_an_older_copy_at_the_address_of_the_lost_leader_is_ignored(site, agent_returns):  # noqa: F811
     leader, replica = members(site, 2, ttl=10)
     copy = os.path.join(site.make("copy"), "data")
     site.run(f"{BIN}/pg_basebackup", "-D", copy, "-h", "127.0.0.1", "-p", site.ports["m1"], "-U", "replicator", "-c", "fast", "-N")
@@ -109,7 +110,13 @@ def test_an_older_copy_at_the_address_of_the_lost_leader_is_ignored(site):  # no
     leader.kill()
     options = f"-p {site.ports['m1']} -k {copy} -c hba_file={copy}/pg_hba.conf -c ident_file={copy}/pg_ident.conf -c data_directory={copy}"
     site.run(f"{BIN}/pg_ctl", "-w", "-D", copy, "-l", f"{copy}/log.txt", "-o", options, "start")
-    site.said("m2", "waiting for the agent of m1 to confirm", 60)
+    if agent_returns:
+        leader.agent.start()
+        site.said("m1", "could not bind", 60)
+        stays("m2 is not cloned", 3, lambda: replica.agent.tail(1000).count(" clone from ") == 1, every=0.5)
+        leader.agent.kill()
+    else:
+        site.said("m2", "waiting for the agent of m1 to confirm", 60)
     site.run(f"{BIN}/pg_ctl", "-w", "-D", copy, "-m", "immediate", "stop")
     site.wait_leader("m2", 90)
     assert replica.sql("select count(*) from kept") == ("4",)

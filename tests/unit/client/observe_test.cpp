@@ -236,7 +236,12 @@ TEST(Compose, nobody_answers) {
 
 // Published addresses may be unreachable from here (containers): that alone is no fault of the cluster.
 TEST(Compose, a_member_without_an_endpoint_is_believed_from_the_report) {
-  auto a = answer(primary("a", 1000), "a");
+  auto status = primary("a", 1000);
+  for (const char* name : {"b", "c"}) {
+    status.replication.emplace_back().application_name = name;
+    status.replication.back().state = "streaming";
+  }
+  auto a = answer(status, "a");
   std::vector<Registered::Member> members = {a.asked, {"b", ""}, {"c", ""}};
   Sight sight = compose(members, {a}, kNow);
   EXPECT_TRUE(sight.healthy()) << (sight.problems.empty() ? "" : sight.problems.front());

@@ -17,6 +17,7 @@ bool has(const std::vector<Action>& given, const char* name) {
 UpstreamHistory history_of_a() {
   UpstreamHistory history;
   history.from = "a";
+  history.system_id = 7;
   history.timeline = 1;
   history.flush_lsn = Lsn{1000};
   history.in_recovery = false;
@@ -62,6 +63,7 @@ struct Diverged : Following {
     for (int i = 0; i < steps; ++i) {
       UpstreamHistory history;
       history.from = "a";
+      history.system_id = 7;
       history.asked_at = view.now;
       history.term = 2;
       history.timeline = 2;
@@ -69,6 +71,9 @@ struct Diverged : Following {
       history.flush_lsn = Lsn{2000};
       history.in_recovery = false;
       view.upstream = history;
+      Peer& leader = view.peers["a"];
+      leader.asked_at = leader.answered_at = view.now;
+      leader.api_answered = leader.is_primary = leader.running = true;
       step();
       if (has(given, "mark_novote")) view.pg.novote = true;
     }
@@ -111,6 +116,7 @@ TEST(Core, who_is_listed_by_name_votes_only_after_it_has_caught_up) {
   EXPECT_FALSE(has(it.given, "clear_novote"));
   UpstreamHistory history;
   history.from = "a";
+  history.system_id = 7;
   history.asked_at = it.view.now;
   history.term = 1;
   history.timeline = 1;

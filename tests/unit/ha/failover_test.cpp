@@ -238,7 +238,9 @@ TEST(Failover, a_paused_primary_reacquires_an_expired_lock_unless_another_member
     });
     const std::string told = a.run("operator: pause\na: is suspended beyond its lease\nwait 3s");
     ASSERT_EQ(a.etcd.leader.has_value(), !superseded) << told;
-    EXPECT_EQ(a.run("operator: resume").find("stops") != std::string::npos, superseded);
+    const uint64_t postmaster = a.view.pg.incarnation;
+    a.run("operator: resume");
+    EXPECT_EQ(a.view.pg.answers && a.view.pg.incarnation == postmaster, !superseded) << other;
   }
 }
 
