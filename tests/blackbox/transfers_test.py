@@ -214,7 +214,8 @@ def test_a_hung_clone_of_a_source_that_has_grown_is_repeated(members):
         for database in ("postgres", "template1"):
             ask(f"{cluster.conninfo('m1')} dbname={database}", "create table grown as select repeat('x', 1000) from generate_series(1, 25000)", 60)
         cluster.sql("m1", "checkpoint")
-    wait_until("the copy exceeds the estimate", 120, lambda: cluster.sql("m1", "select backup_streamed = backup_total from pg_stat_progress_basebackup")[0] == "t")
+    exceeded = "select backup_streamed = backup_total from pg_stat_progress_basebackup"
+    wait_until("the copy exceeds the estimate", 120, lambda: cluster.sql("m1", exceeded)[0] == "t")
     time.sleep(2.5)  # pg_basebackup reports once a second
 
     def stopped_despite_new_wal():
