@@ -170,7 +170,7 @@ TEST(MixedCluster, two_diverged_members_wait_until_patroni_has_updated_sync) {
   b.put(b.etcd.config, config);
   b.endless.insert("rewind");
   b.postgres_ends(false);
-  b.view.upstream = UpstreamHistory{"a", b.view.now, 0, 0, 2, Lsn{0x9000}, {{1, Lsn{0x800}}}, {}, false, {}, false};
+  b.view.upstream = UpstreamHistory{"a", b.view.now, 7, 0, 2, Lsn{0x9000}, {{1, Lsn{0x800}}}, {}, false, {}, false};
   b.run("wait 1s");
   EXPECT_EQ(b.given["rewind"], 0) << b.state;
   b.put(b.etcd.sync, model::SyncState{"a", 0, {}});

@@ -80,8 +80,9 @@ TEST(Accident, no_data_is_given_up_for_a_leader_that_has_lost_its_disk) {
     > c: answer 1 reinitialized: clone finished
     > c: start_pg as standby: following b
     > b: writes sync: commits wait for no standby -> 1 of (a,c)
-    > a: clear_novote: confirmed by the leader
     > c: clear_novote: confirmed by the leader
+    wait 1s
+    > a: clear_novote: confirmed by the leader
   )");
 }
 
