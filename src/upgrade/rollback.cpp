@@ -33,8 +33,7 @@ Result<Column> check_kept_databases(TrialServer& server, int major) {
   const auto column = [&](const std::string& sql, const std::string& database) {
     return server.query(sql, pg::own_session_settings(major), database).map(first_column);
   };
-  const auto databases =
-      column("SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2", "template1");
+  auto databases = column("SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2", "template1");
   if (!databases) return databases;
   for (const std::string& database : *databases) {
     const auto loaded = column(kFunctionLibraries, database).and_then([&](const Column& statements) {
@@ -61,7 +60,7 @@ Result<std::string> own_password_statements(const Job& job) {
   for (const char* name : {"superuser", "replication", "rewind"}) {
     const pg::Login role = job.login(name);
     if (role.password.empty()) continue;
-    const auto verifier = net::scram_verifier(role.password, role.user);
+    auto verifier = net::scram_verifier(role.password, role.user);
     if (!verifier) return verifier;
     sql += fmt::format(
         "UPDATE pg_authid SET rolpassword = {}, rolvaliduntil = CASE WHEN rolvaliduntil > now() THEN rolvaliduntil END "
