@@ -1,8 +1,8 @@
 // Whether the last leader's PostgreSQL still runs as a primary after its lock has expired. A pause disarms the
 // guardian, so nothing stops that server if its agent is down or cut off from etcd when the pause ends.
 //
-// Invariant (L9): without voters, a member does not acquire the lock before a recent query of that server has
-// completed, nor within `ttl` after the server has responded as a primary.
+// Invariant (L9): without voters, a member that knows the address of that server does not acquire the lock before a
+// recent query has completed, nor within `ttl` after the server has responded as a primary.
 #pragma once
 
 #include <optional>

@@ -35,7 +35,7 @@ def require_success(failure):
 
 
 def test_a_short_life(search):
-    """A password change, a crash, and an interrupted `reinit`."""
+    """A password change, a crash, and a `reinit`, which is interrupted only if it is slow."""
     plan = Plan(Setup("up", int(BIN.split("/")[-2]), installed=True), draw(615, "up", length=3).steps)
     require_success(search.run(plan))
     assert sum(search.occurred("step").values()) == len(plan.steps) and search.occurred("fault")
