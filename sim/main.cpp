@@ -12,7 +12,7 @@
 
 #include "base/text.h"
 #include "cascades.h"
-#include "etcd_keys.h"
+#include "digest.h"
 #include "failsafe.h"
 #include "sim/upgrade/run.h"
 #include "world.h"
@@ -34,9 +34,9 @@ constexpr const char* kUsage =
     "  --minimise      with --seed: leave out the faults that the violation does not need\n"
     "  --safety-only   judge A and B only, not C and D\n"
     "  --poolers       most seeds also have clients that go through real poolers (src/pool)\n"
-    "  --upgrade       simulate major upgrades; takes --seeds, --first, --seed, --jobs, --stop and --mutate\n"
+    "  --upgrade       simulate major upgrades; takes --seeds, --first, --seed, --jobs, --stop, --mutate and --decisions\n"
     "  --stop          at the first violation\n"
-    "  --decisions     one hash for each seed, of everything that its members decided\n"
+    "  --decisions     one hash for each seed, of all decisions and of the poolers' traffic\n"
     "  --list-rules    names and meanings\n";
 
 struct Arguments {
@@ -50,34 +50,6 @@ struct Arguments {
   bool upgrade = false;
   pgdba::ha::UpgradeRules upgrade_rules;
   Options options;
-};
-
-// Goes on with FNV-1a.
-void hash_in(uint64_t& hash, std::string_view text) {
-  for (const char each : text) hash = (hash ^ static_cast<unsigned char>(each)) * 0x100000001b3ULL;
-}
-
-// The real core, and what it decides goes into a hash: two versions of ha/ with equal hashes behave alike.
-class Overheard : public pgdba::sim::RealCore {
- public:
-  Overheard(const pgdba::ha::Self& self, const pgdba::ha::Rules& rules, uint64_t& hash) : RealCore(self, rules), hash_(hash) {}
-  pgdba::ha::Decision step(const pgdba::ha::View& view) override {
-    pgdba::ha::Decision decision = RealCore::step(view);
-    for (const pgdba::ha::Action& action : decision.actions) {
-      hash_in(hash_, describe(action));
-      const auto* txn = std::get_if<pgdba::ha::Txn>(&action.body);
-      for (size_t i = 0; txn != nullptr && i < txn->puts.size(); ++i) {
-        if (const auto* value = std::get_if<pgdba::ha::Value>(&txn->puts[i].value)) hash_in(hash_, pgdba::sim::describe(*value));
-      }
-    }
-    hash_in(hash_, decision.state);
-    for (const std::string& warning : decision.warnings) hash_in(hash_, warning);
-    hash_in(hash_, fmt::format("{} {}", decision.wake_at.time_since_epoch().count(), decision.observe_every.count()));
-    return decision;
-  }
-
- private:
-  uint64_t& hash_;
 };
 
 int list_rules() {
@@ -103,7 +75,7 @@ bool parse(int argc, char** argv, Arguments& arguments) {
       const auto rule = std::ranges::find(rules, std::string_view(argv[++i]), &pgdba::sim::upgrade::Rule::name);
       if (rule == rules.end()) return false;
       arguments.upgrade_rules.*(rule->flag) = false;
-    } else if (arguments.upgrade && !word.starts_with("--seed") && word != "--first" && word != "--jobs" && word != "--stop") {
+    } else if (arguments.upgrade && !word.starts_with("--seed") && word != "--first" && word != "--jobs" && word != "--stop" && word != "--decisions") {
       return false;
     } else if (word == "--minimise") {
       arguments.minimise = true;
@@ -156,15 +128,6 @@ Verdict run_one(uint64_t seed, const Options& options, std::vector<std::string>*
   return verdict;
 }
 
-uint64_t decisions_of(uint64_t seed, Options options) {
-  uint64_t hash = 0xcbf29ce484222325ULL;
-  options.make_core = [&hash](const pgdba::ha::Self& self, const pgdba::ha::Rules& rules) {
-    return std::make_unique<Overheard>(self, rules, hash);
-  };
-  run_one(seed, options);
-  return hash;
-}
-
 int print_decisions(const Arguments& arguments) {
   std::vector<uint64_t> hashes(arguments.seeds);
   std::atomic<uint64_t> next{0};
@@ -172,7 +135,10 @@ int print_decisions(const Arguments& arguments) {
   std::vector<std::thread> threads;
   for (unsigned i = 0; i < jobs; ++i) {
     threads.emplace_back([&] {
-      for (uint64_t k = next++; k < arguments.seeds; k = next++) hashes[k] = decisions_of(arguments.first + k, arguments.options);
+      for (uint64_t k = next++; k < arguments.seeds; k = next++) {
+        const uint64_t seed = arguments.first + k;
+        hashes[k] = arguments.upgrade ? pgdba::sim::digest_of_upgrade(seed, arguments.upgrade_rules) : pgdba::sim::digest_of_run(seed, arguments.options);
+      }
     });
   }
   for (std::thread& thread : threads) thread.join();
@@ -297,7 +263,7 @@ int main(int argc, char** argv) {
     fmt::print(stderr, "{}", kUsage);
     return 2;
   }
-  if (arguments.upgrade) return run_upgrades(arguments);
   if (arguments.decisions) return print_decisions(arguments);
+  if (arguments.upgrade) return run_upgrades(arguments);
   return arguments.seed ? replay(arguments) : run_many(arguments);
 }

@@ -12,6 +12,7 @@ bool Stream::all_arrived(int side) const {
 }
 
 void Stream::send(int side, std::string bytes) {
+  if (world_.options.on_bytes_sent) world_.options.on_bytes_sent(bytes);
   if (open(side) && !bytes.empty()) transmit(side, {std::move(bytes), false});
 }
 

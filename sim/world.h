@@ -38,6 +38,7 @@ struct Options {
   bool liveness = true;           // judge C and D as well
   bool xid_boundaries = true;     // agents record them, and a background worker commits at each start
   std::set<size_t> without;       // faults of the plan to leave out (minimising)
+  std::function<void(std::string_view)> on_bytes_sent;  // on any connection of a pooler
 };
 
 struct Verdict {
