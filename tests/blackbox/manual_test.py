@@ -82,6 +82,7 @@ def test_a_month_with_a_cluster_of_up(booted):
     sql("create tablespace fast location '/srv/fast'")
     said('eval "$(pgdba env)"; ' + manual('psql -c "DROP TABLESPACE fast"'))
     said(manual("chmod u-w DATA/pg_tblspc", DATA=data))
+    said(manual("pgdba stop pooler"))
     said(manual("pgdba down"))
     assert str(pathlib.Path(data).parents[1]) in said(manual("sudo apt remove pgdba") + " -y")
     booted.command("test", "-e", f"{data}/PG_VERSION")
