@@ -270,7 +270,7 @@ def test_a_role_that_was_revoked_is_refused_before_the_statement_runs(pooler, po
 
 @pytest.mark.parametrize("workers", [1, 2])
 def test_what_cannot_move_keeps_its_server(pooler, workers):
-    made = pooler(default_pool_size=3, workers=workers)
+    made = pooler(default_pool_size=3, workers=workers, admin_users="admin")
     things = {
         "create temp table mine as select 1 as a": ("table mine", "drop table mine"),
         "select pg_advisory_lock(7)": ("select 1 from pg_locks where locktype = 'advisory' and pid = pg_backend_pid()", "select pg_advisory_unlock_all()"),
@@ -287,8 +287,9 @@ def test_what_cannot_move_keeps_its_server(pooler, workers):
             others = {value(b, "select pg_backend_pid()") for _ in range(5)}
             assert kept not in others and value(a, "select pg_backend_pid()") == kept, begin
             assert a.execute(look).fetchall() == [(1,)], begin
+            assert console(made, "show pins"), begin
             a.execute(end)
-            assert value(b, "select pg_backend_pid()") in {kept, *others}
+            wait_until(f"{begin}: the server is released", 20, lambda: not console(made, "show pins"))
             a.execute(begin)  # and leaves with it
         with made.connect(autocommit=True) as later:
             wait_until(f"{begin}: nothing is left", 20, lambda: value(later, "select count(*) from pg_locks where locktype = 'advisory'") == 0)
