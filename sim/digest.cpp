@@ -27,7 +27,9 @@ class Digest {
   uint64_t value_ = 0xcbf29ce484222325ULL;
 };
 
-int64_t ticks(std::optional<BootTime> time) { return time ? time->time_since_epoch().count() : -1; }
+int64_t ticks(std::optional<BootTime> time) {
+  return time ? time->time_since_epoch().count() : -1;
+}
 
 class DigestedCore : public RealCore {
  public:
