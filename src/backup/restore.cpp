@@ -24,6 +24,10 @@ constexpr const char* kOrigins = "/pgdba.restored_from";  // in the data directo
 // pgBackRest notes whole seconds: a backup may have ended within the one that it names.
 constexpr Duration kRounding = 1s;
 
+std::string tablespace_directory(const RestoreOrder& order) {
+  return order.data_dir + ".tablespaces";
+}
+
 const Backup* find_backup(const std::vector<Backup>& backups, const std::string& label) {
   auto found = std::ranges::find(backups, label, &Backup::label);
   return found == backups.end() ? nullptr : &*found;
@@ -148,7 +152,7 @@ std::vector<std::string> restore_arguments(const RestoreOrder& order) {
   std::vector<std::string> out = {
       "--set=" + order.label, "--pg1-path=" + order.data_dir,
       // Else a tablespace would be restored into the place of the one that the old cluster uses.
-      "--tablespace-map-all=" + order.data_dir + ".tablespaces",
+      "--tablespace-map-all=" + tablespace_directory(order),
       // Whoever starts it: it must not archive into the place of what it came from.
       "--archive-mode=off", "--log-level-console=detail"};
   // For other targets, prepare_recovery() adds the settings after it has read the WAL.
@@ -165,6 +169,18 @@ Result<void> restore_files(Runner& runner, const Repository& repository, const R
                            const Runner::Progress& progress) {
   if (auto made = os::make_private_folder(order.data_dir); !made) return made;
   auto done = pgbackrest(runner, repository, restore_arguments(order), kRestoreLimits, progress);
+  // pgBackRest creates each directory with its recorded mode, and then fails to fill one that is write-protected, as
+  // pg_tblspc is in a cluster of `up`. It gives that mode to the directories of the tablespaces as well.
+  while (!done && done.error().text.find("Permission denied") != std::string::npos &&
+         allow_writes_below({order.data_dir, tablespace_directory(order)})) {
+    // --delta accepts the existing directories only beside this file, which it then replaces.
+    if (auto written = os::write_atomic(order.data_dir + "/PG_VERSION", ""); !written) return written;
+    std::vector<std::string> arguments = restore_arguments(order);
+    arguments.insert(arguments.begin(), "--delta");
+    Runner preserving = runner;
+    preserving.ignore_mode_changes();
+    done = pgbackrest(preserving, repository, arguments, kRestoreLimits, progress);
+  }
   if (!done) return tl::unexpected(done.error());
   return {};
 }

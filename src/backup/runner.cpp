@@ -80,6 +80,7 @@ Result<std::string> Runner::run(std::vector<std::string> argv, TimeLimits limits
   spec.capture_bytes = size_t{256} << 20;  // the list of two million WAL files
   spec.parent_death_signal = SIGTERM;
   spec.umask = 077;
+  spec.keeps_modes = ignores_mode_changes_;
   const os::ActAsCaller caller;  // only the caller can become the cluster's user for good
   if (identity_.dropped) {
     auto user = net::find_user(identity_.user);

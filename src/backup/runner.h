@@ -20,6 +20,7 @@ inline constexpr Duration kLongWork = 7 * 24h;  // what reads or writes the whol
 
 struct TimeLimits {
   template <class Rep, class Period>
+  // NOLINTNEXTLINE(google-explicit-constructor): most callers pass only a duration
   constexpr TimeLimits(std::chrono::duration<Rep, Period> whole, std::optional<Duration> inactive = std::nullopt)
       : total(whole), idle(inactive) {}
 
@@ -44,6 +45,8 @@ class Runner {
   // Programs and sessions ignore the limits that are set for the server, a role or a database. Some of these settings
   // exist only in newer versions, so they are overridden only after this call.
   void set_postgres_major(int major) { postgres_major_ = major; }
+  // From now on, chmod() succeeds in the programs without an effect.
+  void ignore_mode_changes() { ignores_mode_changes_ = true; }
 
   [[nodiscard]] net::Loop& loop() const { return loop_; }
   [[nodiscard]] const os::Identity& identity() const { return identity_; }
@@ -52,6 +55,7 @@ class Runner {
   net::Loop& loop_;
   os::Identity identity_;
   int postgres_major_ = 0;
+  bool ignores_mode_changes_ = false;
 };
 
 // What a failed pgbackrest means to a person: its errors and hints without their numbers, else the end of the output.

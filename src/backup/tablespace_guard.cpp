@@ -40,4 +40,25 @@ Result<void> with_tablespaces_protected(const std::string& restored, const std::
                           join(locations, ", ")));
 }
 
+bool allow_writes_below(const std::vector<std::string>& directories) {
+  namespace fs = std::filesystem;
+  bool changed = false;
+  const auto allow = [&](const fs::path& path) {
+    std::error_code error;
+    const fs::file_status status = fs::symlink_status(path, error);
+    if (!fs::is_directory(status) || (status.permissions() & fs::perms::owner_write) != fs::perms::none) return;
+    fs::permissions(path, fs::perms::owner_write, fs::perm_options::add, error);
+    changed = changed || !error;
+  };
+  for (const std::string& directory : directories) {
+    allow(directory);
+    std::error_code error;
+    for (fs::recursive_directory_iterator entry(directory, error), end; !error && entry != end;
+         entry.increment(error)) {
+      allow(entry->path());
+    }
+  }
+  return changed;
+}
+
 }  // namespace pgdba::backup

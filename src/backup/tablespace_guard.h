@@ -19,4 +19,8 @@ std::vector<std::string> later_tablespaces(const std::string& restored, const st
 Result<void> with_tablespaces_protected(const std::string& restored, const std::vector<std::string>& neighbors,
                                         const std::function<Result<void>()>& recover);
 
+// Gives the owner write permission on these directories and all below them. Follows no link. False: no mode was
+// changed.
+bool allow_writes_below(const std::vector<std::string>& directories);
+
 }  // namespace pgdba::backup

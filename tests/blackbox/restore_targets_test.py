@@ -84,6 +84,32 @@ def test_tablespace_created_after_the_backup_is_not_overwritten(make_cluster):
     backup(cluster, "drill")
 
 
+def test_backup_with_a_write_protected_pg_tblspc(make_cluster):
+    """pgBackRest could not create the links in that directory, so neither a drill nor a restore worked."""
+    cluster, primary = start(make_cluster, nodes=2)
+    for node in cluster.nodes.values():
+        os.chmod(os.path.join(node.data, "pg_tblspc"), 0o700)
+    for name in ("first", "second"):
+        location = os.path.join(cluster.base, name)
+        os.mkdir(location)
+        shutil.chown(location, os.stat(primary.data).st_uid)
+        primary.sql(f"create tablespace {name} location '{location}'")
+        primary.sql(f"create table in_{name} tablespace {name} as select 1 as id")
+    cluster.down()
+    cluster.up()  # gives the replica its own copies, and protects the directory again
+    primary = cluster.wait_healthy(120)
+    assert not os.stat(os.path.join(primary.data, "pg_tblspc")).st_mode & 0o200
+    backup(cluster, "--full")
+    primary.sql("insert into in_first values (2)")
+
+    backup(cluster, "drill")
+    with Restored(cluster, "--to", "latest") as restored:
+        restored.sql("insert into in_second values (4)")
+        assert restored.sql("select (select sum(id) from in_first), (select sum(id) from in_second)") == ("3", "5")
+        assert restored.sql("select count(*) from pg_stat_replication where state = 'streaming'")[0] == "1"
+    assert primary.sql("select (select sum(id) from in_first), (select sum(id) from in_second)") == ("3", "1")
+
+
 def test_target_with_expired_passwords_and_a_closed_database(make_cluster):
     """The restore waited indefinitely for database postgres, and the new passwords had expired."""
     cluster, primary = start(make_cluster, nodes=2)
