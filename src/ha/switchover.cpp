@@ -299,7 +299,7 @@ void Core::Impl::note_switching() {
                        (c().switchover->value.state == State::draining || c().switchover->value.state == State::stopped);
   bool part = is_open && (c().switchover->value.from == self.name || c().switchover->value.to == self.name);
   if (t.cause == "switchover" || t.cause == "handover" || t.cause == "recovery") {
-    const bool fresh = c().config->mod < c().term->mod || now < leader_seen_first(t.term) + waits::kSwitchoverBeforePause;
+    const bool fresh = !c().config || c().config->mod < c().term->mod || now < leader_seen_first(t.term) + waits::kSwitchoverBeforePause;
     // Stopped, pg_control tells of the last checkpoint only; the history file comes with the timeline.
     const bool on_it = running() ? pg().answers->timeline >= t.timeline
                                  : !present() || pg().control->timeline >= t.timeline || pg().timeline_starts.contains(t.timeline);
