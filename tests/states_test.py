@@ -1,7 +1,7 @@
 """docs/states.md has the situations of src/ha/situation.cpp, and only sentences that an agent can log.
 
 The first three columns of its first table come from the code: name and meaning from situation.h, the sentence from situation.cpp. The last
-column is the page's own. The diagram comes from tests/golden/transitions.txt. To regenerate both: PGDBA_REWRITE=1 python3 tests/states_test.py .
+column is the page's own. The diagrams come from tests/golden/transitions.txt. To regenerate both: PGDBA_REWRITE=1 python3 tests/states_test.py .
 """
 import os
 import pathlib
@@ -42,14 +42,24 @@ def code_text(root):
     return re.sub(r'"\s*\n\s*"', "", source)
 
 
+def diagrams(root):
+    """One section for each group of scenarios. In the golden file, a group begins with "# TITLE: SCENARIOS"."""
+    golden = (root / "tests/golden/transitions.txt").read_text()
+    out = ""
+    for title, scenarios, lines in re.findall(r"^# (.+?): (.+)\n((?:\w.*\n)+)", golden, re.M):
+        edges = "".join(f"    {line}\n" for line in lines.splitlines())
+        out += f"### {title}\n\nScenarios: {scenarios}.\n\n```mermaid\nstateDiagram-v2\n{edges}```\n\n"
+    return out
+
+
 def diagram_problems(root):
     page = root / PAGE
-    edges = "".join(f"    {line}\n" for line in (root / "tests/golden/transitions.txt").read_text().splitlines())
-    text, count = re.subn(r"```mermaid\n.*?```", f"```mermaid\nstateDiagram-v2\n{edges}```", page.read_text(), flags=re.S)
+    sections = r"(?:^### .+\n\nScenarios: .+\n\n```mermaid\n[^`]*```\n\n)+"
+    text, count = re.subn(sections, lambda _: diagrams(root), page.read_text(), flags=re.M)
     if os.environ.get("PGDBA_REWRITE"):
         page.write_text(text)
     if count != 1 or text != page.read_text():
-        yield f"{PAGE}: the diagram is out of date: PGDBA_REWRITE=1 python3 tests/states_test.py ."
+        yield f"{PAGE}: the diagrams are out of date: PGDBA_REWRITE=1 python3 tests/states_test.py ."
 
 
 def problems(root):
