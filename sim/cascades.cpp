@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "ha/topology.h"
+#include "ha/replica/topology.h"
 #include "model/tags.h"
 #include "world.h"
 

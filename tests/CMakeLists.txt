@@ -4,7 +4,7 @@ include(GoogleTest)
 set(PGDBA_TEST_DATA ${CMAKE_CURRENT_SOURCE_DIR})
 
 foreach(folder base model wire conf ha pool doctor guardian os net dcs pg agent pooler backup client deploy ops cli sim)
-  file(GLOB sources CONFIGURE_DEPENDS unit/${folder}/*.cpp)
+  file(GLOB_RECURSE sources CONFIGURE_DEPENDS unit/${folder}/*.cpp)
   if(sources AND TARGET pgdba_${folder})
     add_executable(unit_${folder} ${sources})
     target_link_libraries(unit_${folder} PRIVATE pgdba_${folder} GTest::gtest GTest::gtest_main)

@@ -38,7 +38,7 @@ def table(root, advice):
 
 def code_text(root):
     """The source of src/ha, with string literals that follow each other joined."""
-    source = "\n".join(path.read_text() for path in sorted((root / "src/ha").glob("*.cpp")))
+    source = "\n".join(path.read_text() for path in sorted((root / "src/ha").rglob("*.[ch]*")))
     return re.sub(r'"\s*\n\s*"', "", source)
 
 

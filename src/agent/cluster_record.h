@@ -1,4 +1,4 @@
-// The record of the cluster on this member's disk, beside the data directory (ha/recover.cpp says what it is for).
+// The record of the cluster on this member's disk, beside the data directory (see ha/etcd/disk_recovery.h).
 #pragma once
 
 #include <optional>

@@ -7,7 +7,7 @@
 
 #include "conf/effective.h"
 #include "conf/patroni_keys.h"
-#include "ha/topology.h"
+#include "ha/replica/topology.h"
 #include "net/log.h"
 #include "os/durable.h"
 #include "pg/config/config_files.h"

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "ha/topology.h"
+#include "ha/replica/topology.h"
 #include "model/tags.h"
 #include "wire/own_metrics.h"
 

@@ -7,7 +7,7 @@
 //
 //   the source   when no member and no leader has a lease any more, and it has deleted the old cluster's keys. Its data
 //   then begins a
-//                new cluster as any stopped server does (ha/newcomer.cpp).
+//                new cluster as any stopped server does (ha/bootstrap/adoption.h).
 //   the others   when that cluster exists, so that none runs initdb. A member that is away stays pending until it comes
 //   back.
 #pragma once

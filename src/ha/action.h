@@ -103,7 +103,7 @@ struct ClearNovote {};
 struct ProbeSync {};     // commits a probe and waits until its backend shows wait event SyncRep (Y3); -> succeeded
 struct WriteWal {};      // a little WAL, flushed, so that standbys have something to confirm (Y2), or a disk shows that it hangs
 struct EndWalsender { int pid; std::string why; };
-// Physical slots, and drops of any (ha/slots.h): in this order.
+// Physical slots, and drops of any (ha/slots/slots.h): in this order.
 struct SyncSlots { std::vector<std::string> drop; std::set<std::string> make; std::map<std::string, Lsn> advance; };
 // Of a standby: stops it and puts the primary's logical slots into its data directory.
 struct CopySlots { std::set<std::string> names; std::string from; std::string conn_url; };

@@ -5,7 +5,6 @@
 
 #include <cstdint>
 #include <optional>
-#include <set>
 #include <string>
 
 #include "base/time.h"
@@ -42,21 +41,6 @@ struct HookOrders {
   std::optional<BootTime> watchdog_deadline;  // the watchdog must expire by then; nullopt disarms it
   bool stop_is_urgent = false;                // a stop must not wait for before_stop
   ServerReport server;
-};
-
-// The progress of a lock holder through pre_promote and the watchdog.
-struct PromotionChecks {
-  uint64_t run = 0;  // of pre_promote
-  bool awaits_watchdog = false;
-  std::string failure;  // once set, there is no promotion in this tenure
-  BootTime failed_at{};
-  std::set<std::string> offered_to;
-};
-
-struct HookMemory {
-  uint64_t runs = 0;
-  BootTime competes_from{};  // after a canceled promotion
-  std::optional<BootTime> watchdog_deadline;
 };
 
 }  // namespace pgdba::ha

@@ -1,5 +1,4 @@
-// What a member can be doing, by the names that situation.cpp explains: one row for each, with when it holds, what is
-// done then and the sentence that the log shows.
+// The states of a member. duties.cpp chooses the state in each step and carries out its duty.
 #pragma once
 
 #include <string_view>
@@ -7,18 +6,18 @@
 namespace pgdba::ha {
 
 enum class Situation {
-  // Before the table is consulted.
+  // Decided in the step itself, before any of the others.
   waits_for_etcd,  // etcd has not responded since the agent started.
   demotes,         // The agent stops a server that must not accept writes.
   reacquires_key,  // The leader key has expired or was deleted. The primary keeps running.
-  // Whoever owns the leader lock.
+  // Regardless of the leader lock.
   bootstrap_failed,  // Cluster creation failed. Nothing from the attempt is kept.
   paused,            // Maintenance mode. PostgreSQL and the lock are left unchanged.
   leaves_newcomer,   // The agent is exiting. The existing server is not yet a member and keeps running.
   shuts_down,        // The agent is exiting. It hands over the lock or leaves the sync set.
   readopts_by_name,  // (only without rule L5)
   serves_reads,      // etcd is unreachable, so the primary stopped at its deadline. It now serves reads.
-  // The leader lock is ours.
+  // This member owns the leader lock.
   leaves_freeze,    // The member was a frozen voter and has acquired the lock.
   wrote_keys_only,  // The member acquired the lock only to rewrite the keys in a new etcd.
   cannot_serve,     // PostgreSQL did not become a primary in time, or the disk hangs.
@@ -31,7 +30,7 @@ enum class Situation {
   refuses_agent,    // The primary accepts clients, but refuses the agent's login or query.
   starts,           // The primary is starting, is stopping for a switchover, or is not responding.
   becomes_primary,  // First start, return as the leader, or promotion.
-  // The lock is not ours, or no view shows it yet.
+  // This member does not own the lock, or no view shows that yet.
   superseded,       // another member owns it while we can still write (only without rule W11)
   lost_key,         // The leader key was deleted or rewritten, and no lock confirmation has failed yet.
   has_just_taken,   // The member acquired the lock, but its view of etcd does not show this yet.
@@ -46,5 +45,7 @@ enum class Situation {
 
 // The identifier above, as logs, metrics and the REST API show it.
 std::string_view name_of(Situation situation);
+// What the log shows unless the duty says more. {0} is this member, and {1} the leader.
+std::string_view sentence_of(Situation situation);
 
 }  // namespace pgdba::ha

@@ -68,7 +68,7 @@ inline constexpr Duration kLeaderTakesBack = 2s;  // a key that vanished before 
 inline constexpr Duration kLeaderPromotes = 3s;   // then a stopped voter starts, to tell its position
 inline constexpr Duration kNextWal = 5s;          // nobody had it; then the leader is asked whether it is gone
 inline constexpr Duration kNextWalFromArchive =
-    30s;  // an archive may be away for a moment, and a clone of a big database costs hours
+    30s;  // an archive can be briefly unavailable, and cloning a large database takes hours
 
 inline constexpr Duration kRelayDelivers = 5s;    // a first connection, or pending WAL; then the leader is followed
 inline constexpr Duration kRelayReconnects = 2s;  // the same after a connection has closed

@@ -241,7 +241,7 @@ struct PoolerRecord {
 };
 
 // pgdba/data/<name>, without a lease: this member has data, and etcd knows no cluster. Written before anything else, and
-// whoever would run initdb compares that there is no such key (ha/recover.cpp). They go when a leader writes the cluster's keys.
+// whoever would run initdb compares that there is no such key (ha/etcd/disk_recovery.h). They go when a leader writes the cluster's keys.
 struct DataWord {
   uint64_t system_id = 0;  // 0: pg_control cannot be read
   // The end of its WAL, read while PostgreSQL was stopped. It is final: nobody leads, so nothing can stream in since.

@@ -1,5 +1,5 @@
 // What a member finds on its node and pgdba has not made: a server of before, or a restored backup. pg/ finds it,
-// ha/newcomer.cpp decides what becomes of it.
+// ha/bootstrap/adoption.h decides what becomes of it.
 #pragma once
 
 #include <cstdint>

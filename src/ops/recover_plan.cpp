@@ -51,7 +51,7 @@ tl::unexpected<Failure> refuse_to_guess(const std::vector<Holder>& holders, cons
                  commands.empty() ? "start the members that have data" : join(commands, "   or   "));
 }
 
-// The rule itself is in ha/recover.cpp; this is as much of it as the answer tells.
+// The rule itself is in ha/etcd/disk_recovery.h; this is as much of it as the answer tells.
 bool leads_by_itself(const std::vector<Holder>& holders) {
   const bool dated = std::ranges::all_of(holders, [&](const Holder& h) {
     return h.recorded && std::ranges::any_of(

@@ -1,4 +1,4 @@
-// /pgdba/site: reports to the other site, and executes the steps of ha/site_roles.h for a command.
+// /pgdba/site: reports to the other site, and executes the steps of ha/standby_cluster/site_roles.h for a command.
 //
 // A POST has `action` (promote, demote or unlink), and optionally `force`, `dry_run` and `save`. The response has
 // `result`: done, wait, refused, ready (a dry run found something to do), promoting, diverged or saved. The command

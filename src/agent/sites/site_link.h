@@ -10,7 +10,7 @@
 
 #include "agent/local_pg.h"
 #include "agent/rest/node.h"
-#include "ha/site_roles.h"
+#include "ha/standby_cluster/site_roles.h"
 #include "net/http_client.h"
 #include "wire/json_value.h"
 

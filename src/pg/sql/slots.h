@@ -1,4 +1,4 @@
-// Replication slots of the local server, as ha/slots.h wants them.
+// Replication slots of the local server, as ha/slots/slots.h wants them.
 //
 // Every name is noted beside the data directory before its slot is made, so that an agent that starts later knows which
 // slots it may drop. Everything here may be repeated: what is so already is left as it is.

@@ -1,4 +1,4 @@
-#include "ha/last_primary.h"
+#include "ha/election/last_primary.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "ha/lease.h"
+#include "ha/lock/lease.h"
 
 #include <gtest/gtest.h>
 

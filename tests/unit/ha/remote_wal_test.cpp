@@ -1,4 +1,4 @@
-#include "ha/remote_wal.h"
+#include "ha/standby_cluster/remote_wal.h"
 
 #include <gtest/gtest.h>
 

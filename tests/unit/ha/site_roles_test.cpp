@@ -1,4 +1,4 @@
-#include "ha/site_roles.h"
+#include "ha/standby_cluster/site_roles.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "ha/slot_schedule.h"
+#include "ha/slots/slot_schedule.h"
 
 #include <gtest/gtest.h>
 

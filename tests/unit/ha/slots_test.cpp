@@ -1,5 +1,5 @@
 // Which slots a node has: facts against wishes.
-#include "ha/slots.h"
+#include "ha/slots/slots.h"
 
 #include <gtest/gtest.h>
 

@@ -4,7 +4,7 @@
 namespace pgdba::ha {
 namespace {
 
-// A pooler that was killed a moment ago has a key until its lease ends, and says nothing: that is no reason to call it
+// A pooler that was just killed has a key until its lease ends, and says nothing: that is no reason to call it
 // off.
 TEST(Switchover, goes_on_without_a_pooler_that_says_nothing) {
   Rig a("a");
@@ -167,7 +167,7 @@ TEST(Switchover, counts_the_time_of_transactions_from_the_end_of_the_notice) {
   EXPECT_GT(a.view.now - published, 2150ms);
 }
 
-// A new agent lets commits wait for a moment (Y3). Told to stop just then, it left them so: the drain ended them with
+// A new agent lets commits wait briefly (Y3). Told to stop just then, it left them so: the drain ended them with
 // an unknown outcome.
 TEST(Switchover, releases_the_commits_that_its_drain_waits_for) {
   for (const std::string order : {"a: told to stop", "a: restart asked"}) {

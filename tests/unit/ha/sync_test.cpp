@@ -1,4 +1,4 @@
-#include "ha/sync.h"
+#include "ha/sync/sync.h"
 
 #include <gtest/gtest.h>
 

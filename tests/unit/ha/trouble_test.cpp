@@ -36,7 +36,7 @@ TEST(Trouble, an_owner_whose_disk_hangs_lets_the_lock_go) {
   EXPECT_LT(a.at_once, 50) << "the agent spins";
 }
 
-TEST(Trouble, a_disk_that_hangs_for_moments_changes_nothing) {
+TEST(Trouble, a_disk_that_hangs_briefly_changes_nothing) {
   Rig a("a");
   expect_story(a, R"(
     a: disk hangs

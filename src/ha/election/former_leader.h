@@ -1,0 +1,43 @@
+// The return of the last leader with its own data.
+//
+// Invariant (W6): no other member has led since, because the transaction compares the term and `sync`, which name it.
+//
+// Invariant (H4): a disk can lose the end of its WAL. After an unclean stop, the member returns only once q + 1 voters
+// confirm that they are not ahead of it. Each acknowledged write is on one of them.
+#pragma once
+
+#include <string>
+
+#include "ha/step/step.h"
+
+namespace pgdba::ha {
+
+class Acquisition;
+class Eligibility;
+class LeaderLock;
+class LocalServer;
+
+inline constexpr const char* kDoubtfulWal =
+    "no leader: local WAL may be incomplete after a PANIC; another member must take over, or the operator must decide";
+
+class FormerLeader {
+ public:
+  FormerLeader(const LeaderLock& lock, const LocalServer& server, const Eligibility& eligibility,
+               Acquisition& acquisition)
+      : lock_(lock), server_(server), eligibility_(eligibility), acquisition_(acquisition) {}
+
+  void resume(Step& step);
+
+ private:
+  [[nodiscard]] const Peer* response_since_stop(const Step& step, const std::string& name) const;
+  bool has_only_copy(Step& step) const;
+  bool wal_is_complete(Step& step) const;
+  bool voters_have_no_more(Step& step, const model::Position& end, bool chosen) const;
+
+  const LeaderLock& lock_;
+  const LocalServer& server_;
+  const Eligibility& eligibility_;
+  Acquisition& acquisition_;
+};
+
+}  // namespace pgdba::ha

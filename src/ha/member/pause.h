@@ -1,0 +1,26 @@
+// The exceptions to a pause. A switchover, restart or reinitialization is the operator's request, and stopping halfway
+// would be an outage. The members that take part in one therefore act as if there were no pause.
+//
+// Invariant: the exception ends when this member serves as the primary or streams from the new one. It is derived from
+// the keys and the local timeline, so that an agent that is restarted meanwhile continues.
+#pragma once
+
+#include <string>
+
+#include "ha/step/step.h"
+
+namespace pgdba::ha {
+
+struct PauseInput {
+  bool restart_requested = false;
+  bool reinitialization_requested = false;
+  bool owns_lock = false;
+  bool frozen = false;
+  std::string relay;  // empty if this member streams from the leader
+  BootTime term_seen_at{};
+};
+
+// The next value of Step::pause_suspended().
+bool suspends_pause(const Step& step, const PauseInput& in);
+
+}  // namespace pgdba::ha

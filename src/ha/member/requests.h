@@ -1,0 +1,57 @@
+// The operator's pending requests to shut down, restart or reinitialize this member.
+//
+// Invariant: a restart or reinitialization is answered once, although the view can show it again after the answer.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "ha/member/shutdown.h"
+#include "ha/step/step.h"
+
+namespace pgdba::ha {
+
+class Requests {
+ public:
+  struct Shutdown {
+    bool force = false;
+    BootTime since{};
+  };
+  struct Reinitialization {
+    uint64_t id = 0;
+    bool from_leader = false;        // ignore clonefrom and the replica methods
+    bool on_standby_leader = false;  // it was forced while this member was the standby leader
+  };
+
+  void completed(Step& step, const Finished& finished);
+  // Forgets a restart that has not begun and whose client no longer waits.
+  void drop_abandoned_restart(const Step& step);
+  void receive_shutdown(Step& step, const Request& request);
+  void receive_restart(Step& step, const Request& request);
+  void receive_reinitialization(Step& step, const Request& request);
+  // Does nothing if no reinitialization is pending.
+  void answer_reinitialization(Step& step, bool ok, const std::string& text, const std::string& why);
+  void refuse_reinitialization_of_leader(Step& step);
+  // Stops a standby for a requested restart. Returns true until it has stopped.
+  bool stop_standby_for_restart(Step& step) const;
+
+  [[nodiscard]] const std::optional<Shutdown>& shutdown() const { return shutdown_; }
+  [[nodiscard]] const std::optional<Reinitialization>& reinitialization() const { return reinitialization_; }
+  [[nodiscard]] bool restart_requested() const { return restart_.has_value(); }
+  [[nodiscard]] bool stopped_for_restart() const { return restart_ && stopped_for_restart_; }
+  void forget_stop() { stopped_for_restart_ = false; }
+  // Returns true once after a request has canceled the clone or rewind that was in progress.
+  bool take_canceled_copy() { return std::exchange(canceled_copy_, false); }
+
+ private:
+  std::optional<Shutdown> shutdown_;
+  std::optional<uint64_t> restart_;
+  bool stopped_for_restart_ = false;
+  std::optional<uint64_t> answered_restart_;
+  std::optional<Reinitialization> reinitialization_;
+  std::optional<uint64_t> answered_reinitialization_;
+  bool canceled_copy_ = false;
+};
+
+}  // namespace pgdba::ha

@@ -1,0 +1,43 @@
+#include "ha/replica/missing_wal.h"
+
+#include <fmt/format.h>
+
+#include "ha/replica/leader_history.h"
+#include "ha/waits.h"
+
+namespace pgdba::ha {
+
+void MissingWal::completed(const Finished& finished) {
+  if (finished.is<Clone, Rewind>() && finished.ok()) clear();
+}
+
+bool MissingWal::detect(Step& step) {
+  const model::PgAnswers& answers = step.answers();
+  if (search_.from != answers.flush_lsn || search_.term != step.current_term() || !answers.streaming_from.empty()) {
+    search_ = {answers.flush_lsn, step.current_term(), step.now, false, {}};
+  }
+  search_.starved = search_.starved || answers.starved;
+  const BootTime overdue_at = search_.since + (answers.has_archive ? waits::kNextWalFromArchive : waits::kNextWal);
+  if (!search_.starved || step.now < overdue_at) {
+    step.wake(overdue_at);
+    return false;
+  }
+  const UpstreamHistory* response = response_of_leader(step);
+  const bool answered = response != nullptr && response->next == search_.from && response->asked_at >= overdue_at;
+  if (!answered || step.now >= response->asked_at + waits::kNextWal) history_.request_segment(step, search_.from);
+  if (!answered || !response->removed || search_.from >= response->flush_lsn) return false;
+  search_.gone = fmt::format("WAL starting at {} is no longer available on {}{}", format_lsn(search_.from),
+                             step.leader_name(), answers.has_archive ? " or in the archive" : "");
+  return true;
+}
+
+void MissingWal::warn(Step& step) const {
+  if (gone().empty()) return;
+  step.warn(step.config().postgresql.clone_on_missing_wal
+                ? gone() + ": this member will be cloned again"
+                : fmt::format("{}, and postgresql.clone_on_missing_wal is off: run pgdba cluster reinit {} to "
+                              "reinitialize this member",
+                              gone(), step.self.name));
+}
+
+}  // namespace pgdba::ha

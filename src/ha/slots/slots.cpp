@@ -1,0 +1,243 @@
+#include "ha/slots/slots.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/text.h"
+#include "ha/replica/topology.h"
+#include "model/tags.h"
+
+namespace pgdba::ha {
+
+using model::Slot;
+
+namespace {
+
+constexpr uint64_t kSegment = 16ULL << 20;  // WAL is removed in such pieces (as initdb makes them): less is no gain
+constexpr uint64_t kMuch = 1ULL << 30;      // max_wal_size by default: what a server keeps anyway
+
+// A synchronous standby streams until it has left the sync set.
+bool needs_no_slot(const model::ClusterView& cluster, const std::string& name, const model::Member& member) {
+  return model::is_nostream(member.tags) && !(cluster.sync && cluster.sync->value.standbys.contains(name));
+}
+
+// A running member that does not stream may be falling back from its relay to the leader.
+bool streams_from_here(const SlotsInput& in, const std::string& name, const model::Member& member) {
+  const RelayChain chain = relay_chain(*in.cluster, name, member.tags);
+  if (!in.leads) return !chain.relays.empty() && chain.relays.front() == in.self;
+  return usable_relay(*in.cluster, *in.config, name, member.tags).empty() ||
+         (member.state == model::PgState::running && member.replication_state != "streaming");
+}
+
+bool ignored(const Slot& slot, const model::DynamicConfig& config) {
+  return std::ranges::any_of(config.ignore_slots,
+                             [&](const model::SlotFilter& filter) { return filter.matches(slot); });
+}
+
+Lsn end_of_wal(const model::PgAnswers& pg) {
+  return pg.in_recovery ? pg.replay_lsn : pg.flush_lsn;
+}
+
+const Slot* find(const model::PgAnswers& pg, const std::string& name) {
+  auto found = std::ranges::find(pg.slots, name, &Slot::name);
+  return found == pg.slots.end() ? nullptr : &*found;
+}
+
+// A leader that runs Patroni 3 does not publish the positions of member slots.
+bool follows_without_slot_status(const model::ClusterView& cluster, const std::string& name,
+                                 const model::Member& member) {
+  const auto leader = cluster.members.find(cluster.leader ? cluster.leader->value : "");
+  return leader != cluster.members.end() && !leader->second.value.runs_pgdba() &&
+         !cluster.status->value.slots.contains(model::slot_name(name)) && member.state == model::PgState::running &&
+         member.timeline == leader->second.value.timeline;
+}
+
+// Empty if the slot is meant to be inactive: pgdba advances a replica's copy of the leader's slot, and the leader's
+// slot for a member that streams from a relay. After a bulk load they can be gigabytes behind until the next
+// restartpoint.
+std::string advice_on_inactive_slot(const SlotsInput& in, const Slot& slot) {
+  const bool declared = in.config->slots.contains(slot.name);
+  const auto member = std::ranges::find_if(
+      in.cluster->members, [&](const auto& entry) { return model::slot_name(entry.first) == slot.name; });
+  const bool registered = member != in.cluster->members.end();
+  const bool managed = slot.made || slot.synced || (in.config->postgresql.use_slots && (declared || registered));
+  if (!managed) return fmt::format("if it is no longer needed, run: select pg_drop_replication_slot('{}')", slot.name);
+  if (!in.leads) return {};
+  if (declared) return fmt::format("if it is no longer needed, run: pgdba cluster config set slots.{}=null", slot.name);
+  if (!registered) return "it belongs to an absent member, and is dropped after member_slots_ttl";
+  if (member->second.value.replication_state == "streaming") return {};
+  return fmt::format("member {} needs that WAL and is not streaming", member->first);
+}
+
+}  // namespace
+
+void Slots::note_members(const SlotsInput& in, BootTime now, BootTime tenure) {
+  if (tenure != tenure_) {
+    tenure_ = tenure;
+    last_seen_.clear();
+    expired_.clear();
+    if (in.cluster->status) {
+      for (const std::string& name : in.cluster->status->value.retain_slots) last_seen_[name] = now;
+    } else {
+      // An etcd that has lost its data names nobody. What was made here was made for somebody.
+      for (const Slot& slot : in.pg->slots) {
+        if (slot.made && !slot.kind.logical && !in.config->slots.contains(slot.name)) last_seen_[slot.name] = now;
+      }
+    }
+  }
+  // What is declared goes with its declaration, though it passed for a member's while there was no configuration.
+  for (const auto& [name, kind] : in.config->slots) last_seen_.erase(name);
+  for (const auto& [name, member] : in.cluster->members) {
+    last_seen_[model::slot_name(name)] = now;
+    if (needs_no_slot(*in.cluster, name, member.value)) last_seen_.erase(model::slot_name(name));
+  }
+  std::erase_if(expired_, [&](const std::string& name) { return !find(*in.pg, name); });
+  for (auto it = last_seen_.begin(); it != last_seen_.end();) {
+    const bool over = now >= it->second + in.config->member_slots_ttl && it->second != now;
+    if (over) expired_.insert(it->first);
+    if (!over) expired_.erase(it->first);
+    it = over ? last_seen_.erase(it) : std::next(it);
+  }
+}
+
+std::map<std::string, Slots::Wanted> Slots::wanted(const SlotsInput& in) const {
+  std::map<std::string, Wanted> out;
+  if (!in.config->postgresql.use_slots) return out;
+  const bool candidate = in.leads || in.may_lead;
+  const bool may_vote = in.config->synchronous_mode != model::SyncMode::off;
+  const bool everywhere = in.config->member_slots_ttl > Duration{} && (candidate || may_vote);
+  const model::Status* status = in.cluster->status && !in.leads ? &in.cluster->status->value : nullptr;
+  if (everywhere) {
+    if (in.leads) {
+      for (const auto& [name, seen] : last_seen_) out[name].member = true;
+    } else if (status) {
+      for (const std::string& name : status->retain_slots) out[name].member = true;
+    }
+  }
+  bool from_archive = false;  // no hot standby feedback reaches the primary, so a logical slot would become invalid
+  for (const auto& [name, member] : in.cluster->members) {
+    const model::Member& m = member.value;
+    if (name == in.self) from_archive = relay_chain(*in.cluster, name, m.tags).from_archive;
+    const bool reads_here = streams_from_here(in, name, m);
+    if (needs_no_slot(*in.cluster, name, m) || (!reads_here && !everywhere)) {
+      out.erase(model::slot_name(name));
+      continue;
+    }
+    Wanted& it = out[model::slot_name(name)];
+    it.member = true;
+    it.reads_here = reads_here;
+    // Only its member key shows the position of a member that streams from a relay.
+    if (!reads_here && m.replication_state == "streaming" && !model::replicates_from(m.tags).empty())
+      it.position = m.xlog_location;
+    if (!reads_here && status && follows_without_slot_status(*in.cluster, name, m)) it.position = m.xlog_location;
+  }
+  if (candidate) {
+    for (const auto& [name, kind] : in.config->slots) {
+      if (!kind.logical || !from_archive) out[name].kind = kind;
+    }
+  }
+  out.erase(model::slot_name(in.self));
+  if (!status) return out;
+  for (auto& [name, it] : out) {
+    if (auto known = status->slots.find(name); known != status->slots.end())
+      it.position = std::max(it.position.value_or(Lsn{}), known->second);
+  }
+  return out;
+}
+
+bool Slots::is_ours(const Slot& slot) const {
+  return slot.made || (!slot.kind.logical && expired_.contains(slot.name));
+}
+
+SlotsPlan Slots::plan(const SlotsInput& in) const {
+  SlotsPlan out;
+  const model::PgAnswers& pg = *in.pg;
+  const std::map<std::string, Wanted> wishes = wanted(in);
+  for (const Slot& slot : pg.slots) {
+    if (slot.temporary || slot.active || slot.synced || in.paused || ignored(slot, *in.config)) continue;
+    auto wish = wishes.find(slot.name);
+    const bool is_wanted = wish != wishes.end() && wish->second.kind.logical == slot.kind.logical;
+    // The primary's own copy is the true one, and PostgreSQL makes none here while this one is in its way.
+    const bool leftover = pg.in_recovery && !in.leads && slot.kind.failover;
+    const bool certain = in.leads || in.cluster->status;  // whom the leader keeps WAL for
+    if (leftover || (!is_wanted && certain && is_ours(slot))) out.drop.push_back(slot.name);
+    if (leftover || !is_wanted) continue;
+    // A reader that went on from a logical slot made anew would miss changes and not know it. A copy is made again.
+    const bool useless = slot.lost && (!slot.kind.logical || pg.in_recovery);
+    // No standby reads from here: what held rows for one while this node led would hold them for ever, by our own
+    // feedback.
+    const bool reads_elsewhere =
+        in.leads ? wish->second.position.has_value() : pg.in_recovery && !wish->second.reads_here;
+    const bool holds_back = reads_elsewhere && !slot.kind.logical && slot.holds_rows;
+    const bool unreserved = !slot.kind.logical && slot.restart == Lsn{} && in.config->slots.contains(slot.name);
+    if (useless || holds_back || unreserved) out.drop.push_back(slot.name);
+  }
+  for (const auto& [name, wish] : wishes) {
+    const Slot* slot = find(pg, name);
+    const bool gone = !slot || std::ranges::find(out.drop, name) != out.drop.end();
+    if (slot && (slot->kind.logical != wish.kind.logical || ignored(*slot, *in.config))) continue;
+    if (!wish.kind.logical) {
+      if (gone || (wish.member && !slot->made)) out.make.insert(name);
+      if (gone || slot->active || !wish.position) continue;
+      // After this node's promotion, a rewound member replays from the last checkpoint before the fork. The leader's
+      // slot retains that WAL.
+      const bool for_rewind = !in.config->slots.contains(name) &&
+                              (!in.cluster->leader || name == model::slot_name(in.cluster->leader->value));
+      const Lsn to = std::min(*wish.position, for_rewind ? pg.redo_lsn : end_of_wal(pg));
+      const uint64_t step = for_rewind ? kSegment : 1;
+      if (slot->restart.bytes != 0 && to.bytes / step > slot->restart.bytes / step) out.advance[name] = to;
+      continue;
+    }
+    if (!pg.in_recovery) {
+      if (gone) out.make_logical[name] = wish.kind;
+      continue;
+    }
+    if (in.leads || wish.kind.failover || !wish.position) continue;
+    const Lsn to = std::min(*wish.position, pg.replay_lsn);
+    if (gone) {
+      out.copy.insert(name);
+    } else if (!slot->active && to > slot->confirmed) {
+      out.advance_logical[name] = to;
+    }
+  }
+  return out;
+}
+
+model::Status Slots::status(const SlotsInput& in) const {
+  model::Status out;
+  out.optime = in.pg->flush_lsn;
+  const std::string own = model::slot_name(in.self);
+  for (const auto& [name, wish] : wanted(in)) {
+    const Slot* slot = find(*in.pg, name);
+    if (slot && !slot->lost && slot->position().bytes != 0) out.slots[name] = slot->position();
+    if (wish.member && !in.config->slots.contains(name)) out.retain_slots.push_back(name);
+  }
+  out.slots[own] = out.optime;
+  if (!in.config->slots.contains(own)) out.retain_slots.push_back(own);
+  if (in.config->member_slots_ttl == Duration{}) out.retain_slots.clear();
+  std::ranges::sort(out.retain_slots);
+  return out;
+}
+
+std::vector<std::string> Slots::warnings(const SlotsInput& in) {
+  std::vector<std::string> out;
+  for (const Slot& slot : in.pg->slots) {
+    if (slot.active || slot.temporary) continue;
+    const std::string advice = advice_on_inactive_slot(in, slot);
+    if (advice.empty()) continue;
+    const Lsn end = end_of_wal(*in.pg);
+    if (slot.lost && slot.kind.logical) {
+      out.push_back(fmt::format(
+          "WAL required by replication slot {} has been removed: its consumer must start over with a new slot",
+          slot.name));
+    } else if (!slot.lost && slot.restart.bytes != 0 && end.bytes >= slot.restart.bytes + kMuch) {
+      out.push_back(fmt::format("replication slot {} is inactive and retains {:.1f} GB of WAL; {}", slot.name,
+                                static_cast<double>(end.bytes - slot.restart.bytes) / static_cast<double>(kMuch),
+                                advice));
+    }
+  }
+  return out;
+}
+
+}  // namespace pgdba::ha

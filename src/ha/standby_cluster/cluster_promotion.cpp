@@ -1,0 +1,84 @@
+#include "ha/standby_cluster/cluster_promotion.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "ha/member/local_server.h"
+#include "ha/standby_cluster/standby_term.h"
+#include "ha/step/postgres.h"
+#include "ha/sync/standby_streams.h"
+#include "ha/waits.h"
+#include "model/tags.h"
+
+namespace pgdba::ha {
+
+using model::PgConfig;
+using model::SyncState;
+
+// Stops streaming and replays what is left on disk and in the archive. Returns true when nothing is left.
+bool ClusterPromotion::finish_replay(Step& step) {
+  const bool stalled = step.now >= std::max(current_.wanted_at, current_.replayed_at) + waits::kNextWalFromArchive;
+  if (step.running() && std::exchange(current_.replayed, step.answers().replay_lsn) != step.answers().replay_lsn)
+    current_.replayed_at = step.now;
+  if (stalled && step.running() && step.answers().has_archive && !step.answers().starved &&
+      !current_.archive_abandoned) {
+    current_.archive_abandoned = true;
+    stop_now(step, "restore_command makes no progress; promoting without the archive");
+    return false;
+  }
+  const auto source = current_.archive_abandoned ? PgConfig::Upstream::none : PgConfig::Upstream::remote;
+  if (!server_.run_standby(step, standby_config(step, source), "preparing to promote the cluster")) return false;
+  const model::PgAnswers& answers = step.answers();
+  if (answers.replay_paused) {
+    stop_fast(step, "WAL replay is paused");
+    return false;
+  }
+  const bool archive_polled = !answers.has_archive || step.now >= current_.wanted_at + waits::kRetry;
+  return answers.wal_exhausted && answers.starved && answers.streaming_from.empty() && archive_polled;
+}
+
+// The members that can replace this leader if it fails during the promotion; nullopt while more may catch up.
+std::optional<SyncState> ClusterPromotion::first_sync(const Step& step) const {
+  const BootTime limit = std::max(current_.wanted_at, current_.replayed_at) + waits::kStandbyStreams;
+  std::vector<std::string> voters;
+  for (const auto& [name, member] : step.keys().members) {
+    if (name == step.self.name || !model::may_be_synchronous(member.value.tags) || member.value.leaving_sync) continue;
+    const auto& rows = step.answers().replication;
+    const auto row = std::ranges::find(rows, name, &model::ReplicationRow::application_name);
+    if (row == rows.end()) continue;
+    if (row->flush >= step.answers().flush_lsn || !step.rules.c7_voters_have_all_wal) {
+      voters.push_back(name);
+    } else if (step.now < limit) {
+      return std::nullopt;
+    }
+  }
+  streams_.rank(step, voters);
+  const size_t count = std::min(voters.size(), static_cast<size_t>(step.sync_node_count()));
+  if (step.config().synchronous_mode == model::SyncMode::priority) voters.resize(count);
+  return SyncState{step.self.name, static_cast<int>(voters.size() - count), {voters.begin(), voters.end()}};
+}
+
+void ClusterPromotion::proceed(Step& step) {
+  step.say("promoting the cluster: replaying the remaining WAL");
+  step.observe(20ms);
+  if (current_.wanted_at == BootTime{}) current_.wanted_at = step.now;
+  if (!finish_replay(step) || !standby_term_.record_timelines(step, nullptr)) return;
+  const Lsn required = step.config().site.required_lsn;
+  if (step.rules.c5_required_position && step.answers().flush_lsn < required) {
+    step.say("not promoted: local WAL ends before {}, where the other site stopped; run: pgdba cluster promote",
+             format_lsn(required));
+    step.warn(step.state());
+    const auto has_it = [&](const auto& m) {
+      return step.may_take_over(m.first, m.second.value) && m.second.value.xlog_location >= required;
+    };
+    if (std::ranges::any_of(step.keys().members, has_it)) standby_term_.resign(step, step.state());
+    return;
+  }
+  if (step.pg().novote) return void(step.emit(ClearNovote{}, "the cluster is promoted with this data"));
+  const std::optional<SyncState> sync = step.sync_wanted() ? first_sync(step) : std::nullopt;
+  if (sync || !step.sync_wanted()) standby_term_.end(step, sync);
+}
+
+}  // namespace pgdba::ha

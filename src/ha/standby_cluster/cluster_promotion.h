@@ -1,0 +1,46 @@
+// The standby leader's preparation for becoming a primary, once the configuration no longer names a remote primary.
+//
+// Invariant (C5): a planned promotion waits for all WAL of the other site.
+//
+// Invariant (C7): the first `sync` lists only members that have flushed all of the leader's WAL.
+#pragma once
+
+#include <optional>
+
+#include "ha/step/step.h"
+
+namespace pgdba::ha {
+
+class LocalServer;
+class StandbyStreams;
+class StandbyTerm;
+
+class ClusterPromotion {
+ public:
+  ClusterPromotion(const LocalServer& server, const StandbyStreams& streams, StandbyTerm& standby_term)
+      : server_(server), streams_(streams), standby_term_(standby_term) {}
+
+  void proceed(Step& step);
+
+  void begin_tenure() { current_ = {}; }
+  void cancel() { current_.wanted_at = {}; }
+
+ private:
+  struct PerTenure {
+    BootTime wanted_at{};
+    Lsn replayed;
+    BootTime replayed_at{};
+    bool archive_abandoned = false;
+  };
+
+  bool finish_replay(Step& step);
+  [[nodiscard]] std::optional<model::SyncState> first_sync(const Step& step) const;
+
+  const LocalServer& server_;
+  const StandbyStreams& streams_;
+  StandbyTerm& standby_term_;
+
+  PerTenure current_;
+};
+
+}  // namespace pgdba::ha
