@@ -16,7 +16,7 @@ import subprocess
 import typing
 
 bench = importlib.import_module("pooler")  # has no types, and adds the test harness to the path
-lossy_cluster = importlib.import_module("lossy_cluster").lossy_cluster
+lossy_cluster = importlib.import_module("harness.lossy_cluster").lossy_cluster
 open_folder = importlib.import_module("harness.pooler").open_folder
 
 MODES = ("off", "retry", "replay")

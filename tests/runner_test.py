@@ -48,6 +48,12 @@ def test_no_test_replaces_another_of_the_same_name():
         assert len(names) == len(set(names)), path
 
 
+def test_no_file_imports_a_test_file():
+    """Shared code belongs in blackbox/harness/, and shared fixtures in a conftest.py."""
+    imports = re.compile(r"^\s*(?:from \S+_test import|(?:from \S+ )?import .*\w_test\b).*", re.M)
+    assert [f"{path.relative_to(TESTS)}: {line.strip()}" for path in TESTS.rglob("*.py") for line in imports.findall(path.read_text())] == []
+
+
 def test_every_schedule_is_run_by_a_make_target():
     assert set(Schedules().suites()) <= {*GROUPS["full"], *GROUPS["check-all"]}
 

@@ -12,10 +12,12 @@ import pytest
 sys.path.insert(0, str(pathlib.Path(__file__).parent))
 
 from harness import ports, tree  # noqa: E402
+from harness.agents import Site  # noqa: E402
 from harness.booted import Booted, install_package, own_control_group, tree_for  # noqa: E402
 from harness.cluster import PROGRAM, Cluster, destroy, fresh_folder  # noqa: E402
 from harness.failure_logs import notable_lines  # noqa: E402
 from harness.lan import Server, Switch  # noqa: E402
+from harness.packages import build_package  # noqa: E402
 
 # As root everything also has to work as root; as an ordinary user there is one way. `nobody` exists everywhere, owns nothing
 # and may do nothing: what works for it works for any user. Its home is a folder of the test's.
@@ -100,7 +102,6 @@ def packed(program):
     if os.geteuid() != 0:
         pytest.skip("needs root to boot systemd")
     assert own_control_group(), "systemd needs a control group of version 2"
-    from package_test import build_package
     release = platform.freedesktop_os_release()["VERSION_ID"]
     package = build_package(release)
     return package, tree_for(release, package)
@@ -183,3 +184,16 @@ def tree13():
     if not tree.have("13"):
         pytest.skip("needs a Debian tree: run tools/debian-tree 13 as root")
     return "13"
+
+
+@pytest.fixture
+def site(program):
+    assert program
+    site = Site(fresh_folder())
+    try:
+        yield site
+    finally:
+        site.end()
+        for name, agent in site.agents.items():  # shown when the test has failed
+            print(f"--- {name}\n{agent.tail(150)}")
+        shutil.rmtree(site.folder, ignore_errors=True)

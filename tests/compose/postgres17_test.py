@@ -2,13 +2,9 @@
 import json
 
 from harness.waiting import wait_until
-from stack import NODES, docker
+from stack import NODES, docker, pgdba
 
 APP = {"app": {"type": "logical", "database": "postgres", "plugin": "test_decoding", "failover": True}}
-
-
-def pgdba(stack, arguments, seconds=180):
-    return stack.sh(f"../../bin/pgdba {arguments}", seconds=seconds)
 
 
 def copies(stack, leader):

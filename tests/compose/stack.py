@@ -237,6 +237,13 @@ class Stack:
         return "\n".join([self.compose("ps -a", check=False).out, *logs])
 
 
+def pgdba(stack, arguments, code=0, environment=None, seconds=180):
+    """A command of bin/pgdba in the scratch copy."""
+    done = stack.sh(f"../../bin/pgdba {arguments}", check=False, environment=environment, seconds=seconds)
+    assert code is None or done.code == code, f"pgdba {arguments}: {done}"
+    return done
+
+
 @contextlib.contextmanager
 def deployed(stack):
     """For as long as this lasts; what its containers said is printed when it ends by an error."""

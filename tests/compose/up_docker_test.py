@@ -15,16 +15,9 @@ import pytest
 
 from harness.contract import check_contract
 from harness.waiting import wait_until
-from stack import ETCDS, NODES, WRITE, Stack, docker, http, images, password
+from stack import ETCDS, NODES, WRITE, Stack, docker, http, images, password, pgdba
 
 NAMES = {*NODES, *ETCDS, "pgbouncer"}
-
-
-def pgdba(stack, arguments, code=0, environment=None, seconds=180):
-    """A command of bin/pgdba in the scratch copy."""
-    done = stack.sh(f"../../bin/pgdba {arguments}", check=False, environment=environment, seconds=seconds)
-    assert code is None or done.code == code, f"pgdba {arguments}: {done}"
-    return done
 
 
 def containers():

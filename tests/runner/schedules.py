@@ -42,9 +42,10 @@ class Schedules:
     def files(self, suites: list[str]) -> list[str]:
         """The files that these suites draw from, relative to tests/, in the order in which they start.
 
-        Each schedule lists its slow files first, so the schedules are interleaved."""
+        Each schedule lists its slow files first, so the schedules are interleaved. The subdirectory of a file does not affect the order."""
         lists = [list(dict.fromkeys(entry.file for entry in self.entries if entry.suite == suite)) for suite in suites]
-        return list(dict.fromkeys(file for _, file in sorted((index / len(files), file) for files in lists for index, file in enumerate(files))))
+        ranked = sorted((index / len(files), file.split("/")[0], file.split("/")[-1], file) for files in lists for index, file in enumerate(files))
+        return list(dict.fromkeys(file for *_, file in ranked))
 
     def selection(self, suites: list[str]) -> list[str]:
         """The arguments with which pytest runs these suites."""

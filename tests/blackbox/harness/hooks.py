@@ -1,9 +1,10 @@
-"""Members with scripts and stand-ins for a watchdog device, on a Site of existing_server_test.py."""
+"""Members with scripts and stand-ins for a watchdog device, on a Site of agents.py."""
 import json
 import os
 import pathlib
 import signal
 
+import pytest
 import yaml
 
 from . import processes
@@ -95,3 +96,9 @@ def members(site, count, **options):
 def signal_etcd(site, number):
     for server in site.etcd.members:
         os.kill(server.pid, number)
+
+
+@pytest.fixture
+def servers(site):
+    """Replaces the fixture of this name in the files that import it."""
+    return site

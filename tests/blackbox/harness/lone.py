@@ -42,6 +42,9 @@ class Lone:
         os.chmod(path, 0o644)
         self.agent = Server("agent", [PROGRAM, "agent", path], os.path.join(self.folder, "agent.log"), USER)
 
+    def patroni_url(self):
+        return f"http://127.0.0.1:{self.rest}"
+
     def script(self, text, mode=0o755):
         path = os.path.join(self.folder, "script.sh")
         with open(path, "w") as file:

@@ -9,6 +9,7 @@ from .lan import Server, Switch
 from .waiting import wait_until
 
 FOLDER = "/etc/pgdba/prod"
+STATE = "/var/lib/pgdba/prod"
 # How each program of a server is asked for the certificate that it shows.
 TLS_PORTS = {"etcd": (2379, ""), "etcd's peers": (2380, ""), "REST": (8008, ""), "keeper": (7432, ""),
              "PostgreSQL": (5432, "-starttls postgres"), "pooler": (6432, "-starttls postgres")}
@@ -167,3 +168,12 @@ class Writer:
     def __exit__(self, *_):
         self._on = False
         self._thread.join()
+
+
+def shell(server, script):
+    return server.command("sh", "-ec", script).out
+
+
+def run(server, line, **options):
+    """Runs a line of the manual that begins with `sudo pgdba`."""
+    return server.pgdba(*line.split()[2:], seconds=150, **options)

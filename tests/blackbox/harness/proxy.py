@@ -1,10 +1,20 @@
-"""A TCP proxy that cuts: between a pooler and PostgreSQL, so that a server vanishes in a chosen state."""
+"""A TCP proxy that cuts: between a pooler and PostgreSQL, so that a server vanishes in a chosen state.
+
+The class of its links decides where it cuts: a ByteLink at a byte pattern, and a MessageLink between two protocol messages."""
+import contextlib
 import select
 import socket
 import struct
 import threading
 
 TO_SERVER, TO_CLIENT = "to the server", "to the client"
+TO_POOLER = TO_CLIENT
+
+
+def shut_down(connection, how=socket.SHUT_WR):
+    """By default the peer still receives everything that was sent."""
+    with contextlib.suppress(OSError):
+        connection.shutdown(how)
 
 
 class Trap:
@@ -16,15 +26,61 @@ class Trap:
 
 
 class Link(threading.Thread):
+    """One relayed connection. A subclass defines transfer(); both sockets are closed when it returns."""
+
+    socket_timeout = None
+
     def __init__(self, proxy, client):
         super().__init__(daemon=True)
-        self.proxy, self.client, self.how, self.tails = proxy, client, None, {}
+        self.proxy, self.client = proxy, client
         self.server = socket.create_connection(("127.0.0.1", proxy.target), 10)
         for each in (self.client, self.server):
-            each.setblocking(False)
+            each.settimeout(self.socket_timeout)
             each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
     def run(self):
+        try:
+            with self.client, self.server:
+                self.transfer()
+        finally:
+            self.proxy.links.discard(self)
+
+
+class MessageLink(Link):
+    """Divides the traffic after the login into protocol messages. A subclass defines stops_at(direction, message)."""
+
+    def __init__(self, proxy, client):
+        super().__init__(proxy, client)
+        self.logged_in = False
+        self.buffers = {TO_SERVER: bytearray(), TO_CLIENT: bytearray()}
+
+    def take_messages(self, direction, data):
+        """Returns the bytes to deliver: the complete messages before the first at which the link stops. The rest stays in the buffer."""
+        buffer, end = self.buffers[direction], 0
+        buffer += data
+        if direction == TO_SERVER and not self.logged_in:
+            end = len(buffer)
+        while len(buffer) >= end + 5 and len(buffer) >= (following := end + 1 + int.from_bytes(buffer[end + 1 : end + 5], "big")):
+            if not self.logged_in:
+                self.logged_in = buffer[end] == ord("Z")
+            elif self.stops_at(direction, bytes(buffer[end:following])):
+                break
+            end = following
+        taken = buffer[:end]
+        del buffer[:end]
+        return taken
+
+
+class ByteLink(Link):
+    """Applies Proxy.set(), Proxy.cut() and Proxy.refusing. It works with any protocol."""
+
+    socket_timeout = 0
+
+    def __init__(self, proxy, client):
+        super().__init__(proxy, client)
+        self.how, self.tails = None, {}
+
+    def transfer(self):
         try:
             while self.how is None and not self.proxy.refusing:
                 for source in select.select([self.client, self.server], [], [], 0.02)[0]:
@@ -53,8 +109,6 @@ class Link(threading.Thread):
             for each in (self.client, self.server):
                 if self.how == "rst":
                     each.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-                each.close()
-            self.proxy.links.discard(self)
 
     def end_of_trap(self, way, data):
         """How much of this may pass; None: all. What the trap waits for may come in two pieces."""
@@ -75,8 +129,8 @@ class Link(threading.Thread):
 
 
 class Proxy:
-    def __init__(self, target):
-        self.target, self.trap, self.links = target, None, set()
+    def __init__(self, target, link=ByteLink):
+        self.target, self.make_link, self.trap, self.links = target, link, None, set()
         self.refusing = False  # closes every connection at once
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port = self.listener.getsockname()[1]
@@ -85,10 +139,16 @@ class Proxy:
     def accept(self):
         while True:
             try:
-                link = Link(self, self.listener.accept()[0])
-            except OSError:  # closed, or PostgreSQL has gone
+                client = self.listener.accept()[0]
+            except OSError:
                 if self.listener.fileno() < 0:
                     return
+                continue
+            try:
+                link = self.make_link(self, client)
+            except OSError:  # PostgreSQL has gone
+                shut_down(client)
+                client.close()
                 continue
             self.links.add(link)
             link.start()
@@ -104,7 +164,11 @@ class Proxy:
         for link in links:
             link.join(10)
 
-    def stop(self):
+    def close(self):
+        """Stops listening. Existing connections stay open."""
         self.listener.shutdown(socket.SHUT_RDWR)
         self.listener.close()
+
+    def stop(self):
+        self.close()
         self.cut("rst")

@@ -106,24 +106,25 @@ def probe(machine, script, *arguments):
     return machine.command(sys.executable, RECORDS / script, *arguments, seconds=5 * DEADLINE).out
 
 
-def pgdba(machine, *words, **options):
+def run_on(machine, *words, **options):
+    """Runs a pgdba command on the machine, with more time than the command's own --timeout of DEADLINE."""
     return machine.pgdba(*words, seconds=DEADLINE + 30, **options)
 
 
 def wait_healthy(machine, *target, replicas=2, program=PROGRAM):
     """Waits until the cluster has a leader and so many streaming quorum replicas, and returns the leader's name."""
     def leader():
-        status = pgdba(machine, "status", *target, "-o", "json", program=program, code=None).json()
+        status = run_on(machine, "status", *target, "-o", "json", program=program, code=None).json()
         quorum = [member for member in status["members"] if member["state"] == "streaming" and member["sync_state"] == "quorum"]
         assert status["healthy"] and len(quorum) == replicas, status
         return status["leader"]
     return wait_until(f"a leader and {replicas} quorum replicas", DEADLINE, leader, every=0.3)
 
 
-def switch_over(machine, *target, candidate=None, replicas=2, program=PROGRAM):
+def move_leader(machine, *target, candidate=None, replicas=2, program=PROGRAM):
     """Returns the name of the new leader."""
     before = wait_healthy(machine, *target, replicas=replicas, program=program)
-    pgdba(machine, "cluster", "switchover", *target, *(("--candidate", candidate) if candidate else ()), "--timeout", DEADLINE, "--yes", program=program)
+    run_on(machine, "cluster", "switchover", *target, *(("--candidate", candidate) if candidate else ()), "--timeout", DEADLINE, "--yes", program=program)
     after = wait_healthy(machine, *target, replicas=replicas, program=program)
     assert after != before and candidate in (None, after), f"after a switchover from {before} to {candidate or 'a replica'}, the leader is {after}"
     return after
@@ -132,7 +133,7 @@ def switch_over(machine, *target, candidate=None, replicas=2, program=PROGRAM):
 def wait_for_site(server, role, program=PROGRAM):
     """Waits until the site of this server is healthy in this role, and the standby site streams."""
     def ready():
-        status = pgdba(server, "status", "-o", "json", program=program, code=None).json()
+        status = run_on(server, "status", "-o", "json", program=program, code=None).json()
         assert status["healthy"] and status["site"]["role"] == role and status["site"]["streaming"], status
         return status["site"]
     return wait_until(f"{server.name} belongs to a healthy {role} site", DEADLINE, ready, every=0.5)
@@ -146,7 +147,7 @@ def _archive(directory, name):
 def wait_for_history(machine, entries, *target, program=PROGRAM):
     """Returns the history once it has so many entries. A leader stores it in etcd some time after its promotion."""
     def stored():
-        history = pgdba(machine, "cluster", "history", *target, "-o", "json", program=program).json()["history"]
+        history = run_on(machine, "cluster", "history", *target, "-o", "json", program=program).json()["history"]
         return len(history) >= entries and history
     return wait_until(f"the history has {entries} entries", DEADLINE, stored)
 
@@ -191,14 +192,14 @@ class UpMachine(Apart):
 
     def up(self, *options, program=PROGRAM):
         """Returns the name of the leader."""
-        assert pgdba(self, "up", *self.target, "--timeout", DEADLINE, "-o", "json", *options, program=program).json()["healthy"]
+        assert run_on(self, "up", *self.target, "--timeout", DEADLINE, "-o", "json", *options, program=program).json()["healthy"]
         return wait_healthy(self, *self.target, program=program)
 
     def with_backup_key(self, *words, program=PROGRAM):
         return self.command("env", f"PGDBA_BACKUP_KEY={self.release.backup_key}", program, *words, seconds=2 * DEADLINE)
 
     def sql(self, statement, cluster=None, program=PROGRAM):
-        return pgdba(self, "psql", "--name", cluster or self.release.up_name, "--", "-XAtc", statement, program=program).out.strip()
+        return run_on(self, "psql", "--name", cluster or self.release.up_name, "--", "-XAtc", statement, program=program).out.strip()
 
     def create(self, program):
         """Creates the cluster with `program` and leaves it running."""
@@ -206,23 +207,23 @@ class UpMachine(Apart):
         self.up("--port-offset", release.port_offset, *release.up_options, program=program)
         self.sql(CREATE_TABLE, program=program)
         if release.application:
-            pgdba(self, "app", "create", release.application, *self.target, program=program)
+            run_on(self, "app", "create", release.application, *self.target, program=program)
         else:
             self.sql(f"create role app login password '{release.app_password}'", program=program)
-        pgdba(self, "cluster", "config", "set", *self.target, "postgresql.parameters.work_mem=5MB", "--yes", program=program)
+        run_on(self, "cluster", "config", "set", *self.target, "postgresql.parameters.work_mem=5MB", "--yes", program=program)
         if release.backup_key:
             self.with_backup_key("backup", "enable", *self.target, "--repo", release.repository, "--encrypt", "--every=never", "--yes", program=program)
             next_second()
             self.sql("select pg_create_restore_point('before-late')", program=program)
             self.sql("create table late as select 1 as id", program=program)
         if release.rotated:
-            pgdba(self, "cluster", "rotate-passwords", *self.target, "--superuser", "change", "--timeout", DEADLINE, "--yes", program=program)
+            run_on(self, "cluster", "rotate-passwords", *self.target, "--superuser", "change", "--timeout", DEADLINE, "--yes", program=program)
         leader = wait_healthy(self, *self.target, program=program)
-        switch_over(self, *self.target, candidate="pg-primary" if leader == "pg-replica-1" else "pg-replica-1", program=program)
+        move_leader(self, *self.target, candidate="pg-primary" if leader == "pg-replica-1" else "pg-replica-1", program=program)
         wait_for_history(self, 2 if release.backup_key else 1, *self.target, program=program)
 
     def pack(self, archives, program):
-        pgdba(self, "down", *self.target, program=program)
+        run_on(self, "down", *self.target, program=program)
         repository = [os.path.basename(self.release.repository)] if self.release.backup_key else []
         _pack(pathlib.Path(archives, "up-cluster.tar.gz"), "-C", self.clusters, self.release.up_name, *repository)
         shutil.copyfile(self.registry, pathlib.Path(archives, "clusters.json"))
@@ -279,13 +280,13 @@ class Servers:
 
     def start(self):
         """In parallel: `node start` waits for a write, which needs a majority of the servers."""
-        self._in_parallel(lambda server: pgdba(server, "node", "start", "--timeout", DEADLINE))
+        self._in_parallel(lambda server: run_on(server, "node", "start", "--timeout", DEADLINE))
         return self.wait_healthy()
 
     def create(self, program):
         """Creates the cluster with `program` and leaves it running."""
         def run(server, *words):
-            return pgdba(server, *words, program=program).out
+            return run_on(server, *words, program=program).out
 
         release, first = self.release, self.all[0]
         token = run(first, "node", "create", "--cluster", NODE_CLUSTER, *release.node_options, "--timeout", DEADLINE).split()[-1]
@@ -300,7 +301,7 @@ class Servers:
             wait_healthy(first, replicas=self.replicas, program=program)
             run(first, "cluster", "rotate-passwords", "--superuser", "change", "--timeout", DEADLINE, "--yes")
         run(first, "cluster", "config", "set", "postgresql.parameters.work_mem=5MB", "--yes")
-        switch_over(first, replicas=self.replicas, program=program)
+        move_leader(first, replicas=self.replicas, program=program)
         wait_for_history(first, 1, program=program)
         for server in self.having("site"):
             run(server, "node", "create", "--standby-of", run(first, "node", "token", "--standby").split()[-1], "--timeout", DEADLINE)

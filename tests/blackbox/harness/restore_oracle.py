@@ -9,6 +9,7 @@ import time
 
 from .backups import Restored, backup, enable, listed, next_second, repository
 from .client import ask
+from .commands import switch_over
 from .waiting import wait_until
 
 ROWS = "select coalesce(string_agg({0}::text, ' ' order by {0}), '') from {1}"
@@ -168,7 +169,7 @@ class History:
 
     def switchover(self):
         if len(self.cluster.nodes) > 1:
-            self.cluster.run("cluster", "switchover", "--yes", "--name", self.cluster.name, seconds=120)
+            switch_over(self.cluster, seconds=120, verify=False)
             self.leader = self.cluster.wait_healthy(120)
 
     def crash(self):

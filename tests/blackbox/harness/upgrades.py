@@ -86,3 +86,12 @@ def check_members(cluster, version, nodes=None):
         wait_until("amcheck is replicated", 30, lambda: node.sql("select 'bt_index_check(regclass)'::regprocedure"))
         node.sql("select count(bt_index_check(oid, true)) from pg_class where relkind = 'i' and relam = 403 and relpersistence = 'p'", 120)
         wait_until("the workspace is removed", 30, lambda: not {"upgrade", "upgrade.json"} & set(os.listdir(node.data + ".pgdba")))
+
+
+def to(version):
+    return "--pg-bin-dir", programs(version)
+
+
+def script(node, statements):
+    for statement in statements.split(";"):
+        node.sql(statement, 60)

@@ -3,9 +3,11 @@ import dataclasses
 import itertools
 import random
 
+from harness.proxy import TO_POOLER, TO_SERVER
+
 from ..arguments import TRACKING_VALUES
 from . import schema
-from .relay import CRASH, DELAYED, RESET, SILENT, TO_POOLER, TO_SERVER
+from .cuts import CRASH, DELAYED, RESET, SILENT
 
 frozen = dataclasses.dataclass(frozen=True)
 CONFIGURATIONS = tuple(itertools.product(TRACKING_VALUES, ("retry", "replay")))

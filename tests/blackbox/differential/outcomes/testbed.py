@@ -17,9 +17,9 @@ from harness.waiting import wait_until
 from ..arguments import TRACKING_VALUES
 from . import schema
 from .client import Client
+from .cuts import CRASH, SECONDS, Cut, CutSequence, counts_for
 from .generator import CONFIGURATIONS
 from .oracle import Oracle, Violation, check_reads_are_retried
-from .relay import CRASH, SECONDS, Cut, Relay, counts_for
 
 SERVER_SETTINGS = ("max_connections=300", "shared_buffers=64MB", "max_worker_processes=0", "jit=off", "max_wal_size=64MB", "autovacuum=off",
                    "pgdba.starts=1:3")  # without it, the pooler resolves no commit
@@ -40,7 +40,7 @@ class Lane:
         self.database, self.configuration = database, configuration
         postgres.sql(f"create database {database} template outcomes strategy file_copy")
         self.administrator = wire.Wire(postgres.port, database=database, seconds=SECONDS)
-        self.relay = Relay(postgres.port, crash_warning)
+        self.relay = CutSequence(postgres.port, crash_warning)
         self.cases = 0
 
     def close(self):

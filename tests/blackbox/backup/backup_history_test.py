@@ -1,0 +1,97 @@
+"""Timeline history files in the archive. Without one, `restore --to latest` once returned old data and reported no gap."""
+import glob
+import os
+import pathlib
+
+import pytest
+
+from harness.backups import Restored, enable, gaps, now, repository, wait_status
+from harness.commands import switch_over
+from harness.waiting import wait_until
+
+pytestmark = pytest.mark.timeout(600)
+SWITCH = "select txid_current(), pg_switch_wal()"
+
+
+def archive_directory(cluster):
+    (found,) = glob.glob(f"{repository(cluster)}/archive/*/*-1")
+    return pathlib.Path(found)
+
+
+def current_history(leader):
+    return leader.sql("select left(pg_walfile_name(pg_current_wal_lsn()), 8)", 30)[0] + ".history"
+
+
+def archive_everything(cluster):
+    segment = cluster.primary().sql("select txid_current(), pg_walfile_name(pg_switch_wal())", 30)[1]
+    wait_until(f"{segment} is archived", 60, lambda: list(archive_directory(cluster).glob(f"*/{segment}-*.zst")))
+
+
+def next_leader(cluster):
+    cluster.wait_healthy(120)
+    switch_over(cluster, seconds=120, verify=False)
+    return cluster.wait_healthy(120)
+
+
+def test_history_file_survives_an_outage_with_a_failover(make_cluster):
+    cluster = make_cluster()
+    cluster.up()
+    enable(cluster, "--max-unarchived-wal", "64MB")
+    leader = cluster.wait_healthy(120)
+    leader.sql("create table t as select 0 as id", 30)
+    archive_everything(cluster)
+    archive = archive_directory(cluster)
+
+    os.rename(repository(cluster), repository(cluster) + ".away")
+    cluster.act("kill", leader.name)
+    leader = cluster.primary(90)
+    history = current_history(leader)
+    for number in range(1, 11):
+        leader.sql(f"insert into t values ({number})", 60)
+        leader.sql(SWITCH, 60)
+    wait_status(cluster, "were discarded")
+    assert os.path.exists(f"{leader.data}/pg_wal/archive_status/{history}.ready")
+
+    os.rename(repository(cluster) + ".away", repository(cluster))
+    leader.sql(SWITCH, 60)
+    wait_until("the history file is archived", 120, (archive / history).exists)
+    wait_until("the discarded segments are a gap", 60, lambda: gaps(cluster), every=1)
+    wait_status(cluster, "is not in the archive", 90)
+
+
+def test_missing_history_file_is_a_gap_until_the_leader_archives_it(make_cluster):
+    cluster = make_cluster(nodes=2)
+    cluster.up()
+    enable(cluster)
+    cluster.primary().sql("create table t as select 1 as id", 30)
+    archive_everything(cluster)
+    next_leader(cluster).sql("insert into t values (2)", 30)
+    history = current_history(cluster.primary())
+    on_that_timeline = now(cluster)
+    archive_everything(cluster)
+    archive = archive_directory(cluster)
+
+    # Segments are stored in subdirectories, so only history files cannot be archived.
+    def lose_history():
+        (archive / history).unlink()
+        archive.chmod(0o550)
+
+    lose_history()
+    assert gaps(cluster) == [history]
+    wait_status(cluster, f"{history} is not in the archive", 90)
+    with Restored(cluster, "--to", "latest", code=6) as restored:
+        assert f"the archive lacks {history}" in restored.result.err
+        assert restored.sql("select count(*) from t")[0] == "1"
+
+    archive.chmod(0o750)
+    wait_until("the leader has archived the history file", 90, lambda: not gaps(cluster), every=1)
+
+    # A later history file contains the earlier ones.
+    next_leader(cluster).sql("insert into t values (3)", 30)
+    archive_everything(cluster)
+    lose_history()
+    assert not gaps(cluster)
+    with Restored(cluster, "--to", on_that_timeline) as restored:
+        assert restored.sql("select count(*) from t")[0] == "2"
+    assert not (archive / history).exists()
+    archive.chmod(0o750)

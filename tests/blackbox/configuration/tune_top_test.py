@@ -1,0 +1,158 @@
+"""`pgdba cluster config tune`, `pgdba top` and the workload checks of `pgdba doctor` on a local cluster."""
+import contextlib
+import fcntl
+import os
+import pathlib
+import pty
+import re
+import socket
+import struct
+import subprocess
+import termios
+
+import psycopg
+
+from harness.doctor import doctor, finds, mend
+from harness.waiting import wait_until
+
+
+def tune(cluster, *options):
+    return {row["name"]: row for row in cluster.run("cluster", "config", "tune", "-o", "json", *options).json()["settings"]}
+
+
+def stored(cluster):
+    return cluster.run("cluster", "config", "show", "-o", "json").json()["config"]
+
+
+def top(cluster):
+    return cluster.run("top", "-o", "json").json()
+
+
+def connect(cluster, name="test", database="postgres"):
+    return contextlib.closing(psycopg.connect(cluster.pooled(database).conninfo([cluster.pooler_port], name=name), autocommit=True))
+
+
+def address(connection):
+    with socket.socket(fileno=os.dup(connection.fileno())) as duplicate:
+        return "%s:%d" % duplicate.getsockname()
+
+
+@contextlib.contextmanager
+def lock_chain(cluster):
+    """Three clients of the pooler; each waits for the previous one."""
+    primary = cluster.primary()
+    primary.sql("create table if not exists locked (id int)")
+    with connect(cluster, "holder") as holder, connect(cluster, "ddl") as ddl, connect(cluster, "reader") as reader:
+        holder.execute("begin; select 'marker\x1b[31m\u009b\n', 'password=hunter22' from locked")
+        for count, (client, statement) in enumerate([(ddl, b"truncate locked"), (reader, b"select * from locked")], 1):
+            client.pgconn.send_query(statement)
+            wait_until("the lock wait", 20, lambda: primary.sql("select count(*) from pg_locks where not granted")[0] == str(count))
+        yield {"holder": address(holder), "ddl": address(ddl), "reader": address(reader)}
+
+
+def test_tune_proposes_without_changing_anything(cluster):
+    before = stored(cluster)
+    rows = tune(cluster)
+    assert all(row["reason"] for row in rows.values())
+    assert [rows[name]["action"] for name in ("shared_buffers", "log_lock_waits", "shared_preload_libraries")] == ["keep", "change", "change"]
+    assert tune(cluster, "--overwrite", "--apply", "--dry-run")["shared_buffers"]["action"] == "change"
+    unconfirmed = cluster.run("cluster", "config", "tune", "--apply", code=3)
+    assert "25% of the memory" in unconfirmed.out and "--yes" in unconfirmed.err
+    assert stored(cluster) == before
+
+
+def test_top_shows_the_blocking_tree_with_client_addresses(cluster):
+    with lock_chain(cluster) as clients:
+        wait_until("the client addresses", 30, lambda: {row["application"]: row["client"] for row in top(cluster)["sessions"]} == clients)
+        holder, ddl, reader = [row for row in top(cluster)["sessions"] if row["application"] in clients]
+        assert [row["blocked_by"] for row in (holder, ddl, reader)] == [[], [holder["pid"]], [ddl["pid"]]]
+        text = cluster.run("top", "--once").out
+        assert re.search(rf"^{holder['pid']} .*idle in transaction.*marker.*\n└ {ddl['pid']} .*truncate.*\n  └ {reader['pid']} ", text, re.M)
+        assert not re.search("\x1b|\u009b|hunter22", text)
+        assert "pgdba cluster config tune" in text
+        for path in ("/patroni", "/cluster", "/metrics"):
+            assert "marker" not in cluster.primary().rest(path, login=False)[1]
+
+
+def test_top_shows_a_deadlock(cluster):
+    with connect(cluster) as first, connect(cluster) as second:
+        for number, client in enumerate((first, second)):
+            client.execute(f"begin; set local deadlock_timeout = '5min'; select pg_advisory_xact_lock({number})")
+        for number, client in enumerate((second, first)):
+            client.pgconn.send_query(f"select pg_advisory_xact_lock({number})".encode())
+        wait_until("both wait", 20, lambda: "2 blocked" in cluster.run("top").out)
+        assert cluster.run("top").out.partition("Blocking tree")[2].count("Lock:advisory") == 2
+        cluster.primary().sql("select pg_terminate_backend(pid) from pg_locks where not granted")
+
+
+def test_doctor_names_the_root_blocker(cluster):
+    with lock_chain(cluster):
+        assert "locks" not in doctor(cluster)[0]
+        finding = finds(cluster, "locks", "(idle in transaction) has blocked 2 sessions", seconds=90)
+        assert "marker" not in finding["text"]
+        mend(cluster, finding)
+        wait_until("the locks are released", 20, lambda: "locks" not in doctor(cluster)[0])
+
+
+def test_dead_rows_are_found_in_any_database(cluster):
+    cluster.primary().sql("create database shop")
+    with connect(cluster, database="shop") as client:
+        client.execute("""create table "it's old" with (autovacuum_enabled = off) as select generate_series(1, 100000) id""")
+        client.execute("""delete from "it's old" where id > 100""")
+    finding = finds(cluster, "dead rows", "99900 dead rows (99.9%)")
+    assert [(row["database"], row["dead_rows"], row["autovacuum"]) for row in top(cluster)["tables"]] == [("shop", 99900, False)]
+    mend(cluster, finding)
+    wait_until("the table is vacuumed", 20, lambda: "dead rows" not in doctor(cluster)[0])
+
+
+def test_live_view_of_an_external_cluster_fits_the_terminal(cluster):
+    url = ["--patroni-url", f"http://127.0.0.1:{cluster.primary().rest_port}"]
+    assert "PGPASSWORD" in cluster.run("top", *url, code=5).err
+    cluster.run("top", "--pooler", "127.0.0.1:port", code=2)
+    environment = cluster.environment(PGPASSWORD=pathlib.Path(cluster.data_dir, "secrets/superuser").read_text().strip())
+    assert "25% of the memory" in cluster.run("cluster", "config", "tune", *url, environment=environment).out
+    screen, terminal = pty.openpty()
+    fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 24, 100, 0, 0))
+    command = [cluster.program, "top", *url, "--pooler", f"127.0.0.1:{cluster.pooler_port}", "--interval", "0.5"]
+    with lock_chain(cluster) as clients, subprocess.Popen(command, stdout=terminal, env=environment) as process:
+        os.close(terminal)
+        output = b""
+        try:
+            while output.count(b"\x1b[2J") < 5:
+                output += os.read(screen, 65536)
+        finally:
+            process.terminate()
+            os.close(screen)
+    frame = output.split(b"\x1b[H\x1b[2J")[4].decode()
+    assert clients["holder"] in frame and frame.count("\n") < 24
+    assert all(len(line) <= 100 for line in frame.splitlines() if not line.startswith("not known"))
+
+
+def test_apply_keeps_explicit_values_and_enables_statistics(fresh):
+    fresh.run("cluster", "config", "set", "--yes", "shared_preload_libraries=auto_explain", "log_min_duration_statement=0")
+    replica = fresh.replicas()[0]
+    replica.sql("alter system set effective_cache_size = '7MB'")
+    assert tune(fresh, "--overwrite")["effective_cache_size"]["kept_because"] == f"set by ALTER SYSTEM on {replica.name}"
+    applied = fresh.run("cluster", "config", "tune", "--apply", "--yes")
+    assert "pgdba cluster restart --pending" in applied.err
+    again = fresh.run("cluster", "config", "tune", "--apply").err
+    assert "nothing to change" in again and "restart --pending" in again
+    fresh.run("cluster", "restart", "--pending", "--yes", seconds=180)
+    primary = fresh.wait_healthy()
+    for name, value in {"shared_preload_libraries": "auto_explain,pg_stat_statements", "shared_buffers": "32MB", "log_lock_waits": "on"}.items():
+        assert primary.sql(f"show {name}")[0] == value
+    assert set(doctor(fresh)[0]) == {"no backup"}
+    primary.sql("select pg_stat_statements_reset()")
+    primary.sql("create role app password 'hunter22'")
+    primary.sql("select pg_sleep(2)")
+    sample = top(fresh)
+    assert sample["unknown"] == [] and "pg_sleep" in sample["statements"][0]["query"]
+    assert primary.sql("select count(*) from pg_stat_statements where query ~ 'hunter22'")[0] == "0"
+    assert [row["query"] for row in sample["statements"] if row["member"] == primary.name] == ["select pg_sleep($1)", "select pg_stat_statements_reset()"]
+    log = fresh.run("logs", primary.name, "-n", 300).out
+    assert "postgres@" not in log[log.index("password 'hunter22'"):log.index("pg_sleep")].rpartition("\n")[0], "the agent's queries are logged"
+
+    stopped = fresh.replicas()[0].name
+    fresh.act("stop", stopped, wait=True)
+    assert f"could not measure {stopped}" in fresh.run("cluster", "config", "tune", "--apply", "--overwrite", "--yes", code=3).err
+    assert [text.split(":")[0] for text in top(fresh)["unknown"]] == [stopped]

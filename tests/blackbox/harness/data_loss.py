@@ -1,0 +1,30 @@
+"""Deletes the data of etcd or of a member in a stopped cluster of `pgdba up`."""
+import glob
+import os
+import re
+import shutil
+
+
+def lose_etcd(cluster):
+    """As after a wiped volume: the folders of all etcd members are empty."""
+    folders = glob.glob(os.path.join(cluster.data_dir, "etcd*", "data")) or glob.glob(os.path.join(cluster.data_dir, "etcd*"))
+    assert folders
+    for folder in folders:
+        for name in os.listdir(folder):
+            path = os.path.join(folder, name)
+            if name == "member" or folder.endswith("/data"):
+                shutil.rmtree(path) if os.path.isdir(path) else os.remove(path)
+
+
+def lose_disk(node):
+    for name in os.listdir(node.folder):
+        if name.startswith("data"):
+            shutil.rmtree(os.path.join(node.folder, name))
+
+
+def missing(cluster):
+    """Whom status names as those without whom nobody can know who has the newest data."""
+    for problem in cluster.status(code=None)["problems"]:
+        if found := re.search("position is unknown without (.*): start the missing members, or run pgdba cluster recover", problem):
+            return found[1]
+    return ""

@@ -1,0 +1,113 @@
+"""A quorum cluster with a second pooler, whose server connections pass through a relay that can cut them at any protocol message.
+
+The pooler reads the cluster's etcd through a proxy that replaces the port in each member's conn_url. With cluster_api it would not verify pgdba.term.
+"""
+import base64
+import contextlib
+import functools
+import http.client
+import os
+import re
+import socket
+import threading
+
+from . import ports
+from .cluster import Cluster, destroy, fresh_folder
+from .pooler import Pooler, open_folder
+from .proxy import Link, Proxy, shut_down
+from .relay import Relay
+from .waiting import wait_until
+from .wire import Wire
+
+DATABASES = {"postgres": "role=primary", "postgres_ro": "dbname=postgres role=replica"}
+
+
+class EtcdLink(Link):
+    """Replaces the members' ports in etcd's responses with those of the relay."""
+
+    def __init__(self, relay, proxy, client):
+        super().__init__(proxy, client)
+        self.relay = relay
+
+    def rewrite(self, match):
+        value = base64.b64decode(match[0])
+        for port, proxy in self.relay.proxies.items():
+            value = value.replace(b"127.0.0.1:%d/" % port, b"127.0.0.1:%d/" % proxy.port)
+        return base64.b64encode(value)
+
+    def forward_requests(self):
+        with contextlib.suppress(OSError):
+            while chunk := self.client.recv(65536):
+                self.server.sendall(chunk)
+        shut_down(self.server, socket.SHUT_RDWR)
+
+    def transfer(self):
+        threading.Thread(target=self.forward_requests, daemon=True).start()
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            while True:
+                with http.client.HTTPResponse(self.server) as response:
+                    response.begin()
+                    self.client.sendall(f"HTTP/1.1 {response.status} {response.reason}\r\nTransfer-Encoding: chunked\r\n\r\n".encode())
+                    for line in response:  # a watch sends one JSON document per line
+                        line = re.sub(rb'(?<="value":")[^"]+', self.rewrite, line)
+                        # The pooler would otherwise discover etcd's own addresses and bypass the proxy.
+                        line = re.sub(rb'(?<="clientURLs":\[)[^]]+', b'"http://127.0.0.1:%d"' % self.proxy.port, line)
+                        self.client.sendall(b"%x\r\n%s\r\n" % (len(line), line))
+                    self.client.sendall(b"0\r\n\r\n")
+        shut_down(self.client)
+
+
+class LossyPooler(Pooler):
+    def wire(self, mode=None, database="postgres", **parameters):
+        """A raw protocol client, optionally with this value of pgdba.transaction_recovery."""
+        if mode:
+            parameters["options"] = f"-c pgdba.transaction_recovery={mode} {parameters.get('options', '')}".strip()
+        return Wire(self.port, database=database, **parameters)
+
+
+class LossyCluster:
+    """Adds a relay to a running Cluster."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.relay = Relay(cluster.nodes.values())
+        self.etcd = Proxy(int(cluster.etcd_endpoints()[0].rpartition(":")[2]), functools.partial(EtcdLink, self.relay))
+
+    @contextlib.contextmanager
+    def pooler(self, databases=DATABASES, relayed=True, roles=(), **settings):
+        """A running pooler in transaction mode. It trusts the user postgres, the user admin on the console, and `roles`, whose password is "secret"."""
+        with open(self.cluster.endpoints.passfile) as file:
+            password = re.search(r"^(?:[^:\n]*:){3}postgres:(.*)", file.read(), re.M)[1]
+        etcd = f"127.0.0.1:{self.etcd.port}" if relayed else self.cluster.etcd_endpoints()[0].removeprefix("http://")
+        defaults = {"cluster_dcs": f"etcd://{etcd}", "cluster_scope": self.cluster.name, "pool_mode": "transaction", "max_prepared_statements": 200,
+                    "server_tls_sslmode": "disable", "admin_users": "admin"}
+        with open_folder() as folder:
+            users = f'"postgres" "{password}"\n"admin" ""\n' + "".join(f'"{role}" "secret"\n' for role in roles)
+            pooler = LossyPooler(folder, dict(databases), users, **{**defaults, **settings})
+            try:
+                pooler.start()
+                wait_until("the pooler reaches the cluster", 30, lambda: pooler.value(database=next(iter(databases))))
+                yield pooler
+                pooler.quit()
+            finally:
+                self.relay.disarm()
+                pooler.stop()
+                self.relay.disconnect(only_severed=True)
+
+    def close(self):
+        self.etcd.close()
+        self.relay.close()
+
+
+@contextlib.contextmanager
+def lossy_cluster(profile="standard"):
+    """A LossyCluster on a new three-node cluster. The profile "fast" has the 3 s lease."""
+    with ports.offset() as offset:
+        cluster = Cluster(fresh_folder(), offset=offset, name=f"lossy{os.getpid()}", profile=profile)
+        try:
+            cluster.up()
+            cluster.wait_healthy()
+            with contextlib.closing(LossyCluster(cluster)) as lossy:
+                yield lossy
+        finally:
+            destroy(cluster)

@@ -1,0 +1,62 @@
+"""Builds the programs in clients/. The function for each language returns the command that runs the program."""
+import functools
+import os
+import pathlib
+import shutil
+import subprocess
+
+import pytest
+
+CLIENTS = pathlib.Path(__file__).resolve().parents[1] / "clients"
+JDBC = "/usr/share/java/postgresql.jar"
+# What `npm install` brings; the versions are those that the programs were written for.
+NODE_PACKAGES = ["pg@8.23.1", "postgres@4.3.0"]
+
+
+def need(program, packages):
+    if shutil.which(program) is None:
+        pytest.fail(f"{program} is not installed; Debian packages: {packages}")
+    return program
+
+
+def python(folder, file):
+    return ["/usr/bin/python3", CLIENTS / file]
+
+
+def script(interpreter, package=None):
+    return lambda folder, file: [need(interpreter, package or interpreter), CLIENTS / file]
+
+
+def java(folder, file):
+    need("javac", "default-jdk-headless")
+    if not os.path.exists(JDBC):
+        pytest.fail(f"{JDBC} is missing; Debian package: libpostgresql-jdbc-java")
+    subprocess.run(["javac", "-cp", JDBC, "-d", folder, CLIENTS / file], check=True)
+    return ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{JDBC}:{folder}", file.removesuffix(".java")]
+
+
+def golang(folder, file):
+    """Debian's libraries are sources below a GOPATH."""
+    need("go", "golang-go golang-github-jackc-pgx-v4-dev")
+    where = {"GOPATH": "/usr/share/gocode", **os.environ, "GO111MODULE": "off", "GOFLAGS": "", "GOCACHE": f"{folder}/go"}
+    subprocess.run(["go", "build", "-o", f"{folder}/app_pgx", CLIENTS / file], check=True, env=where)
+    return [f"{folder}/app_pgx"]
+
+
+@functools.cache
+def node_packages(folder):
+    """Installs them; returns what npm has against it."""
+    command = ["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--fetch-retries", "1",
+               "--fetch-retry-mintimeout", "1000", "--fetch-retry-maxtimeout", "5000", "--prefix", folder]
+    ran = subprocess.run([*command, *NODE_PACKAGES], capture_output=True, text=True)
+    return ran.returncode and (ran.stderr.splitlines()[:2] or f"exit code {ran.returncode}")
+
+
+def node(folder, file):
+    """The program beside the packages, where Node looks for them."""
+    need("node", "nodejs")
+    need("npm", "npm")
+    refused = node_packages(folder)
+    if refused:
+        pytest.fail(f"npm could not install {' and '.join(NODE_PACKAGES)}: {refused}")
+    return ["node", shutil.copy(CLIENTS / file, folder)]
