@@ -22,7 +22,7 @@ wait_until = systems.wait_until
 class Servers:
     """What both systems have in common. `delay` is in milliseconds, one way."""
 
-    data = ""  # PostgreSQL's folder on each server
+    data = ""  # PostgreSQL's directory on each server
 
     def __init__(self, delay: int) -> None:
         self.delay = delay
@@ -101,14 +101,14 @@ class Pgdba(Servers):
         self.create()
         self.passfile = pathlib.Path(self.switch.base, "pgpass")
         self.passfile.touch(0o600)
-        self.passfile.write_text(self.servers["db1"].command("cat", f"{nodes.FOLDER}/pgpass").out)
+        self.passfile.write_text(self.servers["db1"].command("cat", f"{nodes.CONFIG_DIR}/pgpass").out)
 
     def clients(self) -> dict[str, typing.Any]:
         return {"endpoints": Endpoints((6432,), passfile=str(self.passfile)), "read_write": False}
 
     def members(self) -> list[dict[str, typing.Any]]:
         server = self.servers["db1"]
-        return list(server.command("curl", "-sS", "--cacert", f"{nodes.FOLDER}/ca.crt", f"https://{server.address}:8008/cluster").json()["members"])
+        return list(server.command("curl", "-sS", "--cacert", f"{nodes.CONFIG_DIR}/ca.crt", f"https://{server.address}:8008/cluster").json()["members"])
 
     def switchover(self, leader: str, candidate: str) -> None:
         self.servers[leader].pgdba("cluster", "switchover", "--candidate", candidate, "--yes", seconds=90)

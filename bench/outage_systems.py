@@ -89,7 +89,7 @@ class Pgdba(distant.Pgdba, System):
         return str(self.servers[name].command(INSTALLED, *words, seconds=210).out)
 
     def etcd_options(self, address: str) -> list[str]:
-        directory = distant.nodes.FOLDER
+        directory = distant.nodes.CONFIG_DIR
         return [f"--endpoints=https://{address}:2379", f"--cacert={directory}/ca.crt", f"--cert={directory}/server.crt", f"--key={directory}/server.key"]
 
 

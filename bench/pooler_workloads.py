@@ -63,13 +63,13 @@ def running_cluster() -> typing.Iterator[typing.Any]:
             harness("cluster").destroy(cluster)
 
 
-def make_pooler(system: str, programs: pathlib.Path, folder: str, cluster: typing.Any, password: str) -> typing.Any:
+def make_pooler(system: str, programs: pathlib.Path, directory: str, cluster: typing.Any, password: str) -> typing.Any:
     ini = pathlib.Path(cluster.data_dir, "pooler", "pooler.ini").read_text()
     if system == "pgbouncer":
         settings = {name: value for name, value in re.findall(r"^(\w+) = (.*)", ini, re.M) if name in SHARED_SETTINGS}
         primary = {"postgres": f"host=127.0.0.1 port={cluster.primary().port}"}
-        return harness("pooler").PgBouncer(folder, "13", primary, users=f'"postgres" "{password}"\n', **settings)
-    pooler = harness("pooler").Pooler(folder, {}, name=system)
+        return harness("pooler").PgBouncer(directory, "13", primary, users=f'"postgres" "{password}"\n', **settings)
+    pooler = harness("pooler").Pooler(directory, {}, name=system)
     pooler.put(pooler.file, re.sub(r"^listen_port = .*", f"listen_port = {pooler.port}", ini, flags=re.M))
     pooler.arguments[0], pooler.user = str(programs / system), harness("pooler").USER
     return pooler
@@ -87,14 +87,14 @@ def rate(port: int, password: str, protocol: str, script: pathlib.Path, *limit: 
 
 def measure(systems: list[str], programs: pathlib.Path, options: argparse.Namespace) -> typing.Iterator[tuple[str, list[dict[str, float]]]]:
     """Yields the title of each workload and protocol, and the rates of each round. Each round starts with a different system."""
-    with running_cluster() as cluster, harness("pooler").open_folder() as folder, contextlib.ExitStack() as stack:
+    with running_cluster() as cluster, harness("pooler").open_folder() as directory, contextlib.ExitStack() as stack:
         password = re.findall(r"^(?:[^:\n]*:){3}postgres:(.*)", pathlib.Path(cluster.endpoints.passfile).read_text(), re.M)[0]
         ports = {}
         for system in systems:
-            pooler = make_pooler(system, programs, folder, cluster, password)
+            pooler = make_pooler(system, programs, directory, cluster, password)
             stack.callback(pooler.stop)
             ports[system] = pooler.start().port
-        script = pathlib.Path(folder, "script")
+        script = pathlib.Path(directory, "script")
         for name, statements in WORKLOADS.items():
             if not any(word in name for word in options.workloads.split(",")):
                 continue

@@ -53,10 +53,10 @@ def instructions_per_read(lossy: typing.Any, protocol: str, mode: str) -> float:
     """The slope between two numbers of transactions, so that startup and logins cancel out."""
     points = []
     for per_client in (50, 3050):
-        with open_folder() as folder:
-            os.chmod(folder, 0o777)  # the pooler changes its user before the counts are written
-            wrap = ["valgrind", "--tool=callgrind", "--vgdb=no", f"--callgrind-out-file={folder}/counts"]
-            counts = pathlib.Path(folder, "counts")
+        with open_folder() as directory:
+            os.chmod(directory, 0o777)  # the pooler changes its user before the counts are written
+            wrap = ["valgrind", "--tool=callgrind", "--vgdb=no", f"--callgrind-out-file={directory}/counts"]
+            counts = pathlib.Path(directory, "counts")
             with start_pooler(lossy, mode, wrap=wrap) as pooler:
                 counts.chmod(0o666)
                 # Both runs must open the same number of server connections: a SCRAM login costs as much as thousands of reads.

@@ -19,7 +19,7 @@ WORKLOADS = ("select-only", "tpcb-like")
 
 
 def pgbench(server: typing.Any, *options: object) -> str:
-    return str(server.command("env", f"PGPASSFILE={nodes.FOLDER}/pgpass", "pgbench", *options, server.target(), seconds=3600).out)
+    return str(server.command("env", f"PGPASSFILE={nodes.CONFIG_DIR}/pgpass", "pgbench", *options, server.target(), seconds=3600).out)
 
 
 def prepare(server: typing.Any, tuned: bool, scale: int) -> None:

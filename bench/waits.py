@@ -66,7 +66,7 @@ def phases(lines: list[tuple[float, str]]) -> dict[str, float]:
     out: dict[str, float] = {}
     after = 0.0
     for name, pattern in PHASES:
-        at = next((moment for moment, line in lines if moment >= after and re.search(pattern, line)), None)
+        at = next((timestamp for timestamp, line in lines if timestamp >= after and re.search(pattern, line)), None)
         if at is not None:
             out[name] = after = at
     return out
@@ -96,8 +96,8 @@ def busy_disk() -> typing.Iterator[None]:
 def what_clients_saw(journal: typing.Any, began: float) -> Round:
     """A client whose write has failed waits at its login, so the time without any commit counts as a wait, too."""
     writes = [write for write in journal.acknowledged() if write.answered >= began]
-    moments = sorted([began, *(write.answered for write in writes)])
-    gap, first = max((after - before, after) for before, after in zip(moments, moments[1:]))
+    timestamps = sorted([began, *(write.answered for write in writes)])
+    gap, first = max((after - before, after) for before, after in zip(timestamps, timestamps[1:]))
     last = max((write.answered for write in writes if write.sent < first), default=first)
     verdict = journal.verify()
     return {"wait": max(gap, journal.longest_wait(began)), "errors": sum(write.answered >= began for write in journal.errors()),
@@ -118,7 +118,7 @@ def one_round(system: typing.Any, event: str, writers: int) -> Round:
             system.kill_node(leader)
         else:
             said = re.search(r"writes were (?:away|unavailable) for ([\d.]+) s", system.switchover(leader, system.others(leader)[0]) or "")
-        time.sleep(0.1)  # backends outlive their postmaster for a moment
+        time.sleep(0.1)  # backends briefly outlive their postmaster
         journal.settle(120)
         time.sleep(0.3)  # those who still wait are heard, too
         journal.stop()
@@ -129,7 +129,7 @@ def one_round(system: typing.Any, event: str, writers: int) -> Round:
     lines = logged(system.log(), wall, out["phases"]["first commit"])
     out["phases"].update(phases(lines))
     if out["wait"] > GOALS[event]:
-        out["log"] = [f"{moment:.3f} {line}" for moment, line in lines]
+        out["log"] = [f"{timestamp:.3f} {line}" for timestamp, line in lines]
     return {**out, "said": float(said[1]) if said else None}
 
 

@@ -36,7 +36,7 @@ class Repository:
         return self.texts[name]
 
     def find(self, name):
-        """All files that this name may mean. In a folder's own comments and documents it is often only the end of a path."""
+        """All files that this name may mean. In a directory's own comments and documents it is often only the end of a path."""
         return [file for file in self.files if file == name or file.endswith("/" + name)]
 
 

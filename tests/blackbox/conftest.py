@@ -196,4 +196,4 @@ def site(program):
         site.end()
         for name, agent in site.agents.items():  # shown when the test has failed
             print(f"--- {name}\n{agent.tail(150)}")
-        shutil.rmtree(site.folder, ignore_errors=True)
+        shutil.rmtree(site.directory, ignore_errors=True)

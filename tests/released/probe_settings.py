@@ -55,8 +55,8 @@ class Settings(Probe):
         return [name for name in names if name not in unknown]
 
 
-def words_of(folder):
-    text = "".join(path.read_text() for path in sorted(pathlib.Path(folder).glob("*.cpp")))
+def words_of(directory):
+    text = "".join(path.read_text() for path in sorted(pathlib.Path(directory).glob("*.cpp")))
     quoted = re.findall(r'"([A-Z][A-Z0-9_ ]*)"', text)
     paths = re.findall(r'"([a-z][a-z0-9_.]*)"', text)
     return sorted({word for path in paths for word in path.split(".") if word}), sorted({word for words in quoted for word in words.split()})

@@ -94,9 +94,9 @@ class UpCluster(Probe):
     def __init__(self, program, name):
         super().__init__(program, name)
         registry = json.loads((pathlib.Path.home() / ".pgdba" / "clusters.json").read_text())
-        self.folder = next(item["data_dir"] for item in registry["clusters"] if item["name"] == name)
-        self.file = json.loads(pathlib.Path(self.folder, "cluster.json").read_text())
-        account = re.search(r'user = "(.*)"', pathlib.Path(self.folder, "curlrc").read_text())[1]
+        self.directory = next(item["data_dir"] for item in registry["clusters"] if item["name"] == name)
+        self.file = json.loads(pathlib.Path(self.directory, "cluster.json").read_text())
+        account = re.search(r'user = "(.*)"', pathlib.Path(self.directory, "curlrc").read_text())[1]
         self.login = {"Authorization": "Basic " + base64.b64encode(account.encode()).decode(), "Content-Type": "application/json"}
 
     def url(self, member, path):
@@ -106,7 +106,7 @@ class UpCluster(Probe):
     def psql(self, *statements, database="pgbouncer"):
         where = ["-h", "127.0.0.1", "-p", str(self.file["pooler_port"]), "-U", "postgres", database]
         return subprocess.run(["psql", "-XA", "-F|", *where, *(f"--command={statement}" for statement in statements)], capture_output=True, text=True,
-                              timeout=TIMEOUT, env={"PATH": os.environ["PATH"], "PGPASSFILE": f"{self.folder}/pgpass"})
+                              timeout=TIMEOUT, env={"PATH": os.environ["PATH"], "PGPASSFILE": f"{self.directory}/pgpass"})
 
     def commands(self):
         if "pgdba_backup" in json.loads(fetch(self.url(self.settle()[0], "config"))[1]):
@@ -188,7 +188,7 @@ class UpCluster(Probe):
         """Enables the pooler's HTTP listener, which takes a restart."""
         with socket.create_server(("127.0.0.1", 0)) as unused:
             address = f"127.0.0.1:{unused.getsockname()[1]}"
-        settings = pathlib.Path(self.folder, "pooler", "local.ini")
+        settings = pathlib.Path(self.directory, "pooler", "local.ini")
         settings.write_text(f"http_listen = {address}\n{settings.read_text()}")
         yield from self.command("stop pooler -o json")
         yield from self.command("start pooler -o json")

@@ -54,7 +54,7 @@ def settings(one):
 
 def test_keys_require_the_superusers_password(lone):
     start(lone)
-    output_of(lone, "backup", "enable", "--repo", f"{lone.folder}/repository", "--encrypt", "--yes", "--every=never", PGDBA_BACKUP_KEY=KEY)
+    output_of(lone, "backup", "enable", "--repo", f"{lone.directory}/repository", "--encrypt", "--yes", "--every=never", PGDBA_BACKUP_KEY=KEY)
     assert KEY in settings(lone)
     for claim in ({}, {"authenticated": True}, {"proofs": [""]}, {"proofs": ["Super1"]}):
         report = run_job(lone, job="keys", **claim)
@@ -82,13 +82,13 @@ def test_keys_require_the_superusers_password(lone):
 @pytest.mark.parametrize("style, other", [("host", "path"), ("path", "host")])
 def test_uri_style_is_detected(lone, style, other):
     # Only the agent's mount namespace has these names.
-    hosts = pathlib.Path(lone.folder, "hosts")
+    hosts = pathlib.Path(lone.directory, "hosts")
     hosts.write_text(f"127.0.0.1 localhost {os.uname().nodename} {HOST} bucket.{HOST}\n")
     enter = 'mount --bind "$0" /etc/hosts && exec setpriv --reuid postgres --regid postgres --init-groups "$@"'
-    lone.agent = Server("agent", ["unshare", "-m", "sh", "-c", enter, str(hosts), PROGRAM, "agent", f"{lone.folder}/one.yml"], f"{lone.folder}/agent.log")
+    lone.agent = Server("agent", ["unshare", "-m", "sh", "-c", enter, str(hosts), PROGRAM, "agent", f"{lone.directory}/one.yml"], f"{lone.directory}/agent.log")
     start(lone)
-    os.mkdir(f"{lone.folder}/store")
-    with Store(f"{lone.folder}/store", HOST, style) as store:
+    os.mkdir(f"{lone.directory}/store")
+    with Store(f"{lone.directory}/store", HOST, style) as store:
         enable = ("backup", "enable", *store.options, "--yes", "--every=never")
         assert "must be auto, host or path" in output_of(lone, *enable, "--uri-style", "virtual", code=2, **store.KEYS)
         assert "must be keys or instance-role" in output_of(lone, *enable, "--credentials", "none", code=2, **store.KEYS)

@@ -58,9 +58,9 @@ def test_leader_is_lost_in_a_backup_in_archiving_and_in_a_drill(fresh):
 def test_a_restore_in_place_survives_the_loss_of_its_command_and_of_all_members(fresh):
     enable(fresh)
     fresh.wait_healthy().sql("create table orders as select 1 as id")
-    moment = now(fresh)
+    timestamp = now(fresh)
     fresh.primary().sql("drop table orders")
-    running = fresh.popen("restore", "--to", moment, "--in-place", "--confirm", fresh.name)
+    running = fresh.popen("restore", "--to", timestamp, "--in-place", "--confirm", fresh.name)
     try:
         wait_until("a member has moved its data", 100, lambda: glob.glob(f"{fresh.data_dir}/*/data.pgdba/backup.before/*/data"), every=0.001)
     except TimedOut as late:
@@ -178,7 +178,7 @@ def test_s3_is_encrypted_and_its_silence_holds_up_no_failover(fresh, folder):
 
 @pytest.fixture
 def lone(program, folder):
-    """An agent as people configure it, with segments of 1 MB, and with the folder `bin` as its PATH."""
+    """An agent as people configure it, with segments of 1 MB, and with the directory `bin` as its PATH."""
     one = Lone(folder)
     os.mkdir(f"{folder}/bin")
     for name in os.listdir("/usr/bin"):
@@ -194,21 +194,22 @@ def lone(program, folder):
 
 
 def by_url(one, *arguments, code=0):
-    done = subprocess.run([PROGRAM, "backup", *arguments, "--patroni-url", f"127.0.0.1:{one.rest}"], capture_output=True, text=True, env={"HOME": one.folder})
+    done = subprocess.run([PROGRAM, "backup", *arguments, "--patroni-url", f"127.0.0.1:{one.rest}"], capture_output=True, text=True,
+                          env={"HOME": one.directory})
     assert done.returncode == code, done
     return done.stdout + done.stderr
 
 
 def test_a_pgbackrest_that_is_missing_or_too_old_is_one_line(lone):
-    place, program = f"{lone.folder}/repository", pathlib.Path(lone.folder, "bin", "pgbackrest")
+    place, program = f"{lone.directory}/repository", pathlib.Path(lone.directory, "bin", "pgbackrest")
     program.unlink()
     assert "sudo apt-get install pgbackrest" in by_url(lone, "enable", "--repo", place, "--yes", code=1)
     # The real one, shown a control file of a version that it does not know.
     control = bytearray(pathlib.Path(lone.data, "global", "pg_control").read_bytes())
     control[8:12] = (2900).to_bytes(4, "little")
-    os.mkdir(f"{lone.folder}/global")
-    pathlib.Path(lone.folder, "global", "pg_control").write_bytes(control)
-    program.write_text(f'#!/bin/bash\nexec {shutil.which("pgbackrest")} "${{@/--pg1-path=*/--pg1-path={lone.folder}}}"\n')
+    os.mkdir(f"{lone.directory}/global")
+    pathlib.Path(lone.directory, "global", "pg_control").write_bytes(control)
+    program.write_text(f'#!/bin/bash\nexec {shutil.which("pgbackrest")} "${{@/--pg1-path=*/--pg1-path={lone.directory}}}"\n')
     program.chmod(0o755)
     (line,) = by_url(lone, "enable", "--repo", place, "--yes", code=3).splitlines()
     assert "does not support PostgreSQL" in line and not os.path.exists(place)
@@ -217,9 +218,9 @@ def test_a_pgbackrest_that_is_missing_or_too_old_is_one_line(lone):
 @pytest.mark.timeout(1200)
 def test_a_thousand_wal_files_behind(lone):
     def sql(statement):
-        return ask(f"host={lone.folder} port={lone.port} user=postgres", statement, 200)
+        return ask(f"host={lone.directory} port={lone.port} user=postgres", statement, 200)
 
-    place = f"{lone.folder}/repository"
+    place = f"{lone.directory}/repository"
     by_url(lone, "enable", "--repo", place, "--yes", "--most-waiting", "2GB")
     os.rename(place, f"{place}.away")
     sql(f"{SWITCH} from generate_series(1, 1000)")
@@ -245,11 +246,11 @@ def test_three_servers(servers, folder):
     assert made.json()["read_from"] != db1.pgdba("status", "-o", "json").json()["leader"], made
     nodes.write(db1)
     next_second()
-    moment = db1.psql("select clock_timestamp()").out.strip()
+    timestamp = db1.psql("select clock_timestamp()").out.strip()
     db1.psql("delete from t")
-    db3.pgdba("restore", "--to", moment, "--as", "scratch", seconds=200)
+    db3.pgdba("restore", "--to", timestamp, "--as", "scratch", seconds=200)
     assert db3.pgdba("psql", "--name", "scratch", "--", "-Atc", "table t").out == "1\n"
-    db3.pgdba("restore", "--to", moment, "--in-place", "--confirm", "prod", seconds=200)
+    db3.pgdba("restore", "--to", timestamp, "--in-place", "--confirm", "prod", seconds=200)
     db3.pgdba("down", "--name", "scratch", "--purge", "--yes")
     for server in all_three:
         nodes.write(server)

@@ -61,16 +61,16 @@ def test_comes_back_as_it_was_between_two_writes_with_a_failover_in_between(clus
     cluster.act("kill", first.name)
     second = cluster.primary()
     second.sql("insert into known values ('wanted')", 60)
-    moment = second.sql("select clock_timestamp() at time zone 'Asia/Kathmandu'")[0]
+    timestamp = second.sql("select clock_timestamp() at time zone 'Asia/Kathmandu'")[0]
     second.sql("insert into known values ('too late')")
     cluster.act("start", first.name)
 
-    with Restored(cluster, "--to", moment, TZ="Asia/Kathmandu") as restored:
+    with Restored(cluster, "--to", timestamp, TZ="Asia/Kathmandu") as restored:
         assert restored.sql(WORDS)[0] == "before the failover, wanted"
         assert re.search(r"as it was at .* \+0545 .*the last restored transaction completed at [^\n]* \+0545", restored.result.err, re.S)
         assert restored.sql("show archive_mode")[0] == "off"
         assert from_backup(cluster, restored.name) == {"pg-replica-1", "pg-replica-2"}
-        assert not glob.glob(f"{restored.folder}/*/data.pgdba/backup.origin"), "the keys of the old repository do not stay"
+        assert not glob.glob(f"{restored.directory}/*/data.pgdba/backup.origin"), "the keys of the old repository do not stay"
         assert "pending" not in cluster.run("status", "--name", restored.name).out.lower()
         restored.sql("insert into known values ('new')")
         cluster.run("kill", "pg-primary", "--name", restored.name)
@@ -83,11 +83,11 @@ def test_in_place_all_members_follow_also_one_that_was_away(cluster):
     enable(cluster)
     stanza = listed(cluster)["stanza"]
     cluster.wait_healthy().sql("create table orders as select 1 as id")
-    moment = now(cluster)
+    timestamp = now(cluster)
     cluster.primary().sql("delete from orders")
     away = cluster.replicas()[0]
     cluster.act("kill", away.name)
-    cluster.run("restore", "--to", moment, "--in-place", "--confirm", cluster.name, "--name", cluster.name, seconds=200)
+    cluster.run("restore", "--to", timestamp, "--in-place", "--confirm", cluster.name, "--name", cluster.name, seconds=200)
     ask(cluster.pooled().conninfo(), "insert into orders values (2)", 30)
     cluster.act("start", away.name)
     cluster.wait_healthy()
@@ -172,13 +172,13 @@ def test_a_repository_made_by_hand_is_taken_over(make_cluster):
     primary.sql("create subscription s connection 'host=127.0.0.1 port=1' publication p with (connect = false)")
     primary.sql("alter subscription s enable")
     primary.sql("insert into known values ('by hand')")
-    moment = now(cluster)
+    timestamp = now(cluster)
     primary.sql("delete from known")
     assert "--stanza NAME adopts" in backup(cluster, "enable", "--repo", repository(cluster), "--yes", code=3).err
     backup(cluster, "enable", "--repo", repository(cluster), "--stanza", "mian", "--yes", code=3)
     assert enable(cluster, "--stanza", "main")["type"] == "incr"
     assert [len(span["backups"]) for span in listed(cluster)["restorable"]] == [2]
-    with Restored(cluster, "--to", moment) as restored:
+    with Restored(cluster, "--to", timestamp) as restored:
         assert restored.sql(WORDS)[0] == "first, by hand" and restored.sql("select subenabled from pg_subscription")[0] == "f"
 
 
@@ -228,10 +228,10 @@ def test_commands_of_the_manual(make_cluster):
     # What root restores without --data-dir lies in /var/lib, what others restore in their HOME, which is the test's.
     cluster = make_cluster(name="local-ha", user="nobody" if os.geteuid() == 0 else None)
     cluster.up()
-    folder = os.path.join(cluster.base, "commands")
-    os.makedirs(folder)
-    os.symlink(cluster.program, os.path.join(folder, "pgdba"))
-    environment = {**cluster.environment(), "PATH": f"{folder}:{os.environ['PATH']}"}
+    directory = os.path.join(cluster.base, "commands")
+    os.makedirs(directory)
+    os.symlink(cluster.program, os.path.join(directory, "pgdba"))
+    environment = {**cluster.environment(), "PATH": f"{directory}:{os.environ['PATH']}"}
     for number, block in enumerate(blocks):
         done = subprocess.run(["bash", "-e", "-o", "pipefail", "-c", block], capture_output=True, text=True, timeout=200, cwd=cluster.home,
                               stdin=subprocess.DEVNULL, env=environment, **as_user(cluster.user))

@@ -7,7 +7,7 @@ import pytest
 from harness.cluster import PROGRAM
 from harness.contract import assert_refused, check_contract
 from harness.manual import manual
-from harness.nodes import FOLDER, create, join
+from harness.nodes import CONFIG_DIR, create, join
 
 
 def test_processes(cluster):
@@ -46,5 +46,5 @@ def test_servers(servers):
     assert "db1 is now the leader" in shell(manual("sudo pgdba stop all")).err
     db2.command("pgrep", "-r", "R,S,D", "-u", "postgres", code=1)
     assert "db2 has rejoined" in shell(manual("sudo pgdba start")).err
-    shell(f"pgdba cluster connect --name alias --patroni-url https://{db1.address}:8008 --cacert {FOLDER}/ca.crt")
+    shell(f"pgdba cluster connect --name alias --patroni-url https://{db1.address}:8008 --cacert {CONFIG_DIR}/ca.crt")
     assert shell("pgdba logs --name alias agent -n 1").out.startswith("db2 | ")

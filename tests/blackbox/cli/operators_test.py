@@ -109,20 +109,20 @@ def test_strict_mode_without_replicas_has_patronis_words(cluster):
 def test_a_second_agent_of_one_name_is_critical(cluster):
     node = cluster.replicas()[0]
     original = pathlib.Path(node.folder, "patroni.yml")
-    folder = pathlib.Path(cluster.base, "twin")
-    folder.mkdir()
-    os.chown(folder, original.stat().st_uid, original.stat().st_gid)
-    settings = yaml.safe_load(original.read_text().replace(node.folder, str(folder)))
+    directory = pathlib.Path(cluster.base, "twin")
+    directory.mkdir()
+    os.chown(directory, original.stat().st_uid, original.stat().st_gid)
+    settings = yaml.safe_load(original.read_text().replace(node.folder, str(directory)))
     for section, port in zip(("restapi", "postgresql"), ports.free_ports(2)):
         settings[section].update(listen=f"127.0.0.1:{port}", connect_address=f"127.0.0.1:{port}")
     settings.pop("log", None)
-    (folder / "patroni.yml").write_text(yaml.safe_dump(settings))
-    done = subprocess.run([cluster.program, "agent", folder / "patroni.yml"], capture_output=True, text=True, timeout=30, cwd="/")
+    (directory / "patroni.yml").write_text(yaml.safe_dump(settings))
+    done = subprocess.run([cluster.program, "agent", directory / "patroni.yml"], capture_output=True, text=True, timeout=30, cwd="/")
     assert done.returncode == 1 and re.search(rf"CRITICAL.*Can't start; there is already a node named '{node.name}'", done.stderr), done
 
 
 def test_postgres_reads_files_and_hosts_that_pg_hba_names(cluster):
-    """@file was looked for in another folder, and a host of hex letters was taken for an address without its mask."""
+    """@file was looked for in another directory, and a host of hex letters was taken for an address without its mask."""
     node = cluster.replicas()[0]
     pathlib.Path(node.data, "clerks").write_text("ann\nbob\n")
     with edited(node, lambda settings: settings["postgresql"]["pg_hba"].append("host all @clerks db1.cafe scram-sha-256")):
@@ -162,18 +162,18 @@ def test_a_database_of_its_own_name_wins_over_the_suffix(cluster):
 
 def test_the_pooler_reads_files_as_windows_saves_them_and_names_a_missing_map(cluster):
     """With a byte-order mark nobody could log in, and a no-break space became part of the host's name."""
-    folder = pathlib.Path(cluster.data_dir, "pooler")
-    original = (folder / "local.ini").read_bytes()
+    directory = pathlib.Path(cluster.data_dir, "pooler")
+    original = (directory / "local.ini").read_bytes()
     cluster.act("stop", "pooler", wait=True)
-    (folder / "users.txt").write_text((folder / "userlist.txt").read_text(), encoding="utf-8-sig")
-    (folder / "hba.conf").write_text("host all all 127.0.0.1/32 scram-sha-256\nlocal all all peer map=staff\n", encoding="utf-8-sig")
-    (folder / "local.ini").write_text(f"auth_file = {folder}/users.txt\nauth_type = hba\nauth_hba_file = {folder}/hba.conf\n[databases]\n"
-                                      f"pasted = host=127.0.0.1\u00a0port={cluster.primary().port} dbname=postgres\n", encoding="utf-16", newline="\r\n")
+    (directory / "users.txt").write_text((directory / "userlist.txt").read_text(), encoding="utf-8-sig")
+    (directory / "hba.conf").write_text("host all all 127.0.0.1/32 scram-sha-256\nlocal all all peer map=staff\n", encoding="utf-8-sig")
+    (directory / "local.ini").write_text(f"auth_file = {directory}/users.txt\nauth_type = hba\nauth_hba_file = {directory}/hba.conf\n[databases]\n"
+                                         f"pasted = host=127.0.0.1\u00a0port={cluster.primary().port} dbname=postgres\n", encoding="utf-16", newline="\r\n")
     cluster.act("start", "pooler", wait=True)
     wait_until("a login", 30, lambda: ask(cluster.pooled("pasted").conninfo(), "select current_database()", 5) == ("postgres",))
     assert 'ident map "staff" does not exist' in log(cluster, "pooler")
     cluster.act("stop", "pooler", wait=True)
-    (folder / "local.ini").write_bytes(original)
+    (directory / "local.ini").write_bytes(original)
     cluster.act("start", "pooler", wait=True)
 
 

@@ -1,4 +1,4 @@
-"""Tablespaces of `up`: its nodes share a machine, so a tablespace would be one folder for all of them. A reinit of a replica once
+"""Tablespaces of `up`: its nodes share a machine, so a tablespace would be one directory for all of them. A reinit of a replica once
 emptied the primary's; and each node could write its old pages over the others'."""
 import os
 
@@ -7,8 +7,8 @@ from harness.tablespaces import as_the_released_version_made_it, disk
 LOCATION = "select pg_tablespace_location(oid) from pg_tablespace where spcname = 'fast'"
 
 
-def files(folder):
-    return sorted(os.path.join(root, name) for root, _, names in os.walk(folder) for name in names)
+def files(directory):
+    return sorted(os.path.join(root, name) for root, _, names in os.walk(directory) for name in names)
 
 
 def test_nobody_creates_a_tablespace_and_an_old_one_is_parted(fresh):

@@ -1,8 +1,8 @@
 #!/bin/sh
 # pg_dump and pg_restore, and a dump that psql reads. sh app_pg_dump.sh URL NUMBER
 url=$1 number=$2
-schema="we ird,Schema $number" folder=$(mktemp -d)
-trap 'rm -rf "$folder"' EXIT
+schema="we ird,Schema $number" directory=$(mktemp -d)
+trap 'rm -rf "$directory"' EXIT
 query() { psql -X -At "$url" "$@" 2>&1; }
 # A newer pg_dump puts a random word around its text.
 text() { grep -vE '^\\(un)?restrict '; }
@@ -18,9 +18,9 @@ create index on things (size);
 SQL
 
 echo '== dump'
-pg_dump -n "\"$schema\"" -Fc -f "$folder/dump" "$url" 2>&1
-pg_dump -n "\"$schema\"" "$url" > "$folder/before.sql" 2>&1
-text < "$folder/before.sql" | md5sum
+pg_dump -n "\"$schema\"" -Fc -f "$directory/dump" "$url" 2>&1
+pg_dump -n "\"$schema\"" "$url" > "$directory/before.sql" 2>&1
+text < "$directory/before.sql" | md5sum
 pg_dump -n "\"$schema\"" -s "$url" 2>&1 | text
 
 echo '== settings of others after a dump'
@@ -28,16 +28,16 @@ for i in 1 2 3 4; do query -c 'show search_path' -c 'show statement_timeout' -c 
 
 echo '== restore'
 query -c "drop schema \"$schema\" cascade" | tail -n 1
-pg_restore -d "$url" "$folder/dump" 2>&1
-pg_dump -n "\"$schema\"" "$url" > "$folder/after.sql" 2>&1
-text < "$folder/after.sql" | md5sum
+pg_restore -d "$url" "$directory/dump" 2>&1
+pg_dump -n "\"$schema\"" "$url" > "$directory/after.sql" 2>&1
+text < "$directory/after.sql" | md5sum
 
 echo '== restore in one transaction, and over what is there'
-pg_restore -d "$url" --clean --if-exists -1 "$folder/dump" 2>&1
-pg_restore -d "$url" "$folder/dump" 2>&1 | tail -n 3
+pg_restore -d "$url" --clean --if-exists -1 "$directory/dump" 2>&1
+pg_restore -d "$url" "$directory/dump" 2>&1 | tail -n 3
 
 echo '== a dump that psql reads'
 query -c "drop schema \"$schema\" cascade" | tail -n 1
-query -q -f "$folder/before.sql"
+query -q -f "$directory/before.sql"
 query -c "select count(*), sum(size) from \"$schema\".red"
 for i in 1 2 3 4; do query -c 'show search_path' -c 'show statement_timeout' -c 'show row_security'; done

@@ -26,7 +26,7 @@ def generate(servers, *arguments, **variables):
     path, rest = f"{servers.make('a')}/patroni.yml", ports.free_ports(1)[0]
     agent_command(*arguments, path, PATRONI_NAME="a", PATRONI_RESTAPI_LISTEN=f"127.0.0.1:{rest}",
                   PATRONI_ETCD3_HOST=servers.etcd.endpoints[0], **variables)
-    agent = servers.agents["a"] = Server("a", [PROGRAM, "agent", path], f"{servers.folder}/a.log")
+    agent = servers.agents["a"] = Server("a", [PROGRAM, "agent", path], f"{servers.directory}/a.log")
     agent.rest, agent.path, agent.settings = rest, path, yaml.safe_load(pathlib.Path(path).read_text())
     assert agent.settings["etcd3"] == {"host": servers.etcd.endpoints[0]}
     return agent
@@ -41,7 +41,7 @@ def test_generated_file_adopts_the_server(site):
     site.sql("a", "create role replicator login")
     assert "not a superuser" in agent_command("--generate-config", f"--dsn={dsn} user=replicator", code=1)
     assert "--dsn" in agent_command("--generate-config", "--dsn", f"{dsn} user=missing", code=1)
-    printed = agent_command("--generate-config", PGHOST=site.folder, PGPORT=str(site.ports["a"]), PGUSER="postgres")
+    printed = agent_command("--generate-config", PGHOST=site.directory, PGPORT=str(site.ports["a"]), PGUSER="postgres")
     assert yaml.safe_load(printed)["postgresql"]["config_dir"] == etc
 
     agent = generate(site, "--generate-config", "--dsn", dsn, PGPASSWORD="0123", PATRONI_RESTAPI_PASSWORD="x")

@@ -27,8 +27,8 @@ def call(agent, method, path, body=None):
 def test_dynamic_keys_apply_to_the_first_clone(site):
     first = site.agent("a", dcs=LEASE, bootstrap={"delay": 0})
     site.wait_leader("a", 90)
-    log = pathlib.Path(site.folder, "method.log")
-    script = site.write(f"{site.folder}/method", f'echo "$@" > {log}; exit 1')
+    log = pathlib.Path(site.directory, "method.log")
+    script = site.write(f"{site.directory}/method", f'echo "$@" > {log}; exit 1')
     call(first, "PATCH", "/config", {"postgresql": {
         "create_replica_methods": ["mine", "basebackup"], "mine": {"command": f"/bin/sh {script}", "note": "\N{ELEPHANT}"},
         "basebackup": {"label": "dynamic"}, "rewind": 5, "data_dir": "/nonexistent", "database": "template1"}})
@@ -106,7 +106,7 @@ def test_configuration_files_and_addresses(site):
     member = site.run("etcdctl", "--endpoints", site.etcd.endpoints[0], "get", "--print-value-only", "/service/shop/members/a")
     assert json.loads(member)["proxy_url"] == "postgres://127.0.0.1:6543/postgres"
 
-    custom = site.write(f"{site.folder}/custom.conf", "work_mem = 10MB\n")
+    custom = site.write(f"{site.directory}/custom.conf", "work_mem = 10MB\n")
     second = site.agent("b", custom_conf=custom, krbsrvname="database")
     wait_value(site, "b", "show work_mem", "10MB")
     wait_value(site, "b", "select conninfo ~ 'krbsrvname=database' from pg_stat_wal_receiver", "t")
@@ -130,7 +130,7 @@ def test_renamed_programs(site):
         (shutil.copy if name == "postgres" else os.symlink)(f"{BIN}/{name}", programs / renamed)
     server, settings = str(programs / "vendor-postgres"), {"bin_dir": str(programs), "bin_name": names}
     site.initdb("a", ports.free_ports(1)[0])
-    site.run(f"{BIN}/pg_ctl", "-p", server, "-D", site.data("a"), "-l", f"{site.folder}/server.log", "start")
+    site.run(f"{BIN}/pg_ctl", "-p", server, "-D", site.data("a"), "-l", f"{site.directory}/server.log", "start")
     adopted = site.postmaster("a").pid
     first = site.agent("a", dcs={**LEASE, "postgresql": settings}, **settings)
     site.wait_leader("a", 90)

@@ -12,7 +12,7 @@ import termios
 
 import psycopg
 
-from harness.doctor import doctor, finds, mend
+from harness.doctor import doctor, finds, run_remedy
 from harness.waiting import wait_until
 
 
@@ -90,7 +90,7 @@ def test_doctor_names_the_root_blocker(cluster):
         assert "locks" not in doctor(cluster)[0]
         finding = finds(cluster, "locks", "(idle in transaction) has blocked 2 sessions", seconds=90)
         assert "marker" not in finding["text"]
-        mend(cluster, finding)
+        run_remedy(cluster, finding)
         wait_until("the locks are released", 20, lambda: "locks" not in doctor(cluster)[0])
 
 
@@ -101,7 +101,7 @@ def test_dead_rows_are_found_in_any_database(cluster):
         client.execute("""delete from "it's old" where id > 100""")
     finding = finds(cluster, "dead rows", "99900 dead rows (99.9%)")
     assert [(row["database"], row["dead_rows"], row["autovacuum"]) for row in top(cluster)["tables"]] == [("shop", 99900, False)]
-    mend(cluster, finding)
+    run_remedy(cluster, finding)
     wait_until("the table is vacuumed", 20, lambda: "dead rows" not in doctor(cluster)[0])
 
 

@@ -120,12 +120,12 @@ class Testbed:
 
 @contextlib.contextmanager
 def running_testbed(binaries=CHOSEN_BIN, program=PROGRAM, pooled=True, seconds=20, recovery="off", tracking=None):
-    with running_postgres(*SERVER_SETTINGS, binaries=binaries) as postgres, open_folder() as folder:
+    with running_postgres(*SERVER_SETTINGS, binaries=binaries) as postgres, open_folder() as directory:
         postgres.sql(f"create database {schema.DATABASE}")
         pooler = None
         if pooled:
             users = "".join(f'"{role}" ""\n' for role in schema.LOGIN_ROLES)
-            pooler = Pooler(folder, {"*": f"host=127.0.0.1 port={postgres.port}"}, users, pool_mode="transaction",
+            pooler = Pooler(directory, {"*": f"host=127.0.0.1 port={postgres.port}"}, users, pool_mode="transaction",
                             transaction_recovery=recovery, session_tracking=tracking, server_login_retry=0)  # login-revoked
             pooler.arguments[0] = os.path.abspath(program)
         with Wire(postgres.port, database=schema.DATABASE, seconds=120) as administrator:

@@ -26,10 +26,10 @@ ENGINE = ROOT / "tools" / "docker-engine"
 @pytest.fixture(scope="module")
 def installed():
     """The files of `make install PREFIX=/opt/pgdba DESTDIR=…`."""
-    folder = pathlib.Path(fresh_folder())
-    run(TOOL, "install", "/opt/pgdba", folder, env={**os.environ, "PGDBA_PROGRAM": PROGRAM})
-    yield folder / "opt" / "pgdba"
-    shutil.rmtree(folder)
+    directory = pathlib.Path(fresh_folder())
+    run(TOOL, "install", "/opt/pgdba", directory, env={**os.environ, "PGDBA_PROGRAM": PROGRAM})
+    yield directory / "opt" / "pgdba"
+    shutil.rmtree(directory)
 
 
 @pytest.fixture(scope="module")
@@ -252,7 +252,7 @@ def test_fresh_debian_with_nothing_but_the_package(release, disk_directory):
 
 @pytest.fixture
 def engine(disk_directory):
-    """The folder of a Docker engine of the test's own."""
+    """The directory of a Docker engine of the test's own."""
     if os.geteuid() != 0:
         pytest.skip("needs root to start a Docker engine")
     if subprocess.run(["docker", "info"], capture_output=True).returncode == 0:

@@ -15,7 +15,7 @@ import pytest
 
 from harness import releases
 from harness.cluster import PROGRAM, fresh_folder
-from harness.nodes import FOLDER, create, install, join, listed, sign
+from harness.nodes import CONFIG_DIR, create, install, join, listed, sign
 from harness.releases import (DEADLINE, NODE_CLUSTER, RELEASES, Servers, UpMachine, executables, file_identity, move_leader, probe, run_on, supervised_pid,
                               wait_for_history, wait_for_site, wait_healthy, write_load)
 from harness.traffic import traffic
@@ -407,10 +407,10 @@ def test_servers_renew_certificates_that_expired_while_they_were_stopped(release
         servers.unpack(archives)
         expired = servers.having("data", "site")  # they have the key of the certificate authority
         for server in expired:
-            install(server, "server.crt", sign(server, server.command("cat", f"{FOLDER}/server.crt").out, seconds=-60))
+            install(server, "server.crt", sign(server, server.command("cat", f"{CONFIG_DIR}/server.crt").out, seconds=-60))
         servers.start()
         for server in expired:
-            server.command("openssl", "x509", "-in", f"{FOLDER}/server.crt", "-noout", "-checkend", 300 * 86400)
+            server.command("openssl", "x509", "-in", f"{CONFIG_DIR}/server.crt", "-noout", "-checkend", 300 * 86400)
         assert_server_data(servers)
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from harness import processes, releases
 from harness.cluster import PROGRAM
-from harness.nodes import FOLDER, create, three
+from harness.nodes import CONFIG_DIR, create, three
 from harness.releases import executables, file_identity, write_load
 from harness.traffic import traffic
 from harness.updates import (RESTART, apply_updates, assert_no_client_error, install_in_cluster, outdated, postgres_bin_dir, postmasters, replace_program,
@@ -105,7 +105,7 @@ def test_servers_apply_programs_and_settings_together(servers):
         for server in db[:2]:
             update_pgdba(server)
             update_postgres(server)
-        anonymous = ("curl", "-s", "--cacert", f"{FOLDER}/ca.crt", "-d", '{"program": "agent"}', f"https://{db[2].address}:7432/pgdba/programs")
+        anonymous = ("curl", "-s", "--cacert", f"{CONFIG_DIR}/ca.crt", "-d", '{"program": "agent"}', f"https://{db[2].address}:7432/pgdba/programs")
         assert "requires the certificate" in db[0].command(*anonymous).out
         db[0].pgdba("cluster", "config", "set", "postgresql.parameters.shared_buffers=40MB", "--yes")
         assert len(outdated(status_of(db[1]))) == 15

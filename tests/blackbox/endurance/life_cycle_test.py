@@ -11,7 +11,7 @@ import pytest
 from harness.client import ask, ask_all
 from harness.journal import Endpoints
 from harness.node_etcd import term
-from harness.nodes import FOLDER, create, join
+from harness.nodes import CONFIG_DIR, create, join
 from harness.releases import _network_of
 from harness.updates import apply_updates, outdated, update_pgdba, update_postgres
 from harness.upgrades import UpgradeTraffic, install_newer_pgbackrest, programs
@@ -58,7 +58,7 @@ class Life:
 
     def application(self, name, parameters=""):
         (owner,) = self.run("app", "create", name, "-o", "json").json()["roles"]
-        url = f"{owner['url']}&password={owner['password']}&sslrootcert=/proc/{self.app.first}/root{FOLDER}/ca.crt{parameters}"
+        url = f"{owner['url']}&password={owner['password']}&sslrootcert=/proc/{self.app.first}/root{CONFIG_DIR}/ca.crt{parameters}"
         self.journals.append(UpgradeTraffic(Url((6432,), url=url), writers=2, patience=150, write_patience=150))
         return self.journals[-1]
 
@@ -80,9 +80,9 @@ class Life:
         assert (before, self.show("shared_buffers")) == ("768MB", "512MB")
 
     def rotate(self):
-        before = self.data[1].command("cat", f"{FOLDER}/secrets/replication").out
+        before = self.data[1].command("cat", f"{CONFIG_DIR}/secrets/replication").out
         self.run("cluster", "rotate-passwords", "--superuser", "change", "--yes")
-        assert self.data[1].command("cat", f"{FOLDER}/secrets/replication").out != before
+        assert self.data[1].command("cat", f"{CONFIG_DIR}/secrets/replication").out != before
 
     def update(self, postgres=True):
         for server in self.data if postgres else []:

@@ -20,7 +20,7 @@ from harness.waiting import wait_until
 MINUTES = float(os.environ.get("PGDBA_DAY_MINUTES", "30"))
 SEED = int(os.environ.get("PGDBA_DAY_SEED", random.SystemRandom().randrange(1_000_000)))
 WAL_LIMIT = 1_500  # MB of pg_wal on a node after the day: max_wal_size, and what a checkpoint still holds
-GROWTH = 60        # MB that a node's folder may have more in the evening than in the morning, without its WAL and the journal: logs
+GROWTH = 60        # MB that a node's directory may have more in the evening than in the morning, without its WAL and the journal: logs
 BACK_IN = 240      # seconds; a node may have to be cloned while others work
 
 
@@ -159,10 +159,10 @@ class Day:
                   postmaster_killed, agent_killed, etcd_leader_killed, leases_revoked, leader_key_deleted)
 
 
-def megabytes(folder):
+def megabytes(directory):
     """Of all files below; they come and go meanwhile."""
     size = 0
-    for path, _, names in os.walk(folder):
+    for path, _, names in os.walk(directory):
         for name in names:
             with contextlib.suppress(FileNotFoundError):
                 size += os.lstat(os.path.join(path, name)).st_size
@@ -170,7 +170,7 @@ def megabytes(folder):
 
 
 def disk_use(cluster):
-    """Of each node's folder: (MB of WAL, MB of all else but the journal's rows)."""
+    """Of each node's directory: (MB of WAL, MB of all else but the journal's rows)."""
     rows = int(cluster.primary().sql("select coalesce(pg_total_relation_size(to_regclass('journal')), 0)")[0]) / 1e6
     wal = {node.name: megabytes(os.path.join(node.data, "pg_wal")) for node in cluster.nodes.values()}
     return {node.name: (round(wal[node.name]), round(megabytes(node.folder) - wal[node.name] - rows)) for node in cluster.nodes.values()}

@@ -144,7 +144,7 @@ def test_callbacks_in_a_standby_cluster(servers):  # noqa: F811
 
 
 def test_notifications_to_systemd(servers):  # noqa: F811
-    path = os.path.join(servers.folder, "notify")
+    path = os.path.join(servers.directory, "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(path)
         manager.settimeout(60)

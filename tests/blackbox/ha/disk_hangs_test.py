@@ -13,18 +13,18 @@ from harness.waiting import wait_until
 
 
 @contextlib.contextmanager
-def disk_below(folder, image):
-    """What lies in `folder` moves onto a file system of its own."""
-    aside = folder + ".aside"
-    os.rename(folder, aside)
-    os.mkdir(folder)
-    disk = Disk(folder, image)
+def disk_below(directory, image):
+    """What lies in `directory` moves onto a file system of its own."""
+    aside = directory + ".aside"
+    os.rename(directory, aside)
+    os.mkdir(directory)
+    disk = Disk(directory, image)
     try:
-        subprocess.run(["cp", "-a", aside + "/.", folder], check=True)
+        subprocess.run(["cp", "-a", aside + "/.", directory], check=True)
         yield disk
     finally:
         disk.go_on()
-        subprocess.run(["umount", "--lazy", folder], check=True)
+        subprocess.run(["umount", "--lazy", directory], check=True)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount a file system")

@@ -22,9 +22,9 @@ TTL = 6
 
 
 class FailsafeCluster(MixedCluster):
-    def __init__(self, folder, release, agents, **dynamic):
+    def __init__(self, directory, release, agents, **dynamic):
         self.links = {}
-        super().__init__(folder, release, agents, failsafe_mode=True, **dynamic)
+        super().__init__(directory, release, agents, failsafe_mode=True, **dynamic)
         self.ttl = self.dynamic["ttl"]
 
     def _member_config(self, name, port, rest):

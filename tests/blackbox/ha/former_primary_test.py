@@ -56,7 +56,7 @@ def test_strict_mode_keeps_the_former_primary_as_a_voter(servers, mode, names): 
 
 
 def test_the_replica_check_waits_until_clients_are_accepted(servers):  # noqa: F811
-    """/replica answered 503 for a moment after the former primary had reported that it was running and streaming."""
+    """/replica briefly answered 503 after the former primary had reported that it was running and streaming."""
     one, two = strict_pair(servers, synchronous_mode="quorum", ttl=120)
     two.agent.child.send_signal(signal.SIGSTOP)  # m1 blocks clients until m2 reports that it accepts them
     one.agent.start()

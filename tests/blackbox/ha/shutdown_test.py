@@ -88,23 +88,23 @@ def test_a_leader_stops_without_etcd(site):
 
 @contextlib.contextmanager
 def own_disk(site, name):
-    disk = Disk(site.make(name), os.path.join(site.folder, "disk"))
+    disk = Disk(site.make(name), os.path.join(site.directory, "disk"))
     try:
-        site.own(disk.folder)
+        site.own(disk.directory)
         yield disk
     finally:
         disk.go_on()
-        subprocess.run(["umount", "--lazy", disk.folder], check=True)
+        subprocess.run(["umount", "--lazy", disk.directory], check=True)
 
 
 def fill(disk):
-    subprocess.run(["fallocate", "--length", "3G", os.path.join(disk.folder, "filler")], capture_output=True)
-    assert shutil.disk_usage(disk.folder).free == 0
+    subprocess.run(["fallocate", "--length", "3G", os.path.join(disk.directory, "filler")], capture_output=True)
+    assert shutil.disk_usage(disk.directory).free == 0
 
 
 def abort(disk):
     """As after an I/O error, the file system rejects every write."""
-    subprocess.run(["mount", "-o", "remount,abort", disk.folder], check=True)
+    subprocess.run(["mount", "-o", "remount,abort", disk.directory], check=True)
 
 
 @needs_root
@@ -121,7 +121,7 @@ def test_a_leader_stops_on_a_disk_that_rejects_writes(site, fault):
 def test_the_lock_is_not_released_while_a_process_cannot_be_killed(site):
     site.make("m1")
     with own_disk(site, "m1/data") as disk:  # on a hung disk, the agent's own files would block it too
-        os.rmdir(os.path.join(disk.folder, "lost+found"))
+        os.rmdir(os.path.join(disk.directory, "lost+found"))
         leader = Member(site, "m1").wait_ready()
         site.sql("m1", "create table written ()")
         disk.hang()

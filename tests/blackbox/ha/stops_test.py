@@ -14,11 +14,11 @@ from harness.waiting import wait_until
 
 @pytest.fixture(scope="module")
 def archive():
-    """A folder that takes a third of a second for each file, and none that it has; nor any while there is a file `closed`."""
-    folder = pathlib.Path(fresh_folder())
-    os.chmod(folder, 0o777)
-    yield folder
-    shutil.rmtree(folder, ignore_errors=True)
+    """A directory that takes a third of a second for each file, and none that it has; nor any while there is a file `closed`."""
+    directory = pathlib.Path(fresh_folder())
+    os.chmod(directory, 0o777)
+    yield directory
+    shutil.rmtree(directory, ignore_errors=True)
 
 
 @pytest.fixture

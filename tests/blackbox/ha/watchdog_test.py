@@ -111,7 +111,7 @@ def serves_without_etcd(one):
 
 
 def compile_driver(site, source):
-    library = os.path.join(site.folder, "driver.so")
+    library = os.path.join(site.directory, "driver.so")
     subprocess.run(["cc", "-shared", "-fPIC", "-x", "c", "-o", library, "-"], input=source, text=True, check=True, timeout=120)
     return library
 

@@ -21,14 +21,14 @@ TRUST = ["local all all trust", "host all all 127.0.0.1/32 trust", "host replica
 
 
 class Site:
-    """One etcd member, and servers and agents in folders of their own."""
+    """One etcd member, and servers and agents in directories of their own."""
 
-    def __init__(self, folder):
-        self.folder = folder
+    def __init__(self, directory):
+        self.directory = directory
         self.agents = {}
         self.ports = {}
-        os.chmod(folder, 0o755)
-        self.own(folder)
+        os.chmod(directory, 0o755)
+        self.own(directory)
         self.etcd = Etcd(self.make("etcd"), members=1, user=USER).start()
 
     def own(self, path):
@@ -38,7 +38,7 @@ class Site:
         return path
 
     def make(self, name):
-        path = os.path.join(self.folder, name)
+        path = os.path.join(self.directory, name)
         os.makedirs(path, exist_ok=True)
         return self.own(path)
 
@@ -54,7 +54,7 @@ class Site:
         return done.stdout
 
     def data(self, name):
-        return os.path.join(self.folder, name, "data")
+        return os.path.join(self.directory, name, "data")
 
     def initdb(self, name, port, conf=""):
         """A server as somebody has made it, not started."""
@@ -63,11 +63,11 @@ class Site:
         self.run(f"{BIN}/initdb", "-D", self.data(name), "--no-sync", "-A", "trust", "-U", "postgres", "--locale=C.UTF-8", "-E", "UTF8")
         with open(os.path.join(self.data(name), "postgresql.conf"), "a") as file:
             file.write(f"port = {port}\nlisten_addresses = '127.0.0.1'\nshared_buffers = '8MB'\nfsync = off\n"
-                       f"unix_socket_directories = '{self.folder}'\n{conf}")
+                       f"unix_socket_directories = '{self.directory}'\n{conf}")
 
     def start(self, name, *options):
         """As its unit does: not by pgdba."""
-        self.run(f"{BIN}/pg_ctl", "-D", self.data(name), "-w", "-l", os.path.join(self.folder, f"{name}.server.log"), "-o", " ".join(options), "start")
+        self.run(f"{BIN}/pg_ctl", "-D", self.data(name), "-w", "-l", os.path.join(self.directory, f"{name}.server.log"), "-o", " ".join(options), "start")
 
     def stop(self, name):
         self.run(f"{BIN}/pg_ctl", "-D", self.data(name), "-w", "-m", "fast", "stop")
@@ -85,8 +85,8 @@ class Site:
             "postgresql": {"listen": f"127.0.0.1:{port}", "connect_address": f"127.0.0.1:{port}", "data_dir": self.data(name), "bin_dir": BIN,
                            "pg_hba": TRUST, "parameters": {"fsync": "off"},
                            "authentication": {"superuser": account, "replication": {"username": "replicator", "password": "b"}}, **postgresql}}
-        path = self.write(os.path.join(self.folder, name, "patroni.yml"), yaml.safe_dump(settings))
-        agent = Server(name, [PROGRAM, "agent", path], os.path.join(self.folder, f"{name}.log"), environment=environment)
+        path = self.write(os.path.join(self.directory, name, "patroni.yml"), yaml.safe_dump(settings))
+        agent = Server(name, [PROGRAM, "agent", path], os.path.join(self.directory, f"{name}.log"), environment=environment)
         agent.rest, agent.settings, agent.path = rest, settings, path
         self.agents[name] = agent.start()
         return agent
@@ -123,7 +123,7 @@ class Site:
     def end(self):
         for agent in self.agents.values():
             agent.kill()
-        kill_everything_below(self.folder)
+        kill_everything_below(self.directory)
         self.etcd.stop()
 
 
@@ -135,7 +135,7 @@ def debian(site, name):
         shutil.move(os.path.join(data, file), os.path.join(etc, file))
     with open(os.path.join(etc, "postgresql.conf"), "a") as file:
         file.write(f"data_directory = '{data}'\nhba_file = '{etc}/pg_hba.conf'\nident_file = '{etc}/pg_ident.conf'\n"
-                   f"external_pid_file = '{site.folder}/{name}.pid'\ninclude_dir = 'conf.d'\n")
+                   f"external_pid_file = '{site.directory}/{name}.pid'\ninclude_dir = 'conf.d'\n")
     site.write(os.path.join(etc, "conf.d", "mine.conf"), "max_connections = 57\nautovacuum_naptime = 57\n")
     site.write(os.path.join(etc, "pg_hba.conf"), "local all all trust\nhost all all 127.0.0.1/32 trust\n")
     return etc

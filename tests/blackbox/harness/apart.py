@@ -1,5 +1,5 @@
 """A machine of its own for what has fixed ports and paths: namespaces for network, mounts and processes. Its /var/lib, /run and HOME
-are folders of the test; the rest of the file system is this machine's. Everything in it ends with its first process. Root."""
+are directories of the test; the rest of the file system is this machine's. Everything in it ends with its first process. Root."""
 import os
 import pathlib
 import shutil

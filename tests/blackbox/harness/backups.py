@@ -32,12 +32,12 @@ def gaps(cluster):
 
 
 def next_second():
-    """A backup leads to no moment within the second in which it has ended."""
+    """A backup cannot be restored to a target within the second in which it ended."""
     time.sleep(1 - time.time() % 1)
 
 
 def now(cluster):
-    """The moment, as the primary's clock has it."""
+    """The current time on the primary."""
     next_second()
     return cluster.primary().sql("select clock_timestamp()")[0]
 
@@ -58,14 +58,14 @@ class Restored:
 
     def __init__(self, cluster, *arguments, code=0, **environment):
         self.cluster, self.name, self.code = cluster, "back", code
-        self.folder = os.path.join(cluster.base, self.name)
+        self.directory = os.path.join(cluster.base, self.name)
         self.context = ports.offset()
         self.offset = self.context.__enter__()
         self.arguments, self.environment = arguments, cluster.environment(**environment)
 
     def __enter__(self):
         try:
-            self.result = self.cluster.run("restore", *self.arguments, "--name", self.cluster.name, "--as", self.name, "--data-dir", self.folder,
+            self.result = self.cluster.run("restore", *self.arguments, "--name", self.cluster.name, "--as", self.name, "--data-dir", self.directory,
                                            "--port-offset", self.offset, "-o", "json", seconds=200, environment=self.environment, code=self.code)
         except AssertionError as error:
             self.__exit__(type(error))
@@ -80,7 +80,7 @@ class Restored:
 
     def sql(self, statement, database="postgres"):
         """Through its own pooler, as the administrator that its own password file knows."""
-        copy = shutil.copy(os.path.join(self.folder, "pgpass"), os.path.join(self.cluster.base, "restored.pass"))
+        copy = shutil.copy(os.path.join(self.directory, "pgpass"), os.path.join(self.cluster.base, "restored.pass"))
         return ask(Endpoints((6432 + self.offset,), user="postgres", passfile=copy, database=database).conninfo(name="test"), statement, 30)
 
 
@@ -89,9 +89,10 @@ class Store(Server):
 
     KEYS = {"PGDBA_S3_KEY": "S3RVER", "PGDBA_S3_SECRET": "S3RVER"}
 
-    def __init__(self, folder, host=None, style="path"):
-        subprocess.run(["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", folder, "s3rver@3.7.1"], check=True, capture_output=True)
-        key, certificate, self.files = (os.path.join(folder, name) for name in ("key", "certificate", "files"))
+    def __init__(self, directory, host=None, style="path"):
+        subprocess.run(["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", directory, "s3rver@3.7.1"],
+                       check=True, capture_output=True)
+        key, certificate, self.files = (os.path.join(directory, name) for name in ("key", "certificate", "files"))
         subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=127.0.0.1", "-keyout", key, "-out", certificate,
                         *(["-addext", f"subjectAltName=DNS:{host},DNS:bucket.{host}"] if host else [])],
                        check=True, capture_output=True)
@@ -99,8 +100,8 @@ class Store(Server):
         self.options = ("--repo", "s3://bucket/of/ours", "--endpoint", f"https://{host or '127.0.0.1'}:{self.port}", "--store-ca", certificate)
         # Without --no-vhost-buckets, s3rver takes the whole host name as the bucket's name.
         bucket = ["--no-vhost-buckets", "--configure-bucket", "bucket"] if style == "path" else ["--configure-bucket", f"bucket.{host}"]
-        super().__init__("s3rver", ["node", f"{folder}/node_modules/.bin/s3rver", "-d", self.files, "-a", "127.0.0.1", "-p", str(self.port), "--silent",
-                                    "--key", key, "--cert", certificate, *bucket], os.path.join(folder, "log"))
+        super().__init__("s3rver", ["node", f"{directory}/node_modules/.bin/s3rver", "-d", self.files, "-a", "127.0.0.1", "-p", str(self.port), "--silent",
+                                    "--key", key, "--cert", certificate, *bucket], os.path.join(directory, "log"))
 
     def __enter__(self):
         self.start()

@@ -44,7 +44,7 @@ exec env container=pgdba-test "$@" /lib/systemd/systemd < /dev/null > /dev/null 
 
 
 def own_control_group():
-    """The folder of this process's group; None where no group can be made in it."""
+    """The directory of this process's group; None where no group can be made in it."""
     mounts = [line.split()[1] for line in pathlib.Path("/proc/mounts").read_text().splitlines() if line.split()[2] == "cgroup2"]
     own = [line[3:] for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines() if line.startswith("0::")]
     return pathlib.Path(mounts[0] + own[0]) if mounts and own and os.access(mounts[0] + own[0], os.W_OK) else None
@@ -117,8 +117,8 @@ class Booted(Server):
         self.outer.kill()
         self.outer.wait(20)
         wait_until("its processes are gone", 30, lambda: "populated 0" in (self.group / "cgroup.events").read_text())
-        for folder, _, _ in os.walk(self.group, topdown=False):
-            os.rmdir(folder)
+        for directory, _, _ in os.walk(self.group, topdown=False):
+            os.rmdir(directory)
 
     def close(self):
         if self.group.exists():

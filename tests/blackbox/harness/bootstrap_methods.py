@@ -43,7 +43,7 @@ class Members(Clusters):
 
     def script(self, name, body):
         """A command that records its calls. In `body`, the value of each --option is in $option."""
-        path = os.path.join(self.site.folder, name)
+        path = os.path.join(self.site.directory, name)
         self.site.write(path, f"""(IFS='|'; echo "$PWD|$*") >> {path}.calls
             for option; do case $option in --*=*) export "${{option#--}}";; esac; done
             cd /
@@ -52,10 +52,10 @@ class Members(Clusters):
 
     def calls(self, name):
         """The working directory and the arguments of each call."""
-        return [line.split("|") for line in pathlib.Path(self.site.folder, f"{name}.calls").read_text().splitlines()]
+        return [line.split("|") for line in pathlib.Path(self.site.directory, f"{name}.calls").read_text().splitlines()]
 
     def wait_for(self, name):
-        return f"until test -e {self.site.folder}/{name}; do sleep 0.1; done"
+        return f"until test -e {self.site.directory}/{name}; do sleep 0.1; done"
 
     def basebackup(self, name, directory):
         return f"{BIN}/pg_basebackup -h 127.0.0.1 -p {self.site.ports[name]} -U postgres -c fast -N -D {directory}"
@@ -70,7 +70,7 @@ class Members(Clusters):
         """Returns a backup of a1 with row 1 and without WAL. The archive has row 2, the restore point "good", and row 3."""
         self.lead("a1", {**self.archiving, "maximum_lag_on_failover": 2 ** 30, **dcs})
         self.write("a1")
-        backup = os.path.join(self.site.folder, "backup")
+        backup = os.path.join(self.site.directory, "backup")
         self.site.run(*self.basebackup("a1", backup).split(), "--wal-method=none")
         self.write_around_restore_point()
         return backup

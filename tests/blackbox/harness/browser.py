@@ -23,20 +23,20 @@ def program():
 class Browser:
     """One page. What it complains about (exceptions, refused or failed loads) is kept in `complaints`."""
 
-    def __init__(self, folder, width=1100, height=1000, on=None):
+    def __init__(self, directory, width=1100, height=1000, on=None):
         """`on`: a server of lan.py, in whose network it runs; the warning about its cluster's own authority is accepted."""
         # Chromium reads commands from descriptor 3 and answers on 4.
         reads, self._to = os.pipe()
         self._from, writes = os.pipe()
         ends = [fcntl.fcntl(end, fcntl.F_DUPFD, 20) for end in (reads, writes)]
         command = [program(), "--headless", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--no-proxy-server",
-                   "--remote-debugging-pipe", f"--user-data-dir={folder}/profile", "about:blank"]
+                   "--remote-debugging-pipe", f"--user-data-dir={directory}/profile", "about:blank"]
         if os.geteuid() == 0:  # as root it does not start otherwise
             command.insert(1, "--no-sandbox")
         if on:
             command = ["nsenter", f"--target={on.first}", "--net", *command, "--ignore-certificate-errors"]
         self._process = subprocess.Popen(["bash", "-c", f'exec "$0" "$@" 3<&{ends[0]} 4>&{ends[1]}', *command], pass_fds=ends, stdout=subprocess.DEVNULL,
-                                         stderr=subprocess.DEVNULL, env={**os.environ, "HOME": str(folder)})
+                                         stderr=subprocess.DEVNULL, env={**os.environ, "HOME": str(directory)})
         for end in (reads, writes, *ends):
             os.close(end)
         self._numbers = itertools.count(1)
@@ -121,7 +121,7 @@ class Browser:
             self._call("Input.dispatchKeyEvent", type=kind, key=key, code=key, windowsVirtualKeyCode=code, **text)
 
     def photograph(self, path):
-        """All of the page, in a window that is made as high; boxes glide for a moment after that."""
+        """All of the page, in a window that is made as high; the boxes are briefly animated after that."""
         self.resize(*self.run("[innerWidth, document.documentElement.scrollHeight]"))
         time.sleep(2)
         with open(path, "wb") as file:

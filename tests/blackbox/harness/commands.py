@@ -13,7 +13,7 @@ def pgdba(target, *words, code=0, seconds=60, url=None, **variables):
         return target.run(*words, "--name", target.name, code=code, seconds=seconds, environment=target.environment(**variables))
     words = (*words, "--patroni-url", url or target.patroni_url())
     done = subprocess.run([PROGRAM, *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=seconds,
-                          env={"HOME": target.folder, "PATH": os.environ["PATH"], **variables})
+                          env={"HOME": target.directory, "PATH": os.environ["PATH"], **variables})
     result = Run(("pgdba", *words), done.returncode, done.stdout, done.stderr)
     assert code is None or result.code == code, f"expected exit code {code}: {result}"
     return result

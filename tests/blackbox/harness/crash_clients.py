@@ -145,7 +145,7 @@ class Client:
             self.failure = self.describe(error)
 
 
-def connect_driver(cleanup, campaign, driver, folder, port):
+def connect_driver(cleanup, campaign, driver, directory, port):
     """Builds and starts the driver's program. Returns a Client for each kind, not yet running."""
     build, file = DRIVERS[driver]
     urls = [url(port, kind.database, kind.mode) for kind in KINDS]
@@ -153,7 +153,7 @@ def connect_driver(cleanup, campaign, driver, folder, port):
         urls = [f"jdbc:{text}" + ("&preferQueryMode=simple" if kind.simple else "") for text, kind in zip(urls, KINDS)]
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.settimeout(DEADLINE)
-        process = subprocess.Popen([*build(folder, file), str(listener.getsockname()[1]), *urls], env={**os.environ, "PGPASSWORD": PASSWORD})
+        process = subprocess.Popen([*build(directory, file), str(listener.getsockname()[1]), *urls], env={**os.environ, "PGPASSWORD": PASSWORD})
         cleanup.enter_context(process)
         cleanup.callback(process.kill)
         return [Client(campaign, driver, kind, cleanup.enter_context(listener.accept()[0])) for kind in KINDS]
@@ -162,9 +162,9 @@ def connect_driver(cleanup, campaign, driver, folder, port):
 class Pgbench(Server):
     """TPC-B. pgbench counts 40001 and 40P01, and exits on any other error."""
 
-    def __init__(self, folder, port, protocol):
+    def __init__(self, directory, port, protocol):
         command = [f"{BIN}/pgbench", "-n", "-M", protocol, "-R", 6, "-T", 86400, "--failures-detailed", url(port)]
-        super().__init__(protocol, command, f"{folder}/pgbench-{protocol}.log", environment={"PGPASSWORD": PASSWORD})
+        super().__init__(protocol, command, f"{directory}/pgbench-{protocol}.log", environment={"PGPASSWORD": PASSWORD})
 
     def finish(self):
         """SIGALRM ends the run after the current transaction. Returns whether 40001 was the only error."""

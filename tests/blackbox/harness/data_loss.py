@@ -6,13 +6,13 @@ import shutil
 
 
 def lose_etcd(cluster):
-    """As after a wiped volume: the folders of all etcd members are empty."""
-    folders = glob.glob(os.path.join(cluster.data_dir, "etcd*", "data")) or glob.glob(os.path.join(cluster.data_dir, "etcd*"))
-    assert folders
-    for folder in folders:
-        for name in os.listdir(folder):
-            path = os.path.join(folder, name)
-            if name == "member" or folder.endswith("/data"):
+    """As after a wiped volume: the directories of all etcd members are empty."""
+    directories = glob.glob(os.path.join(cluster.data_dir, "etcd*", "data")) or glob.glob(os.path.join(cluster.data_dir, "etcd*"))
+    assert directories
+    for directory in directories:
+        for name in os.listdir(directory):
+            path = os.path.join(directory, name)
+            if name == "member" or directory.endswith("/data"):
                 shutil.rmtree(path) if os.path.isdir(path) else os.remove(path)
 
 

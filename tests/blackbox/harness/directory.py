@@ -14,9 +14,9 @@ READER = (f"uid=reader,{BASE}", "the password of reader")
 RULES = f"""include /etc/ldap/schema/core.schema
 include /etc/ldap/schema/cosine.schema
 include /etc/ldap/schema/inetorgperson.schema
-pidfile FOLDER/pid
+pidfile DIRECTORY/pid
 database ldif
-directory FOLDER/entries
+directory DIRECTORY/entries
 suffix "{BASE}"
 access to attrs=userPassword by anonymous auth
 access to * by dn.exact="{READER[0]}" read by * none
@@ -30,16 +30,16 @@ def entry(name, password):
 @contextlib.contextmanager
 def running_slapd(**users):
     """Everybody may bind, only READER may search. `port` says where it listens."""
-    with open_folder() as folder:
-        os.mkdir(f"{folder}/entries")
-        for path in (folder, f"{folder}/entries"):
+    with open_folder() as directory:
+        os.mkdir(f"{directory}/entries")
+        for path in (directory, f"{directory}/entries"):
             give(path)
-        pathlib.Path(f"{folder}/slapd.conf").write_text(RULES.replace("FOLDER", folder))
+        pathlib.Path(f"{directory}/slapd.conf").write_text(RULES.replace("DIRECTORY", directory))
         first = f"dn: {BASE}\nobjectClass: dcObject\nobjectClass: organization\ndc: example\no: example\n"
         data = "\n".join([first, *(entry(*user) for user in [("reader", READER[1]), *users.items()])])
-        subprocess.run(["/usr/sbin/slapadd", "-f", f"{folder}/slapd.conf"], input=data, text=True, check=True, capture_output=True, cwd="/", **as_user(USER))
+        subprocess.run(["/usr/sbin/slapadd", "-f", f"{directory}/slapd.conf"], input=data, text=True, check=True, capture_output=True, cwd="/", **as_user(USER))
         [port] = ports.free_ports(1)
-        server = Server("slapd", ["/usr/sbin/slapd", "-d", "0", "-f", f"{folder}/slapd.conf", "-h", f"ldap://127.0.0.1:{port}/"], f"{folder}/log", USER)
+        server = Server("slapd", ["/usr/sbin/slapd", "-d", "0", "-f", f"{directory}/slapd.conf", "-h", f"ldap://127.0.0.1:{port}/"], f"{directory}/log", USER)
         server.port = port
         try:
             server.start()

@@ -28,8 +28,8 @@ def finds(cluster, check, part, seconds=40):
     return found
 
 
-def mend(cluster, finding, more=""):
-    """Types what it says."""
+def run_remedy(cluster, finding, more=""):
+    """Runs the command that the finding recommends."""
     done = subprocess.run(finding["command"] + more, shell=True, capture_output=True, text=True, timeout=120, env=cluster.environment(), cwd="/",
                           stdin=subprocess.DEVNULL)
     assert done.returncode == 0, (finding, done)

@@ -42,15 +42,15 @@ DRIVERS = {
 class Programs:
     """Makes each ready once, and knows what it prints on PostgreSQL."""
 
-    def __init__(self, postgres, folder, password=""):
-        self.postgres, self.folder, self.password = postgres, folder, password
+    def __init__(self, postgres, directory, password=""):
+        self.postgres, self.directory, self.password = postgres, directory, password
         self.commands, self.expected = {}, {}
 
     def run(self, driver, port, meanwhile=lambda running: None):
         """What the copies print, side by side. `meanwhile` is called while they run: the place for a leader change."""
         if driver not in self.commands:
             make, file = DRIVERS[driver]
-            self.commands[driver] = make(self.folder, file)
+            self.commands[driver] = make(self.directory, file)
         for number in COPIES:
             self.postgres.sql(PREPARED.format(number))
         where = f"127.0.0.1:{port}/postgres"
@@ -58,7 +58,7 @@ class Programs:
         if driver == "JDBC":
             url = f"jdbc:postgresql://{where}?user=postgres&password={self.password}"
         environment = {**os.environ, "PATH": f"{BIN}:{os.environ['PATH']}", "LC_ALL": "C.UTF-8", "TZ": "UTC", "NODE_NO_WARNINGS": "1"}
-        running = [subprocess.Popen([*self.commands[driver], url, number], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, cwd=self.folder,
+        running = [subprocess.Popen([*self.commands[driver], url, number], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, cwd=self.directory,
                                     env=environment, process_group=0) for number in COPIES]
         try:
             meanwhile(running)

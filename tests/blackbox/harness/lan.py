@@ -51,8 +51,8 @@ class Server(Apart):
 
     def boot(self):
         super().boot()
-        for folder in ("etc", "work"):
-            os.makedirs(os.path.join(self.base, folder), exist_ok=True)
+        for directory in ("etc", "work"):
+            os.makedirs(os.path.join(self.base, directory), exist_ok=True)
         os.chmod(os.path.join(self.base, "etc"), 0o755)
         self.command("mount", "-t", "overlay", "overlay", "-o", f"lowerdir=/etc,upperdir={self.base}/etc,workdir={self.base}/work", "/etc")
         self.command("hostname", self.name)

@@ -15,12 +15,12 @@ USER = "postgres" if os.geteuid() == 0 else None
 class Lone:
     """One agent with an etcd of one member, configured as people write it."""
 
-    def __init__(self, folder, data=None):
-        self.folder = folder
-        os.chmod(folder, 0o777)
-        self.etcd = Etcd(folder, members=1).start()
+    def __init__(self, directory, data=None):
+        self.directory = directory
+        os.chmod(directory, 0o777)
+        self.etcd = Etcd(directory, members=1).start()
         self.port, self.rest = ports.free_ports(2)
-        self.data = data or os.path.join(folder, "data")
+        self.data = data or os.path.join(directory, "data")
         self.agent = None
 
     def configure(self, **bootstrap):
@@ -33,20 +33,20 @@ class Lone:
                 "listen": f"127.0.0.1:{self.port}", "connect_address": f"127.0.0.1:{self.port}", "data_dir": self.data,
                 "pg_hba": ["local all all trust", "host all all 127.0.0.1/32 scram-sha-256"],
                 "authentication": {"superuser": login, "replication": {"username": "replicator", "password": "Repl1"}},
-                "parameters": {"unix_socket_directories": self.folder, "shared_buffers": "16MB"},
+                "parameters": {"unix_socket_directories": self.directory, "shared_buffers": "16MB"},
             },
         }
-        path = os.path.join(self.folder, "one.yml")
+        path = os.path.join(self.directory, "one.yml")
         with open(path, "w") as file:
             yaml.safe_dump(config, file)
         os.chmod(path, 0o644)
-        self.agent = Server("agent", [PROGRAM, "agent", path], os.path.join(self.folder, "agent.log"), USER)
+        self.agent = Server("agent", [PROGRAM, "agent", path], os.path.join(self.directory, "agent.log"), USER)
 
     def patroni_url(self):
         return f"http://127.0.0.1:{self.rest}"
 
     def script(self, text, mode=0o755):
-        path = os.path.join(self.folder, "script.sh")
+        path = os.path.join(self.directory, "script.sh")
         with open(path, "w") as file:
             file.write(text)
         os.chmod(path, mode)
@@ -66,4 +66,4 @@ class Lone:
         if self.agent:
             self.agent.stop()
         self.etcd.stop()
-        kill_everything_below(self.folder)
+        kill_everything_below(self.directory)

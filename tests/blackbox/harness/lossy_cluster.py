@@ -81,9 +81,9 @@ class LossyCluster:
         etcd = f"127.0.0.1:{self.etcd.port}" if relayed else self.cluster.etcd_endpoints()[0].removeprefix("http://")
         defaults = {"cluster_dcs": f"etcd://{etcd}", "cluster_scope": self.cluster.name, "pool_mode": "transaction", "max_prepared_statements": 200,
                     "server_tls_sslmode": "disable", "admin_users": "admin"}
-        with open_folder() as folder:
+        with open_folder() as directory:
             users = f'"postgres" "{password}"\n"admin" ""\n' + "".join(f'"{role}" "secret"\n' for role in roles)
-            pooler = LossyPooler(folder, dict(databases), users, **{**defaults, **settings})
+            pooler = LossyPooler(directory, dict(databases), users, **{**defaults, **settings})
             try:
                 pooler.start()
                 wait_until("the pooler reaches the cluster", 30, lambda: pooler.value(database=next(iter(databases))))

@@ -27,9 +27,9 @@ SLOTS = {"archiver": {"type": "physical"}, "changes": {"type": "logical", "datab
 class MixedCluster(PatroniCluster):
     """`agents` maps each member to "patroni" or "pgdba". The first member creates the cluster."""
 
-    def __init__(self, folder, release, agents, scope="mixed", replication_auth="scram-sha-256", **dynamic):
+    def __init__(self, directory, release, agents, scope="mixed", replication_auth="scram-sha-256", **dynamic):
         self.replication_auth = replication_auth
-        self.folder, self.scope, self.kinds, self.names = str(folder), scope, dict(agents), list(agents)
+        self.folder, self.scope, self.kinds, self.names = str(directory), scope, dict(agents), list(agents)
         self._own("")
         if release:  # None: all members run pgdba
             root = subprocess.run([tree.TOOL, "path", release], capture_output=True, text=True, check=True).stdout.strip()
@@ -48,20 +48,20 @@ class MixedCluster(PatroniCluster):
             self._write(f"{self._own(name)}/patroni.yml", yaml.safe_dump(self._member_config(name, port, rest)), 0o600)
 
     def _member_config(self, name, port, rest):
-        folder = f"{self.folder}/{name}"
-        callback = f"{self.folder}/callback {folder}/callbacks.log"
+        directory = f"{self.folder}/{name}"
+        callback = f"{self.folder}/callback {directory}/callbacks.log"
         return {
             "scope": self.scope, "name": name, "etcd3": {"hosts": self.etcd.endpoints},
             "restapi": {"listen": f"127.0.0.1:{rest}", "connect_address": f"127.0.0.1:{rest}"},
             "bootstrap": {"delay": 0, "dcs": self.dynamic, "initdb": [{"encoding": "UTF8"}, {"locale": "C.UTF-8"}, {"wal-segsize": "4"}]},
             "watchdog": {"mode": "off"},
             "postgresql": {
-                "listen": f"127.0.0.1:{port}", "connect_address": f"127.0.0.1:{port}", "data_dir": f"{folder}/data",
-                "bin_dir": max(glob.glob("/usr/lib/postgresql/*/bin")), "pgpass": f"{folder}/pgpass",
+                "listen": f"127.0.0.1:{port}", "connect_address": f"127.0.0.1:{port}", "data_dir": f"{directory}/data",
+                "bin_dir": max(glob.glob("/usr/lib/postgresql/*/bin")), "pgpass": f"{directory}/pgpass",
                 "pg_hba": ["host all all 127.0.0.1/32 scram-sha-256", f"host replication replicator 127.0.0.1/32 {self.replication_auth}"],
                 "authentication": {"superuser": {"username": "postgres", "password": PASSWORD},
                                    "replication": {"username": "replicator", "password": PASSWORD}},
-                "parameters": {"unix_socket_directories": folder},
+                "parameters": {"unix_socket_directories": directory},
                 "basebackup": [{"checkpoint": "fast"}],
                 "callbacks": dict.fromkeys(("on_start", "on_stop", "on_role_change"), callback),
             },

@@ -2,7 +2,7 @@
 import contextlib
 import json
 
-from .nodes import FOLDER
+from .nodes import CONFIG_DIR
 from .waiting import wait_until
 
 TTL = 10
@@ -10,8 +10,8 @@ LONG_TTL = 40  # outlasts a failover on a slow machine
 
 
 def etcdctl(server, *words):
-    return server.command("env", "ETCDCTL_API=3", "etcdctl", f"--endpoints=https://{server.address}:2379", f"--cacert={FOLDER}/ca.crt",
-                          f"--cert={FOLDER}/server.crt", f"--key={FOLDER}/server.key", *words)
+    return server.command("env", "ETCDCTL_API=3", "etcdctl", f"--endpoints=https://{server.address}:2379", f"--cacert={CONFIG_DIR}/ca.crt",
+                          f"--cert={CONFIG_DIR}/server.crt", f"--key={CONFIG_DIR}/server.key", *words)
 
 
 def member_ids(server):

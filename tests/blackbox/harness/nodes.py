@@ -8,7 +8,7 @@ from .journal import CheckedThread
 from .lan import Server, Switch
 from .waiting import wait_until
 
-FOLDER = "/etc/pgdba/prod"
+CONFIG_DIR = "/etc/pgdba/prod"
 STATE = "/var/lib/pgdba/prod"
 # How each program of a server is asked for the certificate that it shows.
 TLS_PORTS = {"etcd": (2379, ""), "etcd's peers": (2380, ""), "REST": (8008, ""), "keeper": (7432, ""),
@@ -89,22 +89,22 @@ def small_mtu(source, *receivers, limit=1400):
 
 def end_of(server, certificate=None):
     """As openssl prints it; of the file that the server has now if none is given."""
-    text = certificate or server.command("cat", f"{FOLDER}/server.crt").out
+    text = certificate or server.command("cat", f"{CONFIG_DIR}/server.crt").out
     return server.command("env", f"TEXT={text}", "sh", "-c", 'printf "%s" "$TEXT" | openssl x509 -noout -enddate').out.strip()
 
 
 def shown_end(server, program):
     """When the certificate ends that this program shows now."""
     port, more = TLS_PORTS[program]
-    return server.command("sh", "-c", f"openssl s_client -connect {server.address}:{port} {more} -cert {FOLDER}/server.crt -key {FOLDER}/server.key "
+    return server.command("sh", "-c", f"openssl s_client -connect {server.address}:{port} {more} -cert {CONFIG_DIR}/server.crt -key {CONFIG_DIR}/server.key "
                           "</dev/null 2>/dev/null | openssl x509 -noout -enddate", code=None).out.strip()
 
 
 def sign(signer, certificate, seconds, authority=False, owner=None):
     """The same certificate again, by the authority of `signer`: begun an hour ago, good for so many seconds more.
     `owner` has its key, if that is another server."""
-    own_key = (owner or signer).command("cat", f"{FOLDER}/{'ca' if authority else 'server'}.key").out
-    moment = [time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + shift)) for shift in (-3600, seconds)]
+    own_key = (owner or signer).command("cat", f"{CONFIG_DIR}/{'ca' if authority else 'server'}.key").out
+    validity = [time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + shift)) for shift in (-3600, seconds)]
     own = "" if authority else "\n".join(["extendedKeyUsage=serverAuth,clientAuth", "subjectAltName=${ENV::NAMES}"])
     usage = "critical,keyCertSign,cRLSign" if authority else "critical,digitalSignature"
     config = textwrap.dedent("""\
@@ -125,20 +125,20 @@ def sign(signer, certificate, seconds, authority=False, owner=None):
         """) + f"basicConstraints=critical,CA:{'TRUE' if authority else 'FALSE'}\nkeyUsage={usage}\n{own}\n"
     key = "-selfsign" if authority else ""
     script = f"""
-        folder=$(mktemp -d); cd $folder; touch index
+        directory=$(mktemp -d); cd $directory; touch index
         printf '%s' "$CONFIG" > config; printf '%s' "$CERTIFICATE" > old; printf '%s' "$KEY" > key
         NAMES=$(openssl x509 -in old -noout -ext subjectAltName 2>/dev/null | sed -n '2s/IP Address/IP/g;2s/ //gp'); export NAMES
         openssl x509 -x509toreq -in old -signkey key -out request 2>/dev/null
-        openssl ca -batch -notext -config config -cert {FOLDER}/ca.crt -keyfile {FOLDER}/ca.key {key} -in request -out new \\
-            -startdate {moment[0]} -enddate {moment[1]}
-        cat new; rm -r $folder"""
+        openssl ca -batch -notext -config config -cert {CONFIG_DIR}/ca.crt -keyfile {CONFIG_DIR}/ca.key {key} -in request -out new \\
+            -startdate {validity[0]} -enddate {validity[1]}
+        cat new; rm -r $directory"""
     return signer.command("env", f"CONFIG={config}", f"CERTIFICATE={certificate}", f"KEY={own_key}", "sh", "-ec", script).out
 
 
 def install(server, name, text):
-    """A file of the cluster's folder, whole or not at all."""
-    server.command("env", f"TEXT={text}", "sh", "-ec", f'printf "%s" "$TEXT" > {FOLDER}/{name}.new; chown postgres: {FOLDER}/{name}.new; '
-                   f"chmod 644 {FOLDER}/{name}.new; mv {FOLDER}/{name}.new {FOLDER}/{name}")
+    """A file of the cluster's directory, whole or not at all."""
+    server.command("env", f"TEXT={text}", "sh", "-ec", f'printf "%s" "$TEXT" > {CONFIG_DIR}/{name}.new; chown postgres: {CONFIG_DIR}/{name}.new; '
+                   f"chmod 644 {CONFIG_DIR}/{name}.new; mv {CONFIG_DIR}/{name}.new {CONFIG_DIR}/{name}")
 
 
 class Writer:

@@ -4,7 +4,7 @@ import itertools
 import threading
 import time
 
-from .nodes import FOLDER, listed
+from .nodes import CONFIG_DIR, listed
 from .promises import promise
 from .waiting import wait_until
 
@@ -37,7 +37,7 @@ def drop(source, target, packets):
 
 
 def psql(server, sql, more=""):
-    return server.command("env", f"PGPASSFILE={FOLDER}/pgpass", "timeout", 5, "psql", "-XAtqc", sql, f"{server.target()} {more}", code=None)
+    return server.command("env", f"PGPASSFILE={CONFIG_DIR}/pgpass", "timeout", 5, "psql", "-XAtqc", sql, f"{server.target()} {more}", code=None)
 
 
 def check_partition(members, kind, seconds):

@@ -24,7 +24,7 @@ from .backups import next_second
 from .cluster import PROGRAM
 from .journal import Journal
 from .lan import Server, Switch
-from .nodes import FOLDER
+from .nodes import CONFIG_DIR
 from .tree import ROOT
 from .waiting import wait_until
 
@@ -323,7 +323,7 @@ class Servers:
 def write_load(servers):
     """A running Journal on another machine. Its connections go to the poolers of these servers in turn."""
     with contextlib.closing(Server(servers[0].switch, 9, servers[0].address.rpartition(".")[0])) as client, _network_of(client):
-        passfile = shutil.copy(f"/proc/{servers[0].first}/root{FOLDER}/pgpass", client.home)
+        passfile = shutil.copy(f"/proc/{servers[0].first}/root{CONFIG_DIR}/pgpass", client.home)
         poolers = _Poolers(itertools.cycle([server.address for server in servers]), passfile)
         with Journal(poolers, pause=0.02, patience=10, write_patience=60, read_write=False) as journal:
             yield journal

@@ -69,8 +69,8 @@ def site(postgres, pooled, **settings):
 
 @contextlib.contextmanager
 def running_pooler(server_port, users=USERS, **settings):
-    with open_folder() as folder:
-        pooler = Pooler(folder, {"*": f"host=127.0.0.1 port={server_port}"}, users, pool_mode="transaction", **settings)
+    with open_folder() as directory:
+        pooler = Pooler(directory, {"*": f"host=127.0.0.1 port={server_port}"}, users, pool_mode="transaction", **settings)
         try:
             yield pooler.start()
         finally:

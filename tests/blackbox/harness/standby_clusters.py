@@ -49,7 +49,7 @@ class Clusters:
 
     def kill(self, name):
         self.site.agents[name].kill()
-        kill_everything_below(os.path.join(self.site.folder, name))
+        kill_everything_below(os.path.join(self.site.directory, name))
 
     def write(self, name):
         self.rows += 1

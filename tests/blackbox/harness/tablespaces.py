@@ -5,7 +5,7 @@ from .waiting import wait_until
 
 
 def disk(cluster, name):
-    """A folder outside of the cluster's, owned by the user that its PostgreSQL runs as."""
+    """A directory outside of the cluster's, owned by the user that its PostgreSQL runs as."""
     path = os.path.join(cluster.base, name)
     os.mkdir(path, 0o700)
     owner = os.stat(cluster.data_dir)
@@ -15,7 +15,7 @@ def disk(cluster, name):
 
 
 def as_the_released_version_made_it(cluster):
-    """Three nodes that write into one folder."""
+    """Three nodes that write into one directory."""
     for node in cluster.nodes.values():
         os.chmod(os.path.join(node.data, "pg_tblspc"), 0o700)
     path = disk(cluster, "fast")

@@ -19,44 +19,44 @@ def need(program, packages):
     return program
 
 
-def python(folder, file):
+def python(directory, file):
     return ["/usr/bin/python3", CLIENTS / file]
 
 
 def script(interpreter, package=None):
-    return lambda folder, file: [need(interpreter, package or interpreter), CLIENTS / file]
+    return lambda directory, file: [need(interpreter, package or interpreter), CLIENTS / file]
 
 
-def java(folder, file):
+def java(directory, file):
     need("javac", "default-jdk-headless")
     if not os.path.exists(JDBC):
         pytest.fail(f"{JDBC} is missing; Debian package: libpostgresql-jdbc-java")
-    subprocess.run(["javac", "-cp", JDBC, "-d", folder, CLIENTS / file], check=True)
-    return ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{JDBC}:{folder}", file.removesuffix(".java")]
+    subprocess.run(["javac", "-cp", JDBC, "-d", directory, CLIENTS / file], check=True)
+    return ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", f"{JDBC}:{directory}", file.removesuffix(".java")]
 
 
-def golang(folder, file):
+def golang(directory, file):
     """Debian's libraries are sources below a GOPATH."""
     need("go", "golang-go golang-github-jackc-pgx-v4-dev")
-    where = {"GOPATH": "/usr/share/gocode", **os.environ, "GO111MODULE": "off", "GOFLAGS": "", "GOCACHE": f"{folder}/go"}
-    subprocess.run(["go", "build", "-o", f"{folder}/app_pgx", CLIENTS / file], check=True, env=where)
-    return [f"{folder}/app_pgx"]
+    where = {"GOPATH": "/usr/share/gocode", **os.environ, "GO111MODULE": "off", "GOFLAGS": "", "GOCACHE": f"{directory}/go"}
+    subprocess.run(["go", "build", "-o", f"{directory}/app_pgx", CLIENTS / file], check=True, env=where)
+    return [f"{directory}/app_pgx"]
 
 
 @functools.cache
-def node_packages(folder):
+def node_packages(directory):
     """Installs them; returns what npm has against it."""
     command = ["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--fetch-retries", "1",
-               "--fetch-retry-mintimeout", "1000", "--fetch-retry-maxtimeout", "5000", "--prefix", folder]
+               "--fetch-retry-mintimeout", "1000", "--fetch-retry-maxtimeout", "5000", "--prefix", directory]
     ran = subprocess.run([*command, *NODE_PACKAGES], capture_output=True, text=True)
     return ran.returncode and (ran.stderr.splitlines()[:2] or f"exit code {ran.returncode}")
 
 
-def node(folder, file):
+def node(directory, file):
     """The program beside the packages, where Node looks for them."""
     need("node", "nodejs")
     need("npm", "npm")
-    refused = node_packages(folder)
+    refused = node_packages(directory)
     if refused:
         pytest.fail(f"npm could not install {' and '.join(NODE_PACKAGES)}: {refused}")
-    return ["node", shutil.copy(CLIENTS / file, folder)]
+    return ["node", shutil.copy(CLIENTS / file, directory)]

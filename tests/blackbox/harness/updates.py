@@ -11,7 +11,7 @@ import subprocess
 import tempfile
 
 from .cluster import PROGRAM
-from .nodes import FOLDER
+from .nodes import CONFIG_DIR
 from .waiting import wait_until
 
 RESTART = ("cluster", "restart", "--pending", "--yes")
@@ -51,7 +51,7 @@ def replace_program(server, path, source):
 
 
 def postgres_bin_dir(server):
-    return json.loads(server.command("cat", f"{FOLDER}/node.json").out)["bin_dir"]
+    return json.loads(server.command("cat", f"{CONFIG_DIR}/node.json").out)["bin_dir"]
 
 
 def update_postgres(server, new_bin_dir=None):

@@ -6,7 +6,7 @@ import shutil
 
 from harness.cluster import fresh_folder
 from harness.lan import network_of
-from harness.nodes import FOLDER
+from harness.nodes import CONFIG_DIR
 
 from .machines import Machine, RecordingSwitch, bin_dir
 
@@ -89,7 +89,7 @@ class UpCluster(Environment):
 
 
 class ServerCluster(Environment):
-    passfile = f"{FOLDER}/pgpass"
+    passfile = f"{CONFIG_DIR}/pgpass"
 
     def create_cluster(self, operator):
         self.enter_context(network_of(self.enter_context(contextlib.closing(Machine(self.switch, 250)))))
@@ -101,7 +101,7 @@ class ServerCluster(Environment):
         self.members = list(map(server_member, machines))
 
     def configuration_file(self, member, name):
-        return f"{FOLDER}/{name}" if name in ("patroni.yml", "pooler.ini") else f"{member.directory}/data/{name}"
+        return f"{CONFIG_DIR}/{name}" if name in ("patroni.yml", "pooler.ini") else f"{member.directory}/data/{name}"
 
 
 ENVIRONMENTS = {"up": UpCluster, "servers": ServerCluster}

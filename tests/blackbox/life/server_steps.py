@@ -1,7 +1,7 @@
 """Steps for a cluster of servers. It has three or four of them between the steps."""
 import shutil
 
-from harness.nodes import FOLDER, listed
+from harness.nodes import CONFIG_DIR, listed
 from harness.waiting import wait_until
 
 from .cluster_steps import nothing
@@ -27,7 +27,7 @@ def all_upgraded(state):
 def wait_writable(life, machine):
     """For a command that changes the set of servers, which must be repeated before the cluster can be healthy."""
     return lambda: wait_until(f"a write through {machine.name}", 2 * SELF_HEALING_SECONDS, lambda: machine.command(
-        "env", f"PGPASSFILE={FOLDER}/pgpass", f"{bin_dir(life.version)}/psql", "-Xc", "insert into probe default values", machine.target("books")), every=1)
+        "env", f"PGPASSFILE={CONFIG_DIR}/pgpass", f"{bin_dir(life.version)}/psql", "-Xc", "insert into probe default values", machine.target("books")), every=1)
 
 
 def require_servers(life):
@@ -36,7 +36,7 @@ def require_servers(life):
 
 
 def issue_token(life, *options):
-    issuer = next(machine for machine in life.environment.machines if machine.path(f"{FOLDER}/ca.key").exists())
+    issuer = next(machine for machine in life.environment.machines if machine.path(f"{CONFIG_DIR}/ca.key").exists())
     return life.operator.run(issuer, "node", "token", *options).out.split()[-1]
 
 
@@ -68,10 +68,10 @@ def leave(life, choice):
     member = life.running[choice % len(life.running)]
     other = next(machine for machine in life.environment.machines if machine is not member.machine)
     life.operator.run_step(member.machine, "node", "leave", "--yes", *TIMEOUT, settle=wait_writable(life, other),
-                           done=lambda: not member.machine.path(FOLDER).exists())
+                           done=lambda: not member.machine.path(CONFIG_DIR).exists())
     forget(life, member)
     require_servers(life)
-    require(not member.machine.path(FOLDER).exists(), "effect", f"{member.name} still has {FOLDER}")
+    require(not member.machine.path(CONFIG_DIR).exists(), "effect", f"{member.name} still has {CONFIG_DIR}")
     member.machine.close()
 
 

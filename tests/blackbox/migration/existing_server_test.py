@@ -69,7 +69,7 @@ def test_running_server_leads_without_a_restart(site):
     site.wait_leader("node1")
     wait_until("nothing is pending", 20, lambda: not site.status("node1").get("pending_restart"))
     assert site.sql("node1", "select current_setting('autovacuum_naptime'), current_setting('work_mem')") == ("57s", "7MB")
-    assert ask(f"host={site.folder} port={site.ports['node1']} user=postgres dbname=postgres", "select 1")[0] == "1", "its socket has moved"
+    assert ask(f"host={site.directory} port={site.ports['node1']} user=postgres dbname=postgres", "select 1")[0] == "1", "its socket has moved"
 
 
 def test_reload_before_the_first_restart(site):

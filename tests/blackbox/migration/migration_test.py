@@ -23,8 +23,8 @@ def documented(cluster, line, **values):
     return cluster.pgdba(*(values.get(word, word) for word in line.split()[1:]))
 
 
-def patroni_cluster(folder, release, mode):
-    return MixedCluster(folder, release, dict.fromkeys(("db1", "db2", "db3"), "patroni"), synchronous_mode=mode, failsafe_mode=True, slots=SLOTS)
+def patroni_cluster(directory, release, mode):
+    return MixedCluster(directory, release, dict.fromkeys(("db1", "db2", "db3"), "patroni"), synchronous_mode=mode, failsafe_mode=True, slots=SLOTS)
 
 
 def light_load(cluster):

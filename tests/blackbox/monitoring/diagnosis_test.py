@@ -7,7 +7,7 @@ import psycopg
 import pytest
 
 from harness.backups import backup, repository, wait_status
-from harness.doctor import doctor, finds, mend as run_remedy
+from harness.doctor import doctor, finds, run_remedy
 from harness.waiting import wait_until
 
 

@@ -1,4 +1,4 @@
-"""`pgdba doctor` on a cluster with real faults, each mended by the command that it names; `pgdba report` without a single password."""
+"""`pgdba doctor` on a cluster with real faults, each repaired by the command that it names; `pgdba report` without a single password."""
 import contextlib
 import os
 import re
@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from harness.doctor import doctor, finds, mend
+from harness.doctor import doctor, finds, run_remedy
 from harness.timing import record_time
 from harness.waiting import wait_until
 
@@ -31,7 +31,7 @@ def test_a_slot_that_holds_wal(cluster):
         leader.sql("select pg_switch_wal()", 20)
     found = finds(cluster, "slot", "forgotten")
     assert found["member"] == leader.name and found["urgency"] == "soon"
-    mend(cluster, found)
+    run_remedy(cluster, found)
     assert leader.sql("select count(*) from pg_replication_slots where slot_name = 'forgotten'")[0] == "0"
     wait_until("nothing is wrong any more", 20, lambda: "slot" not in doctor(cluster)[0])
 
@@ -40,7 +40,7 @@ def test_a_restart_that_is_pending_and_then_an_archive_that_fails(cluster):
     config = ["cluster", "config", "set", "--name", cluster.name, "--yes"]
     cluster.run(*config, "postgresql.parameters.archive_mode=on", "postgresql.parameters.archive_command=false")
     found = finds(cluster, "restart", "archive_mode")
-    mend(cluster, found, " --yes")
+    run_remedy(cluster, found, " --yes")
     cluster.wait_healthy()
     leader = cluster.primary()
     leader.sql("select pg_logical_emit_message(true, 'test', 'x')", 20)
@@ -65,8 +65,8 @@ def test_members_that_are_stopped_or_do_not_answer(cluster):
     found, unknown = doctor(cluster)
     record_time("doctor.run_with_unreachable_members", time.monotonic() - began)
     assert {stopped.name, frozen.name} <= {entry["member"] for entry in unknown}
-    mend(cluster, found["frozen"])
-    mend(cluster, finds(cluster, "down", stopped.name))
+    run_remedy(cluster, found["frozen"])
+    run_remedy(cluster, finds(cluster, "down", stopped.name))
     cluster.wait_healthy()
 
 
@@ -80,7 +80,7 @@ def test_without_etcd_the_quorum_comes_first(fresh):
     wait_until("the lock has ended", 30, lambda: not leader.is_primary())
     found = doctor(cluster)[0]
     assert list(found)[0] == "quorum" and "cluster recover" not in str(found), found
-    mend(cluster, found["quorum"])
+    run_remedy(cluster, found["quorum"])
     cluster.wait_healthy()
 
 
@@ -163,8 +163,8 @@ def test_a_report_has_no_password(cluster, secrets):
     assert done.out == output + "\n" and os.stat(output).st_mode & 0o777 == 0o600
     files = unpack(output)
     everything = "\n".join(f"{name}\n{text}" for name, text in files.items())
-    folder = os.path.join(cluster.data_dir, "secrets")
-    own = {name: open(os.path.join(folder, name)).read().strip() for name in os.listdir(folder)}
+    directory = os.path.join(cluster.data_dir, "secrets")
+    own = {name: open(os.path.join(directory, name)).read().strip() for name in os.listdir(directory)}
     assert len(own) >= 5
     for place, secret in {**secrets, **own}.items():
         at = everything.find(secret)

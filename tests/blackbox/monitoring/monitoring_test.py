@@ -101,17 +101,17 @@ def test_each_query_has_an_answer_and_down_leaves_nothing(make_cluster):
 
 # Each alarm by its fault. The rules wait up to a minute, and so do these tests.
 
-PATIENCE = 180
+TIMEOUT = 180
 
 
 def fires(prometheus, *names):
     for name in names:
-        wait_until(f"{name} fires", PATIENCE, lambda: name in prometheus.firing(), every=1)
+        wait_until(f"{name} fires", TIMEOUT, lambda: name in prometheus.firing(), every=1)
 
 
 def ends(prometheus, *names):
     for name in names:
-        wait_until(f"{name} ends", PATIENCE, lambda: name not in prometheus.firing(), every=1)
+        wait_until(f"{name} ends", TIMEOUT, lambda: name not in prometheus.firing(), every=1)
 
 
 @pytest.fixture(scope="module")
@@ -158,7 +158,7 @@ def test_alarms_when_replicas_do_not_follow(watched, cluster):
 @pytest.mark.timeout(600)
 def test_alarms_when_wal_does_not_move(watched, cluster):
     receivers = [processes.read(int(node.sql("select pid from pg_stat_wal_receiver")[0])) for node in cluster.replicas()]
-    commit = CheckedThread(cluster.primary().sql, "create table waits ()", PATIENCE)
+    commit = CheckedThread(cluster.primary().sql, "create table waits ()", TIMEOUT)
     try:
         for receiver in receivers:
             receiver.send(signal.SIGSTOP)
@@ -216,7 +216,7 @@ def test_alarms_about_connections(watched, cluster):
         for number in range(20 + 64):  # default_pool_size, and others up to four fifths of max_connections
             sessions.append(Session(pooled if number < 20 else direct, 10))
             assert [sessions[-1].query(sql, 30).outcome for sql in ("begin", "select 1")] == ["ok", "ok"]
-        waiting = CheckedThread(ask, pooled, "select 1", PATIENCE)
+        waiting = CheckedThread(ask, pooled, "select 1", TIMEOUT)
         waiting.start()
         fires(watched, "PgdbaPoolerQueue", "PgdbaConnectionsFull")
     finally:
@@ -232,28 +232,28 @@ class Certified(Lone):
 
     def certify(self, days):
         for name in ("key", "crt"):
-            with open(os.path.join(self.folder, f"rest.{name}"), "a") as file:
+            with open(os.path.join(self.directory, f"rest.{name}"), "a") as file:
                 os.chmod(file.name, 0o644)
         subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=localhost",
-                        "-addext", "subjectAltName=IP:127.0.0.1", "-days", str(days), "-keyout", f"{self.folder}/rest.key", "-out",
-                        f"{self.folder}/rest.crt"], check=True, capture_output=True)
+                        "-addext", "subjectAltName=IP:127.0.0.1", "-days", str(days), "-keyout", f"{self.directory}/rest.key", "-out",
+                        f"{self.directory}/rest.crt"], check=True, capture_output=True)
 
     def configure(self, **bootstrap):
         super().configure(**bootstrap)
-        path = os.path.join(self.folder, "one.yml")
+        path = os.path.join(self.directory, "one.yml")
         with open(path) as file:
             config = yaml.safe_load(file)
-        config["restapi"] |= {"certfile": f"{self.folder}/rest.crt", "keyfile": f"{self.folder}/rest.key"}
+        config["restapi"] |= {"certfile": f"{self.directory}/rest.crt", "keyfile": f"{self.directory}/rest.key"}
         with open(path, "w") as file:
             yaml.safe_dump(config, file)
 
     def prometheus(self):
         """With the files as the manual has them, but for the targets and the certificate."""
-        own = os.path.join(self.folder, "monitoring")
+        own = os.path.join(self.directory, "monitoring")
         shutil.copytree(FILES, own)
         with open(os.path.join(own, "prometheus.yml")) as file:
             config = yaml.safe_load(file)
-        config["scrape_configs"][0] |= {"scheme": "https", "tls_config": {"ca_file": f"{self.folder}/rest.crt"}}
+        config["scrape_configs"][0] |= {"scheme": "https", "tls_config": {"ca_file": f"{self.directory}/rest.crt"}}
         with open(os.path.join(own, "prometheus.yml"), "w") as file:
             yaml.safe_dump(config, file)
         for name in ("pooler", "postgres", "etcd"):
@@ -262,7 +262,7 @@ class Certified(Lone):
             yaml.safe_dump([{"targets": [f"127.0.0.1:{self.rest}"], "labels": {"cluster": "lone", "member": "one"}}], file)
         [port] = ports.free_ports(1)
         server = Server("prometheus", ["prometheus", f"--config.file={own}/prometheus.yml", f"--storage.tsdb.path={own}/data",
-                                       f"--web.listen-address=127.0.0.1:{port}"], os.path.join(self.folder, "prometheus.log"))
+                                       f"--web.listen-address=127.0.0.1:{port}"], os.path.join(self.directory, "prometheus.log"))
         return server, Prometheus(port)
 
 

@@ -44,18 +44,18 @@ def photograph(browser, name):
 
 @contextlib.contextmanager
 def writing(cluster):
-    """A client of the pooler; gives the moments at which its writes were acknowledged."""
-    moments, over = [], threading.Event()
+    """A client of the pooler; yields the times at which its writes were acknowledged."""
+    timestamps, over = [], threading.Event()
 
     def client():
         while not over.wait(0.01):
             with contextlib.suppress(Unreachable), contextlib.closing(Session(cluster.pooled().conninfo(), 30)) as session:
                 while not over.wait(0.01) and session.query("select pg_logical_emit_message(true, 'pgdba.test', '')", 30).outcome == "ok":
-                    moments.append(time.monotonic())
+                    timestamps.append(time.monotonic())
     thread = CheckedThread(client)
     thread.start()
     try:
-        yield moments
+        yield timestamps
     finally:
         over.set()
         thread.join()
@@ -63,8 +63,8 @@ def writing(cluster):
 
 @pytest.fixture
 def acknowledged(cluster):
-    with writing(cluster) as moments:
-        yield moments
+    with writing(cluster) as timestamps:
+        yield timestamps
 
 
 def same_as_status(browser, cluster):
@@ -206,10 +206,10 @@ def test_transactions_and_a_queue_are_counted_only_while_somebody_looks(cluster,
     browser.open(f"http://127.0.0.1:{cluster.replicas()[0].rest_port}/ui")
     shown = f"Number(document.querySelector('#rate [data-member={leader.name}] b')?.textContent)"
     browser.wait(f"{shown} > 0 && {shown} < 30")  # the agent's own
-    with writing(cluster) as moments:
+    with writing(cluster) as timestamps:
         def same_rate():
-            rate = sum(moment > time.monotonic() - 4 for moment in moments) / 4
-            return moments and moments[0] < time.monotonic() - 6 and 0.8 * rate < (browser.run(shown) or 0) < 1.2 * rate + 10
+            rate = sum(timestamp > time.monotonic() - 4 for timestamp in timestamps) / 4
+            return timestamps and timestamps[0] < time.monotonic() - 6 and 0.8 * rate < (browser.run(shown) or 0) < 1.2 * rate + 10
         wait_until("the page has the client's rate", 120, same_rate, every=0.5)
 
     pooled = cluster.pooled().conninfo()

@@ -10,11 +10,11 @@ USERS = '"admin" ""\n'
 MODES = ["session", "transaction"]
 
 
-def check_entry(folder, inner, mode):
+def check_entry(directory, inner, mode):
     with contextlib.ExitStack() as stack:
         stack.callback(inner.stop)
         inner.start()
-        outer = Pooler(folder, {"inner": f"host=127.0.0.1 port={inner.port} dbname=pgbouncer"}, USERS, "outer", pool_mode=mode, default_pool_size=2,
+        outer = Pooler(directory, {"inner": f"host=127.0.0.1 port={inner.port} dbname=pgbouncer"}, USERS, "outer", pool_mode=mode, default_pool_size=2,
                        transaction_recovery="retry", workers=2)
         stack.callback(outer.stop_and_check)
         outer.start()
@@ -32,11 +32,11 @@ def check_entry(folder, inner, mode):
 
 @pytest.mark.parametrize("mode", MODES)
 def test_console_of_pgdba(program, mode):
-    with open_folder() as folder:
-        check_entry(folder, Pooler(folder, {}, USERS, "inner", admin_users="admin"), mode)
+    with open_folder() as directory:
+        check_entry(directory, Pooler(directory, {}, USERS, "inner", admin_users="admin"), mode)
 
 
 @pytest.mark.parametrize("mode", MODES)
 def test_console_of_pgbouncer(program, tree13, mode):
-    with open_folder() as folder:
-        check_entry(folder, PgBouncer(folder, tree13, {}, users=USERS, admin_users="admin"), mode)
+    with open_folder() as directory:
+        check_entry(directory, PgBouncer(directory, tree13, {}, users=USERS, admin_users="admin"), mode)

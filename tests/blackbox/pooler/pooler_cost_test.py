@@ -25,8 +25,8 @@ def postgres():
 @contextlib.contextmanager
 def pooler_of(postgres, password="secret", **settings):
     users = f'"joe" "{password}"\n' + "".join(f'"{name}" ""\n' for name in ("postgres", "admin", "only_local", "lone"))
-    with open_folder() as folder:
-        pooler = Pooler(folder, {"*": f"host=127.0.0.1 port={postgres.port}"}, users, pool_mode="transaction", admin_users="admin", **settings).start()
+    with open_folder() as directory:
+        pooler = Pooler(directory, {"*": f"host=127.0.0.1 port={postgres.port}"}, users, pool_mode="transaction", admin_users="admin", **settings).start()
         try:
             yield pooler
             pooler.send(signal.SIGQUIT)
@@ -63,7 +63,7 @@ def test_the_socket_of_another_server_is_not_used(postgres):
 
 
 def threads_at_work(pooler):
-    """Those with a twentieth or more of the CPU time of the next moments."""
+    """Those with a twentieth or more of the CPU time during a short interval."""
     def used():
         return {path: int(path.read_text().split()[0]) for path in pathlib.Path(f"/proc/{pooler.child.pid}/task").glob("*/schedstat")}
 

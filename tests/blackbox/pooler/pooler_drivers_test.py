@@ -30,17 +30,17 @@ def postgres():
 
 @pytest.fixture(scope="module")
 def programs(postgres):
-    with tempfile.TemporaryDirectory() as folder:  # holds executables, and /dev/shm may be mounted noexec
-        yield Programs(postgres, folder)
-        kill_everything_below(folder)
+    with tempfile.TemporaryDirectory() as directory:  # holds executables, and /dev/shm may be mounted noexec
+        yield Programs(postgres, directory)
+        kill_everything_below(directory)
 
 
 @pytest.fixture(params=[pytest.param({"workers": 1}, id="one worker"), pytest.param({"workers": 2}, id="two workers"),
                         pytest.param(ONE_SERVER, id="one server")])
 def pooler(postgres, request):
     """One for each test: what a program leaves behind in a server must not be the next one's failure."""
-    with open_folder() as folder:
-        started = Pooler(folder, {"*": f"host=127.0.0.1 port={postgres.port}"}, **{**SETTINGS, **request.param}).start()
+    with open_folder() as directory:
+        started = Pooler(directory, {"*": f"host=127.0.0.1 port={postgres.port}"}, **{**SETTINGS, **request.param}).start()
         yield started
         assert started.running(), started.logged()
         started.stop()

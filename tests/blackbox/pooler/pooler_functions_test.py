@@ -164,8 +164,8 @@ def running_pooler(relay, **settings):
     server = f"host=127.0.0.1 port={proxy.port}"
     databases = {"*": server, "alias": f"{server} dbname=postgres", "sessions": f"{server} dbname=postgres pool_mode=session"}
     users = "".join(f'"{name}" ""\n' for name in ("postgres", "joe", "ann"))
-    with open_folder() as folder:
-        pooler = Pooler(folder, databases, users, **{"pool_mode": "transaction", "default_pool_size": 1, "server_tls_sslmode": "disable", **settings})
+    with open_folder() as directory:
+        pooler = Pooler(directory, databases, users, **{"pool_mode": "transaction", "default_pool_size": 1, "server_tls_sslmode": "disable", **settings})
         try:
             yield pooler.start()
         finally:

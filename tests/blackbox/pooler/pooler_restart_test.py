@@ -39,9 +39,9 @@ def postgres():
 
 @pytest.fixture(params=[1, 2], ids=["one worker", "two workers"])
 def pooler(postgres, request):
-    with open_folder() as folder:
-        made = Replaceable(folder, {"postgres": f"host=127.0.0.1 port={postgres.port}"}, '"postgres" ""\n"admin" ""\n', admin_users="admin",
-                           pidfile=f"{folder}/pid", unix_socket_dir=folder, pool_mode="transaction", workers=request.param,
+    with open_folder() as directory:
+        made = Replaceable(directory, {"postgres": f"host=127.0.0.1 port={postgres.port}"}, '"postgres" ""\n"admin" ""\n', admin_users="admin",
+                           pidfile=f"{directory}/pid", unix_socket_dir=directory, pool_mode="transaction", workers=request.param,
                            http_listen=f"127.0.0.1:{ports.free_ports(1)[0]}")
         made.install(PROGRAM)
         try:
@@ -50,7 +50,7 @@ def pooler(postgres, request):
         finally:
             print(made.tail(30))
             made.stop()
-            kill_everything_below(folder)
+            kill_everything_below(directory)
 
 
 def wait_exited(*poolers):

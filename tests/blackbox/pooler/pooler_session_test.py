@@ -26,12 +26,12 @@ def postgres():
 
 @pytest.fixture
 def pooler(postgres):
-    with open_folder() as folder:
+    with open_folder() as directory:
         made = []
 
         def make(entry="", **settings):
             database = f"host=127.0.0.1 port={postgres.port} {entry}"
-            made.append(Pooler(folder, {"*": database}, '"joe" ""\n"admin" ""\n"ann" ""\n', f"pooler-{len(made)}",
+            made.append(Pooler(directory, {"*": database}, '"joe" ""\n"admin" ""\n"ann" ""\n', f"pooler-{len(made)}",
                                login={"user": "joe", "dbname": "test"},
                                **{"pool_mode": "transaction", "default_pool_size": 1, "server_tls_sslmode": "disable", **settings}))
             return made[-1].start()

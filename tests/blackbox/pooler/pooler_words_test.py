@@ -148,7 +148,7 @@ def expected(lines):
             yield line
 
 
-def begin(pooler, folder):
+def begin(pooler, directory):
     """What takes a few seconds by itself: each client waits for its own end."""
     slow, idle, long, lazy = (Wire(pooler.port, user, "app", seconds=30) for user in ("slow", "idle", "long", "lazy"))
     slow.send(wire.query("select pg_sleep(90)"))
@@ -266,7 +266,7 @@ def orders(pooler, said):
 
 
 def test_words():
-    with running_postgres() as postgres, open_folder() as folder:
+    with running_postgres() as postgres, open_folder() as directory:
         postgres.sql("CREATE ROLE typo LOGIN PASSWORD 'right'; CREATE ROLE hash LOGIN PASSWORD 'right'")
         for user in ("scram", "slow", "idle", "long", "lazy", "single"):
             postgres.sql(f"CREATE ROLE {user} LOGIN")
@@ -278,16 +278,16 @@ def test_words():
             "nodb": f"{here} dbname=does_not_exist", "typo": f"{here} dbname=postgres user=typo", "hash": f"{here} dbname=postgres user=hash",
             "asks": f"{here} auth_user=admin auth_dbname=pgbouncer",
             "closed": f"host=127.0.0.1 port={closed} query_wait_timeout=3", "nowhere": "host=not..a.name query_wait_timeout=3"}
-        Pooler.put(f"{folder}/hba", RULES)
-        pooler = Pooler(folder, databases, users="".join(f'"{name}" "{secret}"\n' for name, secret in USERS.items()), auth_type="hba",
-                        auth_hba_file=f"{folder}/hba", pool_mode="transaction", admin_users="admin", client_login_timeout=5,
+        Pooler.put(f"{directory}/hba", RULES)
+        pooler = Pooler(directory, databases, users="".join(f'"{name}" "{secret}"\n' for name, secret in USERS.items()), auth_type="hba",
+                        auth_hba_file=f"{directory}/hba", pool_mode="transaction", admin_users="admin", client_login_timeout=5,
                         pool_idle_timeout=1, stats_period=2,
                         more="[users]\nslow = query_timeout=4\nidle = idle_transaction_timeout=4\nlong = transaction_timeout=4\n"
                              "lazy = client_idle_timeout=4\nsingle = max_user_client_connections=1")
         try:
             pooler.start()
             said = {"start": "", "unused": "", "figures": ""}
-            waiting = begin(pooler, folder)
+            waiting = begin(pooler, directory)
             logins(pooler, postgres, said)
             said |= {name: told(client) for name, client in waiting.items()}
             pooler.value(dbname="app")
@@ -318,8 +318,8 @@ def test_words():
 
 def test_who_is_refused_finds_it_in_the_log():
     """At once: scripts look there for the cause of an error that they just got."""
-    with open_folder() as folder:
-        pooler = Pooler(folder, {"app": "host=127.0.0.1 port=1"}, users='"postgres" ""\n"admin" ""\n', admin_users="admin", stats_period=3600)
+    with open_folder() as directory:
+        pooler = Pooler(directory, {"app": "host=127.0.0.1 port=1"}, users='"postgres" ""\n"admin" ""\n', admin_users="admin", stats_period=3600)
         try:
             pooler.start()
             late = []

@@ -122,12 +122,12 @@ def check_balances(cluster, benches):
     promise(int(history) == reported, f"pgbench reports {reported} transactions, but its history has {history} rows")
 
 
-def run_campaign(cluster, folder, drivers, crashes):
+def run_campaign(cluster, directory, drivers, crashes):
     create_schema(cluster)
     campaign = Campaign()
     with contextlib.ExitStack() as cleanup:
-        clients = [client for driver in drivers for client in connect_driver(cleanup, campaign, driver, folder, cluster.pooler_port)]
-        benches = [Pgbench(folder, cluster.pooler_port, protocol) for protocol in ("simple", "extended", "prepared")]
+        clients = [client for driver in drivers for client in connect_driver(cleanup, campaign, driver, directory, cluster.pooler_port)]
+        benches = [Pgbench(directory, cluster.pooler_port, protocol) for protocol in ("simple", "extended", "prepared")]
         for bench in benches:
             cleanup.callback(bench.start().kill)
         for client in clients:

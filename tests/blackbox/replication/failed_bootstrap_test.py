@@ -19,7 +19,7 @@ def lone(program, folder):
 
 
 def test_a_post_bootstrap_that_fails_is_given_up_and_the_next_one_makes_the_cluster(lone):
-    calls = os.path.join(lone.folder, "calls")
+    calls = os.path.join(lone.directory, "calls")
     script = lone.script(f'#!/bin/sh\necho called >> {calls}\npsql "$1" -c "create role app1 login" && echo no luck && exit 3\n')
     lone.configure(post_bootstrap=script)
     lone.run_to_end()
@@ -30,7 +30,7 @@ def test_a_post_bootstrap_that_fails_is_given_up_and_the_next_one_makes_the_clus
     assert os.path.exists(os.path.join(lone.data + ".failed", "PG_VERSION"))
     assert not os.path.exists(os.path.join(lone.data, "PG_VERSION"))
 
-    # With the cause mended it begins anew. `post_init` is the older name.
+    # Once the cause is removed, the bootstrap starts again. `post_init` is the older name.
     lone.configure(post_init=lone.script('#!/bin/sh\npsql "$1" -c "create role app1 login"\n'))
     lone.agent.start()
     wait_until("the cluster is made", 30, lambda: "initialize" in lone.keys() and "the leader with the lock" in lone.agent.tail(200))

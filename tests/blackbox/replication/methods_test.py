@@ -71,11 +71,11 @@ def test_point_in_time_recovery_survives_a_killed_agent(members):
     backup = members.archived_source()
     # The first call leaves a process behind, and the lock file of the running source.
     command = members.script("restore", f"""cp -a {backup}/. "$datadir"; cp {members.path("a1", "postmaster.pid")} "$datadir"
-        if mkdir {members.site.folder}/first; then sleep 300 & echo $! > {members.site.folder}/first/pid; wait; fi""")
+        if mkdir {members.site.directory}/first; then sleep 300 & echo $! > {members.site.directory}/first/pid; wait; fi""")
     recovery = {**members.restore, "recovery_target_name": "good", "recovery_target_action": "pause", "recovery_target_timeline": "latest"}
     arguments = ("b1", members.archiving, {"method": "restore", "restore": {"command": command, "recovery_conf": recovery}})
     members.launch(*arguments)
-    orphan = wait_until("the command runs", 60, lambda: processes.read(int(pathlib.Path(members.site.folder, "first/pid").read_text())))
+    orphan = wait_until("the command runs", 60, lambda: processes.read(int(pathlib.Path(members.site.directory, "first/pid").read_text())))
     for attempt in (1, 2):
         os.kill(members.site.agents["b1"].pid, signal.SIGKILL)
         members.site.agents["b1"].child.wait()
@@ -102,7 +102,7 @@ def test_point_in_time_recovery_survives_a_killed_agent(members):
 def test_a_bootstrap_pauses_at_its_target_although_the_wal_raises_max_connections(members):
     members.lead("a1", members.archiving)
     members.write("a1")
-    backup = os.path.join(members.site.folder, "backup")
+    backup = os.path.join(members.site.directory, "backup")
     members.site.run(*members.basebackup("a1", backup).split(), "--wal-method=none")
     members.configure("a1", postgresql={"parameters": {"max_connections": 130}})
     wait_until("a restart is pending", 60, lambda: members.site.status("a1").get("pending_restart"))
@@ -261,7 +261,7 @@ def test_a_replica_is_created_without_a_leader_unless_it_is_a_voter(members):
 def test_a_synchronous_cluster_without_data_is_recovered_through_a_new_member(members):
     methods = members.no_leader_methods(members.archived_source(synchronous_mode="quorum"))
     members.kill("a1")
-    shutil.rmtree(os.path.join(members.site.folder, "a1"))
+    shutil.rmtree(os.path.join(members.site.directory, "a1"))
     members.launch("a1", **methods)
     members.site.said("a1", "start a member with a new name", 60)
     members.launch("a2", **methods)

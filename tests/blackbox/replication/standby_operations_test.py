@@ -63,8 +63,8 @@ def assert_read_only(port, **login):
 
 @contextlib.contextmanager
 def extra_pooler(users, **settings):
-    with open_folder() as folder:
-        pooler = Pooler(folder, {"postgres": "role=primary"}, users=users, pool_mode="transaction", **settings)
+    with open_folder() as directory:
+        pooler = Pooler(directory, {"postgres": "role=primary"}, users=users, pool_mode="transaction", **settings)
         try:
             yield pooler.start().port
         finally:
@@ -223,7 +223,7 @@ def test_servers_join_and_start_in_a_standby_cluster(servers):
 
 def test_patroni_standby_leader_is_followed(make_cluster, tree13):
     cli = make_cluster()
-    with open_folder() as folder, PatroniCluster(folder, tree13, nodes=2, timings=(20, 2, 5), offset=cli.offset) as patroni:
+    with open_folder() as directory, PatroniCluster(directory, tree13, nodes=2, timings=(20, 2, 5), offset=cli.offset) as patroni:
         urls = ",".join(f"http://127.0.0.1:{port}" for port in patroni.rest_ports)
         users, etcd = f'"postgres" "{patroni.password}"\n', "etcd://" + ",".join(patroni.etcd.endpoints)
 

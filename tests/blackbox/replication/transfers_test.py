@@ -50,14 +50,14 @@ class Members:
 
     def kill(self, name):
         self.site.agents[name].kill()
-        kill_everything_below(os.path.join(self.site.folder, name))
+        kill_everything_below(os.path.join(self.site.directory, name))
 
     def post(self, name, route, body="{}"):
         status, text = http(f"http://127.0.0.1:{self.site.agents[name].rest}/{route}", "POST", body, seconds=90)
         assert status == 200, text
 
     def running(self, text):
-        return [process for process in processes.below(self.site.folder) if text in process.command]
+        return [process for process in processes.below(self.site.directory) if text in process.command]
 
     def wait_for_process(self, text):
         """The oldest one."""

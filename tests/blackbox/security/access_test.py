@@ -120,7 +120,7 @@ class HandWritten:
 
     def __init__(self, lone, **postgresql):
         self.lone = lone
-        self.path = os.path.join(lone.folder, "one.yml")
+        self.path = os.path.join(lone.directory, "one.yml")
         lone.configure()
         self.edit(lambda section: section.update(pg_hba=["local all all scram-sha-256", "host all all 127.0.0.1/32 scram-sha-256"], **postgresql))
         lone.agent.start()
@@ -162,7 +162,7 @@ def test_password_logins_through_a_shared_socket_keep_working(lone):
     site.wait_primary()
 
     def other_user(role, password):
-        return subprocess.run(["psql", "-XAtwc", "select 1", "-h", lone.folder, "-p", str(lone.port), "-U", role, "postgres"], capture_output=True,
+        return subprocess.run(["psql", "-XAtwc", "select 1", "-h", lone.directory, "-p", str(lone.port), "-U", role, "postgres"], capture_output=True,
                               text=True, timeout=30, cwd="/", env={"PATH": os.environ["PATH"], "PGPASSWORD": password},
                               **as_user("nobody" if os.geteuid() == 0 else None))
     assert other_user("postgres", "Second1").stdout == "1\n"

@@ -105,8 +105,8 @@ def test_restored_cluster_is_protected(make_cluster):
     cluster = with_table(make_cluster, nodes=1)
     enable(cluster)
     with Restored(cluster, "--to", "latest") as restored:
-        assert_protected(cluster, restored.folder)
-        assert pathlib.Path(restored.folder, "log/supervisor.log").read_text().count("started etcd") == 3, "etcd used TLS from its first start"
+        assert_protected(cluster, restored.directory)
+        assert pathlib.Path(restored.directory, "log/supervisor.log").read_text().count("started etcd") == 3, "etcd used TLS from its first start"
         assert restored.sql("table kept")[0] == "42"
 
 

@@ -8,7 +8,7 @@ import pytest
 from harness.journal import Endpoints
 from harness.lan import Server, Switch
 from harness.manual import manual
-from harness.nodes import FOLDER, create, join, run
+from harness.nodes import CONFIG_DIR, create, join, run
 
 
 @pytest.fixture(scope="module")
@@ -23,5 +23,5 @@ def hosts(program):
         run(app, manual("sudo pgdba node join --role pooler TOKEN", TOKEN=run(db1, manual("sudo pgdba node token --role pooler")).out.split()[-1]))
         join(db2, token)
         run(witness, manual("sudo pgdba node join --role witness TOKEN", TOKEN=run(db1, manual("sudo pgdba node token --role witness")).out.split()[-1]))
-        endpoints = Endpoints((6432,), passfile=shutil.copy(f"/proc/{db1.first}/root{FOLDER}/pgpass", app.home))
+        endpoints = Endpoints((6432,), passfile=shutil.copy(f"/proc/{db1.first}/root{CONFIG_DIR}/pgpass", app.home))
         yield types.SimpleNamespace(db1=db1, db2=db2, witness=witness, app=app, spare=spare, endpoints=endpoints)

@@ -7,7 +7,7 @@ import pytest
 
 from harness import releases
 from harness.manual import manual
-from harness.nodes import FOLDER, create, install, join
+from harness.nodes import CONFIG_DIR, create, install, join
 
 pytestmark = [pytest.mark.timeout(3600), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
 
@@ -16,7 +16,7 @@ CREATE_APP = "create role app login password 'secret'"
 
 def login(client, server, user="app", sslmode="require", port=6432, database="postgres"):
     """Returns "ok" or the error."""
-    password = server.command("cat", f"{FOLDER}/pgpass").out.strip().rsplit(":", 1)[1] if user == "postgres" else "secret"
+    password = server.command("cat", f"{CONFIG_DIR}/pgpass").out.strip().rsplit(":", 1)[1] if user == "postgres" else "secret"
     result = client.command("env", f"PGPASSWORD={password}", "psql", "-XAtc", "select 'ok'",
                             f"host={server.address} port={port} user={user} dbname={database} sslmode={sslmode}", code=None)
     return result.out.strip() or result.err
@@ -44,7 +44,7 @@ def test_rules_apply_on_all_servers_including_those_that_join_later(servers):
     assert "generated patroni.yml overrides it" in run_line(db1, "pgdba cluster config set ssl=off", code=3).err
 
     install(db1, "rules.yml", f"postgresql:\n  pg_hba:\n    - hostssl sales app {allowed.address}/32 scram-sha-256\n")
-    run_line(db1, manual("sudo pgdba cluster config set --file rules.yml").replace("rules.yml", f"{FOLDER}/rules.yml"))
+    run_line(db1, manual("sudo pgdba cluster config set --file rules.yml").replace("rules.yml", f"{CONFIG_DIR}/rules.yml"))
     join(db2, token)
     join(db3, token)
     releases.move_leader(db1)

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from harness.node_etcd import etcd_status
-from harness.nodes import FOLDER, Writer, create, end_of, install, join, listed, sign, three, votes, write
+from harness.nodes import CONFIG_DIR, Writer, create, end_of, install, join, listed, sign, three, votes, write
 from harness.tree import ROOT
 from harness.waiting import stays, wait_until
 
@@ -25,7 +25,7 @@ def test_leave_and_replace(servers):
     # db1 would be alone with a dead one.
     refused = db2.pgdba("node", "leave", "--yes", code=3)
     assert "without db2 etcd would have 2 voting members, of which 1 responds; a quorum requires 2" in refused.err
-    assert sorted(listed(db2)) == ["db1", "db2", "db3"] and db2.command("ls", FOLDER).out, "a refusal changes nothing"
+    assert sorted(listed(db2)) == ["db1", "db2", "db3"] and db2.command("ls", CONFIG_DIR).out, "a refusal changes nothing"
 
     replaced = db1.pgdba("node", "replace", "db3", "--yes", seconds=90)
     assert "the loss of either server stops writes" in replaced.err
@@ -37,7 +37,7 @@ def test_leave_and_replace(servers):
 
     # The primary itself leaves: another one leads before it is gone.
     db1.pgdba("node", "leave", "--yes", "--timeout", 60, seconds=90)
-    db1.command("test", "-e", FOLDER, code=1)
+    db1.command("test", "-e", CONFIG_DIR, code=1)
     write(db2)
     assert sorted(listed(db2)) == ["db2", "db4"]
 
@@ -85,7 +85,7 @@ def test_five_servers_and_certificates_after_the_first_one_is_gone(servers):
     db1.power_off()
     write(db4)
     living = [db2, db3, db4, db5]
-    short = {server: sign(db2, server.command("cat", f"{FOLDER}/server.crt").out, 90, owner=server) for server in living}
+    short = {server: sign(db2, server.command("cat", f"{CONFIG_DIR}/server.crt").out, 90, owner=server) for server in living}
     with Writer(db4) as writer:
         for server in living:
             install(server, "server.crt", short[server])
@@ -104,21 +104,21 @@ def test_five_servers_and_certificates_after_the_first_one_is_gone(servers):
 def test_the_authority_is_renewed_without_an_outage(servers):
     _, *all_three = three(servers)
     db1 = all_three[0]
-    first = db1.command("cat", f"{FOLDER}/ca.crt").out
+    first = db1.command("cat", f"{CONFIG_DIR}/ca.crt").out
     short = sign(db1, first, 1000, authority=True)
     etcd = {server: server.command("pgrep", "-x", "etcd").out for server in all_three}
     with Writer(db1) as writer:
         for server in all_three:
             install(server, "ca.crt", short)
         for server in all_three:
-            wait_until(f"{server.name} has the new authority", 60, lambda: end_of(server, server.command("cat", f"{FOLDER}/ca.crt").out)
+            wait_until(f"{server.name} has the new authority", 60, lambda: end_of(server, server.command("cat", f"{CONFIG_DIR}/ca.crt").out)
                        not in (end_of(server, first), end_of(server, short)))
         # etcd reads it when it starts, which its members do one at a time.
         for server in all_three:
             wait_until(f"etcd of {server.name} was restarted", 120, lambda: server.command("pgrep", "-x", "etcd", code=None).out not in ("", etcd[server])
                        and server.command("ls", "/var/lib/pgdba/prod/etcd.stale", code=None).code != 0)
         writer.wait_for(21)
-    assert len({server.command("cat", f"{FOLDER}/ca.crt").out for server in all_three}) == 1
+    assert len({server.command("cat", f"{CONFIG_DIR}/ca.crt").out for server in all_three}) == 1
     assert writer.written > 20 and not writer.errors, writer.errors
     assert db1.pgdba("node", "status", "-o", "json").json()["authority_ends"][:4] >= str(int(time.strftime("%Y")) + 9)
 
@@ -190,21 +190,21 @@ def example(name):
 
 
 def through(client, host, port, sql):
-    return client.command("env", f"PGPASSFILE={FOLDER}/pgpass.all", "psql", "-XAtqc", sql,
+    return client.command("env", f"PGPASSFILE={CONFIG_DIR}/pgpass.all", "psql", "-XAtqc", sql,
                           f"host={host} port={port} dbname=postgres user=postgres sslmode=require connect_timeout=5", code=None, seconds=30)
 
 
 def let_in(client, server):
     """The password for a port that the server's own file does not name."""
-    password = server.command("cat", f"{FOLDER}/secrets/superuser").out.strip()
-    client.command("sh", "-ec", f"mkdir -p {FOLDER} /etc/haproxy; umask 077; echo '*:*:*:postgres:{password}' > {FOLDER}/pgpass.all")
+    password = server.command("cat", f"{CONFIG_DIR}/secrets/superuser").out.strip()
+    client.command("sh", "-ec", f"mkdir -p {CONFIG_DIR} /etc/haproxy; umask 077; echo '*:*:*:postgres:{password}' > {CONFIG_DIR}/pgpass.all")
 
 
 def test_haproxy_leads_to_where_one_can_write(servers):
     _, db1, db2, db3 = three(servers)
     (client,) = servers(1)
     let_in(client, db1)
-    client.command("sh", "-c", f"cat > /etc/haproxy/prod-ca.crt <<'END'\n{db1.command('cat', f'{FOLDER}/ca.crt').out}END")
+    client.command("sh", "-c", f"cat > /etc/haproxy/prod-ca.crt <<'END'\n{db1.command('cat', f'{CONFIG_DIR}/ca.crt').out}END")
     client.command("sh", "-c", f"cat > /etc/haproxy/prod.cfg <<'END'\n{example('haproxy')}\nEND")
     client.command("haproxy", "-D", "-f", "/etc/haproxy/prod.cfg")
     wait_until("a write", 30, lambda: through(client, "127.0.0.1", 5000, "insert into t values (1)").code == 0)
@@ -235,7 +235,7 @@ def test_keepalived_has_the_address_where_one_can_write(servers):
     stays("the address stays in a switchover", 10, lambda: holders() == [first] and writes(), every=0.5)
 
     # Its keepalived is well, so only the check can tell.
-    pooler = first.command("pgrep", "-f", f"pooler {FOLDER}/pooler.ini").out.split()
+    pooler = first.command("pgrep", "-f", f"pooler {CONFIG_DIR}/pooler.ini").out.split()
     first.command("kill", "-STOP", *pooler)
     wait_until("the address leaves a pooler that hangs", 60, lambda: first not in holders() and writes())
     first.command("kill", "-CONT", *pooler)
@@ -261,7 +261,8 @@ def test_a_server_was_away_for_a_day(servers):
         return db2.psql(f"select count(*) from pg_ls_waldir() where length(name) = 24 and substr(name, 9) <= '{needed[8:]}'").out.strip() == "0"
 
     wait_until("its WAL is gone", 90, wal_is_gone, every=2)
-    etcdctl = ["etcdctl", "--endpoints=https://127.0.0.1:2379", f"--cacert={FOLDER}/ca.crt", f"--cert={FOLDER}/server.crt", f"--key={FOLDER}/server.key"]
+    etcdctl = ["etcdctl", "--endpoints=https://127.0.0.1:2379", f"--cacert={CONFIG_DIR}/ca.crt", f"--cert={CONFIG_DIR}/server.crt",
+               f"--key={CONFIG_DIR}/server.key"]
     db2.command(*etcdctl, "compact", "--physical", db2.command(*etcdctl, "get", "/", "-w", "json").json()["header"]["revision"])
 
     with Writer(db2) as writer:

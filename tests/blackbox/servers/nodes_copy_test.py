@@ -13,7 +13,7 @@ from harness.lan import Server
 from harness.manual import manual
 from harness.node_etcd import etcdctl, member_ids
 from harness.node_leader import leader_first
-from harness.nodes import FOLDER, STATE, listed, running_three, shell, write
+from harness.nodes import CONFIG_DIR, STATE, listed, running_three, shell, write
 from harness.releases import wait_healthy
 from harness.waiting import wait_until
 
@@ -116,5 +116,5 @@ def test_a_copy_does_not_start_at_boot_or_replace_an_original_that_it_cannot_rea
         for command in ("set-address", "leave"):
             assert "still registered in etcd" in clone.pgdba("node", command, "--yes", "--timeout", 3, code=3, seconds=120).err
         assert (membership(leader), member_ids(leader)) == (before, members)
-        assert original.address in shell(clone, f"cat {FOLDER}/patroni.yml") and clone.address not in shell(clone, f"cat {FOLDER}/node.json")
+        assert original.address in shell(clone, f"cat {CONFIG_DIR}/patroni.yml") and clone.address not in shell(clone, f"cat {CONFIG_DIR}/node.json")
     write(leader)

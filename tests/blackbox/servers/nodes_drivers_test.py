@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from harness.nodes import FOLDER, create, join, write
+from harness.nodes import CONFIG_DIR, create, join, write
 from harness.partitions import ALL, drop
 from harness.releases import wait_healthy
 from harness.remote_clients import CONNECT_DEADLINE, INSERT, PASSWORD, PSQL, SLEEP, STATEMENT_DEADLINE, Client, blocks, url
@@ -35,7 +35,7 @@ def test_drivers_leave_a_silent_server(servers, tmp_path):
     joined = db3.pgdba("node", "join", token, "--timeout", 120, seconds=150)
     wait_healthy(db1)
     db1.psql(f"create role app login password '{PASSWORD}'; create table t (id int); grant all on t to app")
-    certificate = f"{FOLDER}/ca.crt"
+    certificate = f"{CONFIG_DIR}/ca.crt"
     shutil.copy(f"/proc/{db1.first}/root{certificate}", host.home)
 
     assert f"applications: {url('libpq', 'USER', 'DATABASE', certificate)}\n" in joined.err

@@ -7,7 +7,7 @@ import pytest
 from harness.cluster import PROGRAM
 from harness.manual import manual
 from harness.node_etcd import etcdctl
-from harness.nodes import FOLDER, create, join, three, votes
+from harness.nodes import CONFIG_DIR, create, join, three, votes
 from harness.waiting import wait_until
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
@@ -38,7 +38,7 @@ def test_a_dead_or_missing_etcd_member_is_a_problem(servers):
     db1.command("install", "-m", "755", PROGRAM, "/run/pgdba-copy")
     for command in (["status"], ["status", "--check"], ["doctor"]):
         unprivileged = db1.command("runuser", "-u", "nobody", "--", "env", "HOME=/nonexistent", "/run/pgdba-copy", *command, code=None)
-        remote = db1.pgdba(*command, "--patroni-url", f"https://{db2.address}:8008", "--cacert", f"{FOLDER}/ca.crt", code=None)
+        remote = db1.pgdba(*command, "--patroni-url", f"https://{db2.address}:8008", "--cacert", f"{CONFIG_DIR}/ca.crt", code=None)
         assert "etcd was not checked" in unprivileged.out and "etcd was not checked" in remote.out
 
     (member,) = [row.split(",")[0] for row in etcdctl(db1, "member", "list").out.splitlines() if ", db3," in row]

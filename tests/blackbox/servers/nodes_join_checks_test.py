@@ -8,7 +8,7 @@ import pytest
 
 from harness.cluster import PROGRAM
 from harness.lan import Server, Switch
-from harness.nodes import FOLDER, create, join, listed, votes
+from harness.nodes import CONFIG_DIR, create, join, listed, votes
 from harness.releases import build
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
@@ -41,9 +41,9 @@ class Candidate(Server):
         return self.command("env", *self.variables, PROGRAM, "node", "join", self.token, "--address", self.address, *options, code=code, seconds=150).err
 
     def refusal(self, code=3):
-        tokens = self.issuer.command("cat", f"{FOLDER}/tokens.json").out
+        tokens = self.issuer.command("cat", f"{CONFIG_DIR}/tokens.json").out
         text = self.join(code=code)
-        assert self.issuer.command("cat", f"{FOLDER}/tokens.json").out == tokens
+        assert self.issuer.command("cat", f"{CONFIG_DIR}/tokens.json").out == tokens
         assert list(listed(self.issuer)) == ["db1", "db2"]
         for path in ("/etc/pgdba", "/var/lib/pgdba"):
             self.command("test", "-e", path, code=1)
@@ -138,7 +138,7 @@ def test_a_check_that_cannot_run_is_reported(db1, db3):
 
 def test_node_commands_name_the_cluster_in_hints(db1):
     """With one registered cluster, the suggested `pgdba status` showed that one."""
-    db1.pgdba("cluster", "connect", "--name", "other", "--patroni-url", f"https://{db1.address}:8008", "--cacert", f"{FOLDER}/ca.crt")
+    db1.pgdba("cluster", "connect", "--name", "other", "--patroni-url", f"https://{db1.address}:8008", "--cacert", f"{CONFIG_DIR}/ca.crt")
     try:
         assert "pgdba status --name prod" in db1.pgdba("node", "status").err
     finally:

@@ -8,7 +8,7 @@ import pytest
 
 from harness.lan import Server, Switch
 from harness.manual import manual
-from harness.nodes import FOLDER, Writer, create, install, join
+from harness.nodes import CONFIG_DIR, Writer, create, install, join
 from harness.prometheus import Prometheus, rules
 from harness.releases import Servers, _network_of, build, supervised_pid
 from harness.servers import Server as Process
@@ -55,11 +55,11 @@ def running_on(host, *words):
 def prometheus_for(server, config, targets):
     """Runs on another machine, which has only the two public files."""
     with contextlib.closing(Server(server.switch, 9, server.address.rpartition(".")[0])) as host:
-        host.command("mkdir", "-p", FOLDER)
+        host.command("mkdir", "-p", CONFIG_DIR)
         for name in ("ca.crt", "alert-rules.yml"):
-            install(host, name, server.command("runuser", "-u", "nobody", "cat", f"{FOLDER}/{name}").out)
+            install(host, name, server.command("runuser", "-u", "nobody", "cat", f"{CONFIG_DIR}/{name}").out)
         install(host, "prometheus.yml", config)
-        with running_on(host, "prometheus", f"--config.file={FOLDER}/prometheus.yml", f"--storage.tsdb.path={host.base}/tsdb"), _network_of(host):
+        with running_on(host, "prometheus", f"--config.file={CONFIG_DIR}/prometheus.yml", f"--storage.tsdb.path={host.base}/tsdb"), _network_of(host):
             prometheus = Prometheus(9090)
             wait_until("all targets are up", 90, lambda: prometheus.targets() == dict.fromkeys(targets, True), every=1)
             yield prometheus
@@ -107,7 +107,7 @@ def test_all_targets_are_up_without_an_alert_or_a_restart(hosts):
         return [supervised_pid(host, "etcd") for host in hosts.all[:3]] + [supervised_pid(host, "pooler") for host in (hosts.db1, hosts.pooler)]
 
     install(hosts.db1, "access.yml", "postgresql: {pg_hba: [hostssl shop all all scram-sha-256]}")
-    hosts.db1.pgdba("cluster", "config", "set", "--file", f"{FOLDER}/access.yml", "--yes")
+    hosts.db1.pgdba("cluster", "config", "set", "--file", f"{CONFIG_DIR}/access.yml", "--yes")
     before = pids()
     with Writer(hosts.db1) as writer:
         config = enable(hosts.db2).out
@@ -124,7 +124,7 @@ def test_all_targets_are_up_without_an_alert_or_a_restart(hosts):
 
 def test_only_metrics_are_served(hosts):
     enable(hosts.db1)
-    curl = ("curl", "-sS", "--cacert", f"{FOLDER}/ca.crt")
+    curl = ("curl", "-sS", "--cacert", f"{CONFIG_DIR}/ca.crt")
     for path in ("2381/version", "9187/probe"):
         assert "only GET /metrics" in hosts.db1.command(*curl, f"https://{hosts.db2.address}:{path}").out
     assert "alert" in hosts.db1.command(*curl, "--tls-max", "1.2", "https://127.0.0.1:9188/metrics", code=35).err  # a refusal during the handshake
@@ -134,13 +134,13 @@ def test_exporters_follow_a_new_password_and_a_power_failure(hosts):
     enable(hosts.db1)
     hosts.db2.power_off()
     hosts.db1.psql("alter role pgdba_monitor password 'rotated'", seconds=90)
-    hosts.db1.command("sh", "-c", f"echo rotated > {FOLDER}/secrets/monitor")
+    hosts.db1.command("sh", "-c", f"echo rotated > {CONFIG_DIR}/secrets/monitor")
     hosts.db1.psql("select pg_terminate_backend(pid) from pg_stat_activity where usename = 'pgdba_monitor'")
     assert "on db2" in enable(hosts.db1, "--timeout", 1, code=6).err
     hosts.db2.boot()
     hosts.db2.pgdba("node", "start", seconds=120)
     enable(hosts.db1, "--timeout", 90)
-    assert hosts.db2.command("cat", f"{FOLDER}/secrets/monitor").out == "rotated\n"
+    assert hosts.db2.command("cat", f"{CONFIG_DIR}/secrets/monitor").out == "rotated\n"
 
 
 def test_disable_then_enable_with_obstacles(hosts):

@@ -15,7 +15,7 @@ import pytest
 from harness.client import ask
 from harness.manual import manual
 from harness.node_etcd import term
-from harness.nodes import FOLDER, create, join, silent
+from harness.nodes import CONFIG_DIR, create, join, silent
 from harness.releases import _network_of, build
 from harness.rotation import INSERT, SETUP, accepts, application, login, new_role
 from harness.waiting import wait_until
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.timeout(600), pytest.mark.skipif(os.geteuid() != 0, re
 
 
 def path(host, name):
-    return pathlib.Path(f"/proc/{host.first}/root{FOLDER}/{name}")
+    return pathlib.Path(f"/proc/{host.first}/root{CONFIG_DIR}/{name}")
 
 
 def secrets(host):

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from harness.journal import CheckedThread
-from harness.nodes import FOLDER, join, running_three, silent, small_mtu, write
+from harness.nodes import CONFIG_DIR, join, running_three, silent, small_mtu, write
 from harness.releases import wait_healthy
 from harness.waiting import stays, wait_until
 
@@ -30,7 +30,7 @@ def wait_for_problems(server, *parts):
 
 
 def get(server, path, *options, code=0):
-    return server.command("curl", "-sS", "--cacert", f"{FOLDER}/ca.crt", *options, f"https://{server.address}:8008{path}", code=code).out
+    return server.command("curl", "-sS", "--cacert", f"{CONFIG_DIR}/ca.crt", *options, f"https://{server.address}:8008{path}", code=code).out
 
 
 def page(server):

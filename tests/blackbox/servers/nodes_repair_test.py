@@ -10,7 +10,7 @@ from harness.lan import Switch
 from harness.manual import manual
 from harness.node_etcd import etcdctl, member_ids
 from harness.node_leader import leader_first
-from harness.nodes import FOLDER, STATE, create, join, listed, running_three, shell, votes, write
+from harness.nodes import CONFIG_DIR, STATE, create, join, listed, running_three, shell, votes, write
 from harness.releases import Servers, wait_healthy
 from harness.waiting import stays, wait_until
 
@@ -70,12 +70,12 @@ class TestThreeServers:
         """The first server created a second etcd cluster, and the members of the others restarted forever."""
         server, witness = db[index], db[index - 1]
         before = member_ids(witness)
-        assert "initial-cluster-state: existing" in shell(server, f"cat {FOLDER}/etcd.yml")
+        assert "initial-cluster-state: existing" in shell(server, f"cat {CONFIG_DIR}/etcd.yml")
         server.pgdba("stop", "etcd")
-        shell(server, f"{fault}; echo 'quota-backend-bytes: 1073741824' >> {FOLDER}/etcd.yml")
+        shell(server, f"{fault}; echo 'quota-backend-bytes: 1073741824' >> {CONFIG_DIR}/etcd.yml")
         server.pgdba("start", "etcd", "--timeout", 1, code=None)
         wait_replaced(server, witness, before)
-        shell(server, f"grep quota-backend-bytes {FOLDER}/etcd.yml")
+        shell(server, f"grep quota-backend-bytes {CONFIG_DIR}/etcd.yml")
         if fault == DAMAGE:
             assert shell(server, f"cat {STATE}/etcd.before-*/member/wal/*.wal") == "this is damaged\n"
 
@@ -83,10 +83,10 @@ class TestThreeServers:
         """`node start` reported success while etcd restarted in a loop."""
         before = member_ids(db[0])
         db[1].pgdba("stop", "etcd")
-        shell(db[1], f"echo 'election-timeout: 1' >> {FOLDER}/etcd.yml")
+        shell(db[1], f"echo 'election-timeout: 1' >> {CONFIG_DIR}/etcd.yml")
         assert "etcd on this server" in db[1].pgdba("node", "start", "--timeout", 5, code=4).err
         wait_until("a trial start", 90, lambda: shell(db[1], f"grep 'also fails with an empty data directory' {STATE}/log/keeper.log"), every=1)
-        shell(db[1], f"sed -i /election-timeout/d {FOLDER}/etcd.yml")
+        shell(db[1], f"sed -i /election-timeout/d {CONFIG_DIR}/etcd.yml")
         start(db[1])
         assert member_ids(db[0]) == before
 
@@ -167,7 +167,7 @@ class TestThreeServers:
         run(server, command, "--yes")
         assert member_ids(server) == members and (not index or shell(server, data_file) == before)
         for name in ("node.json", "patroni.yml", "pooler.ini"):
-            wait_until(f"{name} has the new address", 60, lambda: server.address in shell(other, f"cat {FOLDER}/{name}"), every=0.5)
+            wait_until(f"{name} has the new address", 60, lambda: server.address in shell(other, f"cat {CONFIG_DIR}/{name}"), every=0.5)
         assert_three_voters(other)
         discovered = f"grep 'discovered an etcd member endpoint=https://{server.address}:' {STATE}/log/agent.log"
         wait_until("the running agent uses the new etcd address", 120, lambda: shell(other, discovered), every=1)
@@ -187,7 +187,7 @@ def test_new_addresses_with_one_two_and_four_servers(servers):
     move(db1)
     add(db2)
     move(db1)  # the only voter
-    wait_until("db2 has the new address", 90, lambda: db1.address in shell(db2, f"cat {FOLDER}/node.json"), every=1)
+    wait_until("db2 has the new address", 90, lambda: db1.address in shell(db2, f"cat {CONFIG_DIR}/node.json"), every=1)
     start(db2)
     add(db3)
     add(db4)
@@ -210,7 +210,7 @@ def test_a_rejected_join_keeps_the_token_and_a_rebuild_includes_the_newest_serve
         shell(server, f"rm -r {STATE}/etcd")
     for server in db:
         server.pgdba("node", "start", "--timeout", 1, code=4)
-    assert db3.address not in shell(db2, f"cat {FOLDER}/node.json")
+    assert db3.address not in shell(db2, f"cat {CONFIG_DIR}/node.json")
     db2.pgdba("node", "rebuild-etcd", "--yes", seconds=300)
     assert_three_voters(db1)
 
@@ -219,7 +219,7 @@ def test_the_first_server_of_a_released_version_loses_its_etcd_data(program):
     with Servers() as servers:
         servers.unpack(servers.release.original_archives())
         db1, db2, _ = servers.all
-        shell(db1, f"grep 'initial-cluster-state: new' {FOLDER}/etcd.yml; rm -r {STATE}/etcd")
+        shell(db1, f"grep 'initial-cluster-state: new' {CONFIG_DIR}/etcd.yml; rm -r {STATE}/etcd")
         servers.start()
         assert_three_voters(db2)
 
@@ -228,13 +228,13 @@ def test_the_first_server_created_a_second_cluster_before_the_update(program):
     with Servers() as servers:
         servers.unpack(servers.release.original_archives())
         db1, db2, _ = servers.all
-        shell(db1, f"cp {FOLDER}/etcd.yml /run")
+        shell(db1, f"cp {CONFIG_DIR}/etcd.yml /run")
         servers.start()
         before = member_ids(db2)
         for service in ("keeper", "etcd"):
             db1.pgdba("stop", service)
         db1.unplug()  # otherwise the other members make it exit
-        shell(db1, f"cat /run/etcd.yml > {FOLDER}/etcd.yml; rm -r {STATE}/etcd")
+        shell(db1, f"cat /run/etcd.yml > {CONFIG_DIR}/etcd.yml; rm -r {STATE}/etcd")
         db1.pgdba("start", "etcd", "--timeout", 1, code=None)
         wait_until("a second cluster", 60, lambda: list(member_ids(db1)) == ["db1"], every=0.5)
         db1.plug()

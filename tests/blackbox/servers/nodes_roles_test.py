@@ -14,7 +14,7 @@ from harness.journal import Journal
 from harness.manual import manual
 from harness.node_etcd import LONG_TTL, TTL, etcdctl, leads_etcd, long_etcd_lease, term
 from harness.node_leader import wait_for_writes
-from harness.nodes import FOLDER, create, end_of, install, listed, run, shown_end, sign, silent
+from harness.nodes import CONFIG_DIR, create, end_of, install, listed, run, shown_end, sign, silent
 from harness.partitions import POSTGRES, drop
 from harness.releases import _network_of, build
 from harness.timing import record_time
@@ -49,7 +49,7 @@ def new_login(cluster, role):
 
 
 def secret(server, name):
-    return server.command("cat", f"{FOLDER}/secrets/{name}").out.strip()
+    return server.command("cat", f"{CONFIG_DIR}/secrets/{name}").out.strip()
 
 
 def restart_pooler(server):
@@ -175,7 +175,7 @@ def test_logins_are_looked_up_on_the_only_member_that_responds(cluster):
 
 def assert_etcd_rejects_the_pooler_host(cluster):
     for port in (2379, 2380):
-        curl = [*f"curl -sS --http1.1 --cacert {FOLDER}/ca.crt --cert {FOLDER}/server.crt --key {FOLDER}/server.key".split(),
+        curl = [*f"curl -sS --http1.1 --cacert {CONFIG_DIR}/ca.crt --cert {CONFIG_DIR}/server.crt --key {CONFIG_DIR}/server.key".split(),
                 f"https://{cluster.db1.address}:{port}/version"]
         assert "etcdserver" in cluster.witness.command(*curl).out
         assert "alert" in cluster.app.command(*curl, "--tls-max", "1.2", code=35).err  # a refusal during the handshake
@@ -184,14 +184,14 @@ def assert_etcd_rejects_the_pooler_host(cluster):
 def test_the_hosts_have_only_their_own_credentials(cluster):
     assert_etcd_rejects_the_pooler_host(cluster)
     for host in (cluster.app, cluster.witness):
-        host.command("test", "!", "-e", f"{FOLDER}/ca.key")
+        host.command("test", "!", "-e", f"{CONFIG_DIR}/ca.key")
         for name in ("superuser", "replication", "rewind", "rest", "pooler"):
-            host.command("grep", "-rqF", secret(cluster.db1, name), FOLDER, "/var/lib/pgdba", code=0 if (host, name) == (cluster.app, "pooler") else 1)
+            host.command("grep", "-rqF", secret(cluster.db1, name), CONFIG_DIR, "/var/lib/pgdba", code=0 if (host, name) == (cluster.app, "pooler") else 1)
 
 
 def test_the_pooler_password_allows_only_the_relay(cluster):
     def post(path, password=secret(cluster.app, "pooler"), **body):
-        return cluster.app.command("curl", "-s", "--cacert", f"{FOLDER}/ca.crt", "-u", f"pgdba_pooler:{password}", "-d", json.dumps(body),
+        return cluster.app.command("curl", "-s", "--cacert", f"{CONFIG_DIR}/ca.crt", "-u", f"pgdba_pooler:{password}", "-d", json.dumps(body),
                                    "-w", "%{http_code}", f"https://{cluster.db1.address}:8008{path}").out
 
     def registration():
@@ -229,7 +229,7 @@ def test_the_access_rules_apply(cluster):
 
 def test_certificates_are_renewed(cluster):
     for host, service in ((cluster.app, "pooler"), (cluster.witness, "etcd")):
-        expiring = sign(cluster.db1, host.command("cat", f"{FOLDER}/server.crt").out, 600, owner=host)
+        expiring = sign(cluster.db1, host.command("cat", f"{CONFIG_DIR}/server.crt").out, 600, owner=host)
         install(host, "server.crt", expiring)
         wait_until("the renewed certificate is in use", 60, lambda: end_of(host, expiring) != end_of(host) == shown_end(host, service), every=1)
     assert_etcd_rejects_the_pooler_host(cluster)

@@ -12,7 +12,7 @@ import pytest
 from harness.cluster import PROGRAM
 from harness.journal import Journal
 from harness.lan import network_of
-from harness.nodes import FOLDER, install, join, sign, write
+from harness.nodes import CONFIG_DIR, install, join, sign, write
 from harness.sites import DEADLINE, Poolers, Sites, direct, swap
 from harness.waiting import stays, wait_until
 
@@ -51,7 +51,7 @@ def power_off(site):
 def swap_under_load(sites, directory, *swaps):
     """Each swap is a pair of the primary site and the standby site. No acknowledged write may be lost."""
     passfile = pathlib.Path(directory, "pgpass")
-    passfile.write_text(sites.first.db1.command("cat", f"{FOLDER}/pgpass").out)
+    passfile.write_text(sites.first.db1.command("cat", f"{CONFIG_DIR}/pgpass").out)
     passfile.chmod(0o600)
     poolers = Poolers((sites.first.servers[-1].address, sites.second.servers[-1].address), passfile=str(passfile))
     with network_of(sites.first.db1):
@@ -86,12 +86,12 @@ def test_two_commands_create_a_site_that_can_take_over(unlinked, tmp_path):
     assert "site" not in first.status()
     unlinked.create_second()
 
-    certificate = ("--cert", f"{FOLDER}/server.crt", "--key", f"{FOLDER}/server.key")
+    certificate = ("--cert", f"{CONFIG_DIR}/server.crt", "--key", f"{CONFIG_DIR}/server.key")
     assert "etcdserver" in curl(first.db1, first.db1, 2379, "/version", *certificate).out
     assert "alert" in curl(second.db1, first.db1, 2379, "/version", "--tls-max", "1.2", *certificate).err
     for name, line in (("ca.key", 1), ("server.key", 1), ("secrets/rest", 0)):
-        secret = first.db1.command("cat", f"{FOLDER}/{name}").out.splitlines()[line]
-        second.db1.command("grep", "-rqsF", "-e", secret, FOLDER, STATE, code=1)
+        secret = first.db1.command("cat", f"{CONFIG_DIR}/{name}").out.splitlines()[line]
+        second.db1.command("grep", "-rqsF", "-e", secret, CONFIG_DIR, STATE, code=1)
 
     with unlinked.link.cut():
         first.db1.psql("insert into t values (10)")  # a commit does not wait for the other site
@@ -109,8 +109,9 @@ def test_two_commands_create_a_site_that_can_take_over(unlinked, tmp_path):
 
 def test_an_interrupted_creation_resumes_without_a_valid_token(unlinked):
     first, second = unlinked.first, unlinked.second
-    second.db1.command("sh", "-c", f"{PROGRAM} node create --standby-of {unlinked.token} & until [ -e {FOLDER}/node.json ]; do sleep 0.05; done; kill -9 $!")
-    first.db1.command("rm", f"{FOLDER}/tokens.json")
+    second.db1.command("sh", "-c", f"{PROGRAM} node create --standby-of {unlinked.token} & "
+                       f"until [ -e {CONFIG_DIR}/node.json ]; do sleep 0.05; done; kill -9 $!")
+    first.db1.command("rm", f"{CONFIG_DIR}/tokens.json")
     assert "with --standby-of" in second.db1.pgdba("node", "create", "--cluster", "prod", code=REFUSED).err
     unlinked.create_second()
 
@@ -160,18 +161,19 @@ def test_passwords_certificates_and_unlinking(unlinked):
     second.wait_for(rows(30), "30")
     for site in (first, second):
         site.db1.command("sh", "-c", f"echo changed | {PROGRAM} cluster set-password replicator")
-    renewed = sign(first.db1, first.db1.command("cat", f"{FOLDER}/ca.crt").out, 11 * 366 * 86400, authority=True)
+    renewed = sign(first.db1, first.db1.command("cat", f"{CONFIG_DIR}/ca.crt").out, 11 * 366 * 86400, authority=True)
     install(first.db1, "ca.crt", renewed)
     wait_until("the renewed CA is trusted", DEADLINE, lambda: renewed in second.db1.command("cat", f"{STATE}/data.pgdba/both-sites.crt").out)
 
     install(first.db1, "rules.yml", "postgresql:\n  pg_hba:\n    - hostssl app app all scram-sha-256\n  parameters:\n    max_connections: 250\n")
-    first.cluster("config", "set", "--file", f"{FOLDER}/rules.yml")
+    first.cluster("config", "set", "--file", f"{CONFIG_DIR}/rules.yml")
     first.cluster("restart", "--pending")
     first.db1.psql("insert into t values (31)")
     second.wait_for(rows(31), "31")
     second.wait_for("show max_connections", "250")
     for port in (5432, 6432):
-        login = second.db1.command("env", f"PGPASSFILE={FOLDER}/pgpass", "psql", f"host={first.db1.address} port={port} user=postgres sslmode=require", code=2)
+        login = second.db1.command("env", f"PGPASSFILE={CONFIG_DIR}/pgpass", "psql",
+                                   f"host={first.db1.address} port={port} user=postgres sslmode=require", code=2)
         assert "no pg_hba.conf entry" in login.err
 
     first.cluster("unlink")
@@ -207,9 +209,9 @@ def test_tags_backups_and_slots_of_the_first_site(program):
         shutil.chown(repository, "postgres")
         db1.pgdba("backup", "enable", "--repo", repository, "--yes", seconds=DEADLINE)
         join(db2, sites.join_token)
-        db2.command("sh", "-c", f"echo 'tags: {{nostream: true}}' >> {FOLDER}/patroni.yml")
+        db2.command("sh", "-c", f"echo 'tags: {{nostream: true}}' >> {CONFIG_DIR}/patroni.yml")
         join(db3, sites.join_token)
-        wait_until("the file is regenerated", DEADLINE, lambda: db3.address in db2.command("cat", f"{FOLDER}/patroni.yml").out)
+        wait_until("the file is regenerated", DEADLINE, lambda: db3.address in db2.command("cat", f"{CONFIG_DIR}/patroni.yml").out)
         sites.second.db1.pgdba("node", "create", "--standby-of", sites.token, seconds=2 * DEADLINE)
         first.cluster("reload")
         first.wait("archive recovery", lambda status: status["members"][1]["state"] == "in archive recovery")
@@ -318,7 +320,7 @@ class TestThreeServersEach:
 
         saved = first.cluster("demote", "-o", "json").json()["diverged"]
         holder = next(server for server in first.servers if server.name == saved["member"])
-        programs = json.loads(holder.command("cat", f"{FOLDER}/node.json").out)["bin_dir"]
+        programs = json.loads(holder.command("cat", f"{CONFIG_DIR}/node.json").out)["bin_dir"]
         dump = holder.command("sh", "-c", f"for f in {saved['directory']}/*[0-9A-F]; do {programs}/pg_waldump --xid {xid} $f; done", code=None)
         assert saved["commits"] >= 1 and "INSERT" in dump.out and "COMMIT" in dump.out
         first.wait_for(rows(70, 71), "71")

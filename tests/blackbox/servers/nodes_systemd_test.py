@@ -8,7 +8,7 @@ from harness import systemd_cluster
 from harness.booted import Booted, shown, typed
 from harness.contract import check_contract
 from harness.manual import manual
-from harness.nodes import FOLDER, Writer, listed, write
+from harness.nodes import CONFIG_DIR, Writer, listed, write
 from harness.systemd_cluster import AGENT, ETCD, KEEPER, POOLER, SECONDS, UNITS, whole
 from harness.timing import record_time
 from harness.tree import ROOT
@@ -63,13 +63,13 @@ def test_postgresql_runs_on_under_a_new_agent(db):
     typed(db[0], manual("sudo systemctl start pgdba-prod-agent"))
 
 
-def test_postgresql_writes_into_folders_that_are_named_later(db):
+def test_postgresql_writes_into_directories_that_are_named_later(db):
     typed(db[0], "mkdir /mnt/x; mount -t tmpfs tmpfs /mnt/x")
-    for folder in ("/backup", "/mnt/x", "/srv/x", "/var/lib/x", "/opt/x", "/usr/x", "/etc/x", "/home/x"):
-        db[0].command("install", "-d", "-o", "postgres", folder)
-        closed = folder.startswith(("/usr", "/etc", "/home"))
-        db[0].psql(f"copy t to '{folder}/t'", code=int(closed))
-        db[0].command("test", "-e", f"{folder}/t", code=int(closed))
+    for directory in ("/backup", "/mnt/x", "/srv/x", "/var/lib/x", "/opt/x", "/usr/x", "/etc/x", "/home/x"):
+        db[0].command("install", "-d", "-o", "postgres", directory)
+        closed = directory.startswith(("/usr", "/etc", "/home"))
+        db[0].psql(f"copy t to '{directory}/t'", code=int(closed))
+        db[0].command("test", "-e", f"{directory}/t", code=int(closed))
 
 
 def test_deployment_contract(db):
@@ -80,22 +80,22 @@ def test_deployment_contract(db):
 
 def test_what_the_manual_says_of_looking_and_settings(db):
     assert typed(db[1], manual("sudo pgdba node list")).count("voter") == 3
-    assert FOLDER in typed(db[1], manual("pgdba node status"))
+    assert CONFIG_DIR in typed(db[1], manual("pgdba node status"))
     assert "starts member=" in typed(db[1], manual("journalctl -u 'pgdba-prod-*'"))
     assert any("join request accepted" in typed(server, manual("journalctl -u pgdba-prod-keeper")) for server in db)
     typed(db[1], manual("pgdba node start"))
     typed(db[1], manual("sudo pgdba cluster config set postgresql.parameters.work_mem=64MB") + " --yes")
     wait_until("the setting", 30, lambda: db[2].psql("show work_mem").out.strip() == "64MB")
 
-    psql = ["env", f"PGPASSFILE={FOLDER}/pgpass", "psql", "-c", "insert into t values (1)"]
+    psql = ["env", f"PGPASSFILE={CONFIG_DIR}/pgpass", "psql", "-c", "insert into t values (1)"]
     poolers = ",".join(f"{server.address}:6432" for server in db)
     plain = f"postgresql://postgres@{db[0].address}:6432/postgres?sslmode=disable"
     assert "SSL required" in db[1].command(*psql, plain, code=2).err
     db[1].pgdba("cluster", "config", "set", "pgdba_access.require_tls=none", "--yes")
     db[1].command(*psql, plain)
     assert "no encryption" in db[1].command(*psql, plain.replace("6432", "5432"), code=2).err
-    typed(db[0], f"systemctl stop {POOLER}; echo 'client_tls_sslmode = require' >> {FOLDER}/pooler.local.ini")
-    db[1].command(*psql, f"postgresql://postgres@{poolers}/postgres?sslmode=verify-ca&sslrootcert={FOLDER}/ca.crt")
+    typed(db[0], f"systemctl stop {POOLER}; echo 'client_tls_sslmode = require' >> {CONFIG_DIR}/pooler.local.ini")
+    db[1].command(*psql, f"postgresql://postgres@{poolers}/postgres?sslmode=verify-ca&sslrootcert={CONFIG_DIR}/ca.crt")
     typed(db[0], f"systemctl start {POOLER}")
     write(db[0])
     db[1].command(*psql, plain, code=2)
@@ -121,7 +121,7 @@ def test_the_primary_hands_over_before_its_reboot(db):
 
 def test_an_idle_client_does_not_hold_up_the_poolers_restart(db):
     """On SIGTERM the pooler takes no new client and waits for the old ones, which an application's own pool never closes."""
-    db[1].command("systemd-run", f"--setenv=PGPASSFILE={FOLDER}/pgpass", "psql", "-c", "select 1", "-c", r"\! touch /run/idle; sleep 100", db[1].target())
+    db[1].command("systemd-run", f"--setenv=PGPASSFILE={CONFIG_DIR}/pgpass", "psql", "-c", "select 1", "-c", r"\! touch /run/idle; sleep 100", db[1].target())
     wait_until("the client", 20, lambda: db[1].command("ls", "/run/idle"))
     began = time.monotonic()
     db[1].command(*manual("sudo systemctl restart pgdba-prod-pooler").split(), seconds=60)  # less than the unit's TimeoutStopSec

@@ -16,8 +16,8 @@ from harness.waiting import wait_until
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")
 
 
-def parse(moment):
-    return datetime.datetime.fromisoformat(moment.replace("Z", "+00:00")).timestamp()
+def parse(timestamp):
+    return datetime.datetime.fromisoformat(timestamp.replace("Z", "+00:00")).timestamp()
 
 
 def test_one_server_takes_acknowledged_writes_with_tls(servers):

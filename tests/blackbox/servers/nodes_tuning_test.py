@@ -3,14 +3,14 @@ import os
 
 import pytest
 
-from harness.nodes import FOLDER, create, join
+from harness.nodes import CONFIG_DIR, create, join
 from harness.waiting import wait_until
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.skipif(os.geteuid() != 0, reason="needs root for namespaces")]
 
 
 def setting(server, name):
-    return server.command("env", f"PGPASSFILE={FOLDER}/pgpass", "psql", "-XAtc", f"show {name}", server.target().replace("6432", "5432")).out.strip()
+    return server.command("env", f"PGPASSFILE={CONFIG_DIR}/pgpass", "psql", "-XAtc", f"show {name}", server.target().replace("6432", "5432")).out.strip()
 
 
 def differences(server, *options):
@@ -54,7 +54,7 @@ def test_a_smaller_server_lowers_only_the_computed_settings(servers):
     assert setting(db3, "maintenance_work_mem") == "187MB"
 
     # PostgreSQL sees only db2, whose pooler the client on db3 uses.
-    db3.command("sh", "-c", f'PGPASSFILE={FOLDER}/pgpass psql -Xc "select pg_sleep(300)" "$0" > /dev/null 2>&1 &',
+    db3.command("sh", "-c", f'PGPASSFILE={CONFIG_DIR}/pgpass psql -Xc "select pg_sleep(300)" "$0" > /dev/null 2>&1 &',
                 db3.target().replace("127.0.0.1", db2.address))
     wait_until("top shows the client", 30, lambda: any((row["client"] or "").startswith(f"{db3.address}:") and row["pooler"] == f"{db2.address}:6432"
                                                        for row in db1.pgdba("top", "-o", "json").json()["sessions"]))

@@ -13,7 +13,7 @@ import pytest
 from harness.lan import Server
 from harness.node_etcd import etcd_suspended, etcdctl
 from harness.node_leader import primary_first
-from harness.nodes import FOLDER, running_three
+from harness.nodes import CONFIG_DIR, running_three
 from harness.partitions import ALL, POSTGRES, drop
 from harness.releases import wait_healthy
 from harness.remote_clients import CONNECT_DEADLINE, INSERT, PASSWORD, PSQL, Client, url
@@ -89,9 +89,9 @@ def console(server, command):
 def running(program):
     with running_three() as servers, contextlib.closing(Server(servers[0].switch, 4)) as host:
         servers[0].psql(f"create role app login password '{PASSWORD}'; create role reader login password '{PASSWORD}'; grant all on t to app")
-        shutil.copy(f"/proc/{servers[0].first}/root{FOLDER}/ca.crt", host.home)
+        shutil.copy(f"/proc/{servers[0].first}/root{CONFIG_DIR}/ca.crt", host.home)
         for server in servers:
-            server.command("sh", "-ec", f"printf 'workers = 2\\nhttp_listen = 127.0.0.1:9127\\n' > {FOLDER}/pooler.local.ini")
+            server.command("sh", "-ec", f"printf 'workers = 2\\nhttp_listen = 127.0.0.1:9127\\n' > {CONFIG_DIR}/pooler.local.ini")
             server.pgdba("stop", "pooler")
             server.pgdba("start", "pooler")
         yield servers, host

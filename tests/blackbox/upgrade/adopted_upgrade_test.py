@@ -20,7 +20,7 @@ VERSION = BIN.split("/")[4]
 
 def cluster_command(site, *arguments, code=0):
     done = subprocess.run([PROGRAM, "cluster", *arguments, "--patroni-url", f"http://127.0.0.1:{site.agents['one'].rest}"],
-                          capture_output=True, text=True, timeout=200, stdin=subprocess.DEVNULL, env={**os.environ, "HOME": site.folder})
+                          capture_output=True, text=True, timeout=200, stdin=subprocess.DEVNULL, env={**os.environ, "HOME": site.directory})
     assert done.returncode == code, done.stdout + done.stderr
     return done.stdout + done.stderr
 
@@ -32,14 +32,14 @@ def upgrade(site, code=0):
 def test_debian_tools_lose_the_cluster_until_pgdba_is_removed(site):
     """pg_dropcluster deleted the data of a running cluster."""
     def debian(*arguments):
-        return site.run("env", f"PG_CLUSTER_CONF_ROOT={site.folder}/etc", *arguments)
+        return site.run("env", f"PG_CLUSTER_CONF_ROOT={site.directory}/etc", *arguments)
 
     site.make("etc")
     site.make("one")
     (site.ports["one"],) = ports.free_ports(1)
-    configuration = pathlib.Path(site.folder, "etc", VERSION, "main")
-    debian("pg_createcluster", VERSION, "main", "-d", site.data("one"), "-p", site.ports["one"], "-s", site.folder, "-l", f"{site.folder}/log",
-           "--start-conf", "manual", "--locale", "C.UTF-8", "-o", f"external_pid_file={site.folder}/pid", "--", "-A", "trust", "-U", "postgres")
+    configuration = pathlib.Path(site.directory, "etc", VERSION, "main")
+    debian("pg_createcluster", VERSION, "main", "-d", site.data("one"), "-p", site.ports["one"], "-s", site.directory, "-l", f"{site.directory}/log",
+           "--start-conf", "manual", "--locale", "C.UTF-8", "-o", f"external_pid_file={site.directory}/pid", "--", "-A", "trust", "-U", "postgres")
     debian("pg_ctlcluster", VERSION, "main", "start")
     site.agent("one", config_dir=str(configuration))
     site.wait_leader("one")
@@ -66,7 +66,7 @@ def test_the_printed_steps_make_a_data_directory_upgradable(site, kind):
     if kind == "mount" and os.geteuid() != 0:
         pytest.skip("needs root")
     site.initdb("one", ports.free_ports(1)[0])
-    data, disk = site.data("one"), os.path.join(site.folder, "disk")
+    data, disk = site.data("one"), os.path.join(site.directory, "disk")
     shutil.move(data, disk)
     if kind == "link":
         os.symlink(disk, data)
