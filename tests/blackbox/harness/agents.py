@@ -57,7 +57,7 @@ class Site:
         return os.path.join(self.directory, name, "data")
 
     def initdb(self, name, port, conf=""):
-        """A server as somebody has made it, not started."""
+        """Creates a server without pgdba, and does not start it."""
         self.make(name)
         self.ports[name] = port
         self.run(f"{BIN}/initdb", "-D", self.data(name), "--no-sync", "-A", "trust", "-U", "postgres", "--locale=C.UTF-8", "-E", "UTF8")
@@ -66,7 +66,7 @@ class Site:
                        f"unix_socket_directories = '{self.directory}'\n{conf}")
 
     def start(self, name, *options):
-        """As its unit does: not by pgdba."""
+        """Starts the server without pgdba, as its systemd unit would."""
         self.run(f"{BIN}/pg_ctl", "-D", self.data(name), "-w", "-l", os.path.join(self.directory, f"{name}.server.log"), "-o", " ".join(options), "start")
 
     def stop(self, name):
@@ -128,7 +128,7 @@ class Site:
 
 
 def debian(site, name):
-    """Its settings as Debian's packages have them: outside of the data directory, with a conf.d."""
+    """Moves the configuration out of the data directory and adds a conf.d, as in Debian's packages."""
     etc, data = site.make(f"{name}/etc"), site.data(name)
     site.make(f"{name}/etc/conf.d")
     for file in ("postgresql.conf", "pg_hba.conf", "pg_ident.conf"):

@@ -23,7 +23,7 @@ def lose_disk(node):
 
 
 def missing(cluster):
-    """Whom status names as those without whom nobody can know who has the newest data."""
+    """The members that status reports as needed to determine the latest WAL position."""
     for problem in cluster.status(code=None)["problems"]:
         if found := re.search("position is unknown without (.*): start the missing members, or run pgdba cluster recover", problem):
             return found[1]

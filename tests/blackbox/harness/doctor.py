@@ -3,7 +3,7 @@ import subprocess
 
 from .waiting import wait_until
 
-# What depends on the machine that runs the tests, or on Debian's etcd.
+# Checks that depend on the machine that runs the tests, or on Debian's etcd.
 OF_THE_MACHINE = {"disk", "memory", "processors", "etcd", "version"}
 
 
@@ -19,7 +19,7 @@ def doctor(cluster, *options, code=None, seconds=60):
 
 
 def finds(cluster, check, part, seconds=40):
-    """Waits until that check has something to say, and says it to a person as well."""
+    """Waits for a finding of this check that contains `part`, which must also appear in the text output."""
     def look():
         found = doctor(cluster)[0].get(check)
         return found if found and part in found["text"] else None

@@ -40,14 +40,14 @@ DRIVERS = {
 
 
 class Programs:
-    """Makes each ready once, and knows what it prints on PostgreSQL."""
+    """Builds each program once, and caches its output on a direct connection."""
 
     def __init__(self, postgres, directory, password=""):
         self.postgres, self.directory, self.password = postgres, directory, password
         self.commands, self.expected = {}, {}
 
     def run(self, driver, port, meanwhile=lambda running: None):
-        """What the copies print, side by side. `meanwhile` is called while they run: the place for a leader change."""
+        """Runs the copies concurrently and returns their output. `meanwhile` is called while they run, and may change the leader."""
         if driver not in self.commands:
             make, file = DRIVERS[driver]
             self.commands[driver] = make(self.directory, file)
@@ -80,7 +80,7 @@ class Programs:
 
 
 def parts(lines):
-    """Of a program's output, by name: each begins with "== name"."""
+    """Splits a program's output into sections. Each begins with "== name"."""
     found = collections.defaultdict(list)
     name = ""
     for line in lines:

@@ -13,8 +13,9 @@ RECOVERY = 45  # seconds until writes flow again; generous: two cores may be sha
 
 @contextlib.contextmanager
 def observed(cluster, writes_before=50, write_patience=None):
-    """Traffic and the probe around a fault; the four promises at the end. `write_patience`: where no write may fail, a slow one
-    must not be given up."""
+    """Runs writers and the primary probe during a fault, and checks the guarantees afterwards.
+
+    `write_patience` is the timeout of a write. Tests in which no write may fail set it high."""
     journal = None
     try:
         with PrimaryProbe(cluster.endpoints) as probe, Journal(cluster.endpoints, write_patience=write_patience, burst=True) as journal:
@@ -29,7 +30,7 @@ def observed(cluster, writes_before=50, write_patience=None):
     except BaseException:
         print(cluster.describe())  # pytest shows it; the fixture is about to remove it all
         if journal:
-            with contextlib.suppress(Unreachable, RuntimeError):  # whatever came too late: what was acknowledged has to be there
+            with contextlib.suppress(Unreachable, RuntimeError):  # acknowledged writes must be present even after a timeout
                 journal.verify(5).check(at_least=0)
         raise
 

@@ -12,7 +12,7 @@ ALL = [""]
 ETCD = ["tcp dport 2379-2380", "tcp sport 2379-2380"]
 POSTGRES = ["tcp dport 5432", "tcp sport 5432"]
 REST = ["tcp dport 8008", "tcp sport 8008"]
-# Ways that are closed ("12": from db1 to db2), for which packets, whose poolers have to take writes meanwhile, and whose must not.
+# The blocked directions ("12": from db1 to db2), the blocked packets, the servers whose poolers must accept writes, and those whose poolers must not.
 KINDS = {
     "primary alone": ("12 21 13 31", ALL, "23", "1"),
     "replica alone": ("13 31 23 32", ALL, "12", "3"),

@@ -20,7 +20,7 @@ def slots(node):
 
 
 def mark(node):
-    """A file that a clone would not leave there."""
+    """Creates a file that disappears if the member is cloned again."""
     path = os.path.join(node.data, "not-cloned")
     with open(path, "w"):
         return path

@@ -16,7 +16,7 @@ SECONDS: list[float] = []  # of create, join, join
 
 
 def whole(db):
-    """The servers, the primary first, once all is well."""
+    """Waits until the cluster is healthy. Returns the servers, with the primary first."""
     for server in db:
         wait_until(f"the units of {server.name}", 90, lambda: server.command("systemctl", "is-active", *UNITS).out.split() == ["active"] * 4, every=0.5)
     wait_until("both replicas confirm", 120, lambda: db[0].psql("select count(*) from pg_stat_replication where sync_state = 'quorum'").out.strip() == "2",

@@ -9,7 +9,7 @@ import pytest
 
 CLIENTS = pathlib.Path(__file__).resolve().parents[1] / "clients"
 JDBC = "/usr/share/java/postgresql.jar"
-# What `npm install` brings; the versions are those that the programs were written for.
+# The versions that the programs were written for.
 NODE_PACKAGES = ["pg@8.23.1", "postgres@4.3.0"]
 
 
@@ -45,7 +45,7 @@ def golang(directory, file):
 
 @functools.cache
 def node_packages(directory):
-    """Installs them; returns what npm has against it."""
+    """Installs the packages. Returns npm's error, if any."""
     command = ["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--fetch-retries", "1",
                "--fetch-retry-mintimeout", "1000", "--fetch-retry-maxtimeout", "5000", "--prefix", directory]
     ran = subprocess.run([*command, *NODE_PACKAGES], capture_output=True, text=True)
@@ -53,7 +53,7 @@ def node_packages(directory):
 
 
 def node(directory, file):
-    """The program beside the packages, where Node looks for them."""
+    """Copies the program next to the packages, where Node searches for them."""
     need("node", "nodejs")
     need("npm", "npm")
     refused = node_packages(directory)
