@@ -2,8 +2,8 @@
 // as a known user and once as one that does not exist: both must hear the same bytes, cost the same hashing, and stay out.
 #include <memory>
 
-#include "pool/client_login.h"
 #include "pool/core.h"
+#include "pool/login/client_login.h"
 #include "target.h"
 #include "unit/pool/fakes.h"
 #include "unit/wire/inverses.h"

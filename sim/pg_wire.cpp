@@ -3,7 +3,7 @@
 #include <array>
 
 #include "base/text.h"
-#include "pool/follow.h"
+#include "pool/servers/cluster_state.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"
@@ -16,7 +16,7 @@ namespace {
 // The client that a tag or a comment names: "c3-17" is the client c3's.
 std::string_view owner_of(std::string_view tag) { return tag.substr(0, tag.find('-')); }
 
-// "SET name=E'value'", as pool/parameters.cpp writes it.
+// "SET name=E'value'", as pool/session/parameters.cpp writes it.
 bool parse_set(std::string_view sql, std::string_view& name, std::string_view& value) {
   if (!sql.starts_with("SET ")) return false;
   const size_t equals = sql.find("=E'");

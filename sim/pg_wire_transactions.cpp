@@ -3,8 +3,8 @@
 
 #include "base/text.h"
 #include "pg_wire.h"
-#include "pool/query_block.h"
-#include "pool/recovery.h"
+#include "pool/recovery/query_block.h"
+#include "pool/recovery/recovery.h"
 #include "wire/pg_build.h"
 #include "world.h"
 

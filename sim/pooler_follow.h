@@ -1,5 +1,5 @@
 // How a simulated pooler learns who leads: etcd's watch with its delays, proofs that it is current, and this pooler's part in
-// a planned switchover. What src/pooler/leader_watch.cpp does with real etcd; the decisions are pool/follow.h, in both.
+// a planned switchover. What src/pooler/leader_watch.cpp does with real etcd; the decisions are pool/servers/cluster_state.h, in both.
 //
 // Invariant: a copy of the keys is as old as its last proof; a wiped or restored etcd is read anew.
 #pragma once
@@ -10,8 +10,8 @@
 
 #include "etcd.h"
 #include "events.h"
-#include "pool/follow.h"
-#include "pool/leader_confirmation.h"
+#include "pool/servers/cluster_state.h"
+#include "pool/servers/leader_confirmation.h"
 
 namespace pgdba::sim {
 

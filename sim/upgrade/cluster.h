@@ -7,7 +7,7 @@
 #include <bitset>
 #include <memory>
 
-#include "pool/follow.h"
+#include "pool/servers/cluster_state.h"
 #include "sim/events.h"
 #include "sim/upgrade/run.h"
 

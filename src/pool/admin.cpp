@@ -2,9 +2,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/client_login.h"
 #include "pool/core.h"
-#include "pool/server_login.h"
+#include "pool/login/client_login.h"
+#include "pool/login/server_login.h"
 
 namespace pgdba::pool {
 

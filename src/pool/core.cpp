@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/client_login.h"
-#include "pool/recovery.h"
-#include "pool/server_login.h"
+#include "pool/login/client_login.h"
+#include "pool/login/server_login.h"
+#include "pool/recovery/recovery.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"

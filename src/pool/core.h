@@ -23,28 +23,28 @@
 #include <unordered_map>
 #include <vector>
 
-#include "pool/backend_signals.h"
-#include "pool/batch.h"
-#include "pool/catalog_reader.h"
-#include "pool/commit_guard.h"
-#include "pool/conn.h"
+#include "pool/catalog/catalog_reader.h"
+#include "pool/catalog/function_calls.h"
+#include "pool/connections.h"
 #include "pool/directory.h"
-#include "pool/function_calls.h"
 #include "pool/host.h"
-#include "pool/internal_requests.h"
-#include "pool/login_checks.h"
-#include "pool/orphans.h"
-#include "pool/primary_refusal.h"
-#include "pool/query_block.h"
-#include "pool/recovery_driver.h"
-#include "pool/replica_reads.h"
-#include "pool/sequence_values.h"
-#include "pool/server_kind.h"
-#include "pool/server_picker.h"
-#include "pool/session_settings.h"
-#include "pool/session_tracker.h"
-#include "pool/share.h"
-#include "pool/statement_relay.h"
+#include "pool/login/login_checks.h"
+#include "pool/login/server_kind.h"
+#include "pool/prepared/statement_relay.h"
+#include "pool/recovery/commit_guard.h"
+#include "pool/recovery/orphans.h"
+#include "pool/recovery/query_block.h"
+#include "pool/recovery/recovery_driver.h"
+#include "pool/relay/backend_signals.h"
+#include "pool/relay/batch.h"
+#include "pool/relay/internal_requests.h"
+#include "pool/servers/primary_refusal.h"
+#include "pool/servers/replica_reads.h"
+#include "pool/servers/server_picker.h"
+#include "pool/servers/share.h"
+#include "pool/session/sequence_values.h"
+#include "pool/session/session_settings.h"
+#include "pool/session/session_tracker.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_startup.h"
 
@@ -99,7 +99,7 @@ inline constexpr const char* kPrimaryUnreachable = "this pooler cannot reach the
 // Whether servers of a route may be lent. Fixed routes are always open.
 struct RouteState {
   bool open = true;
-  uint64_t term = 0;        // the number of the leadership known (follow.h); servers of an older one are closed
+  uint64_t term = 0;        // the number of the leadership known (cluster_state.h); servers of an older one are closed
   Moment fresh_until = 0;   // beyond it this is too old to lend on; 0: does not age
   std::string why;          // closed: what it waits for
   std::string leader = {};     // the member of that leadership
@@ -136,7 +136,7 @@ class Core {
   void server_connected(Server& server);
   void server_input(Server& server, std::string_view bytes);
   void server_lost(Server& server, std::string_view why);
-  // For the log, about a server that is not in yet (arrivals.cpp).
+  // For the log, about a server that is not in yet (connect_failures.cpp).
   void log_arrival(Server& server, LogLevel level, std::string text, bool names_it = true);
 
   // Somebody wants the query of the client with this key to end; `ask_others`: it may be another worker's client.
@@ -285,7 +285,7 @@ class Core {
   void wrong_password(Client& client, std::string_view detail);
   void login_proved(Client& client);
 
-  // welcome.cpp: what a client is told of the server.
+  // admission.cpp: what a client is told of the server.
   void admit(Client& client, Pool& pool);
   [[nodiscard]] const std::string* own_value(const ParameterSet& set, std::string_view name) const;
   [[nodiscard]] bool checks_logins(const Pool& pool) const { return settings_.check_logins && tracking_of(pool) != Tracking::off; }
@@ -299,18 +299,18 @@ class Core {
   bool fails_fast(const Pool& pool) const;
   void fail_fast(Client& client);
 
-  // arrivals.cpp: what the log says of servers that are not in yet.
+  // connect_failures.cpp: what the log says of servers that are not in yet.
   void log_arrivals_of(Server& server);
   bool is_at_gate(const Server& server, const Failure& failure) const;
   bool is_logged(Pool& pool, const std::string& failure) const;
 
-  // nearby.cpp: from TCP to the Unix socket.
+  // unix_socket.cpp: from TCP to the Unix socket.
   bool go_nearby(Server& server);
   void ask_for_witness(Server& server);
   void witness_answered(Server& server);
   void stay_with_tcp(Server& server, const std::string& why);
 
-  // ahead.cpp: servers that are in before their member is the primary.
+  // preconnect.cpp: servers that are in before their member is the primary.
   void expect_candidate(Pool& pool);
   void trade_servers(Pool& pool);
   void keep_servers_ahead(Pool& pool);
@@ -343,7 +343,7 @@ class Core {
   size_t credentials_hash(const Pool& pool);
   void forget_outdated_failure(Pool& pool);
 
-  // relay_client.cpp: requests of a client that has a server.
+  // request_relay.cpp: requests of a client that has a server.
   size_t forward_requests(Client& client, std::string_view in);
   bool begin_requests(Client& client, const Walk& walk, bool starts_here);
   Step take_request(Client& client, Walk& walk);
@@ -362,7 +362,7 @@ class Core {
   void flush_to_server(Server& server);
   void flush_to_client(Client& client);
 
-  // relay_server.cpp: answers.
+  // response_relay.cpp: answers.
   size_t forward_responses(Server& server, std::string_view in);
   enum class Response : uint8_t { shown, hidden, last, incomplete, lost };  // `last`: shown, and the server owes nothing more
   Response take_response(Server& server, Walk& walk);
@@ -390,7 +390,7 @@ class Core {
   }
   static int pinned_servers(const Pool& pool) { return pool.share != nullptr ? pool.share->pinned.load() : pool.pinned; }
 
-  // assign.cpp: who gets which server.
+  // assignment.cpp: who gets which server.
   void request_server(Client& client, std::string_view input);
   static bool is_for_readers(const Pool& pool) { return pool.database->route == Route::replica || pool.database->route == Route::any; }
   bool may_lend(const Pool& pool) const { return !pool.paused && !paused_ && !held(pool); }
@@ -432,7 +432,7 @@ class Core {
   void chore_done(Server& server);
   void chore_failed(Server& server, std::string_view error_body);
 
-  // between_workers.cpp
+  // worker_sharing.cpp
   void publish(Pool& pool) {
     if (pool.share == nullptr) return;
     const bool waits = !pool.waiting.empty() || !pool.newcomers.empty() || pool.shown.waiting;
@@ -446,7 +446,7 @@ class Core {
   // admin.cpp
   void let_go(Pool& pool, std::string_view why);
 
-  // maintain.cpp
+  // maintenance.cpp
   void tick_pool(Pool& pool);
   void tick_lent(Pool& pool);
   void tick_clients();

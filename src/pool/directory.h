@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "base/secret.h"
-#include "pool/conn.h"
+#include "pool/connections.h"
 #include "wire/scram.h"
 
 namespace pgdba::pool {

@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "base/error.h"
-#include "pool/follow.h"
+#include "pool/servers/cluster_state.h"
 #include "pooler/leader_watch.h"
 #include "wire/rest_cluster.h"
 

@@ -5,7 +5,7 @@
 
 #include "conf/pooler_rules.h"
 #include "net/log.h"
-#include "pool/client_login.h"
+#include "pool/login/client_login.h"
 #include "pooler/auth_answer.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"

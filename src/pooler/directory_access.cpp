@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/client_login.h"
+#include "pool/login/client_login.h"
 #include "pooler/access_policy.h"
 #include "pooler/directory.h"
 #include "pooler/log_line.h"

@@ -6,7 +6,7 @@
 
 #include "conf/pooler_rules.h"
 #include "net/log.h"
-#include "pool/follow.h"
+#include "pool/servers/cluster_state.h"
 
 namespace pgdba::pooler {
 

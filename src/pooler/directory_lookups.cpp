@@ -7,7 +7,7 @@
 
 #include <algorithm>
 
-#include "pool/client_login.h"
+#include "pool/login/client_login.h"
 #include "pooler/directory.h"
 
 namespace pgdba::pooler {

@@ -1,6 +1,6 @@
 // Passwords that somebody else judges: the system's PAM, or an LDAP server.
 #include "net/log.h"
-#include "pool/client_login.h"
+#include "pool/login/client_login.h"
 #include "pooler/directory.h"
 #include "pooler/ldap.h"
 #include "pooler/log_line.h"

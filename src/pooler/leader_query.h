@@ -11,7 +11,7 @@
 
 #include "net/http_client.h"
 #include "net/loop.h"
-#include "pool/leader_confirmation.h"
+#include "pool/servers/leader_confirmation.h"
 
 namespace pgdba::pooler {
 

@@ -10,7 +10,7 @@
 #include "base/text.h"
 #include "net/log.h"
 #include "net/loop.h"
-#include "pool/follow.h"
+#include "pool/servers/cluster_state.h"
 #include "pooler/access_policy.h"
 #include "pooler/cluster_source.h"
 #include "pooler/leader_query.h"

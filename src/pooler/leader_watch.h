@@ -6,7 +6,7 @@
 //   - a reading serves for ttl/2 from the moment at which it was proved current (docs/design/failover.md, section 3); while etcd
 //     is away, as long as the leader's own agent has proved the lock, which it tells over REST, or a moment from Patroni's
 //     word that it leads (failsafe mode);
-//   - under the replica lease, only the agent's confirmation counts, and it also replaces an expired key (pool/leader_confirmation.h);
+//   - under the replica lease, only the agent's confirmation counts, and it also replaces an expired key (pool/servers/leader_confirmation.h);
 //   - in a switchover "drained" is written only after every worker has stopped lending and nothing is in flight, and lending
 //     starts again only when the switchover was aborted, has given another leader, or the time to hold is over;
 //   - a client is disconnected for a switchover only if the operator's request says so, and only near the end of the drain timeout.
@@ -47,7 +47,7 @@ struct ClusterNews {
   bool known = false;        // etcd has been read
   uint64_t term = 0;         // ours, or under a Patroni leader the create revision of its key
   bool own_term = false;     // `term` is the setting pgdba.term of the leader's server
-  uint64_t number = 0;       // of this leadership (pool/follow.h); 0: `term` by itself rises with each
+  uint64_t number = 0;       // of this leadership (pool/servers/cluster_state.h); 0: `term` by itself rises with each
   uint64_t system_identifier = 0;
   std::string leader;        // empty: nobody
   std::string leader_url;    // of its REST API, where that is what was asked

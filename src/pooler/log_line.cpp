@@ -7,7 +7,7 @@
 #include <netinet/in.h>
 
 #include "net/log.h"
-#include "pool/client_login.h"
+#include "pool/login/client_login.h"
 
 namespace pgdba::pooler {
 

@@ -11,7 +11,7 @@
 
 #include "conf/ip_range.h"
 #include "conf/pooler_settings.h"
-#include "pool/conn.h"
+#include "pool/connections.h"
 #include "pooler/loop/socket.h"
 
 namespace pgdba::pooler {

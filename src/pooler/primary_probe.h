@@ -13,7 +13,7 @@
 #include "model/cluster.h"
 #include "net/http_client.h"
 #include "net/loop.h"
-#include "pool/reachability.h"
+#include "pool/servers/reachability.h"
 #include "pooler/leader_watch.h"
 #include "pooler/server_contact.h"
 

@@ -9,7 +9,7 @@
 #include <string_view>
 
 #include "base/secret.h"
-#include "pool/conn.h"
+#include "pool/connections.h"
 
 namespace pgdba::pooler {
 

@@ -1,4 +1,4 @@
-#include "pool/client_login.h"
+#include "pool/login/client_login.h"
 #include "pooler/worker.h"
 
 #include <cerrno>
@@ -11,7 +11,7 @@
 
 #include "net/log.h"
 #include "os/clock.h"
-#include "pool/client_login.h"
+#include "pool/login/client_login.h"
 #include "pooler/console/console.h"
 #include "pooler/digest.h"
 #include "pooler/directory.h"

@@ -1,6 +1,6 @@
 // What a worker logs of its connections, and answers that wait until it can be read.
 #include "net/log.h"
-#include "pool/client_login.h"
+#include "pool/login/client_login.h"
 #include "pooler/directory.h"
 #include "pooler/log_line.h"
 #include "pooler/worker.h"

@@ -1,4 +1,4 @@
-// The sockets of a server that changes from TCP to its Unix socket; pool/nearby.cpp has the rule.
+// The sockets of a server that changes from TCP to its Unix socket; pool/login/unix_socket.cpp has the rule.
 #include <sys/epoll.h>
 #include <sys/socket.h>
 

@@ -14,7 +14,7 @@
 #include "conf/pooler_entries.h"
 #include "conf/pooler_settings.h"
 #include "net/resolver.h"
-#include "pool/conn.h"
+#include "pool/connections.h"
 #include "pooler/leader_watch.h"
 #include "pooler/peer_pools.h"
 

@@ -6,8 +6,8 @@
 #include <optional>
 #include <set>
 
-#include "pool/builtin_functions.h"
-#include "pool/traces.h"
+#include "pool/sql/builtin_functions.h"
+#include "pool/sql/traces.h"
 #include "unit/pool/sql_samples.h"
 
 namespace pgdba::pool {

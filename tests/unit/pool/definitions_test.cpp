@@ -1,11 +1,11 @@
-#include "pool/definitions.h"
+#include "pool/catalog/definitions.h"
 
 #include <gtest/gtest.h>
 
 #include <algorithm>
 
-#include "pool/catalog.h"
-#include "pool/evidence.h"
+#include "pool/catalog/catalog.h"
+#include "pool/recovery/evidence.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {

@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "pool/core.h"
-#include "pool/follow.h"
+#include "pool/servers/cluster_state.h"
 #include "wire/pg_frame.h"
 
 namespace pgdba::pool::testing {

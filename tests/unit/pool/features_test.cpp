@@ -8,8 +8,8 @@
 #include <string>
 #include <vector>
 
-#include "pool/commits.h"
 #include "pool/core.h"
+#include "pool/sql/commits.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_md5.h"

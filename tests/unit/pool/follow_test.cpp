@@ -1,5 +1,5 @@
 // From what etcd says to what may be lent, and a pooler's part in a switchover.
-#include "pool/follow.h"
+#include "pool/servers/cluster_state.h"
 
 #include <gtest/gtest.h>
 

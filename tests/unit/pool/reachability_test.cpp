@@ -1,12 +1,12 @@
 // A pooler that was cut off from the primary kept its clients, although other poolers worked.
-#include "pool/reachability.h"
+#include "pool/servers/reachability.h"
 
 #include <gtest/gtest.h>
 
 #include <functional>
 #include <vector>
 
-#include "pool/follow.h"
+#include "pool/servers/cluster_state.h"
 #include "unit/pool/rig.h"
 
 namespace pgdba::pool::testing {

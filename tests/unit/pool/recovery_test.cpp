@@ -1,4 +1,4 @@
-#include "pool/recovery.h"
+#include "pool/recovery/recovery.h"
 
 #include <gtest/gtest.h>
 

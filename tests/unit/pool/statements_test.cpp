@@ -1,10 +1,10 @@
 // The tables behind prepared statements, the accounting by itself, and one send in the making.
-#include "pool/statements.h"
+#include "pool/prepared/statements.h"
 
 #include <gtest/gtest.h>
 
-#include "pool/batch.h"
-#include "pool/requests.h"
+#include "pool/relay/batch.h"
+#include "pool/relay/requests.h"
 
 namespace pgdba::pool {
 namespace {

@@ -1,5 +1,5 @@
 // What texts leave behind in a session, by their words.
-#include "pool/traces.h"
+#include "pool/sql/traces.h"
 
 #include <gtest/gtest.h>
 

@@ -1,0 +1,94 @@
+// The query that reads what PostgreSQL decides at a login: whether the role may connect, and its default settings.
+//
+// Invariant: two results have the same fingerprint only if a new session of the role would begin in the same state.
+// Without access to the catalogs, less is known, and the query still works.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "pool/session/parameters.h"
+
+namespace pgdba::pool {
+
+// What the pooler's own queries can use. It decreases when PostgreSQL denies one of them.
+enum class CatalogAccess : uint8_t { tables, functions, none };
+
+// The state in which a server connection began.
+struct SessionStart {
+  std::string fingerprint;
+  bool superuser = false;
+  bool quotes_all = false;      // the role or database has a default for quote_all_identifiers
+  std::string date_style;       // ConfiguredDateStyle::value; empty: no default hides it
+  ParameterSet parameters;      // after connect_query
+  std::string role = "none";    // what RESET ROLE returns to
+  std::vector<Setting> parser;  // the settings of kParserSettings
+  // Empty: there is no default.
+  std::string transaction_recovery, restore_listen, client_connection_check_interval;
+};
+
+// The fingerprint that a pool has read last. A backend loads the defaults before its first query can read them, so
+// that query describes the backend only if the same fingerprint was read before the connection was opened.
+class KnownDefaults {
+ public:
+  void note(const std::string& fingerprint, int64_t now);
+  // The same for a new connection. False: the defaults may have changed during its login.
+  bool confirm(const std::string& fingerprint, int64_t opened_at, int64_t now);
+  [[nodiscard]] bool supersede(const std::string& fingerprint, int64_t opened_at) const {
+    return read_at_ > opened_at && fingerprint != fingerprint_;
+  }
+
+ private:
+  std::string fingerprint_;
+  int64_t since_ = 0, read_at_ = 0;
+  int changes_ = 0;  // seen by consecutive new connections
+};
+
+// The value of PostgreSQL's configuration file, if a default of the role or the database hides it.
+struct ConfiguredDateStyle {
+  std::string value;
+  int64_t valid_until = 0;
+  bool wanted = false;  // the next connection reads it
+};
+
+struct LoginRefusal {
+  std::string_view sqlstate;
+  std::string message;
+};
+
+class LoginQuery {
+ public:
+  LoginQuery(std::string user, std::string database, CatalogAccess access)
+      : user_(std::move(user)), database_(std::move(database)), access_(access) {}
+
+  // Returns at least one row.
+  [[nodiscard]] std::string sql() const;
+  // Statements that follow it on a new connection, for read_start().
+  [[nodiscard]] std::string start_sql() const;
+  void read_row(std::string_view body);
+  void read_error(std::string_view body);
+
+  [[nodiscard]] bool answered() const { return !rows_.empty(); }
+  [[nodiscard]] std::optional<LoginRefusal> refusal() const;  // in PostgreSQL's words
+  [[nodiscard]] std::string fingerprint() const;
+  [[nodiscard]] bool may_call_setting_functions() const;
+  [[nodiscard]] bool has_default(std::string_view name) const;
+  [[nodiscard]] bool has_planner_default() const;
+  [[nodiscard]] uint32_t role() const;  // its OID; 0: not known
+  void read_start(SessionStart& start) const;
+
+  std::string error_state, error_message;  // empty: there was no error
+  std::string idle_timeout;                // as in Pool
+  Parameters wanted;                       // the settings that are applied behind it
+
+ private:
+  std::string user_, database_;
+  CatalogAccess access_;
+  std::vector<std::vector<std::string>> rows_;
+  std::vector<std::string> shown_, defaults_;
+};
+
+}  // namespace pgdba::pool

@@ -1,0 +1,32 @@
+// Recognizes a server that speaks PostgreSQL's protocol but does not run SQL, such as the console of another pooler.
+//
+// Invariant: the checks of a pool are turned off only for an entry with a fixed host whose server has rejected both
+// such a check and SELECT 1. They return when a server reports another version.
+#pragma once
+
+#include "pool/connections.h"
+
+namespace pgdba::pool {
+
+class Core;
+
+class ServerKind {
+ public:
+  explicit ServerKind(Core& core) : core_(core) {}
+
+  [[nodiscard]] static bool is_postgresql(const Pool& pool) {
+    return (pool.share != nullptr ? pool.share->other_server.load() : pool.access.other_server) == 0;
+  }
+  // After the login. True: the server is answering Chore::identify.
+  bool identifies(Server& server);
+  void rejected(Server& server, std::string_view error_body);
+  // A new server has failed. True: it has been closed, and the next one will be identified.
+  bool doubts(Server& server, const Failure& failure);
+
+ private:
+  static size_t exchange(Pool& pool, size_t other_server);
+
+  Core& core_;
+};
+
+}  // namespace pgdba::pool

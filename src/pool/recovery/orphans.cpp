@@ -1,0 +1,96 @@
+#include "pool/recovery/orphans.h"
+
+#include <utility>
+
+#include "pool/core.h"
+#include "wire/pg_build.h"
+
+namespace pgdba::pool {
+
+namespace {
+
+// PostgreSQL sends a notice at once, and results in blocks of 8 kB. Only its second write to a closed socket fails.
+constexpr size_t kUnnoticedOutput = 16384;
+constexpr std::string_view kClientLeft = "client disconnect while server was not ready";
+
+}  // namespace
+
+Orphans::~Orphans() {
+  servers_.clear_and_dispose([](Server* server) { delete server; });
+}
+
+void Orphans::adopt(Server& server, std::string commit) {
+  Pool& pool = *server.pool;
+  core_.unlink(server);
+  server.orphan = std::make_unique<Orphan>(Orphan{std::move(commit)});
+  core_.move(server, ServerState::busy, servers_);
+  --pool.servers;
+  ++pool.orphans;
+  ++core_.ledger_.orphans;
+  core_.ledger_.give_server(pool);
+  commit_when_answered(server);
+  core_.publish(pool);
+  core_.open_servers(pool);
+}
+
+bool Orphans::commit_when_answered(Server& server) {
+  while (server.requests.due_fake()) continue;
+  if (!server.requests.empty() || server.ours.hidden != 0) return true;
+  wire::append_terminate(server.orphan->commit);
+  core_.send(server, server.orphan->commit);
+  close(server, "the transaction of a client that has left is being committed");
+  return false;
+}
+
+bool Orphans::response(Server& server, char type) {
+  Orphan& orphan = *server.orphan;
+  if (type == wire::backend::notice_response) ++orphan.notices;
+  if (type == wire::backend::error_response || type == wire::backend::copy_in_response || orphan.notices > 1 ||
+      orphan.output > kUnnoticedOutput) {
+    close(server, kClientLeft);
+    return false;
+  }
+  if (server.ours.hidden != 0) {
+    if (type == wire::backend::ready_for_query) --server.ours.hidden;
+  } else if (type == wire::backend::ready_for_query) {
+    server.requests.ready();
+  } else {
+    server.requests.answer(type);
+  }
+  return commit_when_answered(server);
+}
+
+size_t Orphans::responses(Server& server, std::string_view in) {
+  size_t done = 0;
+  wire::Message message;
+  for (;;) {
+    const wire::Scan scan = wire::read_message(in.substr(done), message, kUnnoticedOutput);
+    if (scan == wire::Scan::incomplete) return done;
+    if (scan == wire::Scan::invalid) break;
+    done += message.size();
+    server.orphan->output += message.size();
+    if (!response(server, message.type)) return in.size();
+  }
+  close(server, kClientLeft);
+  return in.size();
+}
+
+void Orphans::close(Server& server, std::string_view why) {
+  core_.host_.log(LogLevel::info, &server, "closing because: " + std::string(why));
+  server.dead = true;
+  server.list.unlink();
+  --server.pool->orphans;
+  --core_.ledger_.orphans;
+  core_.host_.close(server);
+  core_.dead_.push_back(&server);
+  if (core_.server_gone_) core_.server_gone_();
+}
+
+// The oldest is the last one.
+void Orphans::tick() {
+  const Settings& settings = core_.settings_;
+  const Micros limit = settings.query_timeout.count() != 0 ? settings.query_timeout : Micros(1h);
+  while (!servers_.empty() && over(servers_.back().since, core_.now_, limit)) close(servers_.back(), "query timeout");
+}
+
+}  // namespace pgdba::pool

@@ -1,0 +1,33 @@
+// Runs an autocommit Query in a transaction block of the pooler, so that its results arrive before it commits.
+//
+// Invariant: the client receives what the Query alone would have produced. Its last CommandComplete follows the commit,
+// and an error during the commit replaces it. ParameterStatus reports only the changes that outlast the transaction.
+#pragma once
+
+#include "pool/connections.h"
+#include "pool/relay/message_cursor.h"
+
+namespace pgdba::pool {
+
+class Core;
+
+inline constexpr std::string_view kSetIdleTimeout = "SET LOCAL idle_in_transaction_session_timeout=";
+
+class QueryBlock {
+ public:
+  explicit QueryBlock(Core& core) : core_(core) {}
+
+  // Before the Query is sent.
+  void open(Client& client, Walk& walk, Effect effect);
+  // Step::passed: the response is relayed as usual. Step::taken: the client does not receive it now.
+  Step response(Server& server, Walk& walk);
+  void send_deferred(Server& server);
+
+ private:
+  Step ready(Server& server, Walk& walk);
+  void send_tag(Server& server, Walk& walk);
+
+  Core& core_;
+};
+
+}  // namespace pgdba::pool

@@ -1,0 +1,61 @@
+// Takes clients off lost servers and carries out the steps that their Recovery decides.
+//
+// Invariants: while a client has a Recovery, none of its new requests reaches a server. A client that is disconnected
+// meanwhile, for whatever reason, first receives a success that is known, or 08007 if the outcome is not.
+#pragma once
+
+#include <optional>
+#include <vector>
+
+#include "pool/recovery/lost_transaction.h"
+
+namespace pgdba::pool {
+
+class Core;
+struct Farewell;
+
+// Leaves a server in a failed transaction block.
+inline constexpr std::string_view kFailedBlock =
+    "BEGIN;SELECT 'pgdba: transaction lost with its server'::pg_catalog.int4";
+
+class RecoveryDriver {
+ public:
+  explicit RecoveryDriver(Core& core) : core_(core) {}
+
+  // Closes the server and begins to recover its client. False: recovery does not apply, and nothing has changed.
+  bool take_over(Server& server, LossCause cause, std::string_view why);
+  // The same, but the client is disconnected if recovery does not apply.
+  void server_lost(Server& server, LossCause cause, std::string_view why);
+  // Reads the body of an ErrorResponse or NoticeResponse. Nothing: it does not announce a recoverable loss.
+  [[nodiscard]] std::optional<LossCause> announced_loss(Server& server, std::string_view body) const;
+
+  // These require a client that has a Recovery.
+  void input(Client& client, std::string_view bytes);
+  bool inquires(Server& server);  // after an assignment; true: it waits for Chore::inquiry
+  void inquiry_answered(Server& server);
+  bool cancel(Client& client);  // false: its statement is canceled as usual
+  void close(Client& client, const Farewell& farewell);
+
+  [[nodiscard]] bool idle() const { return clients_.empty(); }
+  void progress();  // after each round of events
+
+ private:
+  void begin(Client& client, LostTransaction lost, std::string_view why);
+  void leave_server(Client& client, std::string_view why);
+  bool advance(Client& client);
+  void decide(Client& client);
+  void run(Client& client, std::string_view requests);
+  bool restores(Client& client);
+  void repeat(Client& client);
+  bool advance_repetition(Client& client);
+  bool advance_failure(Client& client);
+  void count(Client& client, uint64_t RecoveryCounters::*counter, std::string_view result);
+  void accept_repetition(Client& client);
+  void finish(Client& client);
+  void resume(Client& client);
+
+  Core& core_;
+  std::vector<Client*> clients_;
+};
+
+}  // namespace pgdba::pool

@@ -1,0 +1,194 @@
+#include "pool/relay/backend_signals.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/sql_lexer.h"
+#include "pool/core.h"
+
+namespace pgdba::pool {
+
+namespace {
+
+constexpr uint64_t kFirstLoginPid = 1 << 24, kLastLoginPid = 0x7fffffff;
+constexpr Micros kLongestSignalWait = 3s;
+// A statement that has just left for its server must have started there, or the signal would miss it.
+constexpr Micros kStatementStarts = 20ms;
+
+uint32_t login_pid(const Client& client) {
+  return client.owns_pid ? static_cast<uint32_t>(client.cancel_key >> 32) : 0;
+}
+
+}  // namespace
+
+BackendSignals::Call& BackendSignals::call_of(Client& caller) {
+  const auto found = std::ranges::find(calls_, &caller, &Call::caller);
+  return found != calls_.end() ? *found : calls_.emplace_back(Call{core_.ledger_.new_id(), &caller, {}, false});
+}
+
+// 0: the number stays as it is.
+uint32_t BackendSignals::backend_of(Client& caller, uint64_t number) {
+  if (number < kFirstLoginPid || number > kLastLoginPid) return 0;
+  const auto pid = static_cast<uint32_t>(number);
+  if (pid == login_pid(caller)) return caller.server->key.pid;
+  const std::optional<size_t> worker = core_.ledger_.worker_of(pid);
+  if (!worker) return 0;
+  Call& call = call_of(caller);
+  const auto [target, is_new] = call.targets.try_emplace(pid, Target{*worker, std::nullopt});
+  if (is_new) {
+    const Hold request{call.id, core_.worker_, pid, caller.server->address};
+    core_.host_.post_to_worker(*worker, [request](Core& core) { core.signals_.hold(request); });
+  }
+  if (!target->second.backend) incomplete_ = call.waits = true;
+  return target->second.backend.value_or(0);
+}
+
+// Leading zeros keep the length, and with it the positions in error messages.
+void BackendSignals::replace_in_text(Client& caller, std::string& text, size_t begin, size_t end) {
+  for (size_t at = begin; at < end; ++at) {
+    const size_t first = at;
+    while (at < end && sql::is_word(text[at])) ++at;
+    const std::optional<int64_t> number = parse_int(std::string_view(text).substr(first, at - first));
+    const uint32_t backend = number ? backend_of(caller, static_cast<uint64_t>(*number)) : 0;
+    const std::string digits = fmt::format("{:0{}}", backend, std::max<size_t>(1, at - first));
+    if (backend != 0 && digits.size() == at - first) text.replace(first, digits.size(), digits);
+  }
+}
+
+void BackendSignals::replace_in_values(Client& caller, std::string& values) {
+  const wire::BindValues bound = wire::parse_bind_values(values).value_or(wire::BindValues{});
+  for (size_t i = 0; i < bound.values.size(); ++i) {
+    const wire::Value& value = bound.values[i];
+    if (!value || value->empty()) continue;
+    const auto at = static_cast<size_t>(value->data() - values.data());
+    if (bound.formats.empty() || bound.formats[std::min(i, bound.formats.size() - 1)] == 0) {
+      replace_in_text(caller, values, at, at + value->size());
+    } else if (value->size() == 4 || (value->size() == 8 && wire::load_u32(value->data()) == 0)) {
+      char* low = values.data() + at + value->size() - 4;
+      if (const uint32_t backend = backend_of(caller, wire::load_u32(low))) wire::store_u32(low, backend);
+    }
+  }
+}
+
+std::optional<BackendSignals::Translated> BackendSignals::translate(Client& caller, std::string_view text,
+                                                                    std::string_view values) {
+  Translated result{std::string(text), std::string(values)};
+  incomplete_ = false;
+  replace_in_text(caller, result.text, 0, text.size());
+  replace_in_values(caller, result.values);
+  if (!incomplete_) return result;
+  core_.want_input(caller, false);
+  return std::nullopt;
+}
+
+void BackendSignals::answered(uint64_t call_id, uint32_t pid, uint32_t backend) {
+  const auto call = std::ranges::find(calls_, call_id, &Call::id);
+  if (call == calls_.end()) return;
+  call->targets.at(pid).backend = backend;
+  if (!std::ranges::all_of(call->targets, [](const auto& target) { return target.second.backend.has_value(); })) return;
+  call->waits = false;
+  Client& caller = *call->caller;
+  if (caller.server != nullptr)
+    core_.resume(caller);
+  else if (caller.state == ClientState::idle)
+    core_.client_input(caller, {});
+}
+
+void BackendSignals::end_call(const Call& call, bool abandoned) {
+  for (const auto& [pid, target] : call.targets)
+    core_.host_.post_to_worker(target.worker,
+                               [id = call.id, abandoned](Core& core) { core.signals_.release(id, abandoned); });
+}
+
+void BackendSignals::hold(Hold request) {
+  const auto target = std::ranges::find(core_.clients_, request.pid, login_pid);
+  if (target == core_.clients_.end() || target->pool == nullptr || target->recovery) return answer(request, 0);
+  request.target = &*target;
+  request.since = core_.now_;
+  holds_.push_back(std::move(request));
+  ++target->session.signal_holds;
+  core_.tracker_.count_pins(*target, target->session.pins | trace::signaled);
+  if (target->server != nullptr) return;
+  // Its pin gives the pool room for one more server, which is for this client.
+  Pool& pool = *target->pool;
+  if (target->state == ClientState::idle) target->request_at = core_.now_;
+  target->queue.unlink();
+  target->state = ClientState::waiting;
+  core_.want_input(*target, false);
+  pool.waiting.push_front(*target);
+  core_.serve_queue(pool);
+  core_.open_servers(pool);
+}
+
+void BackendSignals::answer(Hold& hold, uint32_t backend) {
+  hold.answered = true;
+  core_.host_.post_to_worker(hold.caller_worker, [call = hold.call, pid = hold.pid, backend](Core& core) {
+    core.signals_.answered(call, pid, backend);
+  });
+}
+
+void BackendSignals::progress() {
+  for (Hold& hold : holds_) {
+    if (hold.answered) continue;
+    const Server* server = hold.target->server;
+    const bool ready = server != nullptr && server->chore == Chore::none && server->ours.hidden == 0 &&
+                       (server->requests.empty() || over(server->since, core_.now_, kStatementStarts));
+    if (ready)
+      answer(hold, server->address == hold.address ? server->key.pid : 0);
+    else if (over(hold.since, core_.now_, kLongestSignalWait))
+      answer(hold, 0);
+  }
+  calls_.remove_if([&](const Call& call) {
+    const Server* server = call.caller->server;
+    const bool ended = server == nullptr || (server->requests.clean() && server->transaction.status() == 'I');
+    if (call.waits || !ended) return false;
+    end_call(call, false);
+    return true;
+  });
+}
+
+void BackendSignals::release(uint64_t call, bool abandoned) {
+  for (auto hold = std::ranges::find(holds_, call, &Hold::call); hold != holds_.end();
+       hold = std::ranges::find(holds_, call, &Hold::call)) {
+    Client& target = *hold->target;
+    holds_.erase(hold);
+    --target.session.signal_holds;
+    let_go(target, abandoned);
+  }
+}
+
+// `abandoned`: the caller has disconnected, and its statement may still send the signal.
+void BackendSignals::let_go(Client& target, bool abandoned) {
+  Server* server = target.server;
+  if (server != nullptr && abandoned) {
+    server->close_when_free = true;
+    server->close_reason = "a signal may still reach it";
+  }
+  if (target.session.signal_holds != 0) return;
+  if (server == nullptr || target.session_mode || target.replication) {
+    core_.tracker_.count_pins(target, target.session.pins & ~trace::signaled);
+    if (server != nullptr || !target.held.empty()) return;
+    target.queue.unlink();
+    target.state = ClientState::idle;
+    core_.want_input(target, true);
+    return core_.publish(*target.pool);
+  }
+  // Otherwise the query follows the end of its transaction.
+  const bool rests = server->chore == Chore::none && server->requests.clean() && server->transaction.status() == 'I' &&
+                     server->ours.hidden == 0 && target.pass == 0;
+  if (rests) core_.tracker_.session_stays(*server);
+}
+
+void BackendSignals::client_closed(const Client& client) {
+  calls_.remove_if([&](const Call& call) {
+    if (call.caller == &client) end_call(call, true);
+    return call.caller == &client;
+  });
+  holds_.remove_if([&](Hold& hold) {
+    if (hold.target == &client && !hold.answered) answer(hold, 0);
+    return hold.target == &client;
+  });
+}
+
+}  // namespace pgdba::pool

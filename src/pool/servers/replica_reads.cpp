@@ -1,0 +1,156 @@
+#include "pool/servers/replica_reads.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/text.h"
+#include "pool/core.h"
+
+namespace pgdba::pool {
+
+namespace {
+
+constexpr Micros kAvoidFailedMember = 1s, kNextMove = 1s, kWaitForReplay = 100ms;
+
+// Both positions are in bytes. The primary has none before its promotion is complete.
+constexpr std::string_view kPrimaryPosition =
+    "SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN "
+    "pg_catalog.pg_wal_lsn_diff(pg_catalog.pg_current_wal_insert_lsn(),'0/0') END";
+constexpr std::string_view kReplicaPosition =
+    "SELECT pg_catalog.pg_wal_lsn_diff(pg_catalog.pg_last_wal_replay_lsn(),'0/0')";
+
+// The insert position can be behind the header of a page that has no record yet.
+int64_t without_page_header(int64_t position) {
+  constexpr int64_t kPage = 8192, kHeader = 24, kSmallestSegment = 1 << 20, kLongHeader = 40;
+  if (position % kSmallestSegment == kLongHeader) return position - kLongHeader;
+  return position % kPage == kHeader ? position - kHeader : position;
+}
+
+}  // namespace
+
+bool ReplicaReads::is_usable(const Pool& pool, const std::string& member) const {
+  const auto failed = pool.readers.failed_at.find(member);
+  return failed == pool.readers.failed_at.end() || over(failed->second, core_.now_, kAvoidFailedMember);
+}
+
+// Empty: none of the preferred members accepts connections.
+std::string ReplicaReads::next_member(Pool& pool) const {
+  const std::vector<std::string>& members = pool.readers.members.preferred;
+  for (size_t attempt = 0; attempt < members.size(); ++attempt) {
+    const std::string& member = members[pool.readers.next++ % members.size()];
+    if (is_usable(pool, member)) return member;
+  }
+  return {};
+}
+
+void ReplicaReads::route(Client& client) {
+  Pool& pool = *client.pool;
+  if (!std::exchange(pool.readers.known, true)) pool.readers.members = core_.directory_.read_members(pool);
+  const ReadMembers& members = pool.readers.members;
+  if (client.own || (!client.reader && members.preferred.empty())) return;
+  if (!client.reader) client.reader = std::make_unique<Reader>();
+  Reader& reader = *client.reader;
+  reader.step = Reader::Step::none;
+  if (reader.member.empty()) {
+    const auto exported = std::ranges::find(exports_, pool.database->name, &Export::database);
+    const bool imports = exported != exports_.end() && is_usable(pool, exported->member);
+    reader.wanted = imports ? exported->member : next_member(pool);
+    if (reader.wanted.empty()) reader.wanted = members.leader;
+    return;
+  }
+  const bool qualifies = std::ranges::count(members.tolerated, reader.member) != 0 && is_usable(pool, reader.member);
+  reader.wanted = qualifies || members.leader.empty() ? reader.member : members.leader;
+  if (qualifies || members.leader.empty()) return;
+  if (reader.member != members.leader || core_.now_ >= reader.next_move) reader.step = Reader::Step::measure;
+}
+
+void ReplicaReads::reroute(Pool& pool) {
+  for (Client& client : pool.waiting) route(client);
+}
+
+void ReplicaReads::connect_failed(Pool& pool, const std::string& member) {
+  pool.readers.failed_at[member] = core_.now_;
+  reroute(pool);
+}
+
+std::string ReplicaReads::member_for_new_server(const Pool& pool) {
+  std::string first;
+  for (const Client& client : pool.waiting) {
+    if (!client.reader) continue;
+    if (std::ranges::count(pool.arriving, client.reader->wanted, &Server::member) == 0) return client.reader->wanted;
+    if (first.empty()) first = client.reader->wanted;
+  }
+  return first;
+}
+
+void ReplicaReads::ask(Server& server, bool after_pause) {
+  const bool measures = server.client->reader->step == Reader::Step::measure;
+  server.arrival.row.clear();
+  core_.want_input(*server.client, false);
+  const bool on_primary = measures && !core_.route(Route::primary).standby;
+  core_.start_chore(server, Chore::position,
+                    std::string(on_primary ? kPrimaryPosition : kReplicaPosition) +
+                        (after_pause ? " FROM pg_catalog.pg_sleep(0.01)" : ""));
+}
+
+bool ReplicaReads::checks_position(Server& server) {
+  Reader& reader = *server.client->reader;
+  if (reader.step != Reader::Step::none) {
+    reader.asked_at = core_.now_;
+    ask(server, false);
+    return true;
+  }
+  if (reader.member != server.member) reader.member = server.member;
+  return false;
+}
+
+// In each case the client queues again, at the front, for the member that has been decided.
+void ReplicaReads::position_answered(Server& server) {
+  Client& client = *server.client;
+  Reader& reader = *client.reader;
+  Pool& pool = *server.pool;
+  const auto& row = server.arrival.row;
+  const bool denied = row.empty();
+  const std::optional<int64_t> position = !denied && row[0] ? parse_int(*row[0]) : std::nullopt;
+  if (reader.step == Reader::Step::measure) {
+    if (!position && !denied) {
+      if (!over(reader.asked_at, core_.now_, core_.settings_.failover_hold_timeout)) return ask(server, true);
+      return core_.close_client(client,
+                                {.sqlstate = "08006", .text = "no member is known to have what this session has read"});
+    }
+    reader.member = server.member;
+    reader.next_move = core_.now_ + kNextMove.count();
+    const std::string candidate = position ? next_member(pool) : std::string();
+    const bool moves = !candidate.empty() && candidate != server.member;
+    reader.position = without_page_header(position.value_or(0));
+    reader.wanted = moves ? candidate : server.member;
+    reader.step = moves ? Reader::Step::compare : Reader::Step::none;
+    return core_.wait_again(client);
+  }
+  const bool caught_up = position && *position >= reader.position;
+  if (!caught_up && position && !over(reader.asked_at, core_.now_, kWaitForReplay)) return ask(server, true);
+  if (caught_up) reader.member = server.member;
+  reader.wanted = reader.member;
+  reader.step = Reader::Step::none;
+  core_.wait_again(client);
+}
+
+void ReplicaReads::snapshot_exported(Server& server) {
+  if (std::exchange(server.left.exports_snapshot, true)) return;
+  const Export exported{server.id, server.pool->database->name, server.member};
+  const size_t workers = server.pool->share != nullptr ? server.pool->share->workers : 1;
+  for (size_t worker = 0; worker < workers; ++worker)
+    core_.host_.post_to_worker(worker, [exported](Core& core) { core.replica_reads_.exports_.push_back(exported); });
+}
+
+void ReplicaReads::snapshot_ended(Server& server) {
+  server.left.exports_snapshot = false;
+  const size_t workers = server.pool->share != nullptr ? server.pool->share->workers : 1;
+  for (size_t worker = 0; worker < workers; ++worker) {
+    core_.host_.post_to_worker(worker, [id = server.id](Core& core) {
+      std::erase_if(core.replica_reads_.exports_, [id](const Export& each) { return each.server == id; });
+    });
+  }
+}
+
+}  // namespace pgdba::pool

@@ -1,0 +1,50 @@
+// Decides which member serves each client of a role=replica or role=any entry.
+//
+// Invariant: a client never moves to a member that is behind what it has read. It stays on one member for as long as
+// that member qualifies. Then it moves to the primary, and from there to a replica that has replayed the primary's WAL
+// up to that point. New clients go to the member on which a transaction has exported a snapshot, so that they can
+// import it. In a standby cluster, the standby leader and its replay position take the primary's place; a replica can
+// have replayed more.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "pool/connections.h"
+
+namespace pgdba::pool {
+
+class Core;
+
+class ReplicaReads {
+ public:
+  explicit ReplicaReads(Core& core) : core_(core) {}
+
+  // Sets the member that the client wants for its next transaction.
+  void route(Client& client);
+  void reroute(Pool& pool);  // the waiting clients, after a change in the cluster
+  void connect_failed(Pool& pool, const std::string& member);
+  [[nodiscard]] static std::string member_for_new_server(const Pool& pool);
+
+  // The client has a server. True: it waits for Chore::position.
+  bool checks_position(Server& server);
+  void position_answered(Server& server);
+
+  void snapshot_exported(Server& server);
+  void snapshot_ended(Server& server);
+
+ private:
+  struct Export {
+    uint64_t server = 0;
+    std::string database, member;
+  };
+
+  [[nodiscard]] bool is_usable(const Pool& pool, const std::string& member) const;
+  std::string next_member(Pool& pool) const;
+  void ask(Server& server, bool after_pause);
+
+  Core& core_;
+  std::vector<Export> exports_;  // of all workers
+};
+
+}  // namespace pgdba::pool

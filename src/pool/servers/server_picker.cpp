@@ -1,0 +1,144 @@
+#include "pool/servers/server_picker.h"
+
+#include <algorithm>
+
+#include "pool/core.h"
+#include "pool/relay/relay_text.h"
+#include "wire/pg_parse.h"
+
+namespace pgdba::pool {
+
+namespace {
+
+constexpr Micros kReservation = 1s, kFirmReservation = 250ms;
+constexpr Micros kBeforeReplacement = 50ms;  // a busy server of the right member is cheaper than a new one
+
+Traces traces_of_next(const Client& client, std::string_view input) {
+  wire::Message message;
+  if (wire::read_message(input, message) != wire::Scan::complete) return {};
+  if (message.type == wire::frontend::query || message.type == wire::frontend::parse) {
+    const std::string_view text = text_of(input.substr(0, message.size()));
+    return may_leave_traces(text) ? traces_of(text) : Traces{};
+  }
+  const auto bind = message.type == wire::frontend::bind ? wire::parse_bind(message.body) : std::nullopt;
+  if (!bind) return {};
+  const StatementRef* statement = bind->statement.empty()     ? &client.session.unnamed
+                                  : client.session.statements ? client.session.statements->find(bind->statement)
+                                                              : nullptr;
+  return statement != nullptr && *statement ? (*statement)->traces : Traces{};
+}
+
+}  // namespace
+
+Server* ServerPicker::last_server(const Client& client) {
+  for (Server& server : client.pool->idle) {
+    if (server.id == client.last_server) return server.left.last_client == client.id ? &server : nullptr;
+  }
+  return nullptr;
+}
+
+bool ServerPicker::is_reserved(const Server& server) const {
+  return core_.now_ < server.left.reserved_until;
+}
+
+bool ServerPicker::can_grow(const Pool& pool) const {
+  const int size = core_.pool_size(pool);
+  const int servers = pool.share == nullptr ? pool.servers : pool.share->servers.load();
+  return !pool.failure && core_.now_ >= pool.times.full_until && (size == 0 || servers < size || pool.connecting > 0);
+}
+
+// PostgreSQL fixes temp_buffers when a session first uses a temporary table.
+bool ServerPicker::fits(const Server& server, const Client& client) const {
+  if (client.reader && !client.reader->wanted.empty() && server.member != client.reader->wanted) return false;
+  if (!server.left.temp_buffers || server.left.last_client == client.id || server.pool->failure) return true;
+  const std::string* wanted = find_setting(client.session.parameters->own, "temp_buffers");
+  return !client.session.sets_temp_buffers && (wanted == nullptr || *wanted == *server.left.temp_buffers);
+}
+
+bool ServerPicker::prepare(Client& client, std::string_view input) {
+  Pool& pool = *client.pool;
+  Server* last = client.session.draw != 0 && !pool.waiting.empty() ? last_server(client) : nullptr;
+  if (last == nullptr && !pool.has_used_temp_tables) return false;
+  const Traces traces = traces_of_next(client, input);
+  client.session.sets_temp_buffers = std::ranges::count(traces.settings, "temp_buffers") != 0;
+  if (last == nullptr || !is_reserved(*last)) return false;
+  if ((traces.kinds & trace::sequence) != 0) return true;
+  last->left.reserved_until = 0;
+  core_.serve_queue(pool);
+  return false;
+}
+
+Server* ServerPicker::pick(Pool& pool, const Client& client) const {
+  const bool round_robin = core_.settings_.server_round_robin;
+  if (client.session.draw != 0 || (client.session.unlisted != 0 && !round_robin)) {
+    Server* last = last_server(client);
+    if (last != nullptr && fits(*last, client) && (!round_robin || is_reserved(*last))) return last;
+    const auto returns_soon = [&](const Server& server) {
+      return server.chore == Chore::catalog && server.id == client.last_server && server.left.last_client == client.id;
+    };
+    if (last == nullptr && (client.session.asks_sequences || pool.waiting.size() <= 1) &&
+        std::ranges::any_of(pool.busy, returns_soon))
+      return nullptr;
+  }
+  Server *available = nullptr, *reserved = nullptr;
+  for (Server& server : pool.idle) {
+    if (!fits(server, client)) continue;
+    if (is_reserved(server)) {
+      if (!server.left.firmly_reserved) reserved = &server;
+      continue;
+    }
+    available = &server;
+    if (!round_robin) break;
+  }
+  return available != nullptr || reserved == nullptr || can_grow(pool) ? available : reserved;
+}
+
+Server* ServerPicker::spare(Pool& pool) const {
+  for (Server& server : pool.idle) {
+    if (!is_reserved(server) || (!server.left.firmly_reserved && !can_grow(pool))) return &server;
+  }
+  return nullptr;
+}
+
+bool ServerPicker::has_server_of(const Pool& pool, const Client& client) {
+  const auto is_of_member = [&](const Server& server) {
+    return server.member == client.reader->wanted && (server.client == nullptr || server.client->session.pins == 0);
+  };
+  return client.reader &&
+         (std::ranges::any_of(pool.lent, is_of_member) || std::ranges::any_of(pool.busy, is_of_member));
+}
+
+void ServerPicker::use_idle(Pool& pool) {
+  pool.times.full_until = core_.now_ + 1;
+  core_.serve_queue(pool);
+  if (pool.waiting.empty() || pool.connecting != 0 || core_.too_early(pool)) return;
+  const Client& client = pool.waiting.front();
+  if (has_server_of(pool, client) && !over(client.request_at, core_.now_, kBeforeReplacement)) return;
+  const auto unfit = std::find_if(pool.idle.rbegin(), pool.idle.rend(),
+                                  [&](const Server& server) { return !fits(server, client) && !is_reserved(server); });
+  if (unfit != pool.idle.rend()) core_.close_server(*unfit, "a waiting client needs another server");
+}
+
+void ServerPicker::reserve(Server& server, Client& client) const {
+  client.session.draw = std::exchange(server.left.draw, 0);
+  server.left.firmly_reserved = std::ranges::count(server.pool->followed_draws, client.session.draw) != 0;
+  server.left.reserved_draw = client.session.draw;
+  server.left.reserved_until = core_.now_ + (server.left.firmly_reserved ? kFirmReservation : kReservation).count();
+}
+
+void ServerPicker::assigned(Server& server, const Client& client) const {
+  Leftovers& left = server.left;
+  // No call has followed that statement in time, so it must not hold up clients again.
+  if (left.firmly_reserved && !is_reserved(server)) std::erase(server.pool->followed_draws, left.reserved_draw);
+  left.firmly_reserved = false;
+  if (left.last_client != client.id) left.reserved_until = 0;
+}
+
+void ServerPicker::client_closed(const Client& client) {
+  Server* last = last_server(client);
+  if (last == nullptr || !is_reserved(*last)) return;
+  last->left.reserved_until = 0;
+  core_.serve_queue(*client.pool);
+}
+
+}  // namespace pgdba::pool

@@ -1,0 +1,71 @@
+#include "pool/session/sequence_values.h"
+
+#include <algorithm>
+
+#include "pool/core.h"
+
+namespace pgdba::pool {
+
+namespace {
+
+constexpr Moment kExpectSequences = 3'600'000'000;  // an hour: one call by hand does not cost a pool for ever
+
+}  // namespace
+
+void SequenceValues::note_call(Client& client) const {
+  constexpr size_t kMostDraws = 256;
+  std::vector<uint32_t>& draws = client.pool->followed_draws;
+  if (client.session.draw != 0 && draws.size() < kMostDraws && std::ranges::count(draws, client.session.draw) == 0)
+    draws.push_back(client.session.draw);
+  client.session.asks_sequences = true;
+  client.pool->times.sequences_until = core_.now_ + kExpectSequences;
+  if (client.pool->share != nullptr) client.pool->share->sequences_until = core_.now_ + kExpectSequences;
+}
+
+// A function whose definition has not been read yet may call them too.
+bool SequenceValues::may_read(Client& client, const Traces& traces) const {
+  const bool calls = !traces.functions.empty() && client.session.tracking != Tracking::text;
+  const std::optional<uint32_t> called = calls ? core_.calls_.current_kinds(*client.server, traces.functions) : 0;
+  if (((traces.kinds | called.value_or(0)) & trace::sequence) != 0) {
+    note_call(client);
+    return true;
+  }
+  return client.server->left.drawn && !called;
+}
+
+// Of one that has not asked yet. The clients of a pool mostly run the same program, and with a connection for each
+// request every call is a first one. Only where our Query ends nothing of the client's.
+bool SequenceValues::expects_call(const Client& client) const {
+  const Pool& pool = *client.pool;
+  const Moment until = pool.share != nullptr ? pool.share->sequences_until.load() : pool.times.sequences_until;
+  if (core_.now_ >= until && client.session.tracking != Tracking::server) return false;
+  return client.session.tracking != Tracking::off && client.server->transaction.status() == 'I' &&
+         !client.server->naming.own_unnamed;
+}
+
+// Who asks for the last value of a sequence hears that nothing is known, instead of what another client's INSERT has
+// got. This goes first, also in front of what is prepared for the statement. For a Parse or a Bind.
+void SequenceValues::discard_before(Server& server, const Traces& traces) {
+  if (!may_read(*server.client, traces)) return;
+  Requests& requests = server.requests;
+  if (!server.left.stranger || requests.skipping()) return;
+  if (requests.clean() && !server.naming.own_unnamed) return discard(server);
+  // A Query would end what the client has begun, and its unnamed statement.
+  std::string messages;
+  InternalRequests::open_portal(server, messages, "DISCARD SEQUENCES");
+  InternalRequests::execute_portal(server, messages, 0);
+  core_.internal_.send(server, messages);
+  server.left.stranger = false;
+  server.ours.discards = true;
+}
+
+// While the server owes nothing. In a failed transaction it would be refused, as the client's statement is.
+void SequenceValues::discard(Server& server) {
+  if (server.transaction.status() == 'E') server.ours.discards = true;  // as one that has failed
+  if (server.transaction.status() == 'E' || server.pass != 0 || server.requests.skipping()) return;
+  server.left.stranger = server.left.drawn = server.naming.own_unnamed = false;
+  core_.internal_.append_query("DISCARD SEQUENCES");
+  ++server.ours.hidden;
+}
+
+}  // namespace pgdba::pool

@@ -1,0 +1,27 @@
+// Keeps one client's sequence values from another client's lastval() and currval().
+//
+// Invariant: once a client of a pool has called one of them, DISCARD SEQUENCES precedes each change of clients on a
+// server that may hold such a value.
+#pragma once
+
+#include "pool/connections.h"
+
+namespace pgdba::pool {
+
+class Core;
+
+class SequenceValues {
+ public:
+  explicit SequenceValues(Core& core) : core_(core) {}
+
+  void note_call(Client& client) const;
+  bool may_read(Client& client, const Traces& traces) const;
+  [[nodiscard]] bool expects_call(const Client& client) const;
+  void discard_before(Server& server, const Traces& traces);
+  void discard(Server& server);
+
+ private:
+  Core& core_;
+};
+
+}  // namespace pgdba::pool

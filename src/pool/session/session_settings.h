@@ -1,0 +1,34 @@
+// Applies a client's settings to the server that it is assigned.
+//
+// Invariant: the client's requests reach the server only behind the statements that apply its settings. If PostgreSQL
+// might reject those statements, the requests wait for their result.
+#pragma once
+
+#include "pool/connections.h"
+
+namespace pgdba::pool {
+
+class Core;
+
+class SessionSettings {
+ public:
+  explicit SessionSettings(Core& core) : core_(core) {}
+
+  bool fit_settings(Server& server, Client& client);
+  void check_function_plans(Server& server, const Client& client) const;
+  void discard_plans(Server& server);
+  void settings_fit(Server& server);
+  void log_login_settings(const Server& server, Client& client);
+  void respell_startup(Client& client);
+  bool restore_startup(Server& server);
+  size_t hidden_responses(Server& server, std::string_view in);
+
+ private:
+  void log_changes(const Server& server, const Client& client);
+  void log_spellings(const Server& server, const Client& client);
+  bool preface_answered(Server& server);
+
+  Core& core_;
+};
+
+}  // namespace pgdba::pool

@@ -1,0 +1,227 @@
+#include "pool/session/startup_resets.h"
+
+#include <algorithm>
+#include <charconv>
+
+#include "base/text.h"
+#include "pool/core.h"
+#include "wire/pg_build.h"
+#include "wire/pg_parse.h"
+
+namespace pgdba::pool {
+
+namespace {
+
+bool is_reset_by(const Reset& reset, std::string_view name) {
+  if (ends_with_transaction(name)) return false;
+  if (reset.name == "all") return reset.discards || !is_identity(name);
+  return reset.name == name || (reset.name == "session_authorization" && name == "role");
+}
+
+// Sets them with the privileges of the login, as PostgreSQL does, and returns to the current user and role.
+std::string privileged_statement(const std::vector<Setting>& settings, const std::string& user) {
+  std::string names = "'session_authorization','role',", values = string_literal(user) + ",'none',";
+  for (const Setting& setting : settings) {
+    names += string_literal(setting.name) + ',';
+    values += string_literal(setting.value) + ',';
+  }
+  return "SELECT pg_catalog.set_config(n,v,n OPERATOR(pg_catalog.=) ANY('{session_authorization,role}')) "
+         "FROM ROWS FROM (pg_catalog.unnest(ARRAY[" +
+         names + "'session_authorization','role']),pg_catalog.unnest(ARRAY[" + values +
+         "pg_catalog.current_setting('session_authorization'),pg_catalog.current_setting('role')])) s(n,v) "
+         "WHERE (n OPERATOR(pg_catalog.<>) 'session_authorization' OR v OPERATOR(pg_catalog.<>) SESSION_USER)";
+}
+
+bool may_have_other_role(const Server& server) {
+  const Traces& seen = server.left.traces;
+  return (seen.kinds & (trace::path | trace::settings | trace::function)) != 0 ||
+         (server.start && server.start->role != "none") ||
+         std::ranges::any_of(server.parameters->own, is_identity, &Setting::name);
+}
+
+bool may_quote_all(const Server& server) {
+  constexpr std::string_view kName = "quote_all_identifiers";
+  return (server.start && server.start->quotes_all) || find_setting(server.parameters->own, kName) != nullptr ||
+         std::ranges::count(server.left.traces.settings, kName) != 0;
+}
+
+size_t character_count(std::string_view text, bool utf8) {
+  return utf8 ? static_cast<size_t>(std::ranges::count_if(text, [](char c) { return (c & 0xc0) != 0x80; }))
+              : text.size();
+}
+
+void append_hidden(Server& server, std::string& messages, const std::vector<std::string>& statements) {
+  for (const std::string& sql : statements) {
+    InternalRequests::open_portal(server, messages, sql);
+    InternalRequests::execute_portal(server, messages, 0);
+  }
+  InternalRequests::close_portal(server, messages);
+}
+
+}  // namespace
+
+bool Insertions::complete(std::string_view tag) {
+  if (running_ != 0) {
+    --running_;
+    return true;
+  }
+  if (!tag.starts_with("SET") && !tag.starts_with("RESET")) return false;
+  const auto next = std::ranges::find(all_, ++completed_, &Insertion::ordinal);
+  if (next != all_.end()) running_ = next->statements;
+  return false;
+}
+
+std::string Insertions::with_client_position(std::string_view error_message) const {
+  std::string message(error_message);
+  const size_t field = message.find(std::string_view("\0P", 2), wire::kHeadSize);
+  if (field == std::string::npos) return message;
+  const char* digits = message.data() + field + 2;
+  size_t position = 0;
+  const char* end = std::from_chars(digits, message.data() + message.size(), position).ptr;
+  for (const Insertion& each : all_) {
+    if (position > each.position) position -= std::min(each.length, position - each.position);
+  }
+  message.replace(field + 2, static_cast<size_t>(end - digits), std::to_string(position));
+  wire::store_u32(message.data() + 1, static_cast<uint32_t>(message.size() - 1));
+  return message;
+}
+
+std::string StartupResets::take_privileged(const Server& server, std::vector<Setting>& startup) {
+  if (!server.pool->access.setting_functions || !may_have_other_role(server)) return {};
+  const auto rest = std::ranges::stable_partition(startup, [](const Setting& each) {
+    return never_refused(each.name) || is_identity(each.name) || each.name.find('.') != std::string::npos;
+  });
+  const std::vector<Setting> privileged(rest.begin(), rest.end());
+  startup.erase(rest.begin(), rest.end());
+  if (privileged.empty()) return {};
+  return privileged_statement(privileged, server.pool->user) +
+         " AND (n OPERATOR(pg_catalog.=) ANY('{session_authorization,role}') OR n OPERATOR(pg_catalog.=) ANY("
+         "SELECT pg_catalog.lower(name COLLATE pg_catalog.\"C\") FROM pg_catalog.pg_show_all_settings() "
+         "WHERE source OPERATOR(pg_catalog.<>) 'session'));";
+}
+
+// The user and the role come last, in that order.
+std::vector<Setting> StartupResets::affected(const Client& client, const Reset& reset) const {
+  std::vector<Setting> settings;
+  if (!client.session.startup) return settings;
+  const ParameterSet& startup = *client.session.startup;
+  const Server& server = *client.server;
+  const bool knows_defaults = server.start && client.pool->database->connect_query.empty();
+  for (size_t i = 0; i < startup.values.size(); ++i) {
+    if (!startup.values[i] || !server.parameters->values[i]) continue;
+    if (knows_defaults && server.start->parameters.values[i] == startup.values[i]) continue;
+    settings.push_back({lower(core_.parameters_.names()[i]), *startup.values[i]});
+  }
+  settings.insert(settings.end(), startup.own.rbegin(), startup.own.rend());
+  const bool reads_only = client.pool->database->route == Route::replica;
+  std::erase_if(settings, [&](const Setting& each) {
+    return !is_reset_by(reset, each.name) || (reads_only && each.name == "default_transaction_read_only");
+  });
+  std::ranges::stable_partition(settings, [](const Setting& each) { return !is_identity(each.name); });
+  return settings;
+}
+
+std::vector<std::string> StartupResets::statements_after(Client& client, const Reset& reset) const {
+  Server& server = *client.server;
+  const bool functions = client.pool->access.setting_functions;
+  // Only RESET ALL and DISCARD ALL reset a parameter that the current role may not set.
+  const bool may_lack_privileges = functions && reset.name == "all" && may_have_other_role(server);
+  std::vector<std::string> statements;
+  std::vector<Setting> privileged;
+  for (Setting& setting : affected(client, reset)) {
+    const bool own = find_setting(client.session.startup->own, setting.name) != nullptr;
+    if (own && !reset.local) server.left.traces.kinds |= trace::listed;
+    if (own && may_lack_privileges && !never_refused(setting.name) && !is_identity(setting.name))
+      privileged.push_back(std::move(setting));
+    else
+      statements.push_back(set_statement(setting, reset.local, functions, may_quote_all(server)));
+  }
+  if (!privileged.empty()) statements.push_back(privileged_statement(privileged, client.pool->user));
+  return statements;
+}
+
+// The Query is then the first request, so no error can make the server skip it, and the transaction status is known.
+bool StartupResets::ready_for_query(Client& client, const Traces& traces) {
+  Server& server = *client.server;
+  const auto affects = [&](const Reset& reset) { return !affected(client, reset).empty(); };
+  if (server.requests.empty() || std::ranges::none_of(traces.resets, affects)) return true;
+  server.naming.forgets = true;
+  return !core_.waits_for_names(client);
+}
+
+bool StartupResets::send_query(Client& client, std::string_view text, const std::vector<Reset>& resets) {
+  Server& server = *client.server;
+  if (server.requests.skipping()) return false;
+  const bool utf8 = client.session.parameters->values[0] == "UTF8";
+  Insertions insertions;
+  std::string sql;
+  size_t copied = 0, position = 0;
+  for (const Reset& reset : resets) {
+    // The first fails, and the second only warns.
+    if ((reset.discards && !reset.alone) || (reset.local && reset.alone && server.transaction.status() == 'I'))
+      continue;
+    const std::vector<std::string> statements = statements_after(client, reset);
+    if (statements.empty()) continue;
+    if (reset.discards) {
+      send_discard(server, text, statements);
+      return true;
+    }
+    const std::string_view part = text.substr(copied, reset.end - copied);
+    copied = reset.end;
+    position += character_count(part, utf8);
+    const size_t before = sql.append(part).size();
+    for (const std::string& statement : statements) sql.append(";").append(statement);
+    insertions.add({reset.ordinal, statements.size(), position, sql.size() - before});
+  }
+  if (sql.empty()) return false;
+  std::string message;
+  wire::append_query(message, sql.append(text.substr(copied)));
+  server.requests.push(Request::query);
+  server.ours.insertions = std::make_unique<Insertions>(std::move(insertions));
+  server.naming.hidden_rows = true;
+  core_.internal_.send(server, message);
+  return true;
+}
+
+// DISCARD ALL cannot share a Query with other statements, but it can begin a pipeline.
+void StartupResets::send_discard(Server& server, std::string_view text, const std::vector<std::string>& statements) {
+  std::string messages;
+  wire::append_parse(messages, "", text, {});
+  server.requests.push({Request::parse, Show::hide, {}, {}});
+  wire::append_bind(messages, "", "", {});
+  server.requests.push_hidden(Request::bind);
+  wire::append_execute(messages, "");
+  server.requests.push(Request::execute);
+  append_hidden(server, messages, statements);
+  wire::append_sync(messages);
+  server.requests.push(Request::sync);
+  server.naming.own_unnamed = false;
+  core_.internal_.send(server, messages);
+}
+
+void StartupResets::bind(Client& client, std::string_view portal, const Traces* traces) {
+  PortalResets& portals = client.server->ours.portal_resets;
+  portals.erase(std::string(portal));
+  if (traces == nullptr || traces->resets.empty() || client.server->requests.skipping()) return;
+  std::vector<std::string> statements = statements_after(client, traces->resets.front());
+  if (statements.empty()) return;
+  // DISCARD ALL commits at once, so a later error in the pipeline must not undo these either.
+  if (traces->resets.front().discards) statements.insert(statements.end(), {"BEGIN", "COMMIT"});
+  portals.emplace(portal, std::move(statements));
+}
+
+Step StartupResets::execute(Client& client, Walk& walk) {
+  Server& server = *client.server;
+  if (!walk.whole() && walk.size <= kCollect) return Step::incomplete;
+  server.requests.push(Request::execute);
+  server.transaction.execute(walk.seen());
+  const auto portal = server.ours.portal_resets.find(walk.body().substr(0, walk.body().find('\0')));
+  if (portal == server.ours.portal_resets.end() || !walk.whole()) return Step::passed;
+  core_.pass_before(walk);
+  std::string messages(walk.seen());
+  append_hidden(server, messages, portal->second);
+  core_.internal_.send(server, messages);
+  return Step::taken;
+}
+
+}  // namespace pgdba::pool
