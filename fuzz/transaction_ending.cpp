@@ -1,5 +1,5 @@
 // A statement's text: what its first word says is never more than what the whole text is taken for.
-#include "pool/sql/commits.h"
+#include "pool/sql/classifier.h"
 #include "target.h"
 
 FUZZ_TARGET(transaction_ending) {

@@ -28,7 +28,7 @@
 #include "pool/session/session_query.h"
 #include "pool/session/startup_resets.h"
 #include "pool/settings.h"
-#include "pool/sql/commits.h"
+#include "pool/sql/classifier.h"
 #include "pool/sql/traces.h"
 #include "wire/pg_parse.h"
 #include "wire/pg_startup.h"

@@ -25,7 +25,6 @@
 #include "pool/session/parameters.h"
 #include "pool/sql/behavior.h"
 #include "pool/sql/classifier.h"
-#include "pool/sql/commits.h"
 #include "pool/sql/traces.h"
 
 namespace pgdba::pool {

@@ -7,7 +7,7 @@
 #include <algorithm>
 #include <string_view>
 
-#include "pool/sql/commits.h"
+#include "pool/sql/classifier.h"
 #include "wire/pg_frame.h"
 
 namespace pgdba::pool {

@@ -1,7 +1,10 @@
 // Classifies a statement by what it does to its transaction.
 //
-// Invariant: a text that can commit is never classified as Control::none or Control::begin. Function calls are not
-// considered here; traces.h finds them.
+// Effect is the full result, which transaction recovery needs. Ending is the part that the first words determine; it is
+// cheap enough for every statement, and decides between "rolled back" (08006) and "not known" (08007) after a loss.
+//
+// Invariant: a text that can commit is never classified as Control::none or Control::begin, and in case of doubt its
+// Ending is Ending::commit. Function calls are not considered here; traces.h finds them.
 #pragma once
 
 #include <cstdint>
@@ -12,6 +15,12 @@
 #include "base/sql_lexer.h"
 
 namespace pgdba::pool {
+
+enum class Ending : uint8_t {
+  none,      // the transaction block continues
+  rollback,  // later statements of the same pipeline are outside of the block
+  commit,    // the block ends, and may commit
+};
 
 enum class Control : uint8_t {
   none,
@@ -44,6 +53,16 @@ inline constexpr Effect kOpaque{Control::opaque, Access::may_write}, kRead{Contr
 
 // The text can contain several statements.
 Effect effect_of(std::string_view text, sql::Quoting quoting = sql::Quoting::unknown);
+Ending ending_of(std::string_view text);
+
+// The text of a Parse, which is a single statement.
+Ending ending_of_first_word(std::string_view text);
+inline Ending ending_of_statement(std::string_view text) {
+  // The first letter rules out most: only ABORT, COMMIT, END, EXECUTE, PREPARE and ROLLBACK can end a block.
+  const char first = text.empty() ? '\0' : static_cast<char>(text[0] | 0x20);
+  if (first >= 'f' && first <= 'z' && first != 'p' && first != 'r') return Ending::none;
+  return ending_of_first_word(text);
+}
 
 inline bool begins_with_select(std::string_view text) {
   return text.size() > 6 && (text[0] | 0x20) == 's' && (text[2] | 0x20) == 'l';

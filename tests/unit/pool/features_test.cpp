@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "pool/core.h"
-#include "pool/sql/commits.h"
+#include "pool/sql/classifier.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_md5.h"
