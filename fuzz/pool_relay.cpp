@@ -334,7 +334,7 @@ struct RelayWorld {
       CHECK(side.over || side.peer->out == side.shadow.out());
     }
     for (const auto& pool : core->pools()) {
-      CHECK(pool->waiting.empty() && pool->lent.empty() && pool->busy.empty());
+      CHECK(pool->waiting.empty() && pool->assigned.empty() && pool->busy.empty());
       for (Server& server : pool->idle) {
         const FakePostgres& postgres = *servers[&FakeHost::of(server)];
         CHECK(server.requests.clean() && server.transaction.status() == 'I' && postgres.at_rest());

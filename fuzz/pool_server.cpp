@@ -120,6 +120,6 @@ FUZZ_TARGET(pool_server) {
   }
   for (const auto& pool : world.core->pools()) {
     for (const Server& server : pool->idle) CHECK(server.requests.clean() && server.transaction.status() == 'I' && server.client == nullptr);
-    for (const Server& server : pool->lent) CHECK(server.client != nullptr && server.client->server == &server);
+    for (const Server& server : pool->assigned) CHECK(server.client != nullptr && server.client->server == &server);
   }
 }

@@ -261,7 +261,7 @@ void PoolerFollow::registration() {
     });
     return again(kPatience);
   }
-  const int in_flight = holding() ? load_().lent : 0;
+  const int in_flight = holding() ? load_().assigned : 0;
   const pool::Part part = pool::part_of(hold_.holding_for(), in_flight);
   if (pool::must_write(key_.written_at, key_.written, key_.written_term, part, leads_.term, hold_.holding_for())) {
     key_.busy_until = now + kPatience;

@@ -10,12 +10,13 @@
 
 #include "etcd.h"
 #include "events.h"
+#include "pool/core.h"
 #include "pool/servers/cluster_state.h"
 #include "pool/servers/leader_confirmation.h"
 
 namespace pgdba::sim {
 
-inline pool::Moment micros(Time time) { return std::chrono::duration_cast<std::chrono::microseconds>(time).count(); }
+inline pool::TimePoint micros(Time time) { return std::chrono::duration_cast<std::chrono::microseconds>(time).count(); }
 
 class World;
 

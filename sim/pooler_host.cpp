@@ -225,7 +225,7 @@ void SimPooler::connect(pool::Server& server) {
     auto found = sockets_.find(id);
     if (found != sockets_.end()) core_->server_lost(static_cast<pool::Server&>(*found->second.conn), why);
   };
-  const std::string target = server.arrival.ahead ? server.member : target_of(*server.pool);
+  const std::string target = server.arrival.preconnected ? server.member : target_of(*server.pool);
   const int member = world_.find(target);
   if (member < 0) return later(Duration{}, [lost] { lost("no member of the cluster is known to lead there"); });
   server.member = target;
@@ -277,7 +277,7 @@ void SimPooler::log(pool::LogLevel, const pool::Conn* about, std::string_view te
 
 // What the pooler promises of every byte of a client that leaves for a server (docs/design/failover.md, section 3, third wall).
 void SimPooler::judge_bytes(const pool::Server& server, Socket& socket) {
-  if (server.dead || server.client == nullptr || server.chore != pool::Chore::none || server.pool->database != &primary_) return;
+  if (server.dead || server.client == nullptr || server.internal_query != pool::InternalQuery::none || server.pool->database != &primary_) return;
   if (server.term < newest_term_) {
     world_.checkers.violate("B", fmt::format("{} sends a client's request to {} of leadership {}, and knows of leadership {}", name_, server.member, server.term,
                                              newest_term_));
@@ -285,7 +285,7 @@ void SimPooler::judge_bytes(const pool::Server& server, Socket& socket) {
   if (server.since == socket.lent_at) return;
   socket.lent_at = server.since;
   world_.note("{}: S{} is lent to C{}", name_, server.id, server.client->id);
-  const pool::Moment now = micros(world_.events.now());
+  const pool::TimePoint now = micros(world_.events.now());
   if (now >= follow_.state().fresh_until) {
     world_.checkers.violate("B", fmt::format("{} lends {} on a view that is {} ms too old", name_, server.member,
                                              (now - follow_.state().fresh_until) / 1000));
@@ -329,7 +329,7 @@ std::string SimPooler::summary() const {
   if (!core_) return text;
   for (const auto& pool : core_->pools()) {
     text += fmt::format("; {}: {} clients, {} wait, {} servers ({} connecting, {} idle, {} lent, {} busy){}", pool->database->name, pool->clients,
-                        pool->waiting.size() + pool->newcomers.size(), pool->servers, pool->connecting, pool->idle.size(), pool->lent.size(),
+                        pool->waiting.size() + pool->logins.size(), pool->servers, pool->connecting, pool->idle.size(), pool->assigned.size(),
                         pool->busy.size(), pool->failure ? ", last failure: " + pool->failure->text : "");
   }
   return text;

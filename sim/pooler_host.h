@@ -87,7 +87,7 @@ class SimPooler : public pool::Host, public pool::Directory, public pool::Ledger
     bool wanted = true;
     bool ended = false;
     std::deque<std::string> inbox;
-    pool::Moment lent_at = -1;  // the lending that was judged last
+    pool::TimePoint lent_at = -1;  // the lending that was judged last
   };
   void born();
   // Runs `fn` in the core's time, when the process runs.

@@ -1,8 +1,7 @@
-// Clients, servers and pools as the core keeps them: what state each is in and what it waits for. No behaviour but moves
-// between lists; decisions are in core.h.
+// The state of clients, servers and pools. The components (core.h) make the decisions.
 //
-// Invariants: a server is in exactly one list of its pool: idle, lent (to exactly one client), busy (our own housekeeping),
-// or arriving; `client.server` and `server.client` point at each other or are both null. An idle client holds no buffer.
+// Invariants: a server is in exactly one list of its pool: idle, assigned (to exactly one client), busy (with an internal query), or arriving.
+// `client.server` and `server.client` point at each other or are both null. An idle client holds no buffer.
 #pragma once
 
 #include <boost/intrusive/list.hpp>
@@ -26,7 +25,7 @@
 #include "pool/session/parameters.h"
 #include "pool/session/session.h"
 #include "pool/session/session_query.h"
-#include "pool/session/startup_resets.h"
+#include "pool/session/insertions.h"
 #include "pool/settings.h"
 #include "pool/sql/classifier.h"
 #include "pool/sql/traces.h"
@@ -56,9 +55,17 @@ struct KnownKeys {
 };
 
 // Microseconds on a clock that does not jump; set once per round of the event loop.
-using Moment = int64_t;
+using TimePoint = int64_t;
 // A limit of 0 is none.
-inline bool over(Moment since, Moment now, std::chrono::microseconds limit) { return limit.count() > 0 && now - since > limit.count(); }
+inline bool over(TimePoint since, TimePoint now, std::chrono::microseconds limit) { return limit.count() > 0 && now - since > limit.count(); }
+
+// Why a connection is closed, and the error that its peer receives.
+struct CloseReason {
+  std::string_view sqlstate = "08P01";
+  std::string_view text;
+  std::string_view severity = "FATAL";
+  std::string_view log_text = {};  // for the log, if it differs from `text`
+};
 
 enum class ClientState : uint8_t {
   login,         // up to the end of authentication
@@ -71,8 +78,8 @@ enum class ClientState : uint8_t {
 
 enum class ServerState : uint8_t { connecting, login, idle, busy, active };
 
-// What a busy server, or one just lent, is doing for us. Its answers are hidden; an error closes it.
-enum class Chore : uint8_t { none, verify, connect_query, check, reset, parameters, session, login, position, inquiry, catalog, identify };
+// The query that a busy or newly assigned server runs for the pooler. No client receives its responses.
+enum class InternalQuery : uint8_t { none, verify, connect_query, check, reset, parameters, session, login, position, inquiry, catalog, identify };
 
 struct Conn {
   explicit Conn(bool client) : is_client(client) {}
@@ -86,7 +93,7 @@ struct Conn {
   uint32_t pass = 0;        // bytes of a message whose head has been dealt with
   void* socket = nullptr;   // the shell's; null for a client of our own
   uint64_t id = 0;          // unique for the process
-  Moment connected_at = 0;
+  TimePoint connected_at = 0;
   std::string held;         // received and not dealt with yet
 };
 
@@ -97,7 +104,7 @@ struct Reader {
   std::string wanted;  // for its next transaction; empty: any
   Step step = Step::none;
   int64_t position = 0;
-  Moment asked_at = 0, next_move = 0;
+  TimePoint asked_at = 0, next_move = 0;
 };
 
 struct ReadMembers {
@@ -110,7 +117,7 @@ struct Readers {
   ReadMembers members;
   bool known = false;  // `members` is current
   size_t next = 0;
-  std::map<std::string, Moment> failed_at;  // of the last attempt to connect, by member
+  std::map<std::string, TimePoint> failed_at;  // of the last attempt to connect, by member
 };
 
 struct Client : Conn {
@@ -123,7 +130,7 @@ struct Client : Conn {
   bool replication = false;  // has a server of its own
   bool physical = false;     // of these: not bound to a database
   bool own = false;          // one of the pooler's own (auth_query): limits and timeouts of clients do not count
-  bool notified = false;     // has been told that it waits
+  bool notified = false;     // has received the notice that it waits
   bool owns_pid = false;     // the ledger knows its process ID
   bool counted = false;      // in the directory's numbers
   Pool* pool = nullptr;
@@ -133,17 +140,17 @@ struct Client : Conn {
   Session session;
   std::unique_ptr<Reader> reader;
   std::unique_ptr<Recovery> recovery;  // after the loss of its server
-  std::unique_ptr<ClientLogin> login;  // gone once it is in
+  std::unique_ptr<ClientLogin> login;  // null after the login
   uint64_t last_server = 0;            // its id
   uint64_t cancel_key = 0;             // as its BackendKeyData says
-  Moment request_at = 0;               // since when it waits, or its query runs
-  Moment transaction_at = 0;
-  Moment input_at = 0;
-  Hook queue;  // in Pool::waiting, newcomers, replicas or sessions, or Core's list of logins or of cancel requests
-  Hook all;    // in Core's list
+  TimePoint request_at = 0;            // since when it waits, or its query runs
+  TimePoint transaction_at = 0;
+  TimePoint input_at = 0;
+  Hook queue;  // in a queue of its pool, of ClientAuthenticator or of CancelRequests
+  Hook all;    // in Registry::clients()
 };
 
-// A line of the log about a server that is not in yet.
+// A log line about a server that has not joined its pool yet.
 struct ArrivalLine {
   LogLevel level = LogLevel::info;
   bool names_it = true;  // begins with which connection it is
@@ -170,7 +177,7 @@ struct Naming {
   wire::ErrorFields refusal;               // for Show::refused
 };
 
-// What we say to a lent server beside its client.
+// The pooler's own requests among those of the client.
 struct OwnQueries {
   bool discards = false;   // our DISCARD SEQUENCES is among the client's requests, and an error would skip it
   uint8_t hidden = 0;      // our own Queries in front of the client's requests that have not been answered
@@ -185,7 +192,7 @@ struct OwnQueries {
 // What clients have left in a server's session, or may have.
 struct Leftovers {
   bool reset_due = false;                 // a session has ended there
-  bool unclean = false;                   // somebody has left what the next client must not find
+  bool unclean = false;                   // it has state that the next client must not see
   bool foreign_plans = false;             // functions have cached constants under another client's settings
   bool stranger = false;                  // what it remembers of sequences is another client's
   bool drawn = false;                     // by the texts it may remember anything of them
@@ -193,12 +200,12 @@ struct Leftovers {
   bool exports_snapshot = false;          // its transaction has called pg_export_snapshot()
   bool firmly_reserved = false;           // also against clients that would have to wait
   uint32_t draw = 0, reserved_draw = 0;   // draw_key() in this transaction, and of the reservation
-  Moment reserved_until = 0;              // for the last client (server_picker.h)
+  TimePoint reserved_until = 0;           // for the last client (server_picker.h)
   std::optional<std::string> temp_buffers;  // the session's own value when it first used a temporary table; empty: none
   size_t function_plans = 0;              // ParserSettings::hash under which functions have run; 0: none have
   uint64_t last_client = 0;               // its id
   Traces traces;                          // what the client's statements may have left since it was last known
-  std::unique_ptr<SessionQuery> query;    // with Chore::session
+  std::unique_ptr<SessionQuery> query;    // with InternalQuery::session
   Traces asked;                           // the traces that have caused this query
   References wanted;                      // names whose definitions are read before that query
   UncheckedCalls unchecked;
@@ -211,13 +218,13 @@ struct Leftovers {
   std::vector<Setting> kept;              // the settings that this query does not read
 };
 
-// Of a server that is not in yet.
+// Of a server that has not joined its pool yet.
 struct Arrival {
   std::vector<std::optional<std::string>> row;  // what `verify` has answered
-  std::vector<ArrivalLine> lines;               // not logged yet (log_arrival())
-  Moment since = 0;                             // of its attempt, or of its member's leadership where it was opened ahead
-  bool ahead = false;                           // goes to the candidate of a switchover, which does not lead yet (preconnect.cpp)
-  bool early = false;                           // is in, and waits for the end of a promotion
+  std::vector<ArrivalLine> lines;               // not logged yet (log_attempt())
+  TimePoint since = 0;                          // of its attempt, or of its member's leadership if it was preconnected
+  bool preconnected = false;                    // goes to the candidate of a switchover, which does not lead yet (preconnect.cpp)
+  bool early = false;                           // has logged in, and waits for the end of a promotion
   bool failed_as_before = false;                // nothing new about it: the log stays as it is
   uint32_t witness_pid = 0;                     // of its session over TCP (unix_socket.cpp)
   uint16_t witness_port = 0;                    // 0: this is its first connection
@@ -239,7 +246,7 @@ struct Orphan {
 
 // What has happened since a server was last known to answer.
 struct LastCheck {
-  bool used = false;    // was lent since its last check
+  bool used = false;    // was assigned since its last check
   bool has_served = false;  // has been released by a client
   uint32_t losses = 0;  // its pool's, when it was connected or checked last
 };
@@ -249,7 +256,7 @@ struct Server : Conn {
   ~Server();
 
   ServerState state = ServerState::connecting;
-  Chore chore = Chore::none;
+  InternalQuery internal_query = InternalQuery::none;
   bool copying = false;
   Transaction transaction;
   GuardedTransaction guard;
@@ -269,9 +276,9 @@ struct Server : Conn {
   Parameters parameters;
   std::vector<std::pair<std::string, std::string>> reported;  // the current value of each ParameterStatus
   std::unique_ptr<SessionStart> start;                        // null without login checks
-  std::unique_ptr<LoginQuery> login_query;                    // with Chore::login
+  std::unique_ptr<LoginQuery> login_query;                    // with InternalQuery::login
   std::shared_ptr<Catalog> catalog;                           // null until CatalogReader::catalog_of()
-  std::unique_ptr<CatalogReading> reading;                    // with Chore::catalog or Chore::session
+  std::unique_ptr<CatalogReading> reading;                    // with InternalQuery::catalog or InternalQuery::session
   std::unique_ptr<Orphan> orphan;
   RoleIdentity role;
   bool outdated = false;                                      // a new session of its role would begin differently
@@ -285,7 +292,7 @@ struct Server : Conn {
   std::string starts;        // pgdba.starts when it was verified (primary_starts.h)
   std::string address;       // where it was connected to, for people
   std::string close_reason;  // with close_when_free
-  Moment since = 0;          // in this state
+  TimePoint since = 0;       // in this state
   Hook list;                 // in one list of its pool
 };
 
@@ -316,7 +323,7 @@ struct RecoveryCounters {
 struct Failure {
   std::string text;
   std::string sqlstate;
-  Moment at = 0;
+  TimePoint at = 0;
   bool from_server = false;  // PostgreSQL said so, in an ErrorResponse
   bool transient = false;    // idle servers are making room
   size_t credentials = 0;    // a hash of the credentials that were rejected; 0: the reason is another one
@@ -324,7 +331,7 @@ struct Failure {
 
 struct LoggedFailure {
   std::string text;  // where and why
-  Moment at = 0;
+  TimePoint at = 0;
 };
 
 // What the clients of a pool begin with.
@@ -345,19 +352,19 @@ struct PoolAccess {
   bool doubts_server = false;     // server_kind.h: a new connection begins with SELECT 1
   size_t other_server = 0;        // a hash of its version if it is not PostgreSQL; with several workers, see PoolShare
 
-  [[nodiscard]] CatalogAccess catalogs(Moment now) const { return now < reduced_until ? reduced_to : CatalogAccess::tables; }
+  [[nodiscard]] CatalogAccess catalogs(TimePoint now) const { return now < reduced_until ? reduced_to : CatalogAccess::tables; }
   // False: nothing is left to do without.
-  bool reduce(Moment now) {
+  bool reduce(TimePoint now) {
     if (catalogs(now) == CatalogAccess::none) return false;
     reduced_to = catalogs(now) == CatalogAccess::tables ? CatalogAccess::functions : CatalogAccess::none;
     reduced_until = now + kRemembered;
     return true;
   }
 
-  static constexpr Moment kRemembered = 10'000'000;
+  static constexpr TimePoint kRemembered = 10'000'000;
   CatalogAccess reduced_to = CatalogAccess::tables;
-  Moment reduced_until = 0;
-  Moment plain_session_query_until = 0;
+  TimePoint reduced_until = 0;
+  TimePoint plain_session_query_until = 0;
 };
 
 // A pool's part in reading catalogs (catalog_reader.h).
@@ -366,25 +373,25 @@ struct PoolCatalog {
   bool has_calls = false;
   bool keeps_baseline = false;    // for transaction recovery
   uint64_t assignments = 0;       // at the last tick
-  Moment unreadable_until = 0;
+  TimePoint unreadable_until = 0;
   std::shared_ptr<Catalog> last;  // outlives the servers of a lost primary
 };
 
 // What a pool's share says of this worker.
 struct Published {
   bool idle = false, waiting = false;
-  Moment oldest = 0;
+  TimePoint oldest = 0;
 };
 
-// Moments by which a pool opens, closes and cleans its servers.
+// Times that govern when a pool opens, closes and cleans its servers.
 struct PoolTimes {
-  Moment lifetime_ended_at = 0;
-  Moment makes_way_until = 0;    // no server is opened before somebody asks for one
-  Moment reconnected_at = 0;     // servers from before are not lent
-  Moment crowded_at = 0;         // PostgreSQL began to refuse its connections as too many; 0: it does not
-  Moment full_until = 0;         // no server can be opened
-  Moment tcp_until = 0;          // a Unix socket has failed
-  Moment sequences_until = 0;    // its clients are expected to call lastval() or currval()
+  TimePoint lifetime_ended_at = 0;
+  TimePoint makes_way_until = 0;    // no server is opened until a client needs one
+  TimePoint reconnected_at = 0;     // older servers are not assigned
+  TimePoint crowded_at = 0;         // PostgreSQL began to refuse its connections as too many; 0: it does not
+  TimePoint full_until = 0;         // no server can be opened
+  TimePoint tcp_until = 0;          // a Unix socket has failed
+  TimePoint sequences_until = 0;    // its clients are expected to call lastval() or currval()
 };
 
 // Servers of one database entry under one identity.
@@ -394,10 +401,10 @@ struct Pool {
   const User* user_settings = nullptr;
   PoolMode mode = PoolMode::session;
   ClientQueue waiting;           // first come, first served
-  ClientQueue newcomers;         // wait for the welcome
+  ClientQueue logins;            // wait for the pool's first server or for the login checks
   ClientQueue replicas;          // replication connections that have no server yet
   ClientQueue sessions;          // have a server, and begin nothing new on it while the primary moves
-  ServerList idle, lent, busy, arriving;
+  ServerList idle, assigned, busy, arriving;
   int servers = 0;               // in all four lists
   int connecting = 0;            // of these, in `arriving`
   int clients = 0;
@@ -414,7 +421,7 @@ struct Pool {
   PoolCatalog catalog;
   std::optional<Failure> failure;  // of the last attempt to connect, when it failed
   std::vector<LoggedFailure> logged_failures;  // of the last seconds
-  std::map<std::string, Moment> gated_since;   // by address: pg_hba.conf has rejected each login there
+  std::map<std::string, TimePoint> gated_since;  // by address: pg_hba.conf has rejected each login there
   std::optional<KnownKeys> keys;  // with which the last login worked
   PoolShare* share = nullptr;    // null: there is only one worker
   Published shown;
@@ -428,6 +435,23 @@ struct Pool {
   Stats stats;
   RecoveryCounters recoveries;
 };
+
+inline bool is_for_readers(const Pool& pool) { return pool.database->route == Route::replica || pool.database->route == Route::any; }
+inline bool is_postgresql(const Pool& pool) { return (pool.share != nullptr ? pool.share->other_server.load() : pool.access.other_server) == 0; }
+inline int pinned_servers(const Pool& pool) { return pool.share != nullptr ? pool.share->pinned.load() : pool.pinned; }
+inline uint32_t losses_of(const Pool& pool) { return pool.share != nullptr ? pool.share->losses.load() : pool.losses; }
+// The member may have crashed, so the pool's other servers are checked before they are assigned. A client's retry would otherwise fail, too.
+inline void note_loss(Pool& pool) {
+  if (pool.database->route == Route::fixed) return;
+  ++pool.losses;
+  if (pool.share != nullptr) ++pool.share->losses;
+}
+// The server's prepared statements are uncertain while a DISCARD is outstanding, or a Parse before the last Sync, which may be skipped.
+inline bool names_in_doubt(const Server& server) {
+  return server.requests.unsure() || ((server.naming.looks || server.naming.forgets) && !server.requests.empty());
+}
+// The ID that the console shows. As in PgBouncer, it has 31 bits.
+inline uint64_t shown_id(const Conn& conn) { return conn.id & 0x7fffffff; }
 
 // An idle server on its way from one worker's pool to another's: nothing in it belongs to a worker any more.
 struct Transfer {

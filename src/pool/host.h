@@ -22,7 +22,8 @@ struct Client;
 struct Server;
 struct Pool;
 struct Transfer;
-class Core;
+class BackendSignals;
+class ReplicaReads;
 
 struct Slice {
   const char* data = nullptr;
@@ -38,6 +39,13 @@ struct Crowding {
   std::string only_database, only_user;  // the database or role whose own limit is reached, if any
   int servers = 1;
 };
+
+// The components that exchange messages with their counterparts on other workers.
+struct WorkerTargets {
+  BackendSignals& signals;
+  ReplicaReads& replica_reads;
+};
+using WorkerTask = std::function<void(WorkerTargets)>;
 
 class Host {
  public:
@@ -56,7 +64,7 @@ class Host {
   virtual void connect(Server& server) = 0;
   // If this server is on our host, it is connected anew by its Unix socket, as by connect(). The TCP connection stays
   // open, unread, until end_witness() or close(). Returns our port of that one; 0: nothing has changed.
-  virtual uint16_t connect_nearby(Server& /*server*/) { return 0; }
+  virtual uint16_t connect_unix_socket(Server& /*server*/) { return 0; }
   virtual void end_witness(Server& /*server*/) {}
   // Sends CancelRequest with this server's key over a connection of its own; Core::cancel_sent() follows.
   virtual void send_cancel(Server& server) = 0;
@@ -96,8 +104,8 @@ class Host {
   virtual void make_way_elsewhere(std::string_view server_database) { static_cast<void>(server_database); }
   // Core::give_way() is to be called on the other workers. False: there are none.
   virtual bool give_way_elsewhere(const Crowding& /*crowding*/) { return false; }
-  // Runs `work` later, on that worker, which may be this one. Calls from one worker keep their order.
-  virtual void post_to_worker(size_t /*worker*/, std::function<void(Core&)> /*work*/) {}
+  // Core::run() is to be called later on that worker, which may be this one. Calls from one worker keep their order.
+  virtual void post_to_worker(size_t /*worker*/, WorkerTask /*task*/) {}
   // Fills `bytes` with random bytes fit for nonces and cancel keys.
   virtual void random(std::span<uint8_t> bytes) = 0;
   virtual void log(LogLevel level, const Conn* about, std::string_view text) = 0;

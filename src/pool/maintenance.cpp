@@ -1,108 +1,107 @@
-// What happens by time: three times a second.
+#include "pool/maintenance.h"
+
 #include <algorithm>
 #include <string>
 
-#include "pool/core.h"
-#include "pool/login/client_login.h"
+#include "pool/components.h"
 #include "pool/servers/cluster_state.h"
 
 namespace pgdba::pool {
 
 namespace {
 
-// A client waits so long for a busy server when no new one can log in because the password has changed.
+// How long a client waits for a busy server when new ones cannot log in because the password has changed.
 constexpr Micros kWaitAfterPasswordChange = 2s;
 
 }  // namespace
 
 // Time spent waiting for a major upgrade does not count. `pool` is null during a login.
-bool Core::timed_out(const Pool* pool, Moment since, Micros limit) const {
+bool Maintenance::timed_out(const Pool* pool, TimePoint since, Micros limit) const {
   const bool follows_cluster = pool == nullptr || pool->database->route != Route::fixed;
-  return over(follows_cluster ? std::max(since, timeouts_from_) : since, now_, limit);
+  return over(follows_cluster ? std::max(since, timeouts_from_) : since, now(), limit);
 }
 
-void Core::tick() {
-  if (now_ < route(Route::primary).upgrade_until) timeouts_from_ = now_;
-  refusal_.tick();
+void Maintenance::tick() {
+  if (now() < route(Route::primary).upgrade_until) timeouts_from_ = now();
+  use<PrimaryRefusal>().tick();
   // An entry with a forced user and min_pool_size has servers before it has clients.
   for (Database* database : directory_.filled()) {
-    if (database->forced_user) pool_for(*database, *database->forced_user, directory_.settings_of(*database->forced_user));
+    if (database->forced_user) use<Registry>().pool_for(*database, *database->forced_user, directory_.settings_of(*database->forced_user));
   }
-  for (size_t i = 0; i < pools_.size(); ++i) tick_pool(*pools_[i]);  // a pool may be added meanwhile
+  for (size_t i = 0; i < use<Registry>().pools().size(); ++i) tick_pool(*use<Registry>().pools()[i]);  // a pool may be added meanwhile
   tick_clients();
-  tick_cancels();
-  orphans_.tick();
-  if (now_ - swept_at_ > 10'000'000) {
-    swept_at_ = now_;
-    statement_relay_.sweep();
+  use<CancelRequests>().tick();
+  use<Orphans>().tick();
+  if (now() - swept_at_ > 10'000'000) {
+    swept_at_ = now();
+    use<StatementRelay>().sweep();
     parameters_.sweep();
-    catalog_reader_.sweep();
+    use<CatalogReader>().sweep();
   }
 }
 
-void Core::tick_pool(Pool& pool) {
+void Maintenance::tick_pool(Pool& pool) {
   tick_queues(pool);
   tick_servers(pool);
-  tick_lent(pool);
-  if (!pool.idle.empty() && !pool.waiting.empty()) serve_queue(pool);  // a reservation may have expired
-  if (pool.catalog.polls) catalog_reader_.tick(pool);
-  publish(pool);
-  open_servers(pool);
-  login_checks_.serve_newcomers(pool);
-  const int least = min_size(pool);
-  if (pool.servers < least && now_ >= pool.times.makes_way_until && pool.connecting == 0 && may_lend(pool) && !too_early(pool) &&
+  tick_assigned(pool);
+  if (!pool.idle.empty() && !pool.waiting.empty()) use<Assignment>().serve_queue(pool);  // a reservation may have expired
+  if (pool.catalog.polls) use<CatalogReader>().tick(pool);
+  use<WorkerSharing>().publish(pool);
+  use<Connector>().open_servers(pool);
+  use<LoginChecks>().serve_logins(pool);
+  const int least = use<Connector>().min_size(pool);
+  if (pool.servers < least && now() >= pool.times.makes_way_until && pool.connecting == 0 && may_assign(pool) && !use<ConnectFailures>().delays_retry(pool) &&
       (pool.clients > 0 || pool.database->forced_user)) {
-    launch(pool, least, Evict::no);
+    use<Connector>().launch(pool, least, Connector::Evict::no);
   }
 }
 
-// The queues are in order of arrival, so that the head decides.
-void Core::tick_queues(Pool& pool) {
+// The queues are in order of arrival, so only their heads are tested.
+void Maintenance::tick_queues(Pool& pool) {
   const Micros wait_limit = pool.user_settings != nullptr && pool.user_settings->query_wait_timeout
                                 ? *pool.user_settings->query_wait_timeout
                                 : pool.database->query_wait_timeout.value_or(settings_.query_wait_timeout);
   const bool moves = pool.database->route != Route::fixed && held(pool);
   const RouteState& state = route(pool.database->route);
   const std::string why = !moves ? "" : state.why.empty() ? "the cluster status is out of date" : state.why;
-  // Both limits count while the primary moves; the one that ends first gives its name.
+  // Both limits apply while the primary moves; the error names the shorter one.
   const Micros hold = settings_.failover_hold_timeout;
   const bool hold_ends_first = moves && hold.count() > 0 && (wait_limit.count() == 0 || hold <= wait_limit);
-  forget_outdated_failure(pool);
-  while (pool.failure && pool.failure->credentials != 0 && !pool.waiting.empty() && may_lend(pool) &&
-         over(pool.waiting.front().request_at, now_, kWaitAfterPasswordChange)) {
+  use<ConnectFailures>().forget_outdated_failure(pool);
+  while (pool.failure && pool.failure->credentials != 0 && !pool.waiting.empty() && may_assign(pool) &&
+         over(pool.waiting.front().request_at, now(), kWaitAfterPasswordChange)) {
     const std::string text = "PostgreSQL no longer accepts the password of this session: connect again (" + pool.failure->text + ")";
-    close_client(pool.waiting.front(), {.sqlstate = "28P01", .text = text});
+    use<Closer>().close_client(pool.waiting.front(), {.sqlstate = "28P01", .text = text});
   }
-  // The last server that could have come back has gone, and no new one gets in.
-  while (!pool.waiting.empty() && fails_fast(pool)) fail_fast(pool.waiting.front());
-  for (ClientQueue* queue : {&pool.waiting, &pool.sessions, &pool.newcomers, &pool.replicas}) {
+  // No server remains that could be released, and new ones cannot log in.
+  while (!pool.waiting.empty() && use<ConnectFailures>().fails_fast(pool)) use<ConnectFailures>().fail_fast(pool.waiting.front());
+  for (ClientQueue* queue : {&pool.waiting, &pool.sessions, &pool.logins, &pool.replicas}) {
     const bool is_in = queue == &pool.waiting || queue == &pool.sessions;
-    while (state.rejects && !queue->empty()) close_client(queue->front(), {.sqlstate = is_in ? "08006" : "57P03", .text = why});
+    while (state.rejects && !queue->empty()) use<Closer>().close_client(queue->front(), {.sqlstate = is_in ? "08006" : "57P03", .text = why});
     while (hold_ends_first && !queue->empty() && timed_out(&pool, queue->front().request_at, hold)) {
-      // Nothing of the statement has left, and its session ends here: a broken connection, which drivers open again. At login
-      // 57P03 says more: libpq goes on to the next host of its list for nothing else.
+      // The statement has not been sent. Drivers reconnect after 08006. At login, libpq tries its next host only after 57P03.
       const std::string text = "no primary is available: " + why + " (failover_hold_timeout)";
-      close_client(queue->front(), {.sqlstate = is_in ? "08006" : "57P03", .text = text});
+      use<Closer>().close_client(queue->front(), {.sqlstate = is_in ? "08006" : "57P03", .text = text});
     }
     while (!queue->empty() && timed_out(&pool, queue->front().request_at, wait_limit)) {
-      close_client(queue->front(), {.text = "query_wait_timeout"});
+      use<Closer>().close_client(queue->front(), {.text = "query_wait_timeout"});
     }
     while (!is_in && !queue->empty() && timed_out(&pool, queue->front().connected_at, settings_.client_login_timeout)) {
-      close_client(queue->front(), {.text = "client_login_timeout (server down)"});
+      use<Closer>().close_client(queue->front(), {.text = "client_login_timeout (server down)"});
     }
   }
-  // A user's own query_timeout counts for what runs, the general one for what waits, too; as in PgBouncer.
-  for (ClientQueue* queue : {&pool.waiting, &pool.sessions, &pool.newcomers}) {
+  // As in PgBouncer, the global query_timeout also applies to waiting clients, and that of a user does not.
+  for (ClientQueue* queue : {&pool.waiting, &pool.sessions, &pool.logins}) {
     while (!queue->empty() && timed_out(&pool, queue->front().request_at, settings_.query_timeout)) {
-      close_client(queue->front(), {.text = "query_timeout"});
+      use<Closer>().close_client(queue->front(), {.text = "query_timeout"});
     }
   }
   for (ClientQueue* queue : {&pool.waiting, &pool.sessions}) {
     for (Client& client : *queue) {
-      if (!over(client.request_at, now_, settings_.query_wait_notify)) break;
+      if (!over(client.request_at, now(), settings_.query_wait_notify)) break;
       if (client.notified || client.own) continue;
       client.notified = true;
-      if (now_ < state.upgrade_until) {
+      if (now() < state.upgrade_until) {
         send_error(client, "NOTICE", "00000", "PostgreSQL is being upgraded: the statement is queued");
       } else if (moves) {
         const auto most = std::chrono::duration_cast<std::chrono::seconds>(hold_ends_first ? hold : wait_limit).count();
@@ -117,23 +116,23 @@ void Core::tick_queues(Pool& pool) {
   }
 }
 
-// Servers that nobody has: their time may be over.
-void Core::tick_servers(Pool& pool) {
+// Applies the timeouts of servers that have no client.
+void Maintenance::tick_servers(Pool& pool) {
   const Micros lifetime = pool.database->server_lifetime.value_or(settings_.server_lifetime);
-  const int size = pool_size(pool);
-  const Micros spread = lifetime / std::max(1, size);  // so that not all end at once
+  const int size = use<Connector>().pool_size(pool);
+  const Micros spread = lifetime / std::max(1, size);  // so that they do not all expire at once
   std::vector<Server*> ending;
   int ended = 0;
-  int too_many = size == 0 ? 0 : pool.servers - size - reserve_size(pool);
+  int too_many = size == 0 ? 0 : pool.servers - size - use<Connector>().reserve_size(pool);
   for (Server& server : pool.idle) {
-    if (server.close_when_free || pool.paused || paused_) {
+    if (server.close_when_free || pool.paused || state_.paused) {
       ending.push_back(&server);
-    } else if (over(server.since, now_, settings_.server_idle_timeout) && pool.servers - static_cast<int>(ending.size()) > min_size(pool)) {
+    } else if (over(server.since, now(), settings_.server_idle_timeout) && pool.servers - static_cast<int>(ending.size()) > use<Connector>().min_size(pool)) {
       server.close_reason = "server idle timeout";
       ending.push_back(&server);
-    } else if (over(server.connected_at, now_, lifetime) && ended == 0 && now_ - pool.times.lifetime_ended_at >= spread.count()) {
+    } else if (over(server.connected_at, now(), lifetime) && ended == 0 && now() - pool.times.lifetime_ended_at >= spread.count()) {
       server.close_reason = "server lifetime over";
-      pool.times.lifetime_ended_at = now_;
+      pool.times.lifetime_ended_at = now();
       ++ended;
       ending.push_back(&server);
     } else if (too_many > 0) {
@@ -143,15 +142,15 @@ void Core::tick_servers(Pool& pool) {
     }
   }
   for (Server& server : pool.arriving) {
-    if (over(server.connected_at, now_, settings_.server_connect_timeout)) {
+    if (over(server.connected_at, now(), settings_.server_connect_timeout)) {
       server.close_reason = "connect timeout";
       ending.push_back(&server);
     }
   }
-  // A question of ours that nobody answers. A reset may take its time.
+  // An internal query has not been answered. A reset has no time limit.
   for (Server& server : pool.busy) {
-    const bool late = server.arrival.early ? over(server.arrival.since, now_, kPromotionTakes) : over(server.since, now_, settings_.server_connect_timeout);
-    if (server.chore != Chore::none && server.chore != Chore::reset && late) {
+    const bool late = server.arrival.early ? over(server.arrival.since, now(), kPromotionTakes) : over(server.since, now(), settings_.server_connect_timeout);
+    if (server.internal_query != InternalQuery::none && server.internal_query != InternalQuery::reset && late) {
       server.close_reason = server.arrival.early ? kNotYetPrimary : "server does not answer";
       ending.push_back(&server);
     }
@@ -159,64 +158,58 @@ void Core::tick_servers(Pool& pool) {
   for (Server* server : ending) {
     if (server->dead) continue;
     if (server->login || server->state == ServerState::connecting || server->state == ServerState::login) {
-      login_failed(*server, {.text = server->close_reason, .sqlstate = "08006", .at = now_, .from_server = false});
+      use<ConnectFailures>().login_failed(*server, {.text = server->close_reason, .sqlstate = "08006", .at = now(), .from_server = false});
     } else {
-      close_server(*server, server->close_reason.empty() ? "pause mode" : server->close_reason);
+      use<Closer>().close_server(*server, server->close_reason.empty() ? "pause mode" : server->close_reason);
     }
   }
 }
 
-int Core::min_size(const Pool& pool) const {
-  const int wanted = pool.database->min_pool_size.value_or(settings_.min_pool_size);
-  const int most = configured_size(pool);
-  return most == 0 ? wanted : std::min(wanted, most);
-}
-
-// Limits on what runs. A user's own settings go before the process'.
-void Core::tick_lent(Pool& pool) {
+// Applies the timeouts of running transactions. A user's settings override the global ones.
+void Maintenance::tick_assigned(Pool& pool) {
   std::vector<std::pair<Client*, std::string_view>> over_time;
-  for (Server& server : pool.lent) {
+  for (Server& server : pool.assigned) {
     Client* client = server.client;
-    // An obsolete one: a replication connection may last for ever, and a session as well.
-    const bool owes = !server.requests.empty() || server.transaction.status() != 'I' || server.copying || server.chore != Chore::none;
-    const bool obsolete = server.replication || (settings_.server_fast_close && client != nullptr && (client->session_mode || client->session.pins != 0) && !owes);
+    // A replication connection or a session might never release its obsolete server.
+    const bool outstanding = !server.requests.empty() || server.transaction.status() != 'I' || server.copying || server.internal_query != InternalQuery::none;
+    const bool obsolete = server.replication || (settings_.server_fast_close && client != nullptr && (client->session_mode || client->session.pins != 0) && !outstanding);
     if (server.close_when_free && obsolete && client != nullptr) {
       over_time.emplace_back(client, server.close_reason.empty() ? "database configuration changed" : std::string_view(server.close_reason));
       continue;
     }
     if (client == nullptr || client->own) continue;
-    if (!server.guard.withheld.empty()) guard_.release_slow_output(server);
+    if (!server.guard.withheld.empty()) use<CommitGuard>().release_slow_output(server);
     const User* user = client->user;
     const Micros query = user != nullptr && user->query_timeout ? *user->query_timeout : settings_.query_timeout;
     const Micros idle = user != nullptr && user->idle_transaction_timeout ? *user->idle_transaction_timeout : settings_.idle_transaction_timeout;
     const Micros whole = user != nullptr && user->transaction_timeout ? *user->transaction_timeout : settings_.transaction_timeout;
     if (!server.requests.empty() && timed_out(&pool, client->request_at, query)) {
       over_time.emplace_back(client, "query timeout");
-    } else if (server.requests.empty() && server.transaction.status() != 'I' && over(std::max(client->input_at, server.since), now_, idle)) {
+    } else if (server.requests.empty() && server.transaction.status() != 'I' && over(std::max(client->input_at, server.since), now(), idle)) {
       over_time.emplace_back(client, "idle transaction timeout");
     } else if ((server.transaction.status() != 'I' || !server.requests.empty()) && timed_out(&pool, client->transaction_at, whole)) {
       over_time.emplace_back(client, "transaction timeout");
     }
   }
   for (auto& [client, why] : over_time) {
-    const std::string text(why);  // may be a server's that ends now
-    close_client(*client, {.text = text});
+    const std::string text(why);  // it may belong to the server that is being closed
+    use<Closer>().close_client(*client, {.text = text});
   }
 }
 
-void Core::tick_clients() {
+void Maintenance::tick_clients() {
   if (settings_.client_idle_timeout.count() == 0 && settings_.client_login_timeout.count() == 0) return;
-  for (auto at = clients_.begin(); at != clients_.end();) {
+  for (auto at = use<Registry>().clients().begin(); at != use<Registry>().clients().end();) {
     Client& client = *at;
-    ++at;  // closing takes it out of the list
+    ++at;  // closing removes it from the list
     if (client.state == ClientState::login) {
-      if (timed_out(nullptr, client.connected_at, settings_.client_login_timeout)) close_client(client, {.text = "client_login_timeout"});
+      if (timed_out(nullptr, client.connected_at, settings_.client_login_timeout)) use<Closer>().close_client(client, {.text = "client_login_timeout"});
       continue;
     }
     const Micros idle = client.user != nullptr && client.user->client_idle_timeout ? *client.user->client_idle_timeout
                                                                                      : settings_.client_idle_timeout;
-    if (client.state == ClientState::idle && over(client.input_at, now_, idle)) {
-      close_client(client, {.text = "client_idle_timeout"});
+    if (client.state == ClientState::idle && over(client.input_at, now(), idle)) {
+      use<Closer>().close_client(client, {.text = "client_idle_timeout"});
     }
   }
 }

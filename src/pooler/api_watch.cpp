@@ -24,7 +24,7 @@ constexpr Duration kSoonest = 50ms;   // between two looks
 
 }  // namespace
 
-ClusterNews ApiFollower::follow(const std::string& body, pool::Moment now) {
+ClusterNews ApiFollower::follow(const std::string& body, pool::TimePoint now) {
   ClusterNews news;
   auto report = wire::parse_cluster_answer(body);
   if (!report) {

@@ -46,7 +46,7 @@ class ApiWatch {
 // timeline is older than a primary's.
 class ApiFollower {
  public:
-  ClusterNews follow(const std::string& body, pool::Moment now = 0);
+  ClusterNews follow(const std::string& body, pool::TimePoint now = 0);
 
  private:
   bool believes(const ClusterMember& leader);

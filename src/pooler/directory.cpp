@@ -17,9 +17,9 @@ namespace pgdba::pooler {
 namespace {
 
 // So long a login waits for auth_query when an earlier answer is known: longer than a planned switchover mostly takes.
-constexpr pool::Moment kKnownSecretAfter = 1'000'000;
+constexpr pool::TimePoint kKnownSecretAfter = 1'000'000;
 // For the superuser of a generated auth_file, whose logins must go on while the primary fails.
-constexpr pool::Moment kListedSecretAfter = 150'000;
+constexpr pool::TimePoint kListedSecretAfter = 150'000;
 constexpr std::string_view kConsole = "pgbouncer";  // its database, and the user that needs no password
 
 void say_dropped(std::string_view name) {
@@ -90,7 +90,7 @@ void ClientDirectory::settle_servers(const Entry& entry) {
   for (const auto& pool : core.pools()) {
     if (pool->database != &entry.database) continue;
     pool->failure.reset();
-    for (pool::ServerList* list : {&pool->idle, &pool->lent, &pool->busy, &pool->arriving}) {
+    for (pool::ServerList* list : {&pool->idle, &pool->assigned, &pool->busy, &pool->arriving}) {
       for (pool::Server& server : *list) servers.push_back(&server);
     }
   }
@@ -101,7 +101,7 @@ void ClientDirectory::settle_servers(const Entry& entry) {
 void ClientDirectory::reconnect_servers(const std::string& why) {
   if (worker_ == nullptr) return;
   for (const auto& pool : worker_->core().pools()) {
-    for (pool::ServerList* list : {&pool->idle, &pool->lent, &pool->busy, &pool->arriving}) {
+    for (pool::ServerList* list : {&pool->idle, &pool->assigned, &pool->busy, &pool->arriving}) {
       for (pool::Server& server : *list) {
         server.close_when_free = true;
         server.close_reason = why;
@@ -435,11 +435,11 @@ bool ClientDirectory::was_answered_before(const Question& question) {
   return question.database.empty() ? last_secret(question.user).has_value() : databases_.contains(question.database);
 }
 
-void ClientDirectory::tick(pool::Moment now) {
+void ClientDirectory::tick(pool::TimePoint now) {
   for (const uint64_t client : std::exchange(deferred_logins_, {})) repeat_lookup(nullptr, client);
   std::vector<pool::Client*> late;
   for (const auto& [own, question] : questions_) {
-    const pool::Moment longest = follows_server(question.user) ? kListedSecretAfter : kKnownSecretAfter;
+    const pool::TimePoint longest = follows_server(question.user) ? kListedSecretAfter : kKnownSecretAfter;
     if (now - question.asked_at > longest && (question.waiting == 0 || was_answered_before(question))) late.push_back(own);
   }
   for (pool::Client* own : late) answered(*own, false, std::nullopt, "the server has not answered; using cached credentials");

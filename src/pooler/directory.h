@@ -45,7 +45,7 @@ class ClientDirectory : public pool::Directory {
   [[nodiscard]] const pool::Settings& settings() const { return settings_; }
   [[nodiscard]] const Loaded& loaded() const { return *loaded_; }
   // Pools and databases of "*" that nobody has used for long go (pool_idle_timeout, autodb_idle_timeout).
-  void drop_unused(pool::Moment now);
+  void drop_unused(pool::TimePoint now);
   // The pool of a server that another worker gives us; null: its database has left the file.
   pool::Pool* pool_of(const std::string& database, const std::string& user);
   // Whether a server of that worker still leads where its database does.
@@ -70,7 +70,7 @@ class ClientDirectory : public pool::Directory {
   void own_output(pool::Client& own, std::string_view bytes);
   void own_closed(pool::Client& own);
   // Three times a second: questions that nobody answers are answered from what is known.
-  void tick(pool::Moment now);
+  void tick(pool::TimePoint now);
 
   // pool::Directory
   pool::Tls tls_policy(const pool::Client& client) override;
@@ -107,7 +107,7 @@ class ClientDirectory : public pool::Directory {
     bool there = false;      // in the client's own database
     bool console = false;    // the client logs in to the console
     std::string answer{};    // bytes so far
-    pool::Moment asked_at = 0;
+    pool::TimePoint asked_at = 0;
     uint64_t leadership = 0;
   };
   struct MemberDatabase {
@@ -121,8 +121,8 @@ class ClientDirectory : public pool::Directory {
     size_t next_host = 0;
     uint64_t changed_in = 0;     // the configuration since which it leads where it does
     std::vector<std::string> former_users;  // forced ones, before a reload: their clients have to log in anew
-    pool::Moment used_at = 0;    // one of "*": looked up, or with a pool in use, when last seen
-    pool::Moment failed_at = 0;  // with load_balance_hosts = disable: of the failure that made it go on to the next host
+    pool::TimePoint used_at = 0;    // one of "*": looked up, or with a pool in use, when last seen
+    pool::TimePoint failed_at = 0;  // with load_balance_hosts = disable: of the failure that made it go on to the next host
   };
   const conf::HbaRule* rule_for(const pool::Client& client, std::string_view database, std::string_view user) const;
   // Who judges the password of a client with Method::outside. Neither: the rules have changed meanwhile.
@@ -196,12 +196,12 @@ class ClientDirectory : public pool::Directory {
   std::vector<uint64_t> deferred_logins_;  // clients whose lookup is repeated at the next tick
   struct {
     size_t credentials = 0;
-    pool::Moment since = 0;
+    pool::TimePoint since = 0;
   } rejected_;  // the password of auth_user that PostgreSQL rejected last
   std::set<std::string, std::less<>> real_names_;
   std::unordered_map<pool::Client*, Question> questions_;     // by our own client
-  std::unordered_map<pool::Pool*, pool::Moment> empty_since_;
-  pool::Moment swept_at_ = 0;
+  std::unordered_map<pool::Pool*, pool::TimePoint> empty_since_;
+  pool::TimePoint swept_at_ = 0;
 };
 
 }  // namespace pgdba::pooler

@@ -79,7 +79,7 @@ void ClientDirectory::abandon_lost_members() {
   std::vector<pool::Server*> lost;
   for (const auto& pool : core.pools()) {
     if (pool->database->route != pool::Route::replica && pool->database->route != pool::Route::any) continue;
-    for (pool::ServerList* list : {&pool->arriving, &pool->busy, &pool->lent}) {
+    for (pool::ServerList* list : {&pool->arriving, &pool->busy, &pool->assigned}) {
       for (pool::Server& server : *list) {
         if (!server.member.empty() && server.member != news_.leader && is_lost(server.member)) lost.push_back(&server);
       }
@@ -89,7 +89,7 @@ void ClientDirectory::abandon_lost_members() {
   for (pool::Server* server : lost) {
     if (server->dead) continue;
     // During these internal queries the client's request has not been sent, and returns to the queue.
-    const bool unused = server->client == nullptr || server->chore == pool::Chore::login || server->chore == pool::Chore::position;
+    const bool unused = server->client == nullptr || server->internal_query == pool::InternalQuery::login || server->internal_query == pool::InternalQuery::position;
     if (unused) core.close_server(*server, kReason);
     else core.interrupt(*server, kReason);
   }

@@ -64,7 +64,7 @@ void ClientDirectory::redirect_lookups() {
 // A host that missed a password rotation receives the new password within seconds of its return.
 bool ClientDirectory::awaits_rotated_password(const pool::Pool& pool) {
   if (!loaded_->profile.server_list || !pool.failure || pool.failure->sqlstate != "28P01") return false;
-  const pool::Moment now = worker_->core().now();
+  const pool::TimePoint now = worker_->core().now();
   if (rejected_.credentials != pool.failure->credentials) rejected_ = {pool.failure->credentials, now};
   return !pool::over(rejected_.since, now, std::chrono::seconds(10));
 }

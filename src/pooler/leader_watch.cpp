@@ -125,7 +125,7 @@ struct LeaderWatch::Impl {
     query->follow({last_leader_url, last.term, !last.own_term, ttl(), {}, {}});
     out.term = last.term;
     out.own_term = last.own_term;
-    const pool::Moment until = query->confirmation().until(out.term);
+    const pool::TimePoint until = query->confirmation().until(out.term);
     if (moment() >= until) return true;
     out.fresh_until_us = until;
     out.leader = last_leader->name;
@@ -211,7 +211,7 @@ struct LeaderWatch::Impl {
     return out;
   }
 
-  pool::Moment moment() const { return std::chrono::duration_cast<pool::Micros>(loop.now().time_since_epoch()).count(); }
+  pool::TimePoint moment() const { return std::chrono::duration_cast<pool::Micros>(loop.now().time_since_epoch()).count(); }
 
   void follow_switchover(const model::ClusterView& view) {
     using State = model::Switchover::State;
@@ -247,10 +247,10 @@ struct LeaderWatch::Impl {
     drain_news.notify();
   }
 
-  pool::Moment follow_upgrade(const model::ClusterView& view) {
+  pool::TimePoint follow_upgrade(const model::ClusterView& view) {
     const bool asked = view.upgrade && !view.upgrade->value.announced;
     const bool held = upgrade.holding_for() != 0;
-    const pool::Moment until = upgrade.follow(asked ? view.upgrade->mod : 0, asked ? view.upgrade->value.hold_ms : 0, moment());
+    const pool::TimePoint until = upgrade.follow(asked ? view.upgrade->mod : 0, asked ? view.upgrade->value.hold_ms : 0, moment());
     if (held == (until != 0)) return until;
     log::info("pooler", "{}", held ? "no longer holding clients for the major upgrade" : "holding all clients for a major upgrade");
     blockers = {loop.now(), loop.after(kNameBlockersEvery), {}};

@@ -50,7 +50,7 @@ bool PrimaryProbe::exempt() const {
 }
 
 pool::LeaderStatus PrimaryProbe::leader_status() const {
-  const pool::Moment now = os::boot_now_us();
+  const pool::TimePoint now = os::boot_now_us();
   if (!pool::over(news_.as_of_us, now, kEtcdSilentAfter))
     return !leader_.host.empty() && leader_.running ? pool::LeaderStatus::known : pool::LeaderStatus::none;
   return !leader_.host.empty() && now < news_.fresh_until_us ? pool::LeaderStatus::known : pool::LeaderStatus::unknown;

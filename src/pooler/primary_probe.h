@@ -58,7 +58,7 @@ class PrimaryProbe {
   Duration ttl_{};
   bool has_alternative_ = false;  // a pooler on another host is registered
   model::Revision leader_revision_ = 0;
-  pool::Moment leader_active_at_ = 0;
+  pool::TimePoint leader_active_at_ = 0;
 };
 
 }  // namespace pgdba::pooler

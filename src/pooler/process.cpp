@@ -381,7 +381,7 @@ void Process::ask_load(std::function<void(LeaderWatch::Load)> answer) {
   on_every_worker([sum, answer = std::move(answer)](Worker& worker, ClientDirectory&) {
     const pool::Core::Load load = worker.core().load(pool::Route::primary);
     std::unique_lock lock(sum->mutex);
-    sum->load.in_flight += load.lent;
+    sum->load.in_flight += load.assigned;
     sum->load.held += load.waiting;
     sum->load.waiting += load.waiting;
     for (auto route : {pool::Route::fixed, pool::Route::replica, pool::Route::any}) sum->load.waiting += worker.core().load(route).waiting;

@@ -14,7 +14,7 @@ namespace {
 void close_console_sessions(pool::Core& core) {
   std::vector<uint64_t> sessions;
   for (const pool::Client& client : core.clients()) {
-    if (client.state == pool::ClientState::console) sessions.push_back(pool::Core::shown_id(client));
+    if (client.state == pool::ClientState::console) sessions.push_back(pool::shown_id(client));
   }
   for (const uint64_t id : sessions) core.kill_client(id);
 }

@@ -245,7 +245,7 @@ void Process::ask_totals(std::function<void(Totals)> answer) {
                                &pool::Stats::server_parses, &pool::Stats::binds}) {
         to.*field += from.*field;
       }
-      sum->totals.lent += static_cast<int>(pool->lent.size() + pool->busy.size());
+      sum->totals.lent += static_cast<int>(pool->assigned.size() + pool->busy.size());
     }
     if (--sum->missing == 0) {
       post([answer, totals = sum->totals] { answer(totals); });

@@ -57,10 +57,10 @@ void check_server_contact(Worker& worker, ContactCheck check, ServerContact& con
   int64_t newest = 0;
   for (const auto& pool : core.pools()) {
     if (pool->database->route != pool::Route::primary) continue;
-    for (const pool::ServerList* list : {&pool->idle, &pool->lent, &pool->busy}) {
+    for (const pool::ServerList* list : {&pool->idle, &pool->assigned, &pool->busy}) {
       for (const pool::Server& server : *list) {
         const Socket* socket = worker.socket(server);
-        if (socket == nullptr || server.arrival.ahead) continue;
+        if (socket == nullptr || server.arrival.preconnected) continue;
         for (const auto& [level, name, value] : options) ::setsockopt(socket->fd, level, name, &value, sizeof value);
         if (check == ContactCheck::all || (check == ContactCheck::running && !server.requests.empty()))
           newest = std::max(newest, core.now() - silence_of(socket->fd));

@@ -9,12 +9,12 @@ namespace pgdba::pooler {
 
 namespace {
 
-constexpr pool::Moment kSweep = 1'000'000;
+constexpr pool::TimePoint kSweep = 1'000'000;
 constexpr size_t kMostUnused = 1000;  // "*" makes a database of any name, also for who does not get in
 
 }  // namespace
 
-void ClientDirectory::drop_unused(pool::Moment now) {
+void ClientDirectory::drop_unused(pool::TimePoint now) {
   if (now - swept_at_ < kSweep) return;
   swept_at_ = now;
   const conf::PoolerSettings& settings = loaded_->config.settings;
@@ -27,13 +27,13 @@ void ClientDirectory::drop_unused(pool::Moment now) {
       used[pool->database] = true;
       continue;
     }
-    const pool::Moment since = empty_since_.try_emplace(pool.get(), now).first->second;
+    const pool::TimePoint since = empty_since_.try_emplace(pool.get(), now).first->second;
     if (settings.pool_idle_timeout.count() == 0 || now - since <= settings.pool_idle_timeout.count()) continue;
     late.emplace_back(pool.get(), fmt::format("cleaning up idle pool for user {} on db {} because: pool idle timeout (age= {}s)", pool->user,
                                               pool->database->name, (now - since) / 1'000'000));
   }
   std::vector<std::string> gone;
-  std::vector<std::pair<pool::Moment, std::string>> unused;
+  std::vector<std::pair<pool::TimePoint, std::string>> unused;
   for (auto& [name, entry] : databases_) {
     if (!entry->database.automatic) continue;
     if (used.contains(&entry->database)) {

@@ -114,7 +114,7 @@ class Worker : public pool::Host {
   void want_input(pool::Conn& of, bool wanted) override;
   void close(pool::Conn& conn) override;
   void connect(pool::Server& server) override;
-  uint16_t connect_nearby(pool::Server& server) override;
+  uint16_t connect_unix_socket(pool::Server& server) override;
   void end_witness(pool::Server& server) override;
   void send_cancel(pool::Server& server) override;
   void derive_scram_keys(pool::Conn& for_whom, std::string_view password, const wire::ScramChallenge& challenge) override;
@@ -129,7 +129,7 @@ class Worker : public pool::Host {
   void suspect_leader() override;
   void make_way_elsewhere(std::string_view server_database) override;
   bool give_way_elsewhere(const pool::Crowding& crowding) override;
-  void post_to_worker(size_t worker, std::function<void(pool::Core&)> work) override;
+  void post_to_worker(size_t worker, pool::WorkerTask work) override;
   void ask_worker(pool::Pool& pool, size_t worker) override;
   void give_to_worker(size_t worker, pool::Transfer transfer) override;
   void random(std::span<uint8_t> bytes) override;

@@ -33,8 +33,8 @@ bool Worker::give_way_elsewhere(const pool::Crowding& crowding) {
   return colleagues_.size() > 1;
 }
 
-void Worker::post_to_worker(size_t worker, std::function<void(pool::Core&)> work) {
-  colleagues_[worker]->post([other = colleagues_[worker].get(), work = std::move(work)] { work(other->core_); });
+void Worker::post_to_worker(size_t worker, pool::WorkerTask work) {
+  colleagues_[worker]->post([other = colleagues_[worker].get(), work = std::move(work)] { other->core_.run(work); });
 }
 
 void Worker::give_to_worker(size_t worker, pool::Transfer transfer) {

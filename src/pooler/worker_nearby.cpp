@@ -26,7 +26,7 @@ std::unique_ptr<Socket> connect_in(const std::vector<std::string>& folders, int 
 
 }  // namespace
 
-uint16_t Worker::connect_nearby(pool::Server& server) {
+uint16_t Worker::connect_unix_socket(pool::Server& server) {
   const auto& folders = directory_.loaded().config.settings.server_socket_dirs.names;
   Socket* tcp = socket_of(server);
   sockaddr_storage own{};

@@ -29,7 +29,7 @@ void Worker::connect(pool::Server& server) {
       core_.server_lost(lost, why.text);
       if (why.code != Errc::not_found) return;
       // It has left the file: nobody who waits here will ever get a server.
-      for (pool::ClientQueue* queue : {&pool.waiting, &pool.newcomers}) {
+      for (pool::ClientQueue* queue : {&pool.waiting, &pool.logins}) {
         while (!queue->empty()) core_.close_client(queue->front(), {.text = why.text});
       }
     });
@@ -56,7 +56,7 @@ void Worker::connect_to(uint64_t server_id, const std::string& host, const std::
   auto& server = static_cast<pool::Server&>(*conn);
   Address address;
   if (addresses.empty() || !make_address(addresses.front(), port, address)) {
-    core_.log_arrival(server, pool::LogLevel::warning, "DNS lookup failed: " + host + ": " + problem, false);
+    core_.log_attempt(server, pool::LogLevel::warning, "DNS lookup failed: " + host + ": " + problem, false);
     core_.server_lost(server, "server DNS lookup failed: " + host + ": " + problem);
     return;
   }
@@ -94,7 +94,7 @@ void Worker::on_connected(Socket& socket) {
   }
   socket.connecting = false;
   auto& server = static_cast<pool::Server&>(*socket.conn);
-  core_.log_arrival(server, pool::LogLevel::info, "new connection to server");
+  core_.log_attempt(server, pool::LogLevel::info, "new connection to server");
   if (socket.handshake) socket.flush();
   else core_.server_connected(server);
 }
@@ -149,7 +149,7 @@ void Worker::negotiate(Socket& socket) {
   if (of_client) core_.tls_ready(static_cast<pool::Client&>(*socket.conn));
   else if (socket.conn != nullptr) {
     auto& server = static_cast<pool::Server&>(*socket.conn);
-    core_.log_arrival(server, pool::LogLevel::info, "SSL established: " + socket.tls_text());
+    core_.log_attempt(server, pool::LogLevel::info, "SSL established: " + socket.tls_text());
     core_.server_connected(server);
   }
 }
@@ -162,7 +162,7 @@ std::string Worker::server_certificate_digest(const pool::Server& server) {
 void Worker::retire_vanished(const std::string& name, const std::vector<std::string>& addresses) {
   std::vector<pool::Server*> gone;
   for (const auto& pool : core_.pools()) {
-    for (pool::ServerList* list : {&pool->idle, &pool->lent, &pool->busy, &pool->arriving}) {
+    for (pool::ServerList* list : {&pool->idle, &pool->assigned, &pool->busy, &pool->arriving}) {
       for (pool::Server& server : *list) {
         if (server.address.substr(0, server.address.rfind(':')) != name || socket_of(server) == nullptr) continue;
         sockaddr_storage peer{};

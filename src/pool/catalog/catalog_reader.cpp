@@ -3,15 +3,15 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/core.h"
+#include "pool/components.h"
 #include "pool/relay/relay_text.h"
 
 namespace pgdba::pool {
 
 namespace {
 
-constexpr Moment kPollInterval = Catalog::kLifetime / 2, kCallsExpected = 30'000'000;
-constexpr Moment kSlowestPoll = 100'000;  // a larger catalog cannot be kept current
+constexpr TimePoint kPollInterval = Catalog::kLifetime / 2, kCallsExpected = 30'000'000;
+constexpr TimePoint kSlowestPoll = 100'000;  // a larger catalog cannot be kept current
 constexpr int kMostCatalogQueries = 64;
 constexpr std::string_view kRedefined = "a function that it has called may have been redefined";
 
@@ -20,7 +20,7 @@ bool is_too_large(const Catalog& catalog) {
 }
 
 // At least `least` after the last query, and so late that such queries take no more than this part of the time.
-Moment poll_time(const Catalog& catalog, Moment least, Moment part) {
+TimePoint poll_time(const Catalog& catalog, TimePoint least, TimePoint part) {
   return catalog.known() ? catalog.confirmed_at() + std::max(least, part * catalog.schedule.cost) : 0;
 }
 
@@ -29,7 +29,7 @@ bool holds(VersionKey key, const UncheckedCalls::Call& call, const Versions& ver
                       : versions.of(key & ~VersionKey{6}) == 0 && versions.of(read_key(key)) == 0;
 }
 
-void schedule_poll(Catalog& catalog, Moment time) {
+void schedule_poll(Catalog& catalog, TimePoint time) {
   catalog.schedule.due_at = std::min(catalog.schedule.due_at, time);
 }
 
@@ -41,20 +41,19 @@ Catalog& CatalogReader::attach(Server& server) {
   std::weak_ptr<Catalog>& known =
       catalogs_[{database.route == Route::primary ? "" : server.address, database.server_name}];
   server.catalog = known.lock();
-  if (!server.catalog)
-    known = server.catalog = std::make_shared<Catalog>(core_.ledger_.ddl_count(database.server_name));
+  if (!server.catalog) known = server.catalog = std::make_shared<Catalog>(ledger_.ddl_count(database.server_name));
   server.pool->catalog.last = server.catalog;
   return *server.catalog;
 }
 
 bool CatalogReader::is_readable(Server& server) {
-  return core_.now_ >= server.pool->catalog.unreadable_until && !is_too_large(catalog_of(server));
+  return now() >= server.pool->catalog.unreadable_until && !is_too_large(catalog_of(server));
 }
 
 void CatalogReader::expect_calls(Server& server) {
   Catalog& catalog = catalog_of(server);
   server.pool->catalog.polls = true;
-  catalog.schedule.needed_until = core_.now_ + kCallsExpected;
+  catalog.schedule.needed_until = now() + kCallsExpected;
   if (!is_too_large(catalog)) schedule_poll(catalog, catalog.confirmed_at() + kPollInterval);
 }
 
@@ -78,70 +77,70 @@ void CatalogReader::adopted(Server& server) {
 
 bool CatalogReader::refreshes(Server& server) {
   const Catalog::Schedule& schedule = catalog_of(server).schedule;
-  if (core_.now_ < schedule.due_at || schedule.running != 0 || !core_.may_lend(*server.pool)) return false;
-  if (core_.now_ < server.pool->catalog.unreadable_until && server.left.unchecked.calls.empty()) return false;
+  if (now() < schedule.due_at || schedule.running != 0 || !may_assign(*server.pool)) return false;
+  if (now() < server.pool->catalog.unreadable_until && server.left.unchecked.calls.empty()) return false;
   server.reading = std::make_unique<CatalogReading>(server.catalog);
-  read_versions(server, Chore::catalog);
+  read_versions(server, InternalQuery::catalog);
   return true;
 }
 
 bool CatalogReader::reads_for_login(Server& server, Client& client) {
   const Pool& pool = *server.pool;
   const bool recovers =
-      pool.database->transaction_recovery.value_or(core_.settings_.transaction_recovery) != RecoveryMode::off ||
+      pool.database->transaction_recovery.value_or(settings_.transaction_recovery) != RecoveryMode::off ||
       !server.start->transaction_recovery.empty() ||
       find_setting(client.session.startup->own, "pgdba.transaction_recovery") != nullptr;
   if (std::exchange(client.session.greeting.has_read_catalog, true) || !recovers || client.session_mode ||
-      pool.database->route == Route::replica || core_.now_ < pool.catalog.unreadable_until)
+      pool.database->route == Route::replica || now() < pool.catalog.unreadable_until)
     return false;
   const Catalog& catalog = catalog_of(server);
-  const bool recent = catalog.has_seen_all_ddl() && core_.now_ < poll_time(catalog, Catalog::kLifetime, 100);
+  const bool recent = catalog.has_seen_all_ddl() && now() < poll_time(catalog, Catalog::kLifetime, 100);
   if (recent || catalog.schedule.running != 0) return false;
   server.reading = std::make_unique<CatalogReading>(server.catalog);
-  read_versions(server, Chore::catalog);
+  read_versions(server, InternalQuery::catalog);
   return true;
 }
 
 bool CatalogReader::reads_baseline(Server& server) {
   Client& client = *server.client;
   Pool& pool = *server.pool;
-  if (core_.guard_.mode_of(client) == RecoveryMode::off || client.recovery) return false;
+  if (use<CommitGuard>().mode_of(client) == RecoveryMode::off || client.recovery) return false;
   client.session.has_baseline = true;
   if (pool.database->route == Route::replica) return false;
   pool.catalog.polls = pool.catalog.keeps_baseline = true;
-  if (catalog_of(server).known() || core_.now_ < pool.catalog.unreadable_until) return false;
+  if (catalog_of(server).known() || now() < pool.catalog.unreadable_until) return false;
   server.reading = std::make_unique<CatalogReading>(server.catalog);
-  core_.want_input(client, false);
-  read_versions(server, Chore::catalog);
+  want_input(client, false);
+  read_versions(server, InternalQuery::catalog);
   return true;
 }
 
 bool CatalogReader::reads_definitions(Server& server, References wanted, uint32_t unknown) {
   Catalog& catalog = catalog_of(server);
-  if (core_.now_ < server.pool->catalog.unreadable_until) return false;
+  if (now() < server.pool->catalog.unreadable_until) return false;
   server.reading = std::make_unique<CatalogReading>(server.catalog);
   server.reading->wanted = std::move(wanted);
   server.reading->unknown = unknown;
-  const bool postponed = is_too_large(catalog) && core_.now_ < poll_time(catalog, 0, 50);
+  const bool postponed = is_too_large(catalog) && now() < poll_time(catalog, 0, 50);
   if (postponed && !catalog.has_seen_all_ddl()) {
     catalog.forget_definitions();
     catalog.confirm(catalog.confirmed_at(), catalog.ddl_count());
   }
-  if (!catalog.is_current(core_.now_) && !postponed)
-    read_versions(server, Chore::session);
+  if (!catalog.is_current(now()) && !postponed)
+    read_versions(server, InternalQuery::session);
   else if (!read_missing(server))
     server.reading.reset();
   return server.reading != nullptr;
 }
 
-void CatalogReader::read_versions(Server& server, Chore chore) {
+void CatalogReader::read_versions(Server& server, InternalQuery kind) {
   const Catalog& catalog = *server.catalog;
   for (Server* each : servers_with_calls(catalog)) {
     if ((each->left.traces.kinds & trace::call) != 0) continue;
-    for (auto& [key, call] : each->left.unchecked.calls) call.ended_before = call.ended_before.value_or(core_.now_);
+    for (auto& [key, call] : each->left.unchecked.calls) call.ended_before = call.ended_before.value_or(now());
   }
-  server.reading->began_at = core_.now_;
-  send(server, chore,
+  server.reading->began_at = now();
+  send(server, kind,
        catalog.known() ? CatalogQuery::for_stamp(server.traits) : CatalogQuery::for_versions(server.traits, {}));
 }
 
@@ -151,19 +150,19 @@ bool CatalogReader::read_missing(Server& server) {
   if (reading.wanted.empty() || reading.queries >= kMostCatalogQueries) return false;
   const std::vector<std::string> missing = server.catalog->reach(reading.wanted).missing;
   if (missing.empty()) return false;
-  send(server, Chore::session, CatalogQuery::for_definitions(server.traits, missing));
+  send(server, InternalQuery::session, CatalogQuery::for_definitions(server.traits, missing));
   return true;
 }
 
-void CatalogReader::send(Server& server, Chore chore, CatalogQuery query) {
+void CatalogReader::send(Server& server, InternalQuery kind, CatalogQuery query) {
   CatalogReading& reading = *server.reading;
   ++reading.queries;
   reading.query = std::move(query);
-  reading.sent_at = core_.now_;
+  reading.sent_at = now();
   reading.ddl_count = server.catalog->ddl_count();
   reading.generation = server.catalog->generation();
-  core_.want_input(server, true);  // also when its client reads slowly
-  core_.start_chore(server, chore, reading.query.sql());
+  want_input(server, true);  // also when its client reads slowly
+  use<InternalQueries>().start(server, kind, reading.query.sql());
 }
 
 void CatalogReader::answered(Server& server) {
@@ -171,15 +170,14 @@ void CatalogReader::answered(Server& server) {
   Catalog& catalog = *server.catalog;
   CatalogQuery& query = reading.query;
   if (query.failed()) {
-    server.pool->catalog.unreadable_until =
-        core_.now_ + (query.denied() ? PoolAccess::kRemembered : Catalog::kLifetime);
+    server.pool->catalog.unreadable_until = now() + (query.denied() ? PoolAccess::kRemembered : Catalog::kLifetime);
     if (query.reads_versions()) {
       for (Server* each : servers_with_calls(catalog))
         distrust(*each, "the definitions of its calls could not be read");
     }
   } else if (query.only_stamp() && query.stamp != catalog.schedule.stamp) {
-    const Chore chore = reading.unknown != 0 ? Chore::session : Chore::catalog;
-    return send(server, chore, CatalogQuery::for_versions(server.traits, catalog.versions().total));
+    const InternalQuery kind = reading.unknown != 0 ? InternalQuery::session : InternalQuery::catalog;
+    return send(server, kind, CatalogQuery::for_versions(server.traits, catalog.versions().total));
   } else {
     if (query.reads_versions())
       versions_read(server, reading);
@@ -189,15 +187,15 @@ void CatalogReader::answered(Server& server) {
   }
   const uint32_t unknown = reading.unknown;
   server.reading.reset();
-  if (unknown != 0) return core_.tracker_.send_check(server, unknown);
+  if (unknown != 0) return use<SessionTracker>().send_check(server, unknown);
   Pool& pool = *server.pool;
   if (Client* client = server.client) {
-    core_.wait_again(*client);
-    core_.serve_queue(pool);
+    use<Assignment>().requeue(*client);
+    use<Assignment>().serve_queue(pool);
   } else if (server.close_when_free) {
-    core_.close_server(server, server.close_reason);
+    use<Closer>().close_server(server, server.close_reason);
   } else {
-    core_.now_free(server);
+    use<Assignment>().make_idle(server);
   }
 }
 
@@ -205,22 +203,20 @@ void CatalogReader::versions_read(Server& server, CatalogReading& reading) {
   Catalog& catalog = *server.catalog;
   Catalog::Schedule& schedule = catalog.schedule;
   // One slow answer says more about the load than about the catalog.
-  schedule.cost = std::min(core_.now_ - reading.began_at, std::max(2 * schedule.cost, kSlowestPoll / 20));
+  schedule.cost = std::min(now() - reading.began_at, std::max(2 * schedule.cost, kSlowestPoll / 20));
   const bool overtaken = reading.sent_at < catalog.confirmed_at() ||
                          (reading.query.unchanged() && reading.generation != catalog.generation());
   if (overtaken) return;
   schedule.stamp = reading.query.stamp.value_or(0);
   if (!reading.query.only_stamp() && !reading.query.unchanged())
-    catalog.replace_versions(std::move(reading.query.versions), core_.now_);
+    catalog.replace_versions(std::move(reading.query.versions), now());
   catalog.confirm(reading.sent_at, reading.ddl_count);
   confirm_calls(catalog, reading.sent_at);
-  const bool needed =
-      (core_.now_ < schedule.needed_until && !is_too_large(catalog)) || !servers_with_calls(catalog).empty();
-  schedule.due_at =
-      needed ? std::max(reading.sent_at + kPollInterval, core_.now_ + kPollInterval / 5) : Catalog::kNever;
+  const bool needed = (now() < schedule.needed_until && !is_too_large(catalog)) || !servers_with_calls(catalog).empty();
+  schedule.due_at = needed ? std::max(reading.sent_at + kPollInterval, now() + kPollInterval / 5) : Catalog::kNever;
 }
 
-void CatalogReader::confirm_calls(const Catalog& catalog, Moment sent_at) {
+void CatalogReader::confirm_calls(const Catalog& catalog, TimePoint sent_at) {
   for (Server* server : servers_with_calls(catalog)) {
     UncheckedCalls& unchecked = server->left.unchecked;
     const auto is_valid = [&](const auto& each) { return holds(each.first, each.second, catalog.versions()); };
@@ -236,9 +232,9 @@ void CatalogReader::confirm_calls(const Catalog& catalog, Moment sent_at) {
 
 std::vector<Server*> CatalogReader::servers_with_calls(const Catalog& catalog) const {
   std::vector<Server*> found;
-  for (const auto& pool : core_.pools_) {
+  for (const auto& pool : use<Registry>().pools()) {
     if (!pool->catalog.polls) continue;
-    for (ServerList* list : {&pool->idle, &pool->lent, &pool->busy}) {
+    for (ServerList* list : {&pool->idle, &pool->assigned, &pool->busy}) {
       for (Server& server : *list) {
         if (server.catalog.get() == &catalog && !server.left.unchecked.calls.empty() && !server.outdated)
           found.push_back(&server);
@@ -253,13 +249,13 @@ void CatalogReader::distrust(Server& server, std::string_view why) {
   if (server.dead || server.pool == nullptr) return;  // another worker compares the calls of a server that it adopts
   server.outdated = true;
   server.close_reason = why;
-  if (server.client == nullptr) core_.retire(server, why);
+  if (server.client == nullptr) use<Closer>().retire(server, why);
 }
 
 void CatalogReader::tick(Pool& pool) {
   PoolCatalog& state = pool.catalog;
   if (state.keeps_baseline && std::exchange(state.assignments, pool.stats.assignments) != pool.stats.assignments) {
-    for (ServerList* list : {&pool.idle, &pool.lent}) {
+    for (ServerList* list : {&pool.idle, &pool.assigned}) {
       for (Server& server : *list) {
         Catalog& catalog = catalog_of(server);
         const bool changed = !catalog.has_seen_all_ddl();
@@ -269,7 +265,7 @@ void CatalogReader::tick(Pool& pool) {
     }
   }
   for (Server& server : pool.idle) {
-    if (!server.close_when_free && refreshes(server)) return core_.publish(pool);
+    if (!server.close_when_free && refreshes(server)) return use<WorkerSharing>().publish(pool);
   }
 }
 

@@ -4,28 +4,24 @@
 // a definition within reach of that call has changed. That query is due half a second after the previous one.
 #pragma once
 
-#include <map>
-
-#include "pool/connections.h"
+#include "pool/component.h"
 
 namespace pgdba::pool {
 
-class Core;
-
-class CatalogReader {
+class CatalogReader
+    : Component<Assignment, Closer, CommitGuard, InternalQueries, Registry, SessionTracker, WorkerSharing> {
  public:
-  explicit CatalogReader(Core& core) : core_(core) {}
-
+  using Component::Component;
   Catalog& catalog_of(Server& server) { return server.catalog ? *server.catalog : attach(server); }
   [[nodiscard]] bool is_readable(Server& server);
 
-  // For an idle server. True: it is busy with Chore::catalog now.
+  // For an idle server. True: it is busy with InternalQuery::catalog now.
   bool refreshes(Server& server);
   // Recovery needs versions that are older than the transaction. True: this idle server reads them for the login.
   bool reads_for_login(Server& server, Client& client);
   // The same for the client of this server, which waits only if there are no versions at all.
   bool reads_baseline(Server& server);
-  // Under Chore::session. True: SessionTracker::send_check() follows when the definitions have been read.
+  // Under InternalQuery::session. True: SessionTracker::send_check() follows when the definitions have been read.
   bool reads_definitions(Server& server, References wanted, uint32_t unknown);
   void answered(Server& server);
 
@@ -37,15 +33,14 @@ class CatalogReader {
 
  private:
   Catalog& attach(Server& server);
-  void read_versions(Server& server, Chore chore);
+  void read_versions(Server& server, InternalQuery kind);
   bool read_missing(Server& server);
-  void send(Server& server, Chore chore, CatalogQuery query);
+  void send(Server& server, InternalQuery kind, CatalogQuery query);
   void versions_read(Server& server, CatalogReading& reading);
-  void confirm_calls(const Catalog& catalog, Moment sent_at);
+  void confirm_calls(const Catalog& catalog, TimePoint sent_at);
   [[nodiscard]] std::vector<Server*> servers_with_calls(const Catalog& catalog) const;
   void distrust(Server& server, std::string_view why);
 
-  Core& core_;
   std::map<std::pair<std::string, std::string>, std::weak_ptr<Catalog>> catalogs_;  // by address and database
 };
 

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/core.h"
+#include "pool/catalog/catalog_reader.h"
 #include "pool/relay/relay_text.h"
 
 namespace pgdba::pool {
@@ -79,9 +79,9 @@ bool FunctionCalls::is_eligible(Client& client, const Traces& traces, const Refe
   const auto is_ascii = [](const Reference& each) { return is_plain(each.name); };
   return client.session.tracking != Tracking::server && (traces.kinds & trace::settings) == 0 &&
          (session & kOutsideCatalog) == 0 && !server.left.defines && traces.functions.size() < Traces::kMostFunctions &&
-         core_.parameters_.parser_settings(*client.session.parameters)->values[1] != "off" &&
+         parameters_.parser_settings(*client.session.parameters)->values[1] != "off" &&
          (has_utf8_session(server) || std::ranges::all_of(references, is_ascii)) &&
-         core_.catalog_reader_.is_readable(server);
+         use<CatalogReader>().is_readable(server);
 }
 
 void FunctionCalls::resolve(Client& client, Traces& traces, const References* references) {
@@ -92,7 +92,7 @@ void FunctionCalls::resolve(Client& client, Traces& traces, const References* re
     traces.functions.clear();
     return;
   }
-  CatalogReader& reader = core_.catalog_reader_;
+  CatalogReader& reader = use<CatalogReader>();
   const Catalog& catalog = reader.catalog_of(server);
   server.pool->catalog.has_calls = true;
   const bool recorded = std::exchange(server.left.texts.recorded, true);
@@ -102,7 +102,7 @@ void FunctionCalls::resolve(Client& client, Traces& traces, const References* re
     return std::ranges::any_of(
         names_, [&](const Name& each) { return each.summary != nullptr && (*each.summary)->behavior.*flag; });
   };
-  if (!recorded || !catalog.is_current(core_.now_) || !collect(client, traces, *references) ||
+  if (!recorded || !catalog.is_current(now()) || !collect(client, traces, *references) ||
       std::ranges::none_of(names_, [](const Name& each) { return each.summary != nullptr; })) {
     want(server, *references);
     return check_everything(traces);
@@ -129,9 +129,9 @@ bool FunctionCalls::others_are_harmless(Server& server) {
   const TransactionTexts& texts = server.left.texts;
   if (texts.count <= 1 || client.session.tracking != Tracking::catalog) return true;
   if (!texts.complete || (server.left.traces.kinds & kOutsideCatalog) != 0) return false;
-  bool harmless = server.catalog->is_current(core_.now_);
+  bool harmless = server.catalog->is_current(now());
   for (std::string_view rest = texts.all; !rest.empty(); rest.remove_prefix(rest.find('\0') + 1)) {
-    std::optional<References> references = references_of(rest.data(), quoting_of(core_.parameters_, server));
+    std::optional<References> references = references_of(rest.data(), quoting_of(parameters_, server));
     if (!references) return false;
     // The scanner has found the calls of built-in functions. The name of a type begins with a space.
     for (Reference& each : *references)
@@ -148,7 +148,7 @@ bool FunctionCalls::others_are_harmless(Server& server) {
       const Behavior* behavior = name.summary != nullptr ? &(*name.summary)->behavior : nullptr;
       if (behavior != nullptr && (behavior->dynamic || (behavior->kinds & kState & ~trace::parser) != 0))
         harmless = false;
-      core_.catalog_reader_.note_unchecked(server, name.key, name.summary);
+      use<CatalogReader>().note_unchecked(server, name.key, name.summary);
     }
   }
   return harmless;
@@ -171,16 +171,15 @@ void FunctionCalls::apply(const Client& client, const Behavior& behavior, Traces
     traces.kinds |= trace::setting;
     traces.settings.push_back(name);
     // A null value resets it, after which the startup value has to return.
-    if (client.session.startup && core_.own_value(*client.session.startup, name) != nullptr)
-      traces.kinds |= trace::function;
+    if (client.session.startup && own_value(*client.session.startup, name) != nullptr) traces.kinds |= trace::function;
     // The function may not have set it, and a default looks like any other value.
-    if (name.find('.') == std::string::npos && !is_identity(name) && core_.own_value(current, name) == nullptr)
+    if (name.find('.') == std::string::npos && !is_identity(name) && own_value(current, name) == nullptr)
       traces.kinds |= trace::listed;
   }
 }
 
 Behavior FunctionCalls::behavior_of(Server& server, const std::vector<std::string>& functions) {
-  Catalog& catalog = core_.catalog_reader_.catalog_of(server);
+  Catalog& catalog = use<CatalogReader>().catalog_of(server);
   Behavior behavior;
   for (const Reference& reference : references_to(functions, has_utf8_session(server))) {
     const SummaryRef* summary = catalog.summary_of(reference);
@@ -190,18 +189,18 @@ Behavior FunctionCalls::behavior_of(Server& server, const std::vector<std::strin
 }
 
 std::optional<uint32_t> FunctionCalls::current_kinds(Server& server, const std::vector<std::string>& functions) {
-  Catalog& catalog = core_.catalog_reader_.catalog_of(server);
+  Catalog& catalog = use<CatalogReader>().catalog_of(server);
   uint32_t kinds = 0;
   for (const std::string& name : functions) {
     const SummaryRef* summary = catalog.summary_of({name, Use::read, Call::certain});
     if (summary == nullptr) return std::nullopt;
     kinds |= (*summary)->behavior.kinds;
   }
-  return (kinds & trace::sequence) != 0 || catalog.is_current(core_.now_) ? std::optional(kinds) : std::nullopt;
+  return (kinds & trace::sequence) != 0 || catalog.is_current(now()) ? std::optional(kinds) : std::nullopt;
 }
 
 void FunctionCalls::note_ddl(const Server& server) const {
-  core_.ledger_.ddl_count(server.pool->database->server_name).fetch_add(1, std::memory_order_release);
+  ledger_.ddl_count(server.pool->database->server_name).fetch_add(1, std::memory_order_release);
 }
 
 // DROP cannot make a function leave more, because a name already stands for all of its objects.

@@ -5,18 +5,13 @@
 // ends if DDL has passed through this pooler, or if another statement of the transaction can leave state.
 #pragma once
 
-#include <optional>
-
-#include "pool/connections.h"
+#include "pool/component.h"
 
 namespace pgdba::pool {
 
-class Core;
-
-class FunctionCalls {
+class FunctionCalls : Component<CatalogReader> {
  public:
-  explicit FunctionCalls(Core& core) : core_(core) {}
-
+  using Component::Component;
   // Replaces trace::function with the effects of the calls, if they are known. `references`: all names of the
   // statement; null if they are not known.
   void resolve(Client& client, Traces& traces, const References* references);
@@ -40,7 +35,6 @@ class FunctionCalls {
   void apply(const Client& client, const Behavior& behavior, Traces& traces) const;
   bool others_are_harmless(Server& server);
 
-  Core& core_;
   std::vector<Name> names_;  // of collect()
 };
 

@@ -3,8 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/core.h"
-#include "pool/login/server_login.h"
+#include "pool/components.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_md5.h"
@@ -19,7 +18,7 @@ constexpr std::string_view kWrongProof = "SASL authentication failed";
 
 bool is_verifier(const std::string& secret) { return secret.starts_with("SCRAM-SHA-256$"); }
 
-// Takes as long wherever they differ.
+// The time does not depend on where they differ.
 bool same_text(std::string_view a, std::string_view b) {
   unsigned difference = a.size() == b.size() ? 0 : 1;
   for (size_t i = 0; i < std::min(a.size(), b.size()); ++i) difference |= static_cast<unsigned char>(a[i] ^ b[i]);
@@ -28,7 +27,7 @@ bool same_text(std::string_view a, std::string_view b) {
 
 }  // namespace
 
-size_t Core::client_login_input(Client& client, std::string_view in) {
+size_t ClientAuthenticator::input(Client& client, std::string_view in) {
   size_t done = 0;
   while (!client.dead && client.state == ClientState::login && done < in.size()) {
     ClientLogin& login = *client.login;
@@ -36,7 +35,7 @@ size_t Core::client_login_input(Client& client, std::string_view in) {
       case LoginStage::first_packet: {
         auto packet = wire::parse_first_packet(in.substr(done));
         if (!packet) {
-          close_client(client, {.text = packet.error().text});
+          use<Closer>().close_client(client, {.text = packet.error().text});
           return in.size();
         }
         if (!*packet) return done;
@@ -51,12 +50,12 @@ size_t Core::client_login_input(Client& client, std::string_view in) {
         const wire::Scan scan = wire::read_message(in.substr(done), message, wire::kMaxAuthMessage);
         if (scan == wire::Scan::incomplete) return done;
         if (scan == wire::Scan::invalid || (message.type != wire::frontend::password && message.type != wire::frontend::terminate)) {
-          close_client(client, {.text = "broken message during login"});
+          use<Closer>().close_client(client, {.text = "broken message during login"});
           return in.size();
         }
         done += message.size();
         if (message.type == wire::frontend::terminate) {
-          close_client(client, {});
+          use<Closer>().close_client(client, {});
           return in.size();
         }
         on_password_message(client, message.body);
@@ -64,28 +63,28 @@ size_t Core::client_login_input(Client& client, std::string_view in) {
       }
       case LoginStage::handshake:
       case LoginStage::secret:
-      case LoginStage::deriving: return done;  // kept until we can go on
+      case LoginStage::deriving: return done;  // the input is kept
       case LoginStage::cancelling: return in.size();
     }
   }
   return done;
 }
 
-// False: nothing more is to be read now. `more` bytes followed the packet.
-bool Core::first_packet(Client& client, const wire::FirstPacket& packet, size_t more) {
+// False: no more input is read now. `more` bytes followed the packet.
+bool ClientAuthenticator::first_packet(Client& client, const wire::FirstPacket& packet, size_t more) {
   ClientLogin& login = *client.login;
   switch (packet.kind) {
     case wire::FirstKind::ssl_request:
     case wire::FirstKind::tls_hello: {
       const bool direct = packet.kind == wire::FirstKind::tls_hello;
       if (login.tls_asked) {
-        close_client(client, {.text = "unexpected request for encryption"});
+        use<Closer>().close_client(client, {.text = "unexpected request for encryption"});
         return false;
       }
       login.tls_asked = true;
       const bool accept = directory_.tls_policy(client) == Tls::accept;
       if (direct && !accept) {
-        close_client(client, {});
+        use<Closer>().close_client(client, {});
         return false;
       }
       if (!accept) {
@@ -94,7 +93,7 @@ bool Core::first_packet(Client& client, const wire::FirstPacket& packet, size_t 
       }
       // Plain bytes behind the request would be taken for encrypted ones.
       if (!direct && more != 0) {
-        close_client(client, {.text = "received unencrypted data after SSL request"});
+        use<Closer>().close_client(client, {.text = "received unencrypted data after SSL request"});
         return false;
       }
       if (!direct) send(client, "S");
@@ -104,48 +103,47 @@ bool Core::first_packet(Client& client, const wire::FirstPacket& packet, size_t 
     }
     case wire::FirstKind::gssenc_request:
       if (login.gss_asked) {
-        close_client(client, {.text = "unexpected request for encryption"});
+        use<Closer>().close_client(client, {.text = "unexpected request for encryption"});
         return false;
       }
       login.gss_asked = true;
       send(client, "N");
       return true;
     case wire::FirstKind::cancel_request:
-      cancel_requested(client, packet.cancel);
+      use<CancelRequests>().cancel_requested(client, packet.cancel);
       return false;
     case wire::FirstKind::protocol_2:
-      close_client(client, {.text = "old V2 protocol not supported"});
+      use<Closer>().close_client(client, {.text = "old V2 protocol not supported"});
       return false;
     case wire::FirstKind::startup: break;
   }
   if (std::string why = directory_.may_begin(client); !why.empty()) {
-    close_client(client, {.text = why});
+    use<Closer>().close_client(client, {.text = why});
     return false;
   }
   read_startup(client, packet);
-  return !client.dead && login_begins(client);
+  return !client.dead && begin_login(client);
 }
 
-// The handshake is over; what comes from now on is plain text again.
-void Core::tls_ready(Client& client) {
+void ClientAuthenticator::tls_ready(Client& client) {
   if (client.dead || client.state != ClientState::login) return;
   client.login->stage = LoginStage::first_packet;
 }
 
-// Chooses the method and asks for the proof. True: the client's answer may be read.
-bool Core::login_begins(Client& client) {
+// Chooses the authentication method and starts it. True: the client's response can be read.
+bool ClientAuthenticator::begin_login(Client& client) {
   ClientLogin& login = *client.login;
   host_.log(LogLevel::info, &client, "login attempt");
   if (const RouteState& state = route(Route::primary); state.rejects && directory_.follows_cluster(login.database)) {
-    close_client(client, {.sqlstate = "57P03", .text = state.why});  // libpq then tries its next host
+    use<Closer>().close_client(client, {.sqlstate = "57P03", .text = state.why});  // libpq then tries its next host
     return false;
   }
-  if (refusal_.refuses_login(client)) return false;
+  if (use<PrimaryRefusal>().refuses_login(client)) return false;
   login.method = directory_.method_for(client, login.database, client.user_name);
   switch (login.method) {
-    case Method::reject: close_client(client, {.sqlstate = "28000", .text = "login rejected"}); return false;
-    case Method::none: close_client(client, {.sqlstate = "28000", .text = "no authentication method is found"}); return false;
-    case Method::any: login_proved(client); return false;
+    case Method::reject: use<Closer>().close_client(client, {.sqlstate = "28000", .text = "login rejected"}); return false;
+    case Method::none: use<Closer>().close_client(client, {.sqlstate = "28000", .text = "no authentication method is found"}); return false;
+    case Method::any: authenticated(client); return false;
     default: break;
   }
   Directory::Lookup found = directory_.secret_of(client, login.database, client.user_name);
@@ -156,39 +154,39 @@ bool Core::login_begins(Client& client) {
     return false;
   }
   login.secret = std::move(found.secret);
-  return ask_for_proof(client);
+  return request_password(client);
 }
 
-void Core::secret_found(Client& client, std::optional<Secret> secret) {
+void ClientAuthenticator::secret_found(Client& client, std::optional<Secret> secret) {
   if (client.dead || client.state != ClientState::login || client.login->stage != LoginStage::secret) return;
   ClientLogin& login = *client.login;
   want_input(client, true);
   if (login.password.empty()) {
     login.secret = std::move(secret);
     login.queried = true;
-    if (!ask_for_proof(client)) return;
-  } else {  // It was judged outside. An unknown user is refused only now, after as long a time as others.
+    if (!request_password(client)) return;
+  } else {  // PAM or LDAP has checked it. An unknown user is refused only now, so that the timing is the same.
     const std::string password = std::exchange(login.password, {});
     if (!secret || !login.secret) return wrong_password(client, "");
     directory_.remember_password(client.user_name, Secret(password));
-    login_proved(client);
+    authenticated(client);
   }
-  if (!client.dead && !client.held.empty()) client_input(client, {});
+  if (!client.dead && !client.held.empty()) use<Dispatcher>().client_input(client, {});
 }
 
-bool Core::ask_for_proof(Client& client) {
+bool ClientAuthenticator::request_password(Client& client) {
   ClientLogin& login = *client.login;
   const std::string stored = login.secret ? login.secret->reveal() : std::string();
   std::string request;
-  // The client is not told; whoever reads the log is.
+  // This is logged, but not revealed to the client.
   if (!login.secret) host_.log(LogLevel::info, &client, "no such user: " + client.user_name);
   if (login.method == Method::trust || login.method == Method::external) {
     if (login.secret) {
-      login_proved(client);
+      authenticated(client);
     } else {
-      if (login.method == Method::trust && login.queried) close_client(client, {.text = "no such user"});
-      else if (login.method == Method::trust) close_client(client, {.sqlstate = "28P01", .text = "\"trust\" authentication failed"});
-      else close_client(client, {.sqlstate = "28000", .text = "login rejected"});
+      if (login.method == Method::trust && login.queried) use<Closer>().close_client(client, {.text = "no such user"});
+      else if (login.method == Method::trust) use<Closer>().close_client(client, {.sqlstate = "28P01", .text = "\"trust\" authentication failed"});
+      else use<Closer>().close_client(client, {.sqlstate = "28000", .text = "login rejected"});
     }
     return false;
   }
@@ -208,7 +206,7 @@ bool Core::ask_for_proof(Client& client) {
     send(client, request);
     return true;
   }
-  // Users whose password is stored in clear text, and those who do not exist, get a salt of ours.
+  // Unknown users, and those whose password is stored in clear text, get a salt of the pooler.
   login.verifier = directory_.mock(client.user_name);
   if (is_verifier(stored)) {
     if (auto parsed = wire::parse_scram_verifier(stored)) login.verifier = *parsed;
@@ -220,7 +218,7 @@ bool Core::ask_for_proof(Client& client) {
   return true;
 }
 
-void Core::on_password_message(Client& client, std::string_view body) {
+void ClientAuthenticator::on_password_message(Client& client, std::string_view body) {
   ClientLogin& login = *client.login;
   const std::string stored = login.secret ? login.secret->reveal() : std::string();
   if (login.stage == LoginStage::sasl_first) {
@@ -231,7 +229,7 @@ void Core::on_password_message(Client& client, std::string_view body) {
     const bool plain = !stored.empty() && !is_verifier(stored) && !wire::is_md5_secret(stored);
     if (wire::is_md5_secret(stored)) host_.log(LogLevel::error, &client, "SCRAM authentication failed: user has MD5 secret");
     if (!plain) return begin_scram(client, is_verifier(stored));
-    // Mostly they are known already: an answer that took the hashing's time would tell that there is such a user.
+    // The keys are usually cached. The delay of hashing would reveal that the user exists.
     if (auto keys = directory_.derived_keys(client.user_name, *login.secret, login.verifier->challenge)) return begin_with_keys(client, *keys);
     return derive(client, stored);
   }
@@ -240,18 +238,18 @@ void Core::on_password_message(Client& client, std::string_view body) {
     if (!answer) return wrong_password(client, "");
     wire::append_authentication_sasl_final(login.answer, *answer);
     if (is_verifier(stored)) directory_.remember(client.user_name, {login.verifier->challenge, *login.scram->keys()});
-    return login_proved(client);
+    return authenticated(client);
   }
   auto password = wire::parse_password(body);
   if (!password) return wrong_password(client, "");
-  if (password->empty()) return close_client(client, {.sqlstate = "28P01", .text = "empty password returned by client"});
+  if (password->empty()) return use<Closer>().close_client(client, {.sqlstate = "28P01", .text = "empty password returned by client"});
   if (!login.salt.empty()) {
     std::string secret = stored;
     if (!secret.empty() && !wire::is_md5_secret(secret)) secret = wire::md5_secret(secret, client.user_name).value_or("");
-    // An unknown user's answer is compared, too, with something that nobody can have sent.
+    // The response of an unknown user is also compared, with a random value.
     const std::string against = secret.empty() ? wire::md5_secret(nonce(), client.user_name).value_or("") : secret;
     const bool right = wire::md5_answer_matches(against, login.salt, *password) && !secret.empty();
-    return right ? login_proved(client) : wrong_password(client, "");
+    return right ? authenticated(client) : wrong_password(client, "");
   }
   if (login.method == Method::outside) {
     login.password = *password;
@@ -259,22 +257,22 @@ void Core::on_password_message(Client& client, std::string_view body) {
     want_input(client, false);
     return directory_.judge(client, Secret(std::string(*password)));
   }
-  // Hashed whatever is stored, and also for nobody, so that no answer comes sooner than another.
+  // The password is always hashed, even for an unknown user, so that the timing is the same.
   auto verifier = wire::parse_scram_verifier(stored);
   login.verifier = verifier ? *verifier : directory_.mock(client.user_name);
   login.password = *password;
   derive(client, login.password);
 }
 
-// What comes meanwhile stays with the sender.
-void Core::derive(Client& client, std::string_view password) {
+// No input is read meanwhile.
+void ClientAuthenticator::derive(Client& client, std::string_view password) {
   client.login->stage = LoginStage::deriving;
   want_input(client, false);
   host_.derive_scram_keys(client, password, client.login->verifier->challenge);
 }
 
-// A password in clear text, and its keys.
-bool Core::is_right(const Client& client, std::string_view password, const wire::ScramKeys& keys) const {
+// For a password in clear text and its keys.
+bool ClientAuthenticator::password_matches(const Client& client, std::string_view password, const wire::ScramKeys& keys) const {
   const ClientLogin& login = *client.login;
   const std::string stored = login.secret ? login.secret->reveal() : std::string();
   if (stored.empty()) return false;
@@ -283,14 +281,14 @@ bool Core::is_right(const Client& client, std::string_view password, const wire:
   return same_text(password, stored);
 }
 
-void Core::begin_with_keys(Client& client, const wire::ScramKeys& keys) {
+void ClientAuthenticator::begin_with_keys(Client& client, const wire::ScramKeys& keys) {
   auto verifier = wire::make_verifier(keys, client.login->verifier->challenge);
   if (!verifier) return wrong_password(client, "");
   client.login->verifier = *verifier;
   begin_scram(client, true);
 }
 
-void Core::begin_scram(Client& client, bool may_succeed) {
+void ClientAuthenticator::begin_scram(Client& client, bool may_succeed) {
   ClientLogin& login = *client.login;
   login.scram.emplace(wire::ScramServer::Input{.verifier = *login.verifier, .may_succeed = may_succeed, .nonce = nonce(),
                                                .channel_binding = directory_.certificate_digest(client)});
@@ -302,46 +300,38 @@ void Core::begin_scram(Client& client, bool may_succeed) {
   send(client, bytes);
 }
 
-void Core::derived(Conn& for_whom, const Result<wire::ScramKeys>& keys) {
-  if (for_whom.dead) return;
-  if (!for_whom.is_client) {
-    auto& server = static_cast<Server&>(for_whom);
-    if (server.state != ServerState::login || !server.login || !server.login->scram) return;
-    if (!keys) return login_failed(server, {.text = keys.error().text, .sqlstate = "08P01", .at = now_});
-    return answer_challenge(server, *keys);
-  }
-  auto& client = static_cast<Client&>(for_whom);
+void ClientAuthenticator::derived(Client& client, const Result<wire::ScramKeys>& keys) {
   if (client.state != ClientState::login || client.login->stage != LoginStage::deriving) return;
   ClientLogin& login = *client.login;
   if (!keys) return wrong_password(client, "");
   want_input(client, true);
   if (!login.password.empty()) {  // a password in clear text
     const std::string password = std::exchange(login.password, {});
-    if (!is_right(client, password, *keys)) return wrong_password(client, "");
+    if (!password_matches(client, password, *keys)) return wrong_password(client, "");
     const std::string& stored = login.secret->reveal();
     if (is_verifier(stored)) directory_.remember(client.user_name, {login.verifier->challenge, *keys});
     if (is_verifier(stored) || wire::is_md5_secret(stored)) directory_.remember_password(client.user_name, Secret(password));
-    login_proved(client);
+    authenticated(client);
   } else {
     directory_.keep_derived(client.user_name, *login.secret, {login.verifier->challenge, *keys});
     begin_with_keys(client, *keys);
   }
-  if (!client.dead && !client.held.empty()) client_input(client, {});
+  if (!client.dead && !client.held.empty()) use<Dispatcher>().client_input(client, {});
 }
 
-void Core::wrong_password(Client& client, std::string_view detail) {
+void ClientAuthenticator::wrong_password(Client& client, std::string_view detail) {
   const ClientLogin& login = *client.login;
   const bool by_scram = login.salt.empty() && (login.method == Method::scram || login.method == Method::md5);
   if (by_scram) host_.log(LogLevel::error, &client, std::string(kWrongPassword) + (detail.empty() ? "" : ": ") + std::string(detail));
-  close_client(client, {.sqlstate = "28P01", .text = by_scram ? kWrongProof : kWrongPassword});
+  use<Closer>().close_client(client, {.sqlstate = "28P01", .text = by_scram ? kWrongProof : kWrongPassword});
 }
 
-// Who it is, is certain. Now the rest of what it asked for may be judged.
-void Core::login_proved(Client& client) {
+// The client has authenticated. Errors in the rest of its startup packet can now be reported.
+void ClientAuthenticator::authenticated(Client& client) {
   ClientLogin& login = *client.login;
   if (login.database == "pgbouncer") {
     if (std::string why = directory_.may_use_console(client, login.method != Method::any); !why.empty()) {
-      close_client(client, {.text = why});
+      use<Closer>().close_client(client, {.text = why});
       return;
     }
     client.queue.unlink();
@@ -352,37 +342,67 @@ void Core::login_proved(Client& client) {
     host_.console_begins(client);
     return;
   }
-  if (refusal_.refuses_login(client)) return;
+  if (use<PrimaryRefusal>().refuses_login(client)) return;
   Database* database = directory_.database(login.database);
   if (database == nullptr) {
     host_.log(LogLevel::info, &client, "login failed: db=" + login.database + " user=" + client.user_name);
     const std::string text = "no such database: " + login.database;
-    return close_client(client, {.sqlstate = "3D000", .text = text});
+    return use<Closer>().close_client(client, {.sqlstate = "3D000", .text = text});
   }
-  if (disabled(database->name)) {
+  if (state_.disabled_databases.contains(database->name)) {
     const std::string text = "database \"" + database->name + "\" is disabled";
-    return close_client(client, {.text = text});
+    return use<Closer>().close_client(client, {.text = text});
   }
   if (login.method == Method::any) {
     if (!database->forced_user) {
       host_.log(LogLevel::error, &client, "auth_type=any requires forced user");
-      return close_client(client, {.text = "bouncer config error"});
+      return use<Closer>().close_client(client, {.text = "bouncer config error"});
     }
-    client.user_name = *database->forced_user;  // the name that was given counts for nothing
+    client.user_name = *database->forced_user;  // the client's user name is ignored
   }
   if (!login.refused_parameter.empty()) {
     const std::string text = login.refused_parameter;
-    return close_client(client, {.text = text});
+    return use<Closer>().close_client(client, {.text = text});
   }
   client.user = directory_.settings_of(client.user_name);
   if (std::string why = directory_.admit_client(client, *database); !why.empty()) {
-    return close_client(client, {.text = why});  // 08P01, as PgBouncer has it
+    return use<Closer>().close_client(client, {.text = why});  // 08P01, as in PgBouncer
   }
   client.counted = true;
   wire::append_authentication_ok(login.answer);
   const std::string server_user = database->forced_user.value_or(client.user_name);
-  Pool& pool = pool_for(*database, server_user, directory_.settings_of(server_user));
-  admit(client, pool);
+  Pool& pool = use<Registry>().pool_for(*database, server_user, directory_.settings_of(server_user));
+  use<Admission>().admit(client, pool);
+}
+
+Client& ClientAuthenticator::accept(void* socket) {
+  auto* client = new Client;  // Registry deletes it
+  client->id = ledger_.new_id();
+  client->socket = socket;
+  client->connected_at = client->input_at = client->request_at = now();
+  client->session.parameters = parameters_.empty();
+  client->login = std::make_unique<ClientLogin>();
+  use<Registry>().add(*client);
+  logins_.push_back(*client);
+  return *client;
+}
+
+bool ClientAuthenticator::drop_oldest_login() {
+  if (logins_.empty()) return false;
+  use<Closer>().close_client(logins_.front(), {.sqlstate = "53300", .text = "too many connections that have not logged in"});
+  return true;
+}
+
+Client& ClientAuthenticator::open_own(Pool& pool) {
+  Client& client = accept(nullptr);
+  client.queue.unlink();
+  client.login.reset();
+  client.own = true;
+  client.state = ClientState::idle;
+  client.pool = &pool;
+  client.user_name = pool.user;
+  ++pool.clients;
+  return client;
 }
 
 }  // namespace pgdba::pool

@@ -1,11 +1,9 @@
-// What a client asks for in its startup packet: who it is, where it wants to go, and which settings its session begins
-// with.
+// Reads a client's startup packet: the user, the database, and the initial settings of the session.
 #include <algorithm>
 #include <utility>
 
 #include "base/text.h"
-#include "pool/core.h"
-#include "pool/login/client_login.h"
+#include "pool/components.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {
@@ -40,7 +38,7 @@ bool is_script_runner(const std::optional<std::string>& application) {
 }
 
 void read_replication(Client& client, const std::string& value) {
-  // "database": logical, bound to one; else a boolean of PostgreSQL's.
+  // "database" means logical replication; other values are booleans.
   static constexpr std::string_view yes[] = {"true", "on", "yes", "1"}, no[] = {"false", "off", "no", "0"};
   const auto is_one_of = [&](const auto& words) {
     return std::any_of(std::begin(words), std::end(words), [&](std::string_view word) { return iequals(value, word); });
@@ -53,13 +51,13 @@ void read_replication(Client& client, const std::string& value) {
 
 }  // namespace
 
-void Core::read_startup(Client& client, const wire::FirstPacket& packet) {
+void ClientAuthenticator::read_startup(Client& client, const wire::FirstPacket& packet) {
   ClientLogin& login = *client.login;
   if (const std::string* user = packet.find("user")) client.user_name = *user;
   const std::string* database = packet.find("database");
   login.database = database == nullptr || database->empty() ? client.user_name : *database;
   if (client.user_name.empty()) {
-    close_client(client, {.sqlstate = "28000", .text = "no username supplied"});
+    use<Closer>().close_client(client, {.sqlstate = "28000", .text = "no username supplied"});
     return;
   }
   if (packet.minor > 0 || !packet.protocol_options.empty()) {
@@ -76,13 +74,13 @@ void Core::read_startup(Client& client, const wire::FirstPacket& packet) {
     return false;
   };
   if (const std::string* value = packet.find("replication")) read_replication(client, *value);
-  if (client.replication) login.parameters = packet.parameters;  // go to the server as they are
+  if (client.replication) login.parameters = packet.parameters;  // sent to the server unchanged
   // Interned only when complete: a packet may name one parameter hundreds of times.
-  ParameterSet wishes = *parameters_.empty();
+  ParameterSet requested = *parameters_.empty();
   const bool ignores_options = ignored("options");
   const auto take = [&](const std::string& name, const std::string& value, bool option) {
     if (auto index = parameters_.index_of(name)) {
-      wishes.values[*index] = value;
+      requested.values[*index] = value;
       client.session.greeting.packet.push_back({name, value});
     } else if (!ignored(name) && !(option && ignores_options)) {
       if (login.untracked.empty()) {
@@ -90,7 +88,7 @@ void Core::read_startup(Client& client, const wire::FirstPacket& packet) {
         login.untracked_value = value;
       }
       if (ends_with_transaction(pgdba::lower(name))) return;  // it would last only for the login
-      wishes.own.push_back({pgdba::lower(name), value});
+      requested.own.push_back({pgdba::lower(name), value});
       client.session.greeting.packet.push_back({name, value});
     }
   };
@@ -111,15 +109,15 @@ void Core::read_startup(Client& client, const wire::FirstPacket& packet) {
           "unsupported options startup parameter: only '-c config=val' and '--config=val' are allowed";
     }
   }
-  client.session.ignores_errors = is_script_runner(wishes.values[*parameters_.index_of("application_name")]);
+  client.session.ignores_errors = is_script_runner(requested.values[*parameters_.index_of("application_name")]);
   if (settings_.application_name_add_host) {
     const std::string* given = packet.find("application_name");
     const std::string name = (given == nullptr ? "app" : *given) + " - " + host_.peer_text(client);
-    wishes.values[*parameters_.index_of("application_name")] = name;
+    requested.values[*parameters_.index_of("application_name")] = name;
     client.session.greeting.packet.push_back({"application_name", name});
   }
-  std::vector<Setting> own = std::exchange(wishes.own, {});
-  client.session.startup = parameters_.with_own(parameters_.intern(std::move(wishes)), std::move(own));
+  std::vector<Setting> own = std::exchange(requested.own, {});
+  client.session.startup = parameters_.with_own(parameters_.intern(std::move(requested)), std::move(own));
 }
 
 }  // namespace pgdba::pool

@@ -1,45 +1,156 @@
-// What the log says of servers that are not in yet.
-//
-// In a cluster the next attempt to connect follows a failed one within milliseconds, so that nobody waits longer than a
-// change of primary takes. Its lines are kept until it is in or has failed for a reason that the log does not have yet:
-// else a leader whose host does not resolve fills the disk.
+#include "pool/login/connect_failures.h"
+
 #include <algorithm>
 #include <utility>
 
-#include "pool/core.h"
+#include "pool/components.h"
 
 namespace pgdba::pool {
 
 namespace {
 
-constexpr Moment kLogAgain = 5'000'000;  // microseconds: who looks at the end of the log finds the reason
+constexpr TimePoint kLogAgain = 5'000'000;         // microseconds; the end of the log should show the reason
+constexpr std::string_view kStartingUp = "57P03";  // temporary, so waiting clients are not refused
 
 }  // namespace
 
-void Core::log_arrival(Server& server, LogLevel level, std::string text, bool names_it) {
+void ConnectFailures::log_attempt(Server& server, LogLevel level, std::string text, bool names_it) {
   if (server.pool->database->route == Route::fixed) return host_.log(level, names_it ? &server : nullptr, text);
   server.arrival.lines.push_back({level, names_it, std::move(text)});
 }
 
-void Core::log_arrivals_of(Server& server) {
+void ConnectFailures::flush_log(Server& server) {
   for (const ArrivalLine& line : std::exchange(server.arrival.lines, {}))
     host_.log(line.level, line.names_it ? &server : nullptr, line.text);
 }
 
-// A member rejects everybody for some moments while its role changes. That is worth a warning only when it lasts.
-bool Core::is_at_gate(const Server& server, const Failure& failure) const {
+bool ConnectFailures::is_briefly_blocked(const Server& server, const Failure& failure) const {
   if (server.pool->database->route == Route::fixed || !failure.text.starts_with("pg_hba.conf rejects")) return false;
-  return now_ - server.pool->gated_since.try_emplace(server.address, now_).first->second < kLogAgain;
+  return now() - server.pool->gated_since.try_emplace(server.address, now()).first->second < kLogAgain;
 }
 
-// Whether the log has this failure of the last seconds; from now on it has.
-bool Core::is_logged(Pool& pool, const std::string& failure) const {
+// Whether this failure was logged in the last seconds. Records it if not.
+bool ConnectFailures::is_logged(Pool& pool, const std::string& failure) const {
   if (pool.database->route == Route::fixed) return false;
-  std::erase_if(pool.logged_failures, [&](const LoggedFailure& logged) { return now_ - logged.at > kLogAgain; });
+  std::erase_if(pool.logged_failures, [&](const LoggedFailure& logged) { return now() - logged.at > kLogAgain; });
   if (std::ranges::any_of(pool.logged_failures, [&](const LoggedFailure& logged) { return logged.text == failure; }))
     return true;
-  pool.logged_failures.push_back({failure, now_});
+  pool.logged_failures.push_back({failure, now()});
   return false;
+}
+
+bool ConnectFailures::fails_fast(const Pool& pool) const {
+  return pool.failure && pool.failure->from_server && !may_be_failover(pool, *pool.failure) &&
+         pool.failure->sqlstate != "57P03" && pool.failure->sqlstate != "53300" && pool.servers == pool.connecting &&
+         now() - pool.failure->at < settings_.server_login_retry.count();
+}
+
+void ConnectFailures::fail_fast(Client& client) {
+  const std::string text =
+      "server login has been failing, cached error: " + client.pool->failure->text + " (server_login_retry)";
+  use<Closer>().close_client(client, {.text = text});
+}
+
+void ConnectFailures::login_failed(Server& server, Failure failure) {
+  if (server.dead) return;
+  if (server.arrival.witness_port != 0) return use<UnixSocketSwitch>().fall_back_to_tcp(server, failure.text);
+  if (use<ServerKind>().doubts(server, failure)) return;
+  Pool& pool = *server.pool;
+  if (server.arrival.preconnected) {  // no warning: a standby may refuse a login that it accepts as the primary
+    pool.to_trade = 0;
+    server.arrival.lines.clear();
+    return use<Closer>().close_server(server, "no connection in advance: " + failure.text);
+  }
+  if (!failure.from_server) log_attempt(server, LogLevel::warning, failure.text);  // otherwise it has been logged
+  server.arrival.failed_as_before = is_logged(pool, server.address + " " + failure.text);
+  const std::string why = failure.from_server ? server.close_reason : failure.text;
+  // In a cluster the cause may be the member rather than the user. The next attempt decides.
+  failure.transient = makes_room(server, failure);
+  const bool refused =
+      failure.from_server && failure.sqlstate != kStartingUp && !may_be_failover(pool, failure) && !failure.transient;
+  const bool of_route = pool.database->route == Route::primary && !refused && !failure.transient;
+  Client* own = server.replication ? server.client : nullptr;
+  if (own != nullptr && refused) {  // this failure affects no other client
+    own->server = nullptr;
+    server.client = nullptr;
+    use<Closer>().close_server(server, why);
+    const bool said = why == kLoginFailed;
+    const std::string text = (said ? why + ": " : "") + failure.text;
+    return use<Closer>().close_client(
+        *own, {.sqlstate = failure.sqlstate, .text = text, .log_text = said ? kLoginFailed : std::string_view()});
+  }
+  pool.failure = failure;
+  if (is_for_readers(pool) && may_be_failover(pool, failure)) use<ReplicaReads>().connect_failed(pool, server.member);
+  const TimePoint attempted_at = server.connected_at;
+  use<Closer>().close_server(server, why);
+  if (of_route) host_.suspect_leader();
+  // A refusal of this user or database applies to all waiting clients, unless another server will become free.
+  if (failure.transient) return;
+  if (!refused || others_serve(pool)) return use<LoginChecks>().serve_logins(pool);
+  for (ClientQueue* queue : {&pool.waiting, &pool.logins, &pool.replicas}) {
+    // The refusal may be outdated for a client that arrived after the attempt began. The next attempt decides, if one
+    // is running.
+    const bool retrying = queue == &pool.logins && pool.connecting > 0 && !delays_retry(pool);
+    while (!queue->empty() && !(retrying && queue->front().request_at > attempted_at))
+      use<Closer>().close_client(queue->front(), {.sqlstate = failure.sqlstate, .text = failure.text});
+  }
+}
+
+// PostgreSQL has no connection slot left. True: idle servers of other pools are being closed, so another attempt is
+// worthwhile.
+bool ConnectFailures::makes_room(const Server& server, const Failure& failure) {
+  constexpr Micros kBackendsExit = 700ms;
+  if (failure.sqlstate != "53300" || !failure.from_server) return false;
+  Pool& pool = *server.pool;
+  const auto names = [&](std::string_view kind) { return failure.text.find(kind) != std::string::npos; };
+  const int waiting = static_cast<int>(pool.waiting.size()) - pool.connecting + 1;
+  const Crowding crowding{server.address,
+                          pool.database->name,
+                          pool.user,
+                          names("for database") ? pool.database->server_name : "",
+                          names("for role \"") ? pool.user : "",
+                          std::clamp(waiting, 1, std::max(1, use<Connector>().pool_size(pool) - pool.servers + 1))};
+  const int closed = use<Connector>().give_way(crowding);
+  const bool elsewhere = closed < crowding.servers && host_.give_way_elsewhere(crowding);
+  if (closed != 0 || (elsewhere && (pool.times.crowded_at == 0 || over(pool.times.crowded_at, now(), 5s))))
+    pool.times.crowded_at = now();
+  return pool.times.crowded_at != 0 && !over(pool.times.crowded_at, now(), kBackendsExit);
+}
+
+size_t ConnectFailures::credentials_hash(const Pool& pool) {
+  const Credentials shown = directory_.credentials(pool);
+  return std::hash<std::string>{}(shown.secret.reveal() + (shown.keys ? shown.keys->challenge.salt : "")) | 1;
+}
+
+void ConnectFailures::forget_outdated_failure(Pool& pool) {
+  if (pool.failure && pool.failure->credentials != 0 && pool.failure->credentials != credentials_hash(pool))
+    pool.failure.reset();
+}
+
+// Whether a server has logged in and will become free, perhaps after a promotion. One that is marked for closing will
+// not.
+bool ConnectFailures::others_serve(const Pool& pool) {
+  for (const ServerList* list : {&pool.idle, &pool.assigned, &pool.busy}) {
+    for (const Server& server : *list) {
+      if ((!server.login || server.arrival.early) && !server.replication && !server.close_when_free) return true;
+    }
+  }
+  return false;
+}
+
+bool ConnectFailures::may_be_failover(const Pool& pool, const Failure& failure) const {
+  const bool gated = failure.sqlstate == "28000" &&
+                     failure.text.find("pg_hba.conf") != std::string::npos;  // NOLOGIN has the same code
+  return pool.database->route != Route::fixed && (!failure.from_server || failure.sqlstate.starts_with("57P") || gated);
+}
+
+bool ConnectFailures::delays_retry(const Pool& pool) const {
+  if (!pool.failure) return false;
+  const bool soon = pool.database->route != Route::fixed || pool.failure->transient;
+  Micros retry = soon ? settings_.cluster_login_retry : settings_.server_login_retry;
+  if (pool.failure->sqlstate == "53300")
+    retry = std::min<Micros>(retry, 1s);  // another pool's server may be idle by then
+  return now() - pool.failure->at < retry.count();
 }
 
 }  // namespace pgdba::pool

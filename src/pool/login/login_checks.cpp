@@ -6,8 +6,7 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/core.h"
-#include "pool/login/server_login.h"
+#include "pool/components.h"
 #include "pool/relay/relay_text.h"
 #include "wire/pg_build.h"
 
@@ -63,18 +62,19 @@ std::string startup_sql(const Server& server, const std::vector<Setting>& packet
 }  // namespace
 
 LoginQuery LoginChecks::new_query(const Pool& pool) const {
-  return {pool.user, pool.database->server_name, pool.access.catalogs(core_.now_)};
+  return {pool.user, pool.database->server_name, pool.access.catalogs(now())};
 }
 
 void LoginChecks::probe(Server& server) {
   server.login_query = std::make_unique<LoginQuery>(new_query(*server.pool));
-  core_.start_chore(server, Chore::login, server.login_query->sql() + server.login_query->start_sql());
+  use<InternalQueries>().start(server, InternalQuery::login,
+                               server.login_query->sql() + server.login_query->start_sql());
 }
 
 // The startup parameters are applied to the state in which the server began: a value such as DateStyle = 'ISO' takes
 // its other half from the current one.
 void LoginChecks::start(Server& server, const Session& session) {
-  ParameterSpace& space = core_.parameters_;
+  ParameterSpace& space = parameters_;
   const Parameters initial = space.intern(server.start->parameters);
   server.login_query = std::make_unique<LoginQuery>(new_query(*server.pool));
   LoginQuery& query = *server.login_query;
@@ -86,8 +86,8 @@ void LoginChecks::start(Server& server, const Session& session) {
   if (server.parameters != query.wanted || session.greeting.unchecked || repeats_a_name(session) ||
       ParameterSpace::may_fail(*initial, *query.wanted))
     sql = settings_sql(space, server, server.parameters, initial) + sql + startup_sql(server, session.greeting.packet);
-  if (server.client != nullptr) core_.want_input(*server.client, false);
-  core_.start_chore(server, Chore::login, sql);
+  if (server.client != nullptr) want_input(*server.client, false);
+  use<InternalQueries>().start(server, InternalQuery::login, sql);
 }
 
 void LoginChecks::check_before_first_statement(Server& server) {
@@ -96,7 +96,7 @@ void LoginChecks::check_before_first_statement(Server& server) {
 
 // Also returns whether the spelling of all values is known.
 std::pair<Parameters, bool> LoginChecks::in_known_spelling(const Pool& pool, Parameters startup) const {
-  ParameterSpace& space = core_.parameters_;
+  ParameterSpace& space = parameters_;
   bool all = true;
   for (size_t i = 0; i < space.names().size(); ++i) {
     const std::optional<std::string>& initial = pool.welcome.defaults->values[i];
@@ -117,59 +117,60 @@ void LoginChecks::learn_spellings(const Server& server, const Session& session) 
   if (spellings.size() >= kMost) spellings.clear();
   for (size_t i = 0; i < session.startup->values.size(); ++i) {
     const auto &given = session.startup->values[i], &reported = server.parameters->values[i];
-    if (given && reported && core_.parameters_.names()[i] != "application_name") spellings[{i, *given}] = *reported;
+    if (given && reported && parameters_.names()[i] != "application_name") spellings[{i, *given}] = *reported;
   }
 }
 
-void LoginChecks::serve_newcomers(Pool& pool) {
-  if (pool.newcomers.empty() || !pool.welcome.known) return;
-  const auto checks = [](const Server& server) { return server.chore == Chore::login && !server.login; };
+void LoginChecks::serve_logins(Pool& pool) {
+  if (pool.logins.empty() || !pool.welcome.known) return;
+  const auto checks = [](const Server& server) {
+    return server.internal_query == InternalQuery::login && !server.login;
+  };
   const bool checking = std::ranges::any_of(pool.busy, checks);
-  const bool usable = core_.checks_logins(pool) && core_.may_lend(pool);
+  const bool usable = checks_logins(pool) && may_assign(pool);
   const auto idle =
       std::ranges::find_if(pool.idle, [](const Server& server) { return server.start && !server.close_when_free; });
   if (usable && !checking && idle != pool.idle.end()) {
-    if (core_.catalog_reader_.reads_for_login(*idle, pool.newcomers.front())) return core_.publish(pool);
+    if (use<CatalogReader>().reads_for_login(*idle, pool.logins.front())) return use<WorkerSharing>().publish(pool);
     // One query serves all clients that have connected by now with the same startup parameters.
-    const Session& first = pool.newcomers.front().session;
-    for (Client& client : pool.newcomers)
+    const Session& first = pool.logins.front().session;
+    for (Client& client : pool.logins)
       client.session.greeting.checked_by = client.session.greeting.packet == first.greeting.packet ? idle->id : 0;
     start(*idle, first);
-    return core_.publish(pool);
+    return use<WorkerSharing>().publish(pool);
   }
   while (usable && !checking && !pool.idle.empty() && pool.idle.front().close_when_free)
-    core_.close_server(pool.idle.front(), pool.idle.front().close_reason);  // which opens another one
+    use<Closer>().close_server(pool.idle.front(), pool.idle.front().close_reason);  // which opens another one
   const auto queried = [](const Server& server) {
-    return server.chore == Chore::session || server.chore == Chore::catalog;
+    return server.internal_query == InternalQuery::session || server.internal_query == InternalQuery::catalog;
   };
   // After PostgreSQL has refused a connection, the next attempt decides the login.
   const bool retries = pool.failure && pool.failure->from_server && !pool.failure->sqlstate.starts_with("57P") &&
-                       !core_.moving(pool, *pool.failure) &&
-                       (pool.lent.empty() || pool.connecting > 0 || !pool.busy.empty());
-  const bool expected = checking || retries || std::ranges::any_of(pool.lent, queried) ||
+                       !use<ConnectFailures>().may_be_failover(pool, *pool.failure) &&
+                       (pool.assigned.empty() || pool.connecting > 0 || !pool.busy.empty());
+  const bool expected = checking || retries || std::ranges::any_of(pool.assigned, queried) ||
                         (!pool.failure && (pool.connecting > 0 || pool.asked || !pool.busy.empty()));
-  const bool lost_all = Core::losses_of(pool) != 0 && pool.servers == pool.connecting && !pool.asked;
+  const bool lost_all = losses_of(pool) != 0 && pool.servers == pool.connecting && !pool.asked;
   const Micros longest = pool.database->route == Route::fixed ? kLongestLoginWait : kLongestClusterLoginWait;
-  while (!pool.newcomers.empty()) {
-    Client& client = pool.newcomers.front();
+  while (!pool.logins.empty()) {
+    Client& client = pool.logins.front();
     // Drivers interpret values such as DateStyle at login, so an unknown spelling is worth waiting for a busy server.
     const auto [startup, known] = in_known_spelling(pool, client.session.startup);
-    const bool waits = expected || (!known && !client.session_mode && !pool.lent.empty());
-    if (usable && waits && !lost_all &&
-        !over(client.request_at, core_.now_, expected ? longest : kLongestClusterLoginWait))
+    const bool waits = expected || (!known && !client.session_mode && !pool.assigned.empty());
+    if (usable && waits && !lost_all && !over(client.request_at, now(), expected ? longest : kLongestClusterLoginWait))
       break;
-    pool.newcomers.pop_front();
+    pool.logins.pop_front();
     client.session.startup = startup;
-    client.session.greeting.unchecked = core_.checks_logins(pool);
-    core_.welcome_client(client, {});
+    client.session.greeting.unchecked = checks_logins(pool);
+    use<Admission>().complete_login(client, {});
   }
-  core_.publish(pool);
+  use<WorkerSharing>().publish(pool);
 }
 
 bool LoginChecks::retries_with_less_access(Server& server, const LoginQuery& query) {
   const std::string_view state = query.error_state;
   const bool denied = state.starts_with("42") || state.starts_with("0A") || state.starts_with("3F");
-  return !query.answered() && denied && server.pool->access.reduce(core_.now_);
+  return !query.answered() && denied && server.pool->access.reduce(now());
 }
 
 // A startup parameter such as DateStyle = 'ISO' takes its other half from the configuration file, not from the role's
@@ -179,12 +180,12 @@ bool LoginChecks::learn_date_style(Server& server, const LoginQuery& query) cons
   constexpr Micros kLifetime = 60s;
   ConfiguredDateStyle& known = server.pool->date_style;
   if (server.login->reads_date_style) {
-    const std::string* value = core_.own_value(*server.parameters, "DateStyle");
-    known = {value != nullptr ? *value : "", core_.now_ + kLifetime.count()};
+    const std::string* value = own_value(*server.parameters, "DateStyle");
+    known = {value != nullptr ? *value : "", now() + kLifetime.count()};
     return false;
   }
   if (!query.has_default("DateStyle")) return true;
-  known.wanted = core_.now_ >= known.valid_until;
+  known.wanted = now() >= known.valid_until;
   server.start->date_style = known.value;
   return !known.wanted;
 }
@@ -192,9 +193,9 @@ bool LoginChecks::learn_date_style(Server& server, const LoginQuery& query) cons
 void LoginChecks::probe_answered(Server& server, const LoginQuery& query) {
   if (retries_with_less_access(server, query)) return probe(server);
   if (!query.answered()) {
-    return core_.login_failed(
+    return use<ConnectFailures>().login_failed(
         server,
-        {.text = "could not read the role's defaults: " + query.error_message, .sqlstate = "08006", .at = core_.now_});
+        {.text = "could not read the role's defaults: " + query.error_message, .sqlstate = "08006", .at = now()});
   }
   server.start = std::make_unique<SessionStart>();
   query.read_start(*server.start);
@@ -204,17 +205,17 @@ void LoginChecks::probe_answered(Server& server, const LoginQuery& query) {
   const size_t cluster = database.route == Route::fixed ? std::hash<std::string>{}(server.address) : 0;
   if (!database.forced_user) server.role = {query.role(), static_cast<uint32_t>(cluster)};
   server.pool->access.setting_functions = query.may_call_setting_functions();
-  const bool confirmed = server.pool->defaults.confirm(server.start->fingerprint, server.connected_at, core_.now_);
+  const bool confirmed = server.pool->defaults.confirm(server.start->fingerprint, server.connected_at, now());
   const bool complete = learn_date_style(server, query);
   retire_outdated(*server.pool, server.start->fingerprint);
-  if (confirmed && complete) return core_.probe_done(server);
-  server.pool->times.crowded_at = core_.now_;  // its backend counts against connection limits until it has exited
-  core_.close_server(server, "it has only read the defaults of its role and database");
+  if (confirmed && complete) return use<ServerVerifier>().probe_done(server);
+  server.pool->times.crowded_at = now();  // its backend counts against connection limits until it has exited
+  use<Closer>().close_server(server, "it has only read the defaults of its role and database");
 }
 
 void LoginChecks::retire_outdated(Pool& pool, const std::string& fingerprint) {
   std::vector<Server*> outdated;
-  for (ServerList* list : {&pool.idle, &pool.lent, &pool.busy}) {
+  for (ServerList* list : {&pool.idle, &pool.assigned, &pool.busy}) {
     for (Server& server : *list) {
       const bool kept = server.client != nullptr && (server.client->session_mode || server.client->session.pins != 0);
       if (!server.start || server.start->fingerprint == fingerprint || server.login) continue;
@@ -226,8 +227,8 @@ void LoginChecks::retire_outdated(Pool& pool, const std::string& fingerprint) {
     server->close_when_free = true;
     server->close_reason = kOutdated;
   }
-  if (!outdated.empty()) pool.times.crowded_at = core_.now_;
-  for (Server* server : outdated) core_.retire(*server, kOutdated);
+  if (!outdated.empty()) pool.times.crowded_at = now();
+  for (Server* server : outdated) use<Closer>().retire(*server, kOutdated);
 }
 
 void LoginChecks::answered(Server& server) {
@@ -237,10 +238,10 @@ void LoginChecks::answered(Server& server) {
   Pool& pool = *server.pool;
   std::optional<LoginRefusal> refusal = query->answered() ? query->refusal() : std::nullopt;
   if (query->answered() && query->error_state.empty())
-    server.parameters = core_.parameters_.with_own(server.parameters, query->wanted->own);
+    server.parameters = parameters_.with_own(server.parameters, query->wanted->own);
   if (query->answered() && !refusal) {
     pool.access.setting_functions = query->may_call_setting_functions();
-    pool.defaults.note(query->fingerprint(), core_.now_);
+    pool.defaults.note(query->fingerprint(), now());
     retire_outdated(pool, query->fingerprint());
     if (is_caused_by_earlier_client(server, query->error_message)) {
       server.outdated = server.close_when_free = true;
@@ -253,25 +254,25 @@ void LoginChecks::answered(Server& server) {
   }
   const bool passed = query->answered() && !refusal && !server.outdated;
   if (Client* client = server.client) {
-    if (refusal) return core_.close_client(*client, {.sqlstate = refusal->sqlstate, .text = refusal->message});
+    if (refusal) return use<Closer>().close_client(*client, {.sqlstate = refusal->sqlstate, .text = refusal->message});
     if (passed) finish(server, *client);
-    return passed && !core_.held(pool) ? core_.resume(*client) : core_.wait_again(*client);
+    return passed && !held(pool) ? use<Assignment>().resume(*client) : use<Assignment>().requeue(*client);
   }
   std::vector<Client*> clients;
-  for (Client& client : pool.newcomers) {
+  for (Client& client : pool.logins) {
     if (std::exchange(client.session.greeting.checked_by, 0) == server.id && (passed || refusal))
       clients.push_back(&client);
   }
   for (Client* client : clients) {
     client->queue.unlink();
     if (refusal)
-      core_.close_client(*client, {.sqlstate = refusal->sqlstate, .text = refusal->message});
+      use<Closer>().close_client(*client, {.sqlstate = refusal->sqlstate, .text = refusal->message});
     else
       finish(server, *client);
   }
   if (server.dead) return;
-  if (server.close_when_free) return core_.close_server(server, server.close_reason);
-  core_.now_free(server);
+  if (server.close_when_free) return use<Closer>().close_server(server, server.close_reason);
+  use<Assignment>().make_idle(server);
 }
 
 // The client receives the parameters in PostgreSQL's spelling: all at login, or else those that differ from its
@@ -280,26 +281,26 @@ void LoginChecks::finish(Server& server, Client& client) {
   const bool greeted = client.state != ClientState::welcome;
   std::string bytes;
   for (const auto& [name, value] : server.reported) {
-    const std::string* told = greeted ? core_.own_value(*client.session.parameters, name) : nullptr;
+    const std::string* told = greeted ? own_value(*client.session.parameters, name) : nullptr;
     const auto& welcome = server.pool->welcome.reported;
     const bool same = told != nullptr ? *told == value : std::ranges::count(welcome, std::pair(name, value)) != 0;
     if (!greeted || !same || client.session.greeting.unproved) wire::append_parameter_status(bytes, name, value);
   }
-  if (core_.host_.logs_debug()) core_.session_settings_.log_login_settings(server, client);
+  if (host_.logs_debug()) use<SessionSettings>().log_login_settings(server, client);
   client.session.parameters = server.parameters;
   client.session.role = server.role;
   learn_spellings(server, client.session);
-  client.session.startup = core_.parameters_.unreported_as_own(server.parameters, client.session.startup);
-  core_.session_settings_.respell_startup(client);
+  client.session.startup = parameters_.unreported_as_own(server.parameters, client.session.startup);
+  use<SessionSettings>().respell_startup(client);
   client.session.greeting.unchecked = client.session.greeting.unproved = false;
   client.session.greeting.version = server.pool->welcome.version;
   if (greeted) {
     client.session.greeting.packet = std::vector<Setting>();
-    if (!bytes.empty()) core_.send(client, bytes);
+    if (!bytes.empty()) send(client, bytes);
     return;
   }
   client.state = ClientState::idle;
-  core_.say_welcome(client, std::move(bytes));
+  use<Admission>().send_ready(client, std::move(bytes));
 }
 
 }  // namespace pgdba::pool

@@ -5,23 +5,21 @@
 // check runs during the login if a server is available at once, and otherwise before the client's first statement.
 #pragma once
 
-#include "pool/connections.h"
+#include "pool/component.h"
 
 namespace pgdba::pool {
 
-class Core;
-
-class LoginChecks {
+class LoginChecks : Component<Admission, Assignment, CatalogReader, Closer, ConnectFailures, InternalQueries,
+                              ServerVerifier, SessionSettings, WorkerSharing> {
  public:
-  explicit LoginChecks(Core& core) : core_(core) {}
-
-  // Records how a new server connection began; Core::probe_done() follows.
+  using Component::Component;
+  // Records how a new server connection began; ServerVerifier::probe_done() follows.
   void probe(Server& server);
   // Starts the check for the clients that are logging in, or admits them unchecked if no server is to be expected.
-  void serve_newcomers(Pool& pool);
+  void serve_logins(Pool& pool);
   // For the client of this server, which was admitted unchecked.
   void check_before_first_statement(Server& server);
-  // The server has answered Chore::login.
+  // The server has answered InternalQuery::login.
   void answered(Server& server);
 
  private:
@@ -34,8 +32,6 @@ class LoginChecks {
   void finish(Server& server, Client& client);
   void retire_outdated(Pool& pool, const std::string& fingerprint);
   LoginQuery new_query(const Pool& pool) const;
-
-  Core& core_;
 };
 
 }  // namespace pgdba::pool

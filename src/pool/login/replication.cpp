@@ -1,40 +1,36 @@
-// Replication connections: each client has a server of its own, which is made with the client's own startup parameters,
-// is never lent to anybody else, and ends with the client. It counts in all limits, and an idle server makes room for
-// it.
-#include "pool/core.h"
-#include "pool/login/client_login.h"
-#include "pool/login/server_login.h"
+#include "pool/login/replication.h"
+
+#include "pool/components.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {
 
-void Core::admit_replication(Client& client, Pool& pool) {
+void Replication::admit(Client& client, Pool& pool) {
   client.pool = &pool;
-  client.request_at = now_;
+  client.request_at = now();
   ++pool.clients;
   ++pool.stats.logins;
-  if (fails_fast(pool)) return fail_fast(client);
-  client.state = ClientState::welcome;  // its login stays: the server's startup packet is made of it
+  if (use<ConnectFailures>().fails_fast(pool)) return use<ConnectFailures>().fail_fast(client);
+  client.state = ClientState::welcome;  // `login` is kept for the server's startup packet
   want_input(client, false);
   pool.replicas.push_back(client);
-  open_replication(pool);
+  open_servers(pool);
 }
 
-void Core::open_replication(Pool& pool) {
-  while (!pool.replicas.empty() && may_lend(pool) && !too_early(pool)) {
+void Replication::open_servers(Pool& pool) {
+  while (!pool.replicas.empty() && may_assign(pool) && !use<ConnectFailures>().delays_retry(pool)) {
     Client& client = pool.replicas.front();
-    pool.replicas.pop_front();  // to make room may lead here again
-    if (launch(pool, pool_size(pool), Evict::ours_too, &client) == Ledger::Verdict::taken) continue;
+    pool.replicas.pop_front();  // an eviction can call this function again
+    if (use<Connector>().launch(pool, use<Connector>().pool_size(pool), Connector::Evict::ours_too, &client) == Ledger::Verdict::taken) continue;
     pool.replicas.push_front(client);
     return;
   }
 }
 
-// The server is ready: what it has said is for this client alone.
-void Core::replication_accepted(Server& server) {
+void Replication::accepted(Server& server) {
   Client& client = *server.client;
   Pool& pool = *server.pool;
-  log_arrivals_of(server);
+  use<ConnectFailures>().flush_log(server);
   client.session.parameters = server.parameters;
   client.session.greeting.version = pool.welcome.version;
   std::string bytes;
@@ -42,10 +38,10 @@ void Core::replication_accepted(Server& server) {
   server.login.reset();
   client.login.reset();
   client.state = ClientState::active;
-  move(server, ServerState::active, pool.lent);
+  move_to(server, ServerState::active, pool.assigned);
   ++pool.stats.assignments;
-  pool.stats.wait_us += static_cast<uint64_t>(now_ - client.request_at);
-  say_welcome(client, std::move(bytes));
+  pool.stats.wait_us += static_cast<uint64_t>(now() - client.request_at);
+  use<Admission>().send_ready(client, std::move(bytes));
 }
 
 }  // namespace pgdba::pool

@@ -3,8 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/core.h"
-#include "pool/login/server_login.h"
+#include "pool/components.h"
 
 namespace pgdba::pool {
 
@@ -29,7 +28,7 @@ bool ServerKind::identifies(Server& server) {
   if (known != 0 && (pool.database->route != Route::fixed || known != version_hash(server))) exchange(pool, 0);
   if (!pool.access.doubts_server || !is_postgresql(pool) || server.replication) return false;
   server.login->identified = true;
-  core_.start_chore(server, Chore::identify, "SELECT 1");
+  use<InternalQueries>().start(server, InternalQuery::identify, "SELECT 1");
   return true;
 }
 
@@ -38,27 +37,26 @@ void ServerKind::rejected(Server& server, std::string_view error_body) {
   const wire::ErrorFields fields = wire::parse_error_response(error_body).value_or(wire::ErrorFields{});
   const bool has_routine = error_body.find(std::string_view("\0R", 2)) != std::string_view::npos;
   if (has_routine && fields.sqlstate != "42601") {
-    return core_.login_failed(
-        server,
-        {.text = "internal query failed: " + std::string(fields.message), .sqlstate = "08006", .at = core_.now_});
+    return use<ConnectFailures>().login_failed(
+        server, {.text = "internal query failed: " + std::string(fields.message), .sqlstate = "08006", .at = now()});
   }
   Pool& pool = *server.pool;
   pool.access.doubts_server = false;
   if (exchange(pool, version_hash(server)) == 0) {
-    core_.host_.log(LogLevel::warning, &server,
-                    "the server is not PostgreSQL (it rejects SELECT 1): login checks, session tracking and "
-                    "transaction recovery are off for this pool");
+    host_.log(LogLevel::warning, &server,
+              "the server is not PostgreSQL (it rejects SELECT 1): login checks, session tracking and "
+              "transaction recovery are off for this pool");
   }
-  core_.close_server(server, "it has only been identified");
+  use<Closer>().close_server(server, "it has only been identified");
 }
 
 bool ServerKind::doubts(Server& server, const Failure& failure) {
   Pool& pool = *server.pool;
   if (pool.database->route != Route::fixed || !server.login || !server.login->checked || server.login->identified ||
-      over(server.connected_at, core_.now_, core_.settings_.server_connect_timeout))
+      over(server.connected_at, now(), settings_.server_connect_timeout))
     return false;
   pool.access.doubts_server = true;
-  core_.close_server(server, failure.text);
+  use<Closer>().close_server(server, failure.text);
   return true;
 }
 

@@ -4,20 +4,14 @@
 // such a check and SELECT 1. They return when a server reports another version.
 #pragma once
 
-#include "pool/connections.h"
+#include "pool/component.h"
 
 namespace pgdba::pool {
 
-class Core;
-
-class ServerKind {
+class ServerKind : Component<Closer, ConnectFailures, InternalQueries> {
  public:
-  explicit ServerKind(Core& core) : core_(core) {}
-
-  [[nodiscard]] static bool is_postgresql(const Pool& pool) {
-    return (pool.share != nullptr ? pool.share->other_server.load() : pool.access.other_server) == 0;
-  }
-  // After the login. True: the server is answering Chore::identify.
+  using Component::Component;
+  // After the login. True: the server is answering InternalQuery::identify.
   bool identifies(Server& server);
   void rejected(Server& server, std::string_view error_body);
   // A new server has failed. True: it has been closed, and the next one will be identified.
@@ -25,8 +19,6 @@ class ServerKind {
 
  private:
   static size_t exchange(Pool& pool, size_t other_server);
-
-  Core& core_;
 };
 
 }  // namespace pgdba::pool

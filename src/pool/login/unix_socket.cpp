@@ -1,52 +1,47 @@
-// A server on the pooler's own host changes from TCP to its Unix socket, which costs less.
-//
-// Invariant: the socket gives nothing that TCP would not. Its `local` lines in pg_hba.conf may be wider, and a closed
-// gate lets the superuser in there. So each server logs in and is verified over TCP first. That session stays as a
-// witness, and the second one counts only if it finds the witness in pg_stat_activity: it is the same PostgreSQL then,
-// and nobody has ended the sessions in between. Whatever goes wrong with the socket, no client hears of it: the pool
-// stays with TCP for a while.
-#include "pool/core.h"
-#include "pool/login/server_login.h"
+#include "pool/login/unix_socket.h"
+
+#include <utility>
+
+#include "pool/components.h"
 
 namespace pgdba::pool {
 
 namespace {
 
-constexpr Moment kStayWithTcp = 60'000'000;  // microseconds
+constexpr TimePoint kStayWithTcp = 60'000'000;  // microseconds
 
 }  // namespace
 
-// True: it logs in a second time.
-bool Core::go_nearby(Server& server) {
+bool UnixSocketSwitch::try_switch(Server& server) {
   Pool& pool = *server.pool;
-  if (now_ < pool.times.tcp_until || server.arrival.witness_port != 0) return false;
-  server.arrival.witness_port = host_.connect_nearby(server);
+  if (now() < pool.times.tcp_until || server.arrival.witness_port != 0) return false;
+  server.arrival.witness_port = host_.connect_unix_socket(server);
   if (server.arrival.witness_port == 0) return false;
   server.arrival.witness_pid = server.key.pid;
   ++pool.connecting;
-  move(server, ServerState::connecting, pool.arriving);
+  move_to(server, ServerState::connecting, pool.arriving);
   return true;
 }
 
-void Core::ask_for_witness(Server& server) {
-  start_chore(
-      server, Chore::verify,
+void UnixSocketSwitch::query_witness(Server& server) {
+  use<InternalQueries>().start(
+      server, InternalQuery::verify,
       "SELECT client_port FROM pg_catalog.pg_stat_get_activity(" + std::to_string(server.arrival.witness_pid) + ")");
 }
 
-void Core::witness_answered(Server& server) {
+void UnixSocketSwitch::witness_answered(Server& server) {
   const auto row = std::exchange(server.arrival.row, {});
   if (row.size() != 1 || row[0] != std::to_string(server.arrival.witness_port)) {
-    return stay_with_tcp(server, "the server there does not show the session that was opened over TCP");
+    return fall_back_to_tcp(server, "the server there does not show the session that was opened over TCP");
   }
   host_.end_witness(server);
-  accepted(server);
+  use<ServerVerifier>().accepted(server);
 }
 
-void Core::stay_with_tcp(Server& server, const std::string& why) {
-  server.pool->times.tcp_until = now_ + kStayWithTcp;
-  server.pool->times.crowded_at = now_;  // both backends count against connection limits until they have exited
-  close_server(server, "its unix socket is not used for a minute: " + why);
+void UnixSocketSwitch::fall_back_to_tcp(Server& server, const std::string& why) {
+  server.pool->times.tcp_until = now() + kStayWithTcp;
+  server.pool->times.crowded_at = now();  // both backends count against connection limits until they have exited
+  use<Closer>().close_server(server, "its unix socket is not used for a minute: " + why);
 }
 
 }  // namespace pgdba::pool

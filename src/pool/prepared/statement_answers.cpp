@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "base/sql_lexer.h"
-#include "pool/core.h"
+#include "pool/prepared/statement_relay.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 #include "wire/pg_parse.h"
@@ -113,7 +113,7 @@ void StatementRelay::on_parser_settings(Server& server, std::string_view body) {
   const auto row = wire::parse_data_row(body);
   if (!row || row->size() != kParserSettings.size()) return;
   auto settings = std::make_shared<ParserSettings>();
-  const ParserSettings& known = *core_.parameters_.parser_settings(*server.client->session.parameters);
+  const ParserSettings& known = *parameters_.parser_settings(*server.client->session.parameters);
   for (size_t i = 0; i < kParserSettings.size(); ++i) {
     const std::string* initial = server.start ? find_setting(server.start->parser, kParserSettings[i]) : nullptr;
     if (known.values[i] || initial == nullptr || (*row)[i] != *initial) settings->values[i] = (*row)[i];

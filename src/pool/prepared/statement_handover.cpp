@@ -1,9 +1,8 @@
 // EXECUTE, PREPARE and DEALLOCATE commands that name a statement which the client prepared through the protocol.
 #include <algorithm>
 
-#include "pool/core.h"
+#include "pool/components.h"
 #include "pool/prepared/statement_messages.h"
-#include "pool/prepared/statement_relay.h"
 #include "pool/relay/relay_text.h"
 
 namespace pgdba::pool {
@@ -23,10 +22,10 @@ std::string_view StatementRelay::deallocate(Client& client, std::string_view sql
   Server& server = *client.server;
   server.naming.forgets = true;
   server.naming.deallocated = std::move(name);
-  append_named(core_.batch_, wire::frontend::close, "S", kNobody, 0);
+  append_named(use<Batch>(), wire::frontend::close, "S", kNobody, 0);
   server.requests.push({Request::close, Show::hide, {}, {}});
-  append_named(core_.batch_, wire::frontend::parse, "", kNobody, 3);
-  core_.batch_.own(std::string_view("\0\0\0", 3));  // no text, no types
+  append_named(use<Batch>(), wire::frontend::parse, "", kNobody, 3);
+  use<Batch>().own(std::string_view("\0\0\0", 3));  // no text, no types
   server.requests.push({Request::parse, Show::hide, {}, {}});
   return text;
 }
@@ -51,7 +50,7 @@ bool StatementRelay::hand_over_statements(Client& client, const Traces& traces) 
     if (!client.session.prepared_traces) client.session.prepared_traces = std::make_unique<Traces>();
     client.session.prepared_traces->add(statement->traces);
     server.left.traces.kinds |= trace::prepared;
-    core_.flush_to_server(server);
+    use<RelayOutput>().flush_to_server(server);
     // It can be an EXECUTE itself, also of a statement that is prepared later.
     Traces nested = statement->traces;
     nested.kinds |= trace::prepared;
@@ -71,17 +70,17 @@ Step StatementRelay::query_names_statements(Client& client, const Traces& traces
   };
   if (!server.requests.empty() && std::ranges::any_of(traces.statements, is_protocol_statement))
     server.naming.forgets = true;
-  if (core_.names_in_doubt(server) && core_.waits_for_names(client)) return Step::incomplete;
+  if (names_in_doubt(server) && use<RequestRelay>().waits_for_names(client)) return Step::incomplete;
   const bool waited = std::exchange(server.naming.query_waits, false);
   if (std::exchange(server.naming.query_failed, false)) {
-    core_.internal_.append_sync(server);
+    use<InternalRequests>().append_sync(server);
     server.guard.lose_track();
     return Step::taken;
   }
   if (!hand_over_statements(client, traces)) {
     // From version 18 on, an internal Execute opens an implicit transaction block, which a Query would leave open.
     if (waited && server.naming.hidden_rows && server.requests.empty() && !server.requests.skipping()) {
-      core_.batch_.own(std::string_view("S\0\0\0\4", 5));
+      use<Batch>().own(std::string_view("S\0\0\0\4", 5));
       ++server.ours.hidden;
     }
     server.naming.forgets = server.naming.forgets || (traces.kinds & trace::releases) != 0;

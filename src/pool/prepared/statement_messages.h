@@ -11,7 +11,7 @@
 
 namespace pgdba::pool {
 
-// The name of no statement but for the moment of a DEALLOCATE.
+// A name that is in use only during a DEALLOCATE.
 inline const std::array<char, kServerNameSize + 1> kNobody = server_name_of({});
 
 // Close, Describe and Parse of a statement begin alike.

@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "base/text.h"
-#include "pool/core.h"
+#include "pool/components.h"
 #include "pool/prepared/statement_messages.h"
 #include "pool/relay/relay_text.h"
 #include "wire/pg_build.h"
@@ -31,14 +31,14 @@ Step use_server_name(const Client& client, std::string_view name) {
 }  // namespace
 
 bool StatementRelay::refreshes(const Server& server) const {
-  return core_.settings_.refresh_statements && server.client->session.tracking != Tracking::off;
+  return settings_.refresh_statements && server.client->session.tracking != Tracking::off;
 }
 
 void StatementRelay::close_statement(Server& server, const StatementId& id) {
   auto gone = std::make_shared<Statement>();
   gone->id = id;
   gone->server_name = server_name_of(id);
-  append_named(core_.batch_, wire::frontend::close, "S", gone->server_name, 0);
+  append_named(use<Batch>(), wire::frontend::close, "S", gone->server_name, 0);
   server.requests.push({Request::close, Show::hide, {}, std::move(gone)});
 }
 
@@ -52,7 +52,7 @@ std::string StatementRelay::scope_of(const Client& client) const {
       refreshes(*client.server) ? client.pool->database->name + '\0' + client.pool->user : std::string();
   if (client.session.tracking == Tracking::off) return scope;
   for (const std::string_view name : {"search_path", "session_authorization", "role"}) {
-    if (const std::string* value = core_.own_value(*client.session.parameters, name))
+    if (const std::string* value = own_value(*client.session.parameters, name))
       scope.append(1, '\0').append(name).append(*value);
   }
   return scope;
@@ -67,15 +67,15 @@ bool StatementRelay::parse_in_flight(const Server& server, std::string_view name
 }
 
 Step StatementRelay::wait_for_description(Server& server) {
-  core_.internal_.append_flush();
+  use<InternalRequests>().append_flush();
   server.naming.looks = server.naming.stalled = true;
-  core_.want_input(*server.client, false);
+  want_input(*server.client, false);
   return Step::incomplete;
 }
 
 bool StatementRelay::has_other_settings(const Server& server, const Statement& statement) const {
   if (!statement.parser) return false;
-  const auto& current = core_.parameters_.parser_settings(*server.client->session.parameters);
+  const auto& current = parameters_.parser_settings(*server.client->session.parameters);
   return (server.left.traces.kinds & trace::parser) != 0 ||
          (current != statement.parser && current->key != statement.parser->key);
 }
@@ -109,7 +109,7 @@ void StatementRelay::make_room(Server& server, const StatementId& id) {
   constexpr int kMostAtOnce = 12;  // what fits into a step; the limit may have become much smaller
   server.statements.add(id);
   for (int i = 0; i < kMostAtOnce; ++i) {
-    const auto oldest = server.statements.overflow(core_.settings_.max_prepared_statements);
+    const auto oldest = server.statements.overflow(settings_.max_prepared_statements);
     if (!oldest) break;
     close_statement(server, *oldest);
   }
@@ -145,13 +145,13 @@ void StatementRelay::prepare_again(Server& server, const StatementRef& statement
     InternalRequests::execute_portal(server, messages, 0);
     InternalRequests::close_portal(server, messages);
   }
-  core_.internal_.send(server, messages);
+  use<InternalRequests>().send(server, messages);
 }
 
 // Its parameter types and columns tell whether a table has changed since the text was prepared first.
 void StatementRelay::describe_hidden(Server& server, std::string_view name) {
   if (!refreshes(server)) return;
-  char* at = core_.batch_.own(wire::kHeadSize + 1 + name.size() + 1);
+  char* at = use<Batch>().own(wire::kHeadSize + 1 + name.size() + 1);
   at[0] = wire::frontend::describe;
   wire::store_u32(at + 1, static_cast<uint32_t>(wire::kMinLength + 1 + name.size() + 1));
   at[wire::kHeadSize] = 'S';
@@ -178,7 +178,7 @@ void StatementRelay::describe_parsed(Server& server, const Statement& statement,
     InternalRequests::open_portal(server, messages, sql);
     InternalRequests::execute_portal(server, messages, 0);
     InternalRequests::close_portal(server, messages);
-    core_.internal_.send(server, messages);
+    use<InternalRequests>().send(server, messages);
   }
   describe_hidden(server, name);
 }
@@ -202,8 +202,8 @@ void StatementRelay::prepare_for(Client& client, std::string name, const Stateme
   }
   make_room(server, statement->id);
   if (unknown) server.statements.find(statement->id)->owner = client.id;
-  append_named(core_.batch_, wire::frontend::parse, "", statement->server_name, statement->body().size());
-  core_.batch_.pass(statement->body());
+  append_named(use<Batch>(), wire::frontend::parse, "", statement->server_name, statement->body().size());
+  use<Batch>().pass(statement->body());
   server.requests.push({Request::parse, Show::forward, std::move(name), statement});
   describe_parsed(server, *statement, statement->name());
 }
@@ -218,7 +218,7 @@ void StatementRelay::prepare_duplicate(Server& server, std::string name, const S
   server.requests.push({Request::parse, Show::hide, {}, {}});
   append_parse_body(messages, kInternalName, statement->body());
   server.requests.push({Request::parse, Show::duplicate, std::move(name), statement});
-  core_.internal_.send(server, messages);
+  use<InternalRequests>().send(server, messages);
 }
 
 // A client's unnamed statement may have been left on another server, and what is here may be somebody else's.
@@ -230,7 +230,7 @@ Step StatementRelay::restore_unnamed(Client& client) {
   if (statement && std::exchange(server.naming.changed, nullptr) == statement) return Step::taken;
   server.naming.own_unnamed = true;
   if (!statement || !statement->complete) {
-    core_.batch_.own(std::string_view("C\0\0\0\6S\0", 7));
+    use<Batch>().own(std::string_view("C\0\0\0\6S\0", 7));
     server.requests.push({Request::close, Show::hide, {}, {}});
     return Step::passed;
   }
@@ -247,11 +247,11 @@ Step StatementRelay::pass_parse(Client& client, std::string_view message, size_t
   if (!server.requests.skipping()) server.transaction.parse(message);
   const std::string_view text = text_of(message);
   if (client.session.tracking != Tracking::off && (message.size() < whole || may_leave_traces(text))) {
-    const Traces traces = traces_of(text, message.size() < whole, quoting_of(core_.parameters_, server));
+    const Traces traces = traces_of(text, message.size() < whole, quoting_of(parameters_, server));
     if (!client.session.prepared_traces) client.session.prepared_traces = std::make_unique<Traces>();
     client.session.prepared_traces->add(traces);
-    core_.sequences_.discard_before(server, traces);
-    core_.tracker_.suspect(client, traces, nullptr);
+    use<SequenceValues>().discard_before(server, traces);
+    use<SessionTracker>().suspect(client, traces, nullptr);
   }
   note_use(server, text);
   server.requests.push({Request::parse, Show::forward, {}, {}});
@@ -272,14 +272,13 @@ Step StatementRelay::parse_unnamed(Client& client, std::string_view message, siz
     kept->complete = false;
     kept->traces = traces_of(text, true);
   } else if (suspicious || (tracked && next != wire::frontend::bind)) {
-    kept =
-        make_unnamed(message.substr(wire::kHeadSize + 1), core_.parameters_.parser_settings(*client.session.parameters),
-                     quoting_of(core_.parameters_, server));
+    kept = make_unnamed(message.substr(wire::kHeadSize + 1), parameters_.parser_settings(*client.session.parameters),
+                        quoting_of(parameters_, server));
   }
   const std::string_view other = cut || !client.rewrite ? "" : deallocate(client, text);
-  if (kept) core_.sequences_.discard_before(server, kept->traces);
+  if (kept) use<SequenceValues>().discard_before(server, kept->traces);
   if (kept && other.empty()) hand_over_statements(client, kept->traces);
-  if (!other.empty()) core_.internal_.append_parse(other);
+  if (!other.empty()) use<InternalRequests>().append_parse(other);
   server.transaction.parse(message);
   if (server.guard.active()) CommitGuard::parse_unnamed(server, text, kept.get());
   note_use(server, text);
@@ -296,7 +295,7 @@ Step StatementRelay::parse_unnamed(Client& client, std::string_view message, siz
   server.naming.fresh_unnamed = client.session.pins == 0 && (!kept || kept->traces.kinds == 0);
   if (!other.empty()) return Step::taken;
   if (!kept || cut || next == wire::frontend::bind || !refreshes(server)) return Step::passed;
-  core_.batch_.pass(message);
+  use<Batch>().pass(message);
   describe_parsed(server, *kept, "");
   return Step::taken;
 }
@@ -317,10 +316,10 @@ Step StatementRelay::rewrite_parse(Client& client, std::string_view message, siz
   if (server.requests.skipping()) return Step::taken;  // PostgreSQL would not look at it either
   ++server.pool->stats.client_parses;
   if (!client.session.statements) client.session.statements = std::make_unique<ClientStatements>();
-  const StatementRef statement = statements_.intern(
-      message.substr(wire::kHeadSize + parsed->name.size() + 1), scope_of(client),
-      core_.parameters_.parser_settings(*client.session.parameters), quoting_of(core_.parameters_, server));
-  if (client.session.tracking != Tracking::off) core_.sequences_.discard_before(server, statement->traces);
+  const StatementRef statement =
+      statements_.intern(message.substr(wire::kHeadSize + parsed->name.size() + 1), scope_of(client),
+                         parameters_.parser_settings(*client.session.parameters), quoting_of(parameters_, server));
+  if (client.session.tracking != Tracking::off) use<SequenceValues>().discard_before(server, statement->traces);
   const bool duplicate = client.session.statements->find(parsed->name) != nullptr;
   hand_over_statements(client, statement->traces);  // which can include the statement of that name
   if (duplicate)
@@ -336,17 +335,17 @@ Step StatementRelay::rewrite_parse(Client& client, std::string_view message, siz
                                                              const std::array<char, kServerNameSize + 1>& name,
                                                              Show show) {
   const size_t new_length = whole - 1 - parsed.statement.size() + kServerNameSize;
-  if (new_length > core_.settings_.max_packet_size) return Step::lost;
-  char* at = core_.batch_.own(wire::kHeadSize);
+  if (new_length > settings_.max_packet_size) return Step::lost;
+  char* at = use<Batch>().own(wire::kHeadSize);
   at[0] = wire::frontend::bind;
   wire::store_u32(at + 1, static_cast<uint32_t>(new_length));
   const std::string_view portal(parsed.portal.data(), parsed.portal.size() + 1);
   if (portal.size() <= 64)
-    core_.batch_.own(portal);
+    use<Batch>().own(portal);
   else
-    core_.batch_.pass(portal);
-  core_.batch_.own(std::string_view(name.data(), name.size()));
-  core_.batch_.pass(parsed.rest);
+    use<Batch>().pass(portal);
+  use<Batch>().own(std::string_view(name.data(), name.size()));
+  use<Batch>().pass(parsed.rest);
   server.requests.push(Request::bind, show);
   return Step::taken;
 }
@@ -356,7 +355,7 @@ Step StatementRelay::bind_signal(Client& client, const Statement& statement, con
   Server& server = *client.server;
   if (!statement.complete || server.requests.skipping()) return Step::passed;
   const std::optional<BackendSignals::Translated> translated =
-      core_.signals_.translate(client, statement.text(), parsed.rest);
+      use<BackendSignals>().translate(client, statement.text(), parsed.rest);
   if (!translated) return Step::incomplete;
   if (translated->text == statement.text() && translated->values == parsed.rest) return Step::passed;
   std::string messages;
@@ -369,9 +368,9 @@ Step StatementRelay::bind_signal(Client& client, const Statement& statement, con
   messages.append(wire::kHeadSize, wire::frontend::bind).append(parsed.portal).append(1, '\0');
   messages.append(kInternalName).append(1, '\0').append(translated->values);
   wire::store_u32(messages.data() + bind + 1, static_cast<uint32_t>(messages.size() - bind - 1));
-  core_.tracker_.suspect_bound(client, statement.traces, &statement, parsed.rest);
+  use<SessionTracker>().suspect_bound(client, statement.traces, &statement, parsed.rest);
   server.requests.push(Request::bind);
-  core_.internal_.send(server, messages);
+  use<InternalRequests>().send(server, messages);
   return Step::taken;
 }
 
@@ -403,27 +402,28 @@ Step StatementRelay::rewrite_bind(Client& client, std::string_view message, size
   if (traces != nullptr) [[unlikely]] {
     if (message.size() < whole && whole <= kCollect)
       return Step::incomplete;  // a setting's name may be among its values
-    if (core_.tracker_.refuses(client, *traces)) return send_bind(server, *parsed, whole, kNobody, Show::refused);
+    if (use<SessionTracker>().refuses(client, *traces))
+      return send_bind(server, *parsed, whole, kNobody, Show::refused);
     // A statement can deallocate itself, or name one that was prepared after it.
     if (statement != nullptr && !traces->statements.empty()) {
       const StatementRef alive = *statement;
       if (hand_over_statements(client, alive->traces)) return rewrite_bind(client, message, whole);
     }
-    core_.sequences_.discard_before(server, *traces);
+    use<SequenceValues>().discard_before(server, *traces);
     if ((traces->kinds & trace::signals) != 0 && bound != nullptr && message.size() == whole) {
       if (const Step step = bind_signal(client, *bound, *parsed); step != Step::passed) return step;
     }
   }
-  const Step use = statement != nullptr ? ready_to_use(server, *statement, parsed->statement)
-                   : unnamed            ? restore_unnamed(client)
-                                        : use_server_name(client, parsed->statement);
-  if (use == Step::incomplete) return use;
-  if (use == Step::taken) return send_bind(server, *parsed, whole, kNobody, Show::outdated);
-  if (traces != nullptr) core_.tracker_.suspect_bound(client, *traces, bound, parsed->rest);
+  const Step step = statement != nullptr ? ready_to_use(server, *statement, parsed->statement)
+                    : unnamed            ? restore_unnamed(client)
+                                         : use_server_name(client, parsed->statement);
+  if (step == Step::incomplete) return step;
+  if (step == Step::taken) return send_bind(server, *parsed, whole, kNobody, Show::outdated);
+  if (traces != nullptr) use<SessionTracker>().suspect_bound(client, *traces, bound, parsed->rest);
   if (bound != nullptr) note_prepared_text(server, bound->body());
   if (statement == nullptr && !unnamed && server.left.texts.recorded) server.left.texts.add_unknown();
   if (traces != nullptr || !server.ours.portal_resets.empty())
-    core_.startup_resets_.bind(client, parsed->portal, traces);
+    use<StartupResets>().bind(client, parsed->portal, traces);
   if (statement == nullptr) {
     if (unnamed && server.naming.fresh_unnamed) client.session.unnamed.reset();
     server.requests.push(Request::bind);
@@ -460,12 +460,12 @@ Step StatementRelay::rewrite_target(Client& client, std::string_view message) {
   if (found == nullptr) {
     if (parsed && parsed->kind == 'S' && parsed->name.empty() && !server.requests.skipping()) {
       if (close) client.session.unnamed.reset();
-      const Step use = close ? Step::passed : restore_unnamed(client);
-      if (use == Step::incomplete) return use;
-      if (use == Step::taken) {
-        append_named(core_.batch_, wire::frontend::describe, "S", kNobody, 0);
+      const Step step = close ? Step::passed : restore_unnamed(client);
+      if (step == Step::incomplete) return step;
+      if (step == Step::taken) {
+        append_named(use<Batch>(), wire::frontend::describe, "S", kNobody, 0);
         server.requests.push(Request::describe, Show::outdated);
-        return use;
+        return step;
       }
     }
     if (close)
@@ -481,10 +481,10 @@ Step StatementRelay::rewrite_target(Client& client, std::string_view message) {
     server.requests.push({Request::close, Show::fake, std::string(parsed->name), std::move(statement)});
     return Step::taken;
   }
-  const Step use = ready_to_use(server, *found, parsed->name);
-  if (use == Step::incomplete) return use;
-  append_named(core_.batch_, wire::frontend::describe, "S", use == Step::taken ? kNobody : (*found)->server_name, 0);
-  server.requests.push(Request::describe, use == Step::taken ? Show::outdated : Show::forward);
+  const Step step = ready_to_use(server, *found, parsed->name);
+  if (step == Step::incomplete) return step;
+  append_named(use<Batch>(), wire::frontend::describe, "S", step == Step::taken ? kNobody : (*found)->server_name, 0);
+  server.requests.push(Request::describe, step == Step::taken ? Show::outdated : Show::forward);
   return Step::taken;
 }
 

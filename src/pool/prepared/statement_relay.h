@@ -4,16 +4,15 @@
 // (statements.h). A Parse or Close that the server skips or rejects is undone on both sides.
 #pragma once
 
-#include "pool/connections.h"
+#include "pool/component.h"
 #include "pool/relay/message_cursor.h"
 
 namespace pgdba::pool {
 
-class Core;
-
-class StatementRelay {
+class StatementRelay : Component<BackendSignals, Batch, InternalRequests, RelayOutput, RequestRelay, SequenceValues,
+                                 SessionTracker, StartupResets> {
  public:
-  StatementRelay(Core& core, StatementTable::Digest digest) : core_(core), statements_(digest) {}
+  StatementRelay(const Component& base, StatementTable::Digest digest) : Component(base), statements_(digest) {}
 
   void sweep() { statements_.sweep(); }
   std::string_view deallocate(Client& client, std::string_view sql);
@@ -50,7 +49,6 @@ class StatementRelay {
                  const std::array<char, kServerNameSize + 1>& name, Show show);
   Step bind_signal(Client& client, const Statement& statement, const wire::BindMessage& parsed);
 
-  Core& core_;
   StatementTable statements_;
 };
 

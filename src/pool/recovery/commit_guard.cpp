@@ -4,7 +4,8 @@
 #include <utility>
 
 #include "base/sql_lexer.h"
-#include "pool/core.h"
+#include "base/text.h"
+#include "pool/components.h"
 #include "pool/recovery/recovery.h"
 #include "pool/relay/relay_text.h"
 #include "wire/pg_build.h"
@@ -39,7 +40,7 @@ RecoveryMode CommitGuard::session_choice(Client& client, RecoveryMode configured
                                   .sqlstate = "22023",
                                   .message = "invalid value for \"pgdba.transaction_recovery\": recovery is off",
                                   .hint = "Available values: off, retry, replay."});
-    core_.send(client, warning);
+    send(client, warning);
   }
   return RecoveryMode::off;
 }
@@ -73,40 +74,41 @@ std::string_view CommitGuard::id_query(const Server& server) {
   return server.guard.notifies || (server.left.traces.kinds & trace::writes) != 0 ? kAssignId : kReadId;
 }
 
-void CommitGuard::run_hidden(Server& server, Walk& walk, std::string_view sql) {
+void CommitGuard::run_hidden(Server& server, MessageCursor& cursor, std::string_view sql) {
   std::string messages;
   InternalRequests::open_portal(server, messages, sql);
   InternalRequests::execute_portal(server, messages, 0);
   InternalRequests::close_portal(server, messages);
-  core_.pass_before(walk);
-  core_.batch_.own(messages);
+  use<Batch>().pass_before(cursor);
+  use<Batch>().own(messages);
 }
 
 // True: the current request waits until all earlier ones have been answered.
-bool CommitGuard::waits(Client& client, Walk& walk) {
+bool CommitGuard::waits(Client& client, MessageCursor& cursor) {
   Server& server = *client.server;
   if (server.requests.empty()) return false;
-  core_.pass_before(walk);
+  use<Batch>().pass_before(cursor);
   if (server.requests.in_copy()) {  // the server would wait for the client, and the client for the server
-    core_.batch_.own(std::string_view("f\0\0\0\x17unexpected message\0", 24));
+    use<Batch>().own(std::string_view("f\0\0\0\x17unexpected message\0", 24));
     server.requests.copy_ended_by_client();
   }
   // The Flush of an earlier wait does not cover the requests that were sent since.
-  if (server.requests.needs_flush()) core_.internal_.append_flush();
+  if (server.requests.needs_flush()) use<InternalRequests>().append_flush();
   server.naming.forgets = server.naming.stalled = true;
-  server.guard.waiting = core_.waits_for_names(client);
+  server.guard.waiting = use<RequestRelay>().waits_for_names(client);
   return server.guard.waiting;
 }
 
-bool CommitGuard::stops_at_barrier(Client& client, Walk& walk) {
+bool CommitGuard::stops_at_barrier(Client& client, MessageCursor& cursor) {
   const Server& server = *client.server;
-  switch (*walk.at) {
+  switch (*cursor.at) {
     case wire::frontend::flush:
     case wire::frontend::copy_data:
     case wire::frontend::copy_done:
     case wire::frontend::copy_fail: return false;
-    case wire::frontend::sync: return server.guard.query_prefixed && !server.requests.in_copy() && waits(client, walk);
-    default: return waits(client, walk);
+    case wire::frontend::sync:
+      return server.guard.query_prefixed && !server.requests.in_copy() && waits(client, cursor);
+    default: return waits(client, cursor);
   }
 }
 
@@ -128,22 +130,22 @@ Effect CommitGuard::in_context(const Client& client, Effect effect, bool simple)
   return autocommit_write && !can_resolve(server) ? kOpaque : effect;
 }
 
-Step CommitGuard::statement(Client& client, Walk& walk, Effect effect, bool simple) {
+Step CommitGuard::statement(Client& client, MessageCursor& cursor, Effect effect, bool simple) {
   Server& server = *client.server;
   GuardedTransaction& guard = server.guard;
   if (effect.commits && guard.savepoints_lost) [[unlikely]] {
-    if (waits(client, walk)) return Step::incomplete;
+    if (waits(client, cursor)) return Step::incomplete;
     if (server.transaction.failed()) {
-      core_.part_with(client, walk, kCommitAfterLoss);
+      use<RequestRelay>().flush_and_close(client, cursor, kCommitAfterLoss);
       return Step::lost;
     }
   }
   effect = guard.commit == CommitState::unguarded ? kOpaque : in_context(client, effect, simple);
   guard.notifies = guard.notifies || effect.notifies;
   const bool only_reads = effect.control == Control::none && effect.access <= Access::read;
-  if (!only_reads && guard.commit == CommitState::sent && waits(client, walk)) return Step::incomplete;
+  if (!only_reads && guard.commit == CommitState::sent && waits(client, cursor)) return Step::incomplete;
   guard.complex = guard.complex || !only_reads;
-  if (effect.ends_transaction()) return end_block(client, walk, effect.control, simple);
+  if (effect.ends_transaction()) return end_block(client, cursor, effect.control, simple);
   if (effect.control == Control::opaque) {
     if (client.recovery && !client.recovery->allows_commit()) return Step::incomplete;
     guard.commit = CommitState::unguarded;
@@ -152,7 +154,7 @@ Step CommitGuard::statement(Client& client, Walk& walk, Effect effect, bool simp
   guard.access = std::max(guard.access, effect.access);
   guard.unanswered = true;
   if (effect.control == Control::none) {
-    prepare_statement(client, walk, effect, simple);
+    prepare_statement(client, cursor, effect, simple);
     return Step::passed;
   }
   // Until the server has answered, it is not known whether later batches run in a block.
@@ -162,18 +164,18 @@ Step CommitGuard::statement(Client& client, Walk& walk, Effect effect, bool simp
 }
 
 // Sends the internal statements that precede an ordinary statement.
-void CommitGuard::prepare_statement(Client& client, Walk& walk, Effect effect, bool simple) {
+void CommitGuard::prepare_statement(Client& client, MessageCursor& cursor, Effect effect, bool simple) {
   Server& server = *client.server;
   GuardedTransaction& guard = server.guard;
   if (simple && !guard.in_block) {
-    if (effect.access > Access::read) return core_.query_block_.open(client, walk, effect);
+    if (effect.access > Access::read) return use<QueryBlock>().open(client, cursor, effect);
     guard.commit = CommitState::sent;
     return;
   }
   const bool assigns =
       guard.in_block && effect.access == Access::write && guard.id == 0 && !guard.id_requested && can_resolve(server);
   if (!assigns || server.transaction.failed()) return;
-  run_hidden(server, walk, kAssignId);
+  run_hidden(server, cursor, kAssignId);
   guard.id_requested = true;
   if (!simple) return;
   guard.query_prefixed = true;
@@ -181,31 +183,31 @@ void CommitGuard::prepare_statement(Client& client, Walk& walk, Effect effect, b
 }
 
 // False: the message that commits has to wait.
-bool CommitGuard::release_commit(Client& client, Walk& walk) {
+bool CommitGuard::release_commit(Client& client, MessageCursor& cursor) {
   Server& server = *client.server;
   GuardedTransaction& guard = server.guard;
   const bool lacks_id = guard.id == 0 && !guard.id_checked && needs_id(server);
   if (lacks_id && can_resolve(server)) {
-    run_hidden(server, walk, id_query(server));
+    run_hidden(server, cursor, id_query(server));
     guard.id_checked = guard.unanswered = true;
   }
   const bool holds = guard.id_checked && guard.unanswered && settings_.rules.id_before_commit;
-  if ((holds || client.recovery) && waits(client, walk)) return false;
+  if ((holds || client.recovery) && waits(client, cursor)) return false;
   if (client.recovery && !client.recovery->allows_commit()) return false;
   guard.commit = lacks_id && !guard.id_checked ? CommitState::unguarded : CommitState::sent;
   return true;
 }
 
-Step CommitGuard::end_block(Client& client, Walk& walk, Control control, bool simple) {
+Step CommitGuard::end_block(Client& client, MessageCursor& cursor, Control control, bool simple) {
   Server& server = *client.server;
   GuardedTransaction& guard = server.guard;
-  const bool before_sync = walk.have() > walk.size && walk.at[walk.size] == wire::frontend::sync;
+  const bool before_sync = cursor.have() > cursor.size && cursor.at[cursor.size] == wire::frontend::sync;
   if (!simple && before_sync && !client.recovery && server.pass == 0) guard.withholds = true;
-  if (guard.unanswered && waits(client, walk)) return Step::incomplete;
+  if (guard.unanswered && waits(client, cursor)) return Step::incomplete;
   if (server.transaction.failed()) control = Control::rollback;
   if (control == Control::rollback) {
     guard.commit = CommitState::sent;
-  } else if (!release_commit(client, walk)) {
+  } else if (!release_commit(client, cursor)) {
     guard.query_held = simple;
     return Step::incomplete;
   }
@@ -215,15 +217,15 @@ Step CommitGuard::end_block(Client& client, Walk& walk, Control control, bool si
   return Step::passed;
 }
 
-Step CommitGuard::query(Client& client, Walk& walk, std::string_view text, bool replaced) {
+Step CommitGuard::query(Client& client, MessageCursor& cursor, std::string_view text, bool replaced) {
   Server& server = *client.server;
   GuardedTransaction& guard = server.guard;
   if (server.requests.skipping()) {
     guard.journal.abandon();
     if (!std::exchange(guard.query_held, false)) return Step::passed;
     // The internal statement has failed, and its error is the result of this Query.
-    core_.pass_before(walk);
-    core_.internal_.append_sync(server);
+    use<Batch>().pass_before(cursor);
+    use<InternalRequests>().append_sync(server);
     return Step::taken;
   }
   if (replaced) {  // DEALLOCATE, which commits what precedes it without a Sync
@@ -236,30 +238,31 @@ Step CommitGuard::query(Client& client, Walk& walk, std::string_view text, bool 
     return Step::passed;
   }
   const bool mixes_protocols = server.requests.unsynced() && !guard.query_held;
-  if (!walk.whole() || mixes_protocols) return statement(client, walk, kOpaque, true);
+  if (!cursor.whole() || mixes_protocols) return statement(client, cursor, kOpaque, true);
   Effect effect = effect_of(text);
-  if (effect.control == Control::opaque) effect = effect_of(text, quoting_of(core_.parameters_, server));
-  return statement(client, walk, resolve_execute(client, text, effect), true);
+  if (effect.control == Control::opaque) effect = effect_of(text, quoting_of(parameters_, server));
+  return statement(client, cursor, resolve_execute(client, text, effect), true);
 }
 
-Step CommitGuard::function_call(Client& client, Walk& walk) {
+Step CommitGuard::function_call(Client& client, MessageCursor& cursor) {
   const Requests& requests = client.server->requests;
   if (requests.skipping()) {
     client.server->guard.journal.abandon();
     return Step::passed;
   }
-  return statement(client, walk, requests.unsynced() ? kOpaque : Effect{Control::standalone, Access::may_write}, true);
+  return statement(client, cursor, requests.unsynced() ? kOpaque : Effect{Control::standalone, Access::may_write},
+                   true);
 }
 
-Step CommitGuard::execute(Client& client, Walk& walk) {
+Step CommitGuard::execute(Client& client, MessageCursor& cursor) {
   Server& server = *client.server;
-  if (!walk.whole() && walk.size <= kCollect) return Step::incomplete;
+  if (!cursor.whole() && cursor.size <= kCollect) return Step::incomplete;
   if (server.requests.skipping()) return Step::passed;
-  const std::string_view portal = walk.body().substr(0, walk.body().find('\0'));
-  return statement(client, walk, walk.whole() ? server.guard.portals.of(portal) : kOpaque, false);
+  const std::string_view portal = cursor.body().substr(0, cursor.body().find('\0'));
+  return statement(client, cursor, cursor.whole() ? server.guard.portals.of(portal) : kOpaque, false);
 }
 
-Step CommitGuard::sync(Client& client, Walk& walk) {
+Step CommitGuard::sync(Client& client, MessageCursor& cursor) {
   Server& server = *client.server;
   GuardedTransaction& guard = server.guard;
   if (server.requests.in_copy()) return Step::passed;
@@ -268,7 +271,7 @@ Step CommitGuard::sync(Client& client, Walk& walk) {
     const bool writes = needs_id(server);
     if (writes && !guard.id_checked && !guard.batch_failed && !client.recovery && server.pass == 0)
       guard.withholds = can_resolve(server);
-    if (!server.requests.skipping() && !release_commit(client, walk)) return Step::incomplete;
+    if (!server.requests.skipping() && !release_commit(client, cursor)) return Step::incomplete;
     if (writes || server.requests.skipping()) guard.barrier = Barrier::closed;
   }
   if (guard.barrier == Barrier::closes_at_sync) guard.barrier = Barrier::closed;
@@ -313,8 +316,9 @@ std::string CommitGuard::held_commit(const Client& client) {
   const std::string* interval =
       session_value(server, "client_connection_check_interval", &SessionStart::client_connection_check_interval);
   if (client.recovery || client.session.repeated_reads != 0 || client.pass != 0 || client.backlog ||
-      guard.commit != CommitState::unsent || guard.batch_failed || server.chore != Chore::none || server.pass != 0 ||
-      server.being_canceled || server.requests.in_copy() || (interval != nullptr && *interval != "0"))
+      guard.commit != CommitState::unsent || guard.batch_failed || server.internal_query != InternalQuery::none ||
+      server.pass != 0 || server.being_canceled || server.requests.in_copy() ||
+      (interval != nullptr && *interval != "0"))
     return {};
   std::string commit;
   if (guard.block_step != BlockStep::none) {

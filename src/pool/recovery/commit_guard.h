@@ -5,23 +5,18 @@
 // not commit before its results have been compared. The client sees no response to the guard's statements but an error.
 #pragma once
 
-#include <span>
-
-#include "pool/connections.h"
+#include "pool/component.h"
 #include "pool/relay/message_cursor.h"
 
 namespace pgdba::pool {
-
-class Core;
 
 inline constexpr std::string_view kAssignId = "SELECT 'pgdba',pg_catalog.pg_current_xact_id()";
 inline constexpr std::string_view kReadId = "SELECT 'pgdba',pg_catalog.pg_current_xact_id_if_assigned()";
 
 // Apart from mode_of() and requests_begin(), the functions require an active GuardedTransaction.
-class CommitGuard {
+class CommitGuard : Component<Batch, Closer, InternalRequests, QueryBlock, RelayOutput, RequestRelay> {
  public:
-  CommitGuard(Core& core, const Settings& settings, StatementTable::Digest hash)
-      : core_(core), settings_(settings), hash_(hash) {}
+  CommitGuard(const Component& base, StatementTable::Digest hash) : Component(base), hash_(hash) {}
 
   // For a client that has a server.
   RecoveryMode mode_of(Client& client) const {
@@ -36,7 +31,7 @@ class CommitGuard {
   }
 
   // Requests. Step::incomplete means that the request waits, and is presented again.
-  [[gnu::always_inline]] void requests_begin(Client& client, Server& server, Moment now) const {
+  [[gnu::always_inline]] void requests_begin(Client& client, Server& server, TimePoint now) const {
     GuardedTransaction& guard = server.guard;
     if (guard.active() ? guard.commit != CommitState::ended
                        : server.transaction.status() != 'I' || !server.requests.clean()) {
@@ -53,12 +48,12 @@ class CommitGuard {
         server.left.traces.kinds != 0) [[unlikely]]
       note_initial_state(client);
   }
-  bool stops_at_barrier(Client& client, Walk& walk);
+  bool stops_at_barrier(Client& client, MessageCursor& cursor);
   // `replaced`: another Query has already been sent in its place. Step::taken: the guard has replaced it.
-  Step query(Client& client, Walk& walk, std::string_view text, bool replaced);
-  Step function_call(Client& client, Walk& walk);
-  Step execute(Client& client, Walk& walk);
-  Step sync(Client& client, Walk& walk);
+  Step query(Client& client, MessageCursor& cursor, std::string_view text, bool replaced);
+  Step function_call(Client& client, MessageCursor& cursor);
+  Step execute(Client& client, MessageCursor& cursor);
+  Step sync(Client& client, MessageCursor& cursor);
   static void parse_unnamed(Server& server, std::string_view text, const Statement* kept);
   static void bind(Client& client, std::string_view portal, const Statement* statement, bool unnamed);
   static void name_changes(Client& client, std::string_view name);  // also without an active guard
@@ -68,12 +63,12 @@ class CommitGuard {
   // Responses (commit_guard_responses.cpp).
   static bool read_id(Server& server, std::string_view row);
   // After read_id(). True: a repeated read has written, and its client and server have been closed.
-  bool stops_write(Server& server, Walk& walk);
+  bool stops_write(Server& server, MessageCursor& cursor);
   static void completed(Server& server, std::string_view tag);
   // Returns the ErrorResponse that the client receives instead, if any.
-  std::string failed(Server& server, Walk& walk);
+  std::string failed(Server& server, MessageCursor& cursor);
   void copy_begins(Server& server) const;
-  void ready(Server& server, const Walk& walk) const;
+  void ready(Server& server, const MessageCursor& cursor) const;
   void deliver(Client& client, std::span<const Slice> responses);
   void release_output(Server& server);
   void release_slow_output(Server& server);
@@ -81,22 +76,20 @@ class CommitGuard {
   [[nodiscard]] static std::string_view id_query(const Server& server);
 
  private:
-  void run_hidden(Server& server, Walk& walk, std::string_view sql);
+  void run_hidden(Server& server, MessageCursor& cursor, std::string_view sql);
   RecoveryMode session_choice(Client& client, RecoveryMode configured) const;
   static void note_initial_state(Client& client);
   [[nodiscard]] static Effect in_context(const Client& client, Effect effect, bool simple);
   [[nodiscard]] static bool can_resolve(const Server& server);
   [[nodiscard]] static bool needs_id(const Server& server);
-  bool waits(Client& client, Walk& walk);
-  Step statement(Client& client, Walk& walk, Effect effect, bool simple);
-  void prepare_statement(Client& client, Walk& walk, Effect effect, bool simple);
-  Step end_block(Client& client, Walk& walk, Control control, bool simple);
-  bool release_commit(Client& client, Walk& walk);
-  void next_in_pipeline(Server& server, const Walk& walk) const;
+  bool waits(Client& client, MessageCursor& cursor);
+  Step statement(Client& client, MessageCursor& cursor, Effect effect, bool simple);
+  void prepare_statement(Client& client, MessageCursor& cursor, Effect effect, bool simple);
+  Step end_block(Client& client, MessageCursor& cursor, Control control, bool simple);
+  bool release_commit(Client& client, MessageCursor& cursor);
+  void next_in_pipeline(Server& server, const MessageCursor& cursor) const;
   void forward(Client& client, std::span<const Slice> responses);
 
-  Core& core_;
-  const Settings& settings_;
   StatementTable::Digest hash_;
 };
 

@@ -2,8 +2,7 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/core.h"
-#include "pool/recovery/commit_guard.h"
+#include "pool/components.h"
 #include "pool/recovery/recovery.h"
 #include "wire/pg_build.h"
 
@@ -16,14 +15,14 @@ bool CommitGuard::read_id(Server& server, std::string_view row) {
   return true;
 }
 
-bool CommitGuard::stops_write(Server& server, Walk& walk) {
+bool CommitGuard::stops_write(Server& server, MessageCursor& cursor) {
   Client& client = *server.client;
   if (client.session.repeated_reads == 0 || server.guard.id == 0) return false;
-  core_.pass_before(walk);
-  core_.send_batch(client);
-  core_.host_.log(LogLevel::warning, &client, "transaction recovery: a repeated read has written, and is rolled back");
+  use<Batch>().pass_before(cursor);
+  use<RelayOutput>().send_batch(client);
+  host_.log(LogLevel::warning, &client, "transaction recovery: a repeated read has written, and is rolled back");
   if (client.recovery) client.recovery->distrust_evidence();
-  core_.close_client(client, kCommitUnknown);
+  use<Closer>().close_client(client, kCommitUnknown);
   return true;
 }
 
@@ -34,27 +33,27 @@ void CommitGuard::completed(Server& server, std::string_view tag) {
   guard.in_block = false;
 }
 
-std::string CommitGuard::failed(Server& server, Walk& walk) {
+std::string CommitGuard::failed(Server& server, MessageCursor& cursor) {
   GuardedTransaction& guard = server.guard;
   Client& client = *server.client;
-  const wire::ErrorFields fields = wire::parse_error_response(walk.body()).value_or(wire::ErrorFields{});
+  const wire::ErrorFields fields = wire::parse_error_response(cursor.body()).value_or(wire::ErrorFields{});
   guard.batch_failed = guard.had_error = guard.complex = true;
   guard.withholds = guard.id_requested = false;
   if (!guard.parsed_unnamed || server.requests.skipping()) guard.portals.unnamed_statement = kOpaque;
   if (fields.sqlstate == "57014") guard.interrupted = true;
   if (fields.sqlstate == "42501" && fields.message.find("pg_current_xact_id") != std::string_view::npos &&
       std::exchange(server.pool->access.transaction_ids, false)) {
-    core_.host_.log(LogLevel::warning, &client,
-                    "the commits of this pool cannot be recovered: " + std::string(fields.message));
+    host_.log(LogLevel::warning, &client,
+              "the commits of this pool cannot be recovered: " + std::string(fields.message));
   }
   if (guard.query_prefixed && server.requests.skipping()) {  // the server skips the Query, which gets this error
     wire::append_sync(guard.deferred);
     server.requests.push(Request::sync);
-    core_.query_block_.send_deferred(server);
+    use<QueryBlock>().send_deferred(server);
   }
   if (client.recovery) {
-    core_.pass_before(walk);
-    core_.send_batch(client);
+    use<Batch>().pass_before(cursor);
+    use<RelayOutput>().send_batch(client);
     client.recovery->statement_failed();
   }
   return guard.savepoints_lost && fields.sqlstate == "3B001" ? lost_transaction_error(false) : std::string();
@@ -65,7 +64,7 @@ void CommitGuard::copy_begins(Server& server) const {
   if (server.guard.waiting) server.naming.forgets = false;  // the request is presented again, now within the COPY
 }
 
-void CommitGuard::ready(Server& server, const Walk& walk) const {
+void CommitGuard::ready(Server& server, const MessageCursor& cursor) const {
   GuardedTransaction& guard = server.guard;
   const bool idle = server.transaction.status() == 'I';
   guard.withholds = guard.batch_failed = guard.canceled = false;
@@ -77,7 +76,7 @@ void CommitGuard::ready(Server& server, const Walk& walk) const {
     session.repeated_reads = more_follow && session.repeated_reads != 0 ? session.repeated_reads - 1 : 0;
   }
   if (!server.requests.empty()) {
-    if (idle) next_in_pipeline(server, walk);
+    if (idle) next_in_pipeline(server, cursor);
     return;
   }
   guard.query_prefixed = guard.query_held = guard.id_checked = false;
@@ -101,7 +100,7 @@ void CommitGuard::ready(Server& server, const Walk& walk) const {
 }
 
 // Only reads, or the Syncs that pass a barrier, can follow a transaction that has not ended.
-void CommitGuard::next_in_pipeline(Server& server, const Walk& walk) const {
+void CommitGuard::next_in_pipeline(Server& server, const MessageCursor& cursor) const {
   GuardedTransaction& guard = server.guard;
   if (guard.commit == CommitState::unguarded) return;
   if (guard.barrier == Barrier::closed) {
@@ -109,8 +108,8 @@ void CommitGuard::next_in_pipeline(Server& server, const Walk& walk) const {
     guard.in_block = false;
     return;
   }
-  auto unsent = static_cast<size_t>(walk.at - walk.run) + walk.size;
-  for (const Slice& slice : core_.batch_.take()) unsent += slice.size;
+  auto unsent = static_cast<size_t>(cursor.at - cursor.run) + cursor.size;
+  for (const Slice& slice : use<Batch>().take()) unsent += slice.size;
   guard.journal.drop_first_batch(unsent);
   for (const Undo& pending : server.requests.pending()) {
     if (pending.show != Show::forward && pending.show != Show::fake) continue;
@@ -145,9 +144,9 @@ void CommitGuard::forward(Client& client, std::span<const Slice> responses) {
     const std::string_view bytes(slice.data, slice.size);
     if (guard.observes_output()) guard.journal.received(bytes, digested, hash_);
     if (!client.recovery) continue;
-    if (const std::string_view fresh = client.recovery->filter(bytes, hash_); !fresh.empty()) core_.send(client, fresh);
+    if (const std::string_view fresh = client.recovery->filter(bytes, hash_); !fresh.empty()) send(client, fresh);
   }
-  if (!client.recovery) client.backlog = !core_.host_.send(client, responses);
+  if (!client.recovery) client.backlog = !host_.send(client, responses);
 }
 
 // A long statement can report its progress with notices or rows.
@@ -155,7 +154,7 @@ void CommitGuard::release_slow_output(Server& server) {
   constexpr size_t kServerBuffer = 8192;
   constexpr Micros kLongStatement = 100ms;
   GuardedTransaction& guard = server.guard;
-  if (guard.commit != CommitState::unsent || !over(server.client->request_at, core_.now_, kLongStatement)) return;
+  if (guard.commit != CommitState::unsent || !over(server.client->request_at, now(), kLongStatement)) return;
   if (!guard.has_notice && guard.withheld.size() + server.held.size() < kServerBuffer) return;
   release_output(server);
 }
@@ -164,7 +163,7 @@ void CommitGuard::release_output(Server& server) {
   server.guard.withholds = false;
   if (server.guard.withheld.empty()) return;
   deliver(*server.client, {});
-  core_.pace(server, *server.client);
+  pace(server, *server.client);
 }
 
 }  // namespace pgdba::pool

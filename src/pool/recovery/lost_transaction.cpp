@@ -62,7 +62,7 @@ bool describe_session(const Server& server, const ParameterSpace& space, const S
                       LostTransaction& lost) {
   const Session& session = server.client->session;
   const GuardedTransaction& guard = server.guard;
-  const Traces& traces = server.chore == Chore::session ? server.left.asked : server.left.traces;
+  const Traces& traces = server.internal_query == InternalQuery::session ? server.left.asked : server.left.traces;
   const uint32_t kinds = traces.kinds;
   if ((session.pins & ~kRestorable) != 0 || (kinds & kNeverRestored) != 0) return false;
   if ((kinds & kNeverRepeated) != 0 && guard.commit != CommitState::ended) return false;
@@ -130,7 +130,8 @@ std::optional<LostTransaction> describe_loss(const Server& server, const Paramet
                                              const Settings& settings) {
   const GuardedTransaction& guard = server.guard;
   const Session& session = server.client->session;
-  if (server.pass != 0 && server.chore == Chore::none) return std::nullopt;  // the client has half a message
+  if (server.pass != 0 && server.internal_query == InternalQuery::none)
+    return std::nullopt;  // the client has half a message
   LostTransaction lost;
   lost.outstanding = guard.block_step != BlockStep::none ? std::vector{Request::query} : server.requests.of_client();
   lost.outcome = outcome_of(server, lost.outstanding);

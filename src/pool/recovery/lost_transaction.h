@@ -1,4 +1,4 @@
-// Everything that is known about a client's transaction and session at the moment when its server is lost.
+// Everything that is known about a client's transaction and session when its server is lost.
 //
 // Invariant: Outcome::not_committed and Outcome::completed are certain.
 #pragma once

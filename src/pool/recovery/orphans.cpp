@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "pool/core.h"
+#include "pool/components.h"
 #include "wire/pg_build.h"
 
 namespace pgdba::pool {
@@ -21,23 +21,23 @@ Orphans::~Orphans() {
 
 void Orphans::adopt(Server& server, std::string commit) {
   Pool& pool = *server.pool;
-  core_.unlink(server);
+  use<Assignment>().unlink(server);
   server.orphan = std::make_unique<Orphan>(Orphan{std::move(commit)});
-  core_.move(server, ServerState::busy, servers_);
+  move_to(server, ServerState::busy, servers_);
   --pool.servers;
   ++pool.orphans;
-  ++core_.ledger_.orphans;
-  core_.ledger_.give_server(pool);
+  ++ledger_.orphans;
+  ledger_.give_server(pool);
   commit_when_answered(server);
-  core_.publish(pool);
-  core_.open_servers(pool);
+  use<WorkerSharing>().publish(pool);
+  use<Connector>().open_servers(pool);
 }
 
 bool Orphans::commit_when_answered(Server& server) {
   while (server.requests.due_fake()) continue;
   if (!server.requests.empty() || server.ours.hidden != 0) return true;
   wire::append_terminate(server.orphan->commit);
-  core_.send(server, server.orphan->commit);
+  send(server, server.orphan->commit);
   close(server, "the transaction of a client that has left is being committed");
   return false;
 }
@@ -76,21 +76,21 @@ size_t Orphans::responses(Server& server, std::string_view in) {
 }
 
 void Orphans::close(Server& server, std::string_view why) {
-  core_.host_.log(LogLevel::info, &server, "closing because: " + std::string(why));
+  host_.log(LogLevel::info, &server, "closing because: " + std::string(why));
   server.dead = true;
   server.list.unlink();
   --server.pool->orphans;
-  --core_.ledger_.orphans;
-  core_.host_.close(server);
-  core_.dead_.push_back(&server);
-  if (core_.server_gone_) core_.server_gone_();
+  --ledger_.orphans;
+  host_.close(server);
+  use<Registry>().free_later(server);
+  use<Registry>().notify_server_closed();
 }
 
 // The oldest is the last one.
 void Orphans::tick() {
-  const Settings& settings = core_.settings_;
+  const Settings& settings = settings_;
   const Micros limit = settings.query_timeout.count() != 0 ? settings.query_timeout : Micros(1h);
-  while (!servers_.empty() && over(servers_.back().since, core_.now_, limit)) close(servers_.back(), "query timeout");
+  while (!servers_.empty() && over(servers_.back().since, now(), limit)) close(servers_.back(), "query timeout");
 }
 
 }  // namespace pgdba::pool

@@ -5,17 +5,13 @@
 // arrived. An orphan counts against no limit, and is never assigned again. PAUSE and a graceful shutdown wait for it.
 #pragma once
 
-#include <string>
-
-#include "pool/connections.h"
+#include "pool/component.h"
 
 namespace pgdba::pool {
 
-class Core;
-
-class Orphans {
+class Orphans : Component<Assignment, Connector, Registry, WorkerSharing> {
  public:
-  explicit Orphans(Core& core) : core_(core) {}
+  using Component::Component;
   ~Orphans();
   Orphans(const Orphans&) = delete;
   Orphans& operator=(const Orphans&) = delete;
@@ -32,7 +28,6 @@ class Orphans {
   bool response(Server& server, char type);
   bool commit_when_answered(Server& server);
 
-  Core& core_;
   ServerList servers_;
 };
 

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/core.h"
+#include "pool/components.h"
 #include "pool/recovery/recovery.h"
 #include "wire/pg_build.h"
 
@@ -56,17 +56,17 @@ void append_unnamed(Server& server, std::string& messages, std::string_view sql)
 
 }  // namespace
 
-void QueryBlock::open(Client& client, Walk& walk, Effect effect) {
+void QueryBlock::open(Client& client, MessageCursor& cursor, Effect effect) {
   Server& server = *client.server;
   GuardedTransaction& guard = server.guard;
   const bool writes = effect.access == Access::write;
   std::string messages;
   append_unnamed(server, messages, "BEGIN");
-  if (const std::string_view timeout = idle_timeout_for(client, walk.body(), writes); !timeout.empty())
+  if (const std::string_view timeout = idle_timeout_for(client, cursor.body(), writes); !timeout.empty())
     append_unnamed(server, messages, std::string(kSetIdleTimeout).append(timeout));
   if (writes) append_unnamed(server, messages, kAssignId);
-  core_.pass_before(walk);
-  core_.batch_.own(messages);
+  use<Batch>().pass_before(cursor);
+  use<Batch>().own(messages);
   if (!writes && !effect.copies) defer_query(server, CommitGuard::id_query(server));
   guard.id_checked = false;
   guard.block_step = BlockStep::statement;
@@ -78,74 +78,74 @@ void QueryBlock::open(Client& client, Walk& walk, Effect effect) {
 
 void QueryBlock::send_deferred(Server& server) {
   if (server.client->pass != 0) return;
-  core_.send(server, server.guard.deferred);
+  send(server, server.guard.deferred);
   server.guard.deferred.clear();
 }
 
-void QueryBlock::send_tag(Server& server, Walk& walk) {
+void QueryBlock::send_tag(Server& server, MessageCursor& cursor) {
   if (server.guard.last_tag.empty()) return;
-  core_.pass_before(walk);
-  core_.batch_.own(server.guard.last_tag);
+  use<Batch>().pass_before(cursor);
+  use<Batch>().own(server.guard.last_tag);
   server.guard.last_tag.clear();
-  if (core_.batch_.full()) core_.send_batch(*server.client);
+  if (use<Batch>().full()) use<RelayOutput>().send_batch(*server.client);
 }
 
-Step QueryBlock::response(Server& server, Walk& walk) {
+Step QueryBlock::response(Server& server, MessageCursor& cursor) {
   GuardedTransaction& guard = server.guard;
-  const char type = *walk.at;
+  const char type = *cursor.at;
   const BlockStep step = guard.block_step;
   const bool is_report = type == wire::backend::error_response || type == wire::backend::notice_response;
-  if (is_report && core_.ends_server(server, walk)) return Step::lost;
+  if (is_report && use<ResponseRelay>().ends_server(server, cursor)) return Step::lost;
   if (server.requests.hides_next() || type == wire::backend::parameter_status) return Step::passed;
-  const bool is_tag = type == wire::backend::command_complete && walk.size <= Batch::kMaxOwn;
+  const bool is_tag = type == wire::backend::command_complete && cursor.size <= Batch::kMaxOwn;
   if (step == BlockStep::statement && !is_tag && type != wire::backend::ready_for_query) {
-    send_tag(server, walk);
+    send_tag(server, cursor);
     return Step::passed;
   }
-  if (!walk.whole()) return Step::incomplete;
-  if (type == wire::backend::ready_for_query) return ready(server, walk);
+  if (!cursor.whole()) return Step::incomplete;
+  if (type == wire::backend::ready_for_query) return ready(server, cursor);
   if (type == wire::backend::error_response) {
-    const auto fields = wire::parse_error_response(walk.body());
+    const auto fields = wire::parse_error_response(cursor.body());
     if (!fields || fields->severity != "ERROR") return Step::passed;
     guard.last_tag.clear();
     return guard.batch_failed ? Step::taken : Step::passed;
   }
   if (step == BlockStep::id) {
-    if (type == wire::backend::data_row) guard.id_checked = CommitGuard::read_id(server, walk.body());
-    return core_.guard_.stops_write(server, walk) ? Step::lost : Step::taken;
+    if (type == wire::backend::data_row) guard.id_checked = CommitGuard::read_id(server, cursor.body());
+    return use<CommitGuard>().stops_write(server, cursor) ? Step::lost : Step::taken;
   }
   if (!is_tag) return Step::passed;
-  send_tag(server, walk);
+  send_tag(server, cursor);
   if (step == BlockStep::end) {
     guard.commit = CommitState::ended;
     return Step::taken;
   }
-  core_.on_complete_tag(server, walk.body());
+  use<ResponseRelay>().on_complete_tag(server, cursor.body());
   server.copying = false;
-  guard.last_tag = walk.seen();
+  guard.last_tag = cursor.seen();
   return Step::taken;
 }
 
-Step QueryBlock::ready(Server& server, Walk& walk) {
+Step QueryBlock::ready(Server& server, MessageCursor& cursor) {
   GuardedTransaction& guard = server.guard;
   Client& client = *server.client;
-  if (walk.body() != "T" && walk.body() != "E") {
+  if (cursor.body() != "T" && cursor.body() != "E") {
     guard.block_step = BlockStep::none;
     return Step::passed;
   }
   server.requests.ready();
   guard.block_step = BlockStep::id;
   if (!server.requests.empty()) return Step::taken;
-  bool commits = walk.body() == "T";
+  bool commits = cursor.body() == "T";
   if (commits && guard.id == 0 && !guard.id_checked) {
     defer_query(server, CommitGuard::id_query(server));
   } else {
     if (commits && client.recovery) {
-      core_.pass_before(walk);
-      core_.send_batch(client);
+      use<Batch>().pass_before(cursor);
+      use<RelayOutput>().send_batch(client);
       if (!client.recovery->verified()) {  // the first run of a read may have delivered its tag
-        send_tag(server, walk);
-        core_.send_batch(client);
+        send_tag(server, cursor);
+        use<RelayOutput>().send_batch(client);
       }
       commits = client.recovery->allows_commit();
     }

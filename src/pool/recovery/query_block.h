@@ -4,30 +4,25 @@
 // and an error during the commit replaces it. ParameterStatus reports only the changes that outlast the transaction.
 #pragma once
 
-#include "pool/connections.h"
+#include "pool/component.h"
 #include "pool/relay/message_cursor.h"
 
 namespace pgdba::pool {
 
-class Core;
-
 inline constexpr std::string_view kSetIdleTimeout = "SET LOCAL idle_in_transaction_session_timeout=";
 
-class QueryBlock {
+class QueryBlock : Component<Batch, CommitGuard, RelayOutput, ResponseRelay> {
  public:
-  explicit QueryBlock(Core& core) : core_(core) {}
-
+  using Component::Component;
   // Before the Query is sent.
-  void open(Client& client, Walk& walk, Effect effect);
+  void open(Client& client, MessageCursor& cursor, Effect effect);
   // Step::passed: the response is relayed as usual. Step::taken: the client does not receive it now.
-  Step response(Server& server, Walk& walk);
+  Step response(Server& server, MessageCursor& cursor);
   void send_deferred(Server& server);
 
  private:
-  Step ready(Server& server, Walk& walk);
-  void send_tag(Server& server, Walk& walk);
-
-  Core& core_;
+  Step ready(Server& server, MessageCursor& cursor);
+  void send_tag(Server& server, MessageCursor& cursor);
 };
 
 }  // namespace pgdba::pool

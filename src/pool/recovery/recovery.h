@@ -73,7 +73,7 @@ class Recovery {
   enum class Phase : uint8_t { pause, decide, inquiry, restore, repetition, failure, failed_block };
   struct Progress {
     Phase phase = Phase::pause;
-    Moment since = 0, pause_until = 0;
+    TimePoint since = 0, pause_until = 0;
     bool awaits_leader = true;  // a new leader ends the pause
     bool restored = false;
     bool counted = false;

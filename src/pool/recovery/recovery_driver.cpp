@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "pool/core.h"
+#include "pool/components.h"
 #include "pool/recovery/recovery.h"
 #include "wire/pg_build.h"
 
@@ -17,14 +17,14 @@ using Phase = Recovery::Phase;
 constexpr Micros kAfterCrash = 500ms;
 constexpr Micros kBetweenInquiries = 100ms, kDefaultInquiryLimit = 30s;
 
-constexpr Farewell kSuspected{.sqlstate = "08006",
-                              .text =
-                                  "server connection lost: the transaction was rolled back, and is not repeated "
-                                  "because it may have caused the crash"};
-constexpr Farewell kScriptStopped{.sqlstate = "08006",
-                                  .text = "server connection lost: the transaction was rolled back"};
-constexpr Farewell kSessionLost{.sqlstate = "08006",
-                                .text = "server connection lost: the state of this session cannot be restored"};
+constexpr CloseReason kSuspected{.sqlstate = "08006",
+                                 .text =
+                                     "server connection lost: the transaction was rolled back, and is not repeated "
+                                     "because it may have caused the crash"};
+constexpr CloseReason kScriptStopped{.sqlstate = "08006",
+                                     .text = "server connection lost: the transaction was rolled back"};
+constexpr CloseReason kSessionLost{.sqlstate = "08006",
+                                   .text = "server connection lost: the state of this session cannot be restored"};
 
 bool raised_in(std::string_view body, std::string_view routine) {
   return body.find(std::string("\0R", 2).append(routine).append(1, '\0')) != std::string_view::npos;
@@ -38,7 +38,7 @@ void set_names(Session& session, const StatementNames& names) {
 bool run_has_ended(const Client& client) {
   const Server* server = client.server;
   if (!client.held.empty() || client.state == ClientState::waiting) return false;
-  return server == nullptr || (server->chore == Chore::none && server->requests.empty());
+  return server == nullptr || (server->internal_query == InternalQuery::none && server->requests.empty());
 }
 
 bool continues_normally(const Recovery& recovery) {
@@ -51,14 +51,14 @@ bool continues_normally(const Recovery& recovery) {
 // the same message, which counts as a loss only while the primary is being changed.
 std::optional<LossCause> RecoveryDriver::announced_loss(Server& server, std::string_view body) const {
   const auto fields = wire::parse_error_response(body);
-  if (!fields || server.client == nullptr || core_.guard_.mode_of(*server.client) == RecoveryMode::off) return {};
+  if (!fields || server.client == nullptr || use<CommitGuard>().mode_of(*server.client) == RecoveryMode::off) return {};
   if (fields->severity == "PANIC") server.parting.terminated = true;
   if (fields->sqlstate != "57P01" && fields->sqlstate != "57P02") return {};
   if (raised_in(body, "quickdie")) return LossCause::crash;
   const bool fatal = fields->severity == "FATAL";
   if (fatal && !raised_in(body, "ProcessInterrupts")) return LossCause::crash;  // the postmaster has exited
   if (!fatal && !raised_in(body, "SyncRepWaitForLSN")) return {};
-  if (core_.held(*server.pool)) return LossCause::shutdown;
+  if (held(*server.pool)) return LossCause::shutdown;
   server.parting.terminated = true;
   return {};
 }
@@ -67,13 +67,14 @@ bool RecoveryDriver::take_over(Server& server, LossCause cause, std::string_view
   if (server.dead || server.client == nullptr || server.client->state != ClientState::active) return false;
   Client& client = *server.client;
   if (server.parting.said_goodbye || server.parting.terminated) return false;
-  if (!server.guard.active() && core_.guard_.mode_of(client) == RecoveryMode::off) return false;
-  if (cause != LossCause::superseded) Core::note_loss(*server.pool);
-  if (server.chore != Chore::none && server.chore != Chore::session) {  // none of its requests has been sent
+  if (!server.guard.active() && use<CommitGuard>().mode_of(client) == RecoveryMode::off) return false;
+  if (cause != LossCause::superseded) note_loss(*server.pool);
+  if (server.internal_query != InternalQuery::none &&
+      server.internal_query != InternalQuery::session) {  // none of its requests has been sent
     server.close_when_free = true;
     server.close_reason = why;
-    core_.wait_again(client);
-    core_.serve_queue(*client.pool);
+    use<Assignment>().requeue(client);
+    use<Assignment>().serve_queue(*client.pool);
     return true;
   }
   if (client.recovery && continues_normally(*client.recovery)) accept_repetition(client);
@@ -88,7 +89,7 @@ bool RecoveryDriver::take_over(Server& server, LossCause cause, std::string_view
     return true;
   }
   if (!server.guard.active()) return false;
-  std::optional<LostTransaction> lost = describe_loss(server, core_.parameters_, core_.settings_);
+  std::optional<LostTransaction> lost = describe_loss(server, parameters_, settings_);
   if (!lost) return false;
   lost->cause = cause;
   lost->interrupted = lost->interrupted || cause == LossCause::shutdown;
@@ -100,24 +101,24 @@ void RecoveryDriver::server_lost(Server& server, LossCause cause, std::string_vi
   if (server.dead || take_over(server, cause, why)) return;
   if (server.client != nullptr && server.guard.active() && !server.client->recovery) {
     RecoveryCounters& counters = server.pool->recoveries;
-    ++(core_.farewell_of(server).sqlstate == "08007" ? counters.unknown : counters.disconnected);
+    ++(use<Closer>().close_reason_of(server).sqlstate == "08007" ? counters.unknown : counters.disconnected);
   }
-  core_.close_server(server, why);
+  use<Closer>().close_server(server, why);
 }
 
 void RecoveryDriver::begin(Client& client, LostTransaction lost, std::string_view why) {
   Server& server = *client.server;
   Requests::Failed unanswered;
   unanswered.undone.assign(server.requests.pending().rbegin(), server.requests.pending().rend());
-  core_.statement_relay_.undo(server, unanswered);
+  use<StatementRelay>().undo(server, unanswered);
   lost.names_if_failed = names_of(client.session);
   lost.journal = std::exchange(server.guard.journal, {});
   const bool pauses = lost.cause == LossCause::closed || lost.cause == LossCause::crash;
-  client.recovery = std::make_unique<Recovery>(std::move(lost), core_.settings_.rules);
+  client.recovery = std::make_unique<Recovery>(std::move(lost), settings_.rules);
   if (server.guard.canceled || server.being_canceled || server.cancel_again) client.recovery->cancel();
   Recovery::Progress& progress = client.recovery->progress;
-  progress.since = core_.now_;
-  progress.pause_until = pauses ? core_.now_ + kAfterCrash.count() : 0;
+  progress.since = now();
+  progress.pause_until = pauses ? now() + kAfterCrash.count() : 0;
   progress.input.swap(client.held);
   clients_.push_back(&client);
   leave_server(client, why);
@@ -138,30 +139,30 @@ void RecoveryDriver::leave_server(Client& client, std::string_view why) {
   client.session.parameters = client.recovery->lost().parameters;
   client.session.repeated = client.recovery->progress.restored = false;
   client.session.repeated_reads = 0;
-  core_.tracker_.count_pins(client, 0);
-  core_.publish(*client.pool);
-  if (server != nullptr) core_.close_server(*server, why);
+  use<SessionTracker>().count_pins(client, 0);
+  use<WorkerSharing>().publish(*client.pool);
+  if (server != nullptr) use<Closer>().close_server(*server, why);
 }
 
 void RecoveryDriver::input(Client& client, std::string_view bytes) {
   client.pool->stats.received += bytes.size();
   client.recovery->progress.input.append(bytes);
-  core_.want_input(client, false);
+  want_input(client, false);
 }
 
 bool RecoveryDriver::inquires(Server& server) {
   Recovery& recovery = *server.client->recovery;
   if (recovery.progress.phase != Phase::inquiry) return false;
-  core_.start_chore(server, Chore::inquiry, recovery.inquiry(server.starts));
+  use<InternalQueries>().start(server, InternalQuery::inquiry, recovery.inquiry(server.starts));
   return true;
 }
 
 void RecoveryDriver::inquiry_answered(Server& server) {
   Recovery& recovery = *server.client->recovery;
   recovery.progress.phase = recovery.inquiry_answered() ? Phase::decide : Phase::pause;
-  recovery.progress.pause_until = core_.now_ + kBetweenInquiries.count();
+  recovery.progress.pause_until = now() + kBetweenInquiries.count();
   recovery.progress.awaits_leader = false;
-  core_.release(server);
+  use<Assignment>().release(server);
 }
 
 bool RecoveryDriver::cancel(Client& client) {
@@ -176,21 +177,21 @@ bool RecoveryDriver::cancel(Client& client) {
   return true;
 }
 
-void RecoveryDriver::close(Client& client, const Farewell& farewell) {
+void RecoveryDriver::close(Client& client, const CloseReason& reason) {
   const Recovery& recovery = *client.recovery;
   if (continues_normally(recovery)) {
     accept_repetition(client);
-    return core_.close_client(client, farewell);
+    return use<Closer>().close_client(client, reason);
   }
   const bool in_doubt = recovery.in_doubt();
-  if (recovery.completed()) core_.send(client, recovery.lost().withheld + recovery.lost().completion);
+  if (recovery.completed()) send(client, recovery.lost().withheld + recovery.lost().completion);
   // Without a text, the client has left or has half a message.
-  const bool silent = farewell.text.empty() && (!farewell.reason.empty() || recovery.verified());
-  const bool lost_again = farewell.text.empty() || farewell.sqlstate == "08007";
+  const bool silent = reason.text.empty() && (!reason.log_text.empty() || recovery.verified());
+  const bool lost_again = reason.text.empty() || reason.sqlstate == "08007";
   count(client, in_doubt ? &RecoveryCounters::unknown : &RecoveryCounters::disconnected, "disconnected");
   if (!recovery.verified()) leave_server(client, "its client's transaction was not recovered");
   finish(client);
-  core_.close_client(client, silent ? farewell : in_doubt ? kCommitUnknown : lost_again ? kSessionLost : farewell);
+  use<Closer>().close_client(client, silent ? reason : in_doubt ? kCommitUnknown : lost_again ? kSessionLost : reason);
 }
 
 void RecoveryDriver::progress() {
@@ -207,24 +208,24 @@ void RecoveryDriver::progress() {
 bool RecoveryDriver::advance(Client& client) {
   Recovery& recovery = *client.recovery;
   Recovery::Progress& progress = recovery.progress;
-  const Micros hold = core_.settings_.failover_hold_timeout;
+  const Micros hold = settings_.failover_hold_timeout;
   switch (progress.phase) {
     case Phase::pause: {
-      const bool new_leader = core_.route(client.pool->database->route).term > recovery.lost().term;
-      if (core_.now_ < progress.pause_until && !(new_leader && progress.awaits_leader)) return false;
+      const bool new_leader = route(client.pool->database->route).term > recovery.lost().term;
+      if (now() < progress.pause_until && !(new_leader && progress.awaits_leader)) return false;
       progress.phase = Phase::decide;
       return true;
     }
     case Phase::decide: decide(client); return true;
     case Phase::inquiry:
-      if (!over(progress.since, core_.now_, hold.count() != 0 ? hold : kDefaultInquiryLimit)) return false;
+      if (!over(progress.since, now(), hold.count() != 0 ? hold : kDefaultInquiryLimit)) return false;
       if (hold.count() == 0 && client.server == nullptr) return false;
-      core_.close_client(client, kSessionLost);
+      use<Closer>().close_client(client, kSessionLost);
       return true;
     case Phase::restore:
       if (!run_has_ended(client) && !recovery.run_failed()) return false;
       progress.phase = progress.failure ? Phase::failure : Phase::decide;
-      if (recovery.run_failed()) core_.close_client(client, kSessionLost);
+      if (recovery.run_failed()) use<Closer>().close_client(client, kSessionLost);
       return true;
     case Phase::repetition: return advance_repetition(client);
     case Phase::failure: return restores(client) || advance_failure(client);
@@ -232,7 +233,7 @@ bool RecoveryDriver::advance(Client& client) {
   }
   if (!run_has_ended(client)) return false;
   if (client.server == nullptr || !client.server->transaction.failed()) {
-    core_.close_client(client, kSessionLost);
+    use<Closer>().close_client(client, kSessionLost);
     return true;
   }
   client.server->guard.savepoints_lost = true;
@@ -245,23 +246,23 @@ bool RecoveryDriver::advance(Client& client) {
 void RecoveryDriver::decide(Client& client) {
   Recovery& recovery = *client.recovery;
   const LostTransaction& lost = recovery.lost();
-  recovery.judge_crash(core_.directory_.crash_report(lost.member, lost.backend_pid));
+  recovery.judge_crash(directory_.crash_report(lost.member, lost.backend_pid));
   const Recovery::Action action = recovery.next_action();
   if (action == Recovery::Action::inquire) {
     recovery.progress.phase = Phase::inquiry;
-    return core_.request_server(client, {});
+    return use<Assignment>().request_server(client, {});
   }
   if (action == Recovery::Action::disconnect) {
     const bool stops_script = lost.ignores_errors && recovery.rolled_back();
-    return core_.close_client(client, recovery.suspected() && !recovery.completed() ? kSuspected
-                                      : stops_script                                ? kScriptStopped
-                                                                                    : kSessionLost);
+    return use<Closer>().close_client(client, recovery.suspected() && !recovery.completed() ? kSuspected
+                                              : stops_script                                ? kScriptStopped
+                                                                                            : kSessionLost);
   }
   set_names(client.session, lost.names_before);
   if (restores(client)) return;
   if (action == Recovery::Action::complete) {
     set_names(client.session, lost.names_if_completed);
-    core_.send(client, lost.withheld + lost.completion);
+    send(client, lost.withheld + lost.completion);
     if (lost.outstanding.empty() || lost.ending == Control::rollback)
       count(client, &RecoveryCounters::restored, "the session continues");
     else
@@ -273,7 +274,7 @@ void RecoveryDriver::decide(Client& client) {
   set_names(client.session, lost.names_if_failed);
   std::string responses = lost.withheld;
   recovery.progress.failure.emplace(lost.failure).answer_outstanding(lost.outstanding, recovery.canceled(), responses);
-  core_.send(client, responses);
+  send(client, responses);
   count(client, &RecoveryCounters::aborted, "rolled back");
   recovery.progress.phase = Phase::failure;
 }
@@ -281,7 +282,7 @@ void RecoveryDriver::decide(Client& client) {
 void RecoveryDriver::run(Client& client, std::string_view requests) {
   if (client.server != nullptr) client.server->guard.complex = true;
   client.held.append(requests);
-  core_.client_input(client, {});
+  use<Dispatcher>().client_input(client, {});
 }
 
 // True: the session's objects are being created.
@@ -327,13 +328,13 @@ bool RecoveryDriver::advance_failure(Client& client) {
   std::string_view input = progress.input;
   const FailedTransaction::Next next = progress.failure->answer(input, client.session.statements.get(), responses);
   progress.input.erase(0, progress.input.size() - input.size());
-  if (!responses.empty()) core_.send(client, responses);
+  if (!responses.empty()) send(client, responses);
   if (next == FailedTransaction::Next::input) {
-    core_.want_input(client, !client.backlog);
+    want_input(client, !client.backlog);
     return false;
   }
   if (next == FailedTransaction::Next::disconnect) {
-    core_.close_client(client, kCommitAfterLoss);
+    use<Closer>().close_client(client, kCommitAfterLoss);
     return true;
   }
   if (next == FailedTransaction::Next::idle) {
@@ -352,7 +353,7 @@ bool RecoveryDriver::advance_failure(Client& client) {
 void RecoveryDriver::count(Client& client, uint64_t RecoveryCounters::*counter, std::string_view result) {
   if (std::exchange(client.recovery->progress.counted, true)) return;
   ++(client.pool->recoveries.*counter);
-  core_.host_.log(LogLevel::info, &client, "transaction recovery: " + std::string(result));
+  host_.log(LogLevel::info, &client, "transaction recovery: " + std::string(result));
 }
 
 void RecoveryDriver::accept_repetition(Client& client) {
@@ -372,9 +373,16 @@ void RecoveryDriver::finish(Client& client) {
 
 void RecoveryDriver::resume(Client& client) {
   const Server* server = client.server;
-  if (client.state == ClientState::waiting || (server != nullptr && server->chore != Chore::none)) return;
-  core_.want_input(client, server == nullptr || !server->backlog);
-  if (!client.held.empty()) core_.client_input(client, {});
+  if (client.state == ClientState::waiting || (server != nullptr && server->internal_query != InternalQuery::none))
+    return;
+  want_input(client, server == nullptr || !server->backlog);
+  if (!client.held.empty()) use<Dispatcher>().client_input(client, {});
+}
+
+bool RecoveryDriver::ends_server(Server& server, const wire::Message& message) {
+  if (message.type != wire::backend::error_response && message.type != wire::backend::notice_response) return false;
+  const std::optional<LossCause> cause = announced_loss(server, message.body);
+  return cause && take_over(server, *cause, "the server is shutting down");
 }
 
 }  // namespace pgdba::pool

@@ -4,24 +4,19 @@
 // meanwhile, for whatever reason, first receives a success that is known, or 08007 if the outcome is not.
 #pragma once
 
-#include <optional>
-#include <vector>
-
+#include "pool/component.h"
 #include "pool/recovery/lost_transaction.h"
 
 namespace pgdba::pool {
-
-class Core;
-struct Farewell;
 
 // Leaves a server in a failed transaction block.
 inline constexpr std::string_view kFailedBlock =
     "BEGIN;SELECT 'pgdba: transaction lost with its server'::pg_catalog.int4";
 
-class RecoveryDriver {
+class RecoveryDriver : Component<Assignment, Closer, CommitGuard, Dispatcher, InternalQueries, SessionTracker,
+                                 StatementRelay, WorkerSharing> {
  public:
-  explicit RecoveryDriver(Core& core) : core_(core) {}
-
+  using Component::Component;
   // Closes the server and begins to recover its client. False: recovery does not apply, and nothing has changed.
   bool take_over(Server& server, LossCause cause, std::string_view why);
   // The same, but the client is disconnected if recovery does not apply.
@@ -29,12 +24,15 @@ class RecoveryDriver {
   // Reads the body of an ErrorResponse or NoticeResponse. Nothing: it does not announce a recoverable loss.
   [[nodiscard]] std::optional<LossCause> announced_loss(Server& server, std::string_view body) const;
 
+  // True: the message announces the loss of the server, which has been closed so that its client can be recovered.
+  bool ends_server(Server& server, const wire::Message& message);
+
   // These require a client that has a Recovery.
   void input(Client& client, std::string_view bytes);
-  bool inquires(Server& server);  // after an assignment; true: it waits for Chore::inquiry
+  bool inquires(Server& server);  // after an assignment; true: it waits for InternalQuery::inquiry
   void inquiry_answered(Server& server);
   bool cancel(Client& client);  // false: its statement is canceled as usual
-  void close(Client& client, const Farewell& farewell);
+  void close(Client& client, const CloseReason& reason);
 
   [[nodiscard]] bool idle() const { return clients_.empty(); }
   void progress();  // after each round of events
@@ -54,7 +52,6 @@ class RecoveryDriver {
   void finish(Client& client);
   void resume(Client& client);
 
-  Core& core_;
   std::vector<Client*> clients_;
 };
 

@@ -5,7 +5,8 @@
 #include <algorithm>
 
 #include "base/sql_lexer.h"
-#include "pool/core.h"
+#include "base/text.h"
+#include "pool/components.h"
 
 namespace pgdba::pool {
 
@@ -24,7 +25,7 @@ uint32_t login_pid(const Client& client) {
 
 BackendSignals::Call& BackendSignals::call_of(Client& caller) {
   const auto found = std::ranges::find(calls_, &caller, &Call::caller);
-  return found != calls_.end() ? *found : calls_.emplace_back(Call{core_.ledger_.new_id(), &caller, {}, false});
+  return found != calls_.end() ? *found : calls_.emplace_back(Call{ledger_.new_id(), &caller, {}, false});
 }
 
 // 0: the number stays as it is.
@@ -32,13 +33,13 @@ uint32_t BackendSignals::backend_of(Client& caller, uint64_t number) {
   if (number < kFirstLoginPid || number > kLastLoginPid) return 0;
   const auto pid = static_cast<uint32_t>(number);
   if (pid == login_pid(caller)) return caller.server->key.pid;
-  const std::optional<size_t> worker = core_.ledger_.worker_of(pid);
+  const std::optional<size_t> worker = ledger_.worker_of(pid);
   if (!worker) return 0;
   Call& call = call_of(caller);
   const auto [target, is_new] = call.targets.try_emplace(pid, Target{*worker, std::nullopt});
   if (is_new) {
-    const Hold request{call.id, core_.worker_, pid, caller.server->address};
-    core_.host_.post_to_worker(*worker, [request](Core& core) { core.signals_.hold(request); });
+    const Hold request{call.id, worker_, pid, caller.server->address};
+    host_.post_to_worker(*worker, [request](WorkerTargets there) { there.signals.hold(request); });
   }
   if (!target->second.backend) incomplete_ = call.waits = true;
   return target->second.backend.value_or(0);
@@ -78,7 +79,7 @@ std::optional<BackendSignals::Translated> BackendSignals::translate(Client& call
   replace_in_text(caller, result.text, 0, text.size());
   replace_in_values(caller, result.values);
   if (!incomplete_) return result;
-  core_.want_input(caller, false);
+  want_input(caller, false);
   return std::nullopt;
 }
 
@@ -90,41 +91,42 @@ void BackendSignals::answered(uint64_t call_id, uint32_t pid, uint32_t backend) 
   call->waits = false;
   Client& caller = *call->caller;
   if (caller.server != nullptr)
-    core_.resume(caller);
+    use<Assignment>().resume(caller);
   else if (caller.state == ClientState::idle)
-    core_.client_input(caller, {});
+    use<Dispatcher>().client_input(caller, {});
 }
 
 void BackendSignals::end_call(const Call& call, bool abandoned) {
   for (const auto& [pid, target] : call.targets)
-    core_.host_.post_to_worker(target.worker,
-                               [id = call.id, abandoned](Core& core) { core.signals_.release(id, abandoned); });
+    host_.post_to_worker(target.worker,
+                         [id = call.id, abandoned](WorkerTargets there) { there.signals.release(id, abandoned); });
 }
 
 void BackendSignals::hold(Hold request) {
-  const auto target = std::ranges::find(core_.clients_, request.pid, login_pid);
-  if (target == core_.clients_.end() || target->pool == nullptr || target->recovery) return answer(request, 0);
+  const auto target = std::ranges::find(use<Registry>().clients(), request.pid, login_pid);
+  if (target == use<Registry>().clients().end() || target->pool == nullptr || target->recovery)
+    return answer(request, 0);
   request.target = &*target;
-  request.since = core_.now_;
+  request.since = now();
   holds_.push_back(std::move(request));
   ++target->session.signal_holds;
-  core_.tracker_.count_pins(*target, target->session.pins | trace::signaled);
+  use<SessionTracker>().count_pins(*target, target->session.pins | trace::signaled);
   if (target->server != nullptr) return;
   // Its pin gives the pool room for one more server, which is for this client.
   Pool& pool = *target->pool;
-  if (target->state == ClientState::idle) target->request_at = core_.now_;
+  if (target->state == ClientState::idle) target->request_at = now();
   target->queue.unlink();
   target->state = ClientState::waiting;
-  core_.want_input(*target, false);
+  want_input(*target, false);
   pool.waiting.push_front(*target);
-  core_.serve_queue(pool);
-  core_.open_servers(pool);
+  use<Assignment>().serve_queue(pool);
+  use<Connector>().open_servers(pool);
 }
 
 void BackendSignals::answer(Hold& hold, uint32_t backend) {
   hold.answered = true;
-  core_.host_.post_to_worker(hold.caller_worker, [call = hold.call, pid = hold.pid, backend](Core& core) {
-    core.signals_.answered(call, pid, backend);
+  host_.post_to_worker(hold.caller_worker, [call = hold.call, pid = hold.pid, backend](WorkerTargets there) {
+    there.signals.answered(call, pid, backend);
   });
 }
 
@@ -132,11 +134,11 @@ void BackendSignals::progress() {
   for (Hold& hold : holds_) {
     if (hold.answered) continue;
     const Server* server = hold.target->server;
-    const bool ready = server != nullptr && server->chore == Chore::none && server->ours.hidden == 0 &&
-                       (server->requests.empty() || over(server->since, core_.now_, kStatementStarts));
+    const bool ready = server != nullptr && server->internal_query == InternalQuery::none && server->ours.hidden == 0 &&
+                       (server->requests.empty() || over(server->since, now(), kStatementStarts));
     if (ready)
       answer(hold, server->address == hold.address ? server->key.pid : 0);
-    else if (over(hold.since, core_.now_, kLongestSignalWait))
+    else if (over(hold.since, now(), kLongestSignalWait))
       answer(hold, 0);
   }
   calls_.remove_if([&](const Call& call) {
@@ -167,17 +169,17 @@ void BackendSignals::let_go(Client& target, bool abandoned) {
   }
   if (target.session.signal_holds != 0) return;
   if (server == nullptr || target.session_mode || target.replication) {
-    core_.tracker_.count_pins(target, target.session.pins & ~trace::signaled);
+    use<SessionTracker>().count_pins(target, target.session.pins & ~trace::signaled);
     if (server != nullptr || !target.held.empty()) return;
     target.queue.unlink();
     target.state = ClientState::idle;
-    core_.want_input(target, true);
-    return core_.publish(*target.pool);
+    want_input(target, true);
+    return use<WorkerSharing>().publish(*target.pool);
   }
   // Otherwise the query follows the end of its transaction.
-  const bool rests = server->chore == Chore::none && server->requests.clean() && server->transaction.status() == 'I' &&
-                     server->ours.hidden == 0 && target.pass == 0;
-  if (rests) core_.tracker_.session_stays(*server);
+  const bool rests = server->internal_query == InternalQuery::none && server->requests.clean() &&
+                     server->transaction.status() == 'I' && server->ours.hidden == 0 && target.pass == 0;
+  if (rests) use<SessionTracker>().session_stays(*server);
 }
 
 void BackendSignals::client_closed(const Client& client) {

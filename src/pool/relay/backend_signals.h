@@ -6,23 +6,15 @@
 // not replaced reaches PostgreSQL, which returns false for it.
 #pragma once
 
-#include <cstdint>
 #include <list>
-#include <map>
-#include <optional>
-#include <string>
-#include <string_view>
 
-#include "pool/connections.h"
+#include "pool/component.h"
 
 namespace pgdba::pool {
 
-class Core;
-
-class BackendSignals {
+class BackendSignals : Component<Assignment, Connector, Dispatcher, Registry, SessionTracker, WorkerSharing> {
  public:
-  explicit BackendSignals(Core& core) : core_(core) {}
-
+  using Component::Component;
   // `text` and `values`, the end of a Bind, with the real process IDs. Nothing: the caller waits, and is resumed.
   struct Translated {
     std::string text, values;
@@ -52,7 +44,7 @@ class BackendSignals {
     uint32_t pid = 0;
     std::string address;
     Client* target = nullptr;
-    Moment since = 0;
+    TimePoint since = 0;
     bool answered = false;
   };
 
@@ -67,7 +59,6 @@ class BackendSignals {
   void release(uint64_t call, bool abandoned);
   void let_go(Client& target, bool abandoned);
 
-  Core& core_;
   std::list<Call> calls_;
   std::list<Hold> holds_;
   bool incomplete_ = false;  // of the running translate()

@@ -11,6 +11,7 @@
 #include <string_view>
 
 #include "pool/host.h"
+#include "pool/relay/message_cursor.h"
 
 namespace pgdba::pool {
 
@@ -34,6 +35,12 @@ class Batch {
     slices_[count_++] = {begin, size};
   }
   void pass(std::string_view bytes) { pass(bytes.data(), bytes.data() + bytes.size()); }
+
+  // Passes the messages before the current one.
+  void pass_before(MessageCursor& cursor) {
+    pass(cursor.run, cursor.at);
+    cursor.run = cursor.at;
+  }
 
   static constexpr size_t kMaxOwn = 1024;
   // Room for `size` (at most kMaxOwn) bytes of our own.

@@ -1,13 +1,9 @@
-// Cancel requests: they reach the statement that was meant, or nothing.
-//
-// A server that is being cancelled is not lent to anybody else before the connection that carries the request has
-// ended, and there is one such connection per server at a time. Whoever asked is answered nothing, but its connection
-// stays open until all is done: libpq waits for its end.
+#include "pool/relay/cancel.h"
+
 #include <algorithm>
 #include <utility>
 
-#include "pool/core.h"
-#include "pool/login/client_login.h"
+#include "pool/components.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
 
@@ -18,16 +14,15 @@ namespace {
 // In the last byte of a key: how many peers may still pass it on.
 constexpr uint8_t kHops = 3;
 
-// Why the requester's connection ends, in PgBouncer's words.
-constexpr Farewell kSent{.text = {}, .reason = kCancelDelivered};
-constexpr Farewell kFailed{.text = {}, .reason = "failed cancel request"};
-constexpr Farewell kIdle{.text = {}, .reason = "cancel request for idle client"};
+// Why the requester's connection is closed, with PgBouncer's messages.
+constexpr CloseReason kSent{.text = {}, .log_text = kCancelDelivered};
+constexpr CloseReason kFailed{.text = {}, .log_text = "failed cancel request"};
+constexpr CloseReason kIdle{.text = {}, .log_text = "cancel request for idle client"};
 
 }  // namespace
 
-// Random, but as PgBouncer's: the first bit is 0, and with peers bytes 1 and 2 are our number and the last two bits are
-// set.
-uint64_t Core::new_cancel_key(Client& client) {
+// Random, in PgBouncer's format: the first bit is 0. With peers, bytes 1 and 2 are peer_id and the last two bits are set.
+uint64_t CancelRequests::new_cancel_key(Client& client) {
   constexpr int kAttempts = 64;  // with peers there are only 32,512 process IDs
   for (int attempt = 0;; ++attempt) {
     std::array<uint8_t, 8> bytes;
@@ -46,17 +41,25 @@ uint64_t Core::new_cancel_key(Client& client) {
   }
 }
 
-// The first packet of a connection that is nothing else.
-void Core::cancel_requested(Client& requester, wire::CancelKey key) {
+void CancelRequests::add_key(Client& client) {
+  client.cancel_key = new_cancel_key(client);
+  keys_[client.cancel_key] = &client;
+}
+
+void CancelRequests::remove_key(const Client& client) {
+  if (client.cancel_key != 0) keys_.erase(client.cancel_key);
+}
+
+void CancelRequests::cancel_requested(Client& requester, wire::CancelKey key) {
   requester.login->stage = LoginStage::cancelling;
-  requester.request_at = now_;
-  if (key.secret.size() != 4) return close_client(requester, kFailed);
+  requester.request_at = now();
+  if (key.secret.size() != 4) return use<Closer>().close_client(requester, kFailed);
   if (settings_.peer_id != 0) {
     const int peer = static_cast<int>((key.pid >> 16 & 0xff) | (key.pid >> 8 & 0xff) << 8);
     const auto last = static_cast<uint8_t>(key.secret[3]);
     if (peer != settings_.peer_id) {
       if ((last & kHops) == 0) {
-        return close_client(requester, {.text = {}, .reason = "failed to forward cancel request because its TTL was exhausted"});
+        return use<Closer>().close_client(requester, {.text = {}, .log_text = "failed to forward cancel request because its TTL was exhausted"});
       }
       key.secret[3] = static_cast<char>(last - 1);
       wait_for_cancel(requester);
@@ -68,9 +71,9 @@ void Core::cancel_requested(Client& requester, wire::CancelKey key) {
   cancel(key, true, &requester);
 }
 
-void Core::cancel(const wire::CancelKey& key, bool ask_others, Client* requester) {
-  const auto none = [&](const Farewell& why) {
-    if (requester != nullptr) close_client(*requester, why);
+void CancelRequests::cancel(const wire::CancelKey& key, bool ask_others, Client* requester) {
+  const auto none = [&](const CloseReason& why) {
+    if (requester != nullptr) use<Closer>().close_client(*requester, why);
   };
   if (key.secret.size() != 4) return none(kFailed);
   auto found = keys_.find(static_cast<uint64_t>(key.pid) << 32 | wire::load_u32(key.secret.data()));
@@ -83,26 +86,26 @@ void Core::cancel(const wire::CancelKey& key, bool ask_others, Client* requester
     return none(kFailed);
   }
   Client& client = *found->second;
-  if (client.recovery && recoveries_.cancel(client)) return none(kSent);
-  if (client.server != nullptr && client.server->chore == Chore::catalog) {  // its statement has not been sent
+  if (client.recovery && use<RecoveryDriver>().cancel(client)) return none(kSent);
+  if (client.server != nullptr && client.server->internal_query == InternalQuery::catalog) {  // its statement has not been sent
     client.server->close_when_free = true;
     client.server->close_reason = "its client has canceled";
-    wait_again(client);
+    use<Assignment>().requeue(client);
   }
   if (client.state == ClientState::waiting || (client.state == ClientState::active && client.queue.is_linked())) {
     cancel_waiting(client);
     return none(kSent);
   }
-  if (client.server == nullptr || client.server->chore != Chore::none || client.server->requests.empty()) return none(kIdle);
+  if (client.server == nullptr || client.server->internal_query != InternalQuery::none || client.server->requests.empty()) return none(kIdle);
   cancel_server(*client.server, requester);
 }
 
-void Core::wait_for_cancel(Client& requester) {
+void CancelRequests::wait_for_cancel(Client& requester) {
   requester.queue.unlink();
   cancelers_.push_back(requester);
 }
 
-void Core::cancel_server(Server& server, Client* requester) {
+void CancelRequests::cancel_server(Server& server, Client* requester) {
   server.guard.interrupted = server.guard.canceled = true;
   if (requester != nullptr) {
     requester->login->cancels = server.id;
@@ -112,7 +115,7 @@ void Core::cancel_server(Server& server, Client* requester) {
     server.cancel_again = true;
   }
   if (server.being_canceled) return;
-  if (server.ours.hidden != 0) {  // it would hit our own Query, which is there first
+  if (server.ours.hidden != 0) {  // it would hit the internal Query that runs first
     if (requester != nullptr) requester->login->cancel_sent = false;
     server.cancel_again = true;
     return;
@@ -121,8 +124,7 @@ void Core::cancel_server(Server& server, Client* requester) {
   host_.send_cancel(server);
 }
 
-// The server has come to the client's own requests.
-void Core::send_late_cancels(Server& server) {
+void CancelRequests::send_late_cancels(Server& server) {
   if (!std::exchange(server.cancel_again, false) || server.being_canceled) return;
   for (Client& requester : cancelers_) {
     if (requester.login->cancels == server.id) requester.login->cancel_sent = true;
@@ -131,8 +133,8 @@ void Core::send_late_cancels(Server& server) {
   host_.send_cancel(server);
 }
 
-// Its request has not left: it is dropped, up to the place where PostgreSQL would be ready again.
-void Core::cancel_waiting(Client& client) {
+// Drops a request that has not been sent, up to the point at which PostgreSQL would send ReadyForQuery.
+void CancelRequests::cancel_waiting(Client& client) {
   const std::string& held = client.held;
   size_t at = 0;
   bool whole = false;
@@ -148,32 +150,32 @@ void Core::cancel_waiting(Client& client) {
   client.session.repeated = false;  // the canceled transaction may have been a repetition
   if (uint32_t& reads = client.session.repeated_reads; reads != 0) reads = client.held.empty() ? 0 : reads - 1;
   client.queue.unlink();
-  publish(*client.pool);
+  use<WorkerSharing>().publish(*client.pool);
   if (client.server == nullptr) client.state = ClientState::idle;
   send_error(client, "ERROR", "57014", "canceling statement due to user request");
   std::string answer;
   wire::append_ready_for_query(answer, 'I');
   send(client, answer);
   want_input(client, true);
-  if (!client.held.empty()) client_input(client, {});
+  if (!client.held.empty()) use<Dispatcher>().client_input(client, {});
 }
 
-void Core::cancel_sent(Server& server, bool delivered) {
+void CancelRequests::cancel_sent(Server& server, bool delivered) {
   if (server.dead || !server.being_canceled) return;
   server.being_canceled = false;
   bool again = std::exchange(server.cancel_again, false);
   for (auto at = cancelers_.begin(); at != cancelers_.end();) {
     Client& requester = *at;
-    ++at;  // closing takes it out of the list
+    ++at;  // closing removes it from the list
     if (requester.login->cancels != server.id) continue;
     if (requester.login->cancel_sent) {
-      close_client(requester, delivered ? kSent : kFailed);
+      use<Closer>().close_client(requester, delivered ? kSent : kFailed);
     } else {
       requester.login->cancel_sent = again = true;
     }
   }
   if (server.client != nullptr) {
-    if (again && server.chore == Chore::none && !server.requests.empty()) {
+    if (again && server.internal_query == InternalQuery::none && !server.requests.empty()) {
       server.being_canceled = true;
       host_.send_cancel(server);
       return;
@@ -182,32 +184,31 @@ void Core::cancel_sent(Server& server, bool delivered) {
     return;
   }
   end_cancels(server.id);
-  if (server.state == ServerState::busy && server.chore == Chore::none) let_go(server);
+  if (server.state == ServerState::busy && server.internal_query == InternalQuery::none) use<Assignment>().recycle(server);
 }
 
-// Nothing is left to be cancelled there.
-void Core::end_cancels(uint64_t server_id) {
+void CancelRequests::end_cancels(uint64_t server_id) {
   for (auto at = cancelers_.begin(); at != cancelers_.end();) {
     Client& requester = *at;
     ++at;
-    if (requester.login->cancels == server_id) close_client(requester, kIdle);
+    if (requester.login->cancels == server_id) use<Closer>().close_client(requester, kIdle);
   }
 }
 
-void Core::peer_cancelled(uint64_t requester_id, bool delivered) {
+void CancelRequests::peer_cancelled(uint64_t requester_id, bool delivered) {
   for (Client& requester : cancelers_) {
     if (requester.id != requester_id) continue;
-    close_client(requester, delivered ? kSent : kFailed);
+    use<Closer>().close_client(requester, delivered ? kSent : kFailed);
     return;
   }
 }
 
-void Core::tick_cancels() {
+void CancelRequests::tick() {
   for (auto at = cancelers_.begin(); at != cancelers_.end();) {
     Client& requester = *at;
     ++at;
-    if (requester.login->cancel_sent || !over(requester.request_at, now_, settings_.cancel_wait_timeout)) continue;
-    close_client(requester, {.text = {}, .reason = "cancel_wait_timeout"});
+    if (requester.login->cancel_sent || !over(requester.request_at, now(), settings_.cancel_wait_timeout)) continue;
+    use<Closer>().close_client(requester, {.text = {}, .log_text = "cancel_wait_timeout"});
   }
 }
 

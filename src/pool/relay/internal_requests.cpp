@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "pool/core.h"
+#include "pool/components.h"
 #include "pool/relay/relay_text.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
@@ -11,37 +11,37 @@ namespace pgdba::pool {
 
 // Short texts of our own.
 void InternalRequests::append_query(std::string_view sql) {
-  char* at = core_.batch_.own(wire::kHeadSize);
+  char* at = use<Batch>().own(wire::kHeadSize);
   at[0] = wire::frontend::query;
   wire::store_u32(at + 1, static_cast<uint32_t>(wire::kMinLength + sql.size() + 1));
-  core_.batch_.own(sql);
-  *core_.batch_.own(1) = '\0';
+  use<Batch>().own(sql);
+  *use<Batch>().own(1) = '\0';
 }
 
 void InternalRequests::append_parse(std::string_view sql) {
-  char* at = core_.batch_.own(wire::kHeadSize + 1);
+  char* at = use<Batch>().own(wire::kHeadSize + 1);
   at[0] = wire::frontend::parse;
   wire::store_u32(at + 1, static_cast<uint32_t>(wire::kMinLength + 1 + sql.size() + 3));
   at[wire::kHeadSize] = '\0';
-  core_.batch_.own(sql);
-  core_.batch_.own(std::string_view("\0\0\0", 3));
+  use<Batch>().own(sql);
+  use<Batch>().own(std::string_view("\0\0\0", 3));
 }
 
 void InternalRequests::append_flush() {
-  char* at = core_.batch_.own(wire::kHeadSize);
+  char* at = use<Batch>().own(wire::kHeadSize);
   at[0] = wire::frontend::flush;
   wire::store_u32(at + 1, wire::kMinLength);
 }
 
 void InternalRequests::append_sync(Server& server) {
-  core_.batch_.own(std::string_view("S\0\0\0\4", 5));
+  use<Batch>().own(std::string_view("S\0\0\0\4", 5));
   server.requests.push(Request::sync);
 }
 
 // Sends messages that do not outlive the call, behind those of the batch.
 void InternalRequests::send(Server& server, std::string_view messages) {
-  core_.batch_.pass(messages);
-  core_.flush_to_server(server);
+  use<Batch>().pass(messages);
+  use<RelayOutput>().flush_to_server(server);
 }
 
 // Opens a portal of ours among the client's requests. A Query would end its pipeline and its unnamed statement.

@@ -4,16 +4,13 @@
 // response to it except an error.
 #pragma once
 
-#include "pool/connections.h"
+#include "pool/component.h"
 
 namespace pgdba::pool {
 
-class Core;
-
-class InternalRequests {
+class InternalRequests : Component<Batch, RelayOutput> {
  public:
-  explicit InternalRequests(Core& core) : core_(core) {}
-
+  using Component::Component;
   void append_query(std::string_view sql);
   void append_parse(std::string_view sql);
   void append_flush();
@@ -22,9 +19,6 @@ class InternalRequests {
   static void open_portal(Server& server, std::string& messages, std::string_view sql);
   static void execute_portal(Server& server, std::string& messages, size_t rows);
   static void close_portal(Server& server, std::string& messages);
-
- private:
-  Core& core_;
 };
 
 }  // namespace pgdba::pool

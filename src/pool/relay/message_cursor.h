@@ -16,7 +16,7 @@ inline constexpr size_t kMaxSeen = 65536;
 enum class Step : uint8_t { passed, taken, incomplete, lost };
 
 // The current message begins at `at` and has `size` bytes. The bytes from `run` to `at` have not been sent yet.
-struct Walk {
+struct MessageCursor {
   const char* run;
   const char* at;
   const char* end;

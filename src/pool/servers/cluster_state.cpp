@@ -145,7 +145,7 @@ std::string judge_server(const Server& server, const std::vector<std::optional<s
 }
 
 SwitchoverHold::Change SwitchoverHold::follow(const std::optional<SwitchoverKey>& key, const std::optional<std::string>& leader,
-                                              uint64_t term, Moment now) {
+                                              uint64_t term, TimePoint now) {
   // One that drains, of the leader that we follow: hold. Anything else: do not; also one that its agent did not live to end.
   if (!key || key->step == SwitchoverKey::Step::over || key->term < term) seen_ = 0;
   else if (key->step == SwitchoverKey::Step::draining || seen_ == 0) seen_ = key->mod;
@@ -180,7 +180,7 @@ SwitchoverHold::Change SwitchoverHold::follow(const std::optional<SwitchoverKey>
   return change;
 }
 
-Moment UpgradeHold::follow(int64_t revision, int64_t hold_ms, Moment now) {
+TimePoint UpgradeHold::follow(int64_t revision, int64_t hold_ms, TimePoint now) {
   constexpr int64_t kDayMs = 86'400'000;
   if (revision != revision_) until_ = now + std::clamp<int64_t>(hold_ms, 0, kDayMs) * 1000;
   revision_ = revision;

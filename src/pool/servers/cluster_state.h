@@ -14,7 +14,7 @@
 #include <string>
 #include <vector>
 
-#include "pool/core.h"
+#include "pool/worker_state.h"
 #include "pool/rules.h"
 
 namespace pgdba::pool {
@@ -81,10 +81,10 @@ struct ClusterState {
   bool any_member = false;
   bool switching = false;
   uint64_t number = 0;            // of the leadership
-  Moment fresh_until = 0;
+  TimePoint fresh_until = 0;
   std::string leader = {};
   std::string candidate = {};     // of a switchover that is announced or under way
-  Moment upgrade_until = 0;       // see UpgradeHold
+  TimePoint upgrade_until = 0;       // see UpgradeHold
   bool standby = false;
   bool superseded = false;        // the other site was promoted
   bool unreachable = false;       // see reachability.h
@@ -117,8 +117,8 @@ struct SwitchoverKey {
   uint64_t term = 0;
   std::string from;
   Step step = Step::over;
-  Moment hold = 0;    // microseconds, from the moment at which it is seen
-  Moment notice = 0;  // the first of them, in which clients are still served
+  TimePoint hold = 0;    // microseconds, from the moment at which it is seen
+  TimePoint notice = 0;  // the first of them, in which clients are still served
   std::string to = {};
 };
 
@@ -126,20 +126,20 @@ class SwitchoverHold {
  public:
   enum class Change : uint8_t { none, announced, begins, over, gives_up };
   // `leader`: the value of the key; nothing: absent. `term`: the newest of ours.
-  Change follow(const std::optional<SwitchoverKey>& key, const std::optional<std::string>& leader, uint64_t term, Moment now);
+  Change follow(const std::optional<SwitchoverKey>& key, const std::optional<std::string>& leader, uint64_t term, TimePoint now);
   // The revision that began the switchover that we hold for; 0: none. The key is written over by the next switchover, so its
   // create revision names none.
   [[nodiscard]] int64_t holding_for() const { return holds_from_ ? 0 : draining_; }
   // While a switchover is only announced: when follow() has to be called again.
-  [[nodiscard]] std::optional<Moment> holds_from() const { return holds_from_; }
+  [[nodiscard]] std::optional<TimePoint> holds_from() const { return holds_from_; }
   [[nodiscard]] const std::string& candidate() const { return candidate_; }  // empty: no switchover is announced or under way
 
  private:
   int64_t draining_ = 0;
   int64_t seen_ = 0;      // the one that the key told of last
   int64_t given_up_ = 0;  // the one that we held for long enough
-  Moment until_ = 0;
-  std::optional<Moment> holds_from_;
+  TimePoint until_ = 0;
+  std::optional<TimePoint> holds_from_;
   std::string candidate_;
 };
 
@@ -148,12 +148,12 @@ class SwitchoverHold {
 class UpgradeHold {
  public:
   // Returns when the hold ends unless it is renewed; 0: there is none.
-  Moment follow(int64_t revision, int64_t hold_ms, Moment now);
+  TimePoint follow(int64_t revision, int64_t hold_ms, TimePoint now);
   [[nodiscard]] int64_t holding_for() const { return until_ != 0 ? revision_ : 0; }
 
  private:
   int64_t revision_ = 0;
-  Moment until_ = 0;
+  TimePoint until_ = 0;
 };
 
 // How long transactions may go on before `switchover --terminate-clients` disconnects their clients: less than the leader

@@ -7,28 +7,28 @@
 #include <algorithm>
 #include <cstdint>
 
-#include "pool/core.h"
+#include "pool/worker_state.h"
 
 namespace pgdba::pool {
 
 class LeaderConfirmation {
  public:
-  void received(uint64_t term, Moment requested_at, Micros valid_for, Micros ttl) {
-    const Moment until = requested_at + std::min(valid_for, ttl / 2).count();
+  void received(uint64_t term, TimePoint requested_at, Micros valid_for, Micros ttl) {
+    const TimePoint until = requested_at + std::min(valid_for, ttl / 2).count();
     until_ = term == term_ ? std::max(until_, until) : until;
     term_ = term;
   }
 
   // Never 0, which RouteState::fresh_until would take for "no limit".
-  [[nodiscard]] Moment until(uint64_t term) const { return term == term_ ? std::max<Moment>(until_, 1) : 1; }
+  [[nodiscard]] TimePoint until(uint64_t term) const { return term == term_ ? std::max<TimePoint>(until_, 1) : 1; }
 
-  [[nodiscard]] Moment fresh_until(uint64_t term, bool replica_lease, Moment by_etcd, const Rules& rules) const {
+  [[nodiscard]] TimePoint fresh_until(uint64_t term, bool replica_lease, TimePoint by_etcd, const Rules& rules) const {
     return replica_lease && rules.supported_leader_only ? until(term) : std::max(by_etcd, until(term));
   }
 
  private:
   uint64_t term_ = 0;
-  Moment until_ = 0;
+  TimePoint until_ = 0;
 };
 
 }  // namespace pgdba::pool

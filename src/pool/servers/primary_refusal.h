@@ -5,16 +5,13 @@
 // 08007, and any other 08006.
 #pragma once
 
+#include "pool/component.h"
+
 namespace pgdba::pool {
 
-class Core;
-struct Client;
-struct Pool;
-
-class PrimaryRefusal {
+class PrimaryRefusal : Component<Closer, RecoveryDriver, Registry> {
  public:
-  explicit PrimaryRefusal(Core& core) : core_(core) {}
-
+  using Component::Component;
   // After the startup packet. True: the client has been closed.
   bool refuses_login(Client& client);
   // Closes the server connections to the primary, and the clients that have one or wait for one.
@@ -24,8 +21,6 @@ class PrimaryRefusal {
   [[nodiscard]] bool applies_to(const Pool& pool) const;
   void close_queues(Pool& pool);
   void close_servers(Pool& pool);
-
-  Core& core_;
 };
 
 }  // namespace pgdba::pool

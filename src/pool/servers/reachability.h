@@ -40,13 +40,13 @@ class Reachability {
  public:
   // The result of one round of probes.
   struct Observation {
-    Moment began = 0, ended = 0;
+    TimePoint began = 0, ended = 0;
     bool exempt = false;  // a switchover, an upgrade, PAUSE, or no pooler on another host
     LeaderStatus leader = LeaderStatus::none;
-    uint64_t leadership = 0;      // its number (cluster_state.h)
-    bool port_open = false;       // the leader's PostgreSQL accepts TCP connections
-    Moment acknowledged_at = 0;   // the last packet on any server connection to it
-    Moment leader_active_at = 0;  // its agent's last write to etcd or confirmation
+    uint64_t leadership = 0;         // its number (cluster_state.h)
+    bool port_open = false;          // the leader's PostgreSQL accepts TCP connections
+    TimePoint acknowledged_at = 0;   // the last packet on any server connection to it
+    TimePoint leader_active_at = 0;  // its agent's last write to etcd or confirmation
     Micros ttl{0};
   };
 
@@ -54,8 +54,8 @@ class Reachability {
   [[nodiscard]] bool unreachable() const { return unreachable_; }
 
  private:
-  Moment failing_since_ = 0;  // 0: the last round succeeded
-  Moment observed_at_ = 0;
+  TimePoint failing_since_ = 0;  // 0: the last round succeeded
+  TimePoint observed_at_ = 0;
   uint64_t leadership_ = 0;
   bool unreachable_ = false;
 };

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/core.h"
+#include "pool/components.h"
 
 namespace pgdba::pool {
 
@@ -30,7 +30,7 @@ int64_t without_page_header(int64_t position) {
 
 bool ReplicaReads::is_usable(const Pool& pool, const std::string& member) const {
   const auto failed = pool.readers.failed_at.find(member);
-  return failed == pool.readers.failed_at.end() || over(failed->second, core_.now_, kAvoidFailedMember);
+  return failed == pool.readers.failed_at.end() || over(failed->second, now(), kAvoidFailedMember);
 }
 
 // Empty: none of the preferred members accepts connections.
@@ -45,7 +45,7 @@ std::string ReplicaReads::next_member(Pool& pool) const {
 
 void ReplicaReads::route(Client& client) {
   Pool& pool = *client.pool;
-  if (!std::exchange(pool.readers.known, true)) pool.readers.members = core_.directory_.read_members(pool);
+  if (!std::exchange(pool.readers.known, true)) pool.readers.members = directory_.read_members(pool);
   const ReadMembers& members = pool.readers.members;
   if (client.own || (!client.reader && members.preferred.empty())) return;
   if (!client.reader) client.reader = std::make_unique<Reader>();
@@ -61,7 +61,7 @@ void ReplicaReads::route(Client& client) {
   const bool qualifies = std::ranges::count(members.tolerated, reader.member) != 0 && is_usable(pool, reader.member);
   reader.wanted = qualifies || members.leader.empty() ? reader.member : members.leader;
   if (qualifies || members.leader.empty()) return;
-  if (reader.member != members.leader || core_.now_ >= reader.next_move) reader.step = Reader::Step::measure;
+  if (reader.member != members.leader || now() >= reader.next_move) reader.step = Reader::Step::measure;
 }
 
 void ReplicaReads::reroute(Pool& pool) {
@@ -69,7 +69,7 @@ void ReplicaReads::reroute(Pool& pool) {
 }
 
 void ReplicaReads::connect_failed(Pool& pool, const std::string& member) {
-  pool.readers.failed_at[member] = core_.now_;
+  pool.readers.failed_at[member] = now();
   reroute(pool);
 }
 
@@ -86,17 +86,17 @@ std::string ReplicaReads::member_for_new_server(const Pool& pool) {
 void ReplicaReads::ask(Server& server, bool after_pause) {
   const bool measures = server.client->reader->step == Reader::Step::measure;
   server.arrival.row.clear();
-  core_.want_input(*server.client, false);
-  const bool on_primary = measures && !core_.route(Route::primary).standby;
-  core_.start_chore(server, Chore::position,
-                    std::string(on_primary ? kPrimaryPosition : kReplicaPosition) +
-                        (after_pause ? " FROM pg_catalog.pg_sleep(0.01)" : ""));
+  want_input(*server.client, false);
+  const bool on_primary = measures && !Environment::route(Route::primary).standby;
+  use<InternalQueries>().start(server, InternalQuery::position,
+                               std::string(on_primary ? kPrimaryPosition : kReplicaPosition) +
+                                   (after_pause ? " FROM pg_catalog.pg_sleep(0.01)" : ""));
 }
 
 bool ReplicaReads::checks_position(Server& server) {
   Reader& reader = *server.client->reader;
   if (reader.step != Reader::Step::none) {
-    reader.asked_at = core_.now_;
+    reader.asked_at = now();
     ask(server, false);
     return true;
   }
@@ -114,25 +114,25 @@ void ReplicaReads::position_answered(Server& server) {
   const std::optional<int64_t> position = !denied && row[0] ? parse_int(*row[0]) : std::nullopt;
   if (reader.step == Reader::Step::measure) {
     if (!position && !denied) {
-      if (!over(reader.asked_at, core_.now_, core_.settings_.failover_hold_timeout)) return ask(server, true);
-      return core_.close_client(client,
-                                {.sqlstate = "08006", .text = "no member is known to have what this session has read"});
+      if (!over(reader.asked_at, now(), settings_.failover_hold_timeout)) return ask(server, true);
+      return use<Closer>().close_client(
+          client, {.sqlstate = "08006", .text = "no member is known to have what this session has read"});
     }
     reader.member = server.member;
-    reader.next_move = core_.now_ + kNextMove.count();
+    reader.next_move = now() + kNextMove.count();
     const std::string candidate = position ? next_member(pool) : std::string();
     const bool moves = !candidate.empty() && candidate != server.member;
     reader.position = without_page_header(position.value_or(0));
     reader.wanted = moves ? candidate : server.member;
     reader.step = moves ? Reader::Step::compare : Reader::Step::none;
-    return core_.wait_again(client);
+    return use<Assignment>().requeue(client);
   }
   const bool caught_up = position && *position >= reader.position;
-  if (!caught_up && position && !over(reader.asked_at, core_.now_, kWaitForReplay)) return ask(server, true);
+  if (!caught_up && position && !over(reader.asked_at, now(), kWaitForReplay)) return ask(server, true);
   if (caught_up) reader.member = server.member;
   reader.wanted = reader.member;
   reader.step = Reader::Step::none;
-  core_.wait_again(client);
+  use<Assignment>().requeue(client);
 }
 
 void ReplicaReads::snapshot_exported(Server& server) {
@@ -140,15 +140,15 @@ void ReplicaReads::snapshot_exported(Server& server) {
   const Export exported{server.id, server.pool->database->name, server.member};
   const size_t workers = server.pool->share != nullptr ? server.pool->share->workers : 1;
   for (size_t worker = 0; worker < workers; ++worker)
-    core_.host_.post_to_worker(worker, [exported](Core& core) { core.replica_reads_.exports_.push_back(exported); });
+    host_.post_to_worker(worker, [exported](WorkerTargets there) { there.replica_reads.exports_.push_back(exported); });
 }
 
 void ReplicaReads::snapshot_ended(Server& server) {
   server.left.exports_snapshot = false;
   const size_t workers = server.pool->share != nullptr ? server.pool->share->workers : 1;
   for (size_t worker = 0; worker < workers; ++worker) {
-    core_.host_.post_to_worker(worker, [id = server.id](Core& core) {
-      std::erase_if(core.replica_reads_.exports_, [id](const Export& each) { return each.server == id; });
+    host_.post_to_worker(worker, [id = server.id](WorkerTargets there) {
+      std::erase_if(there.replica_reads.exports_, [id](const Export& each) { return each.server == id; });
     });
   }
 }

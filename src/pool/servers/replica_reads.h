@@ -7,26 +7,20 @@
 // have replayed more.
 #pragma once
 
-#include <string>
-#include <vector>
-
-#include "pool/connections.h"
+#include "pool/component.h"
 
 namespace pgdba::pool {
 
-class Core;
-
-class ReplicaReads {
+class ReplicaReads : Component<Assignment, Closer, InternalQueries> {
  public:
-  explicit ReplicaReads(Core& core) : core_(core) {}
-
+  using Component::Component;
   // Sets the member that the client wants for its next transaction.
   void route(Client& client);
   void reroute(Pool& pool);  // the waiting clients, after a change in the cluster
   void connect_failed(Pool& pool, const std::string& member);
   [[nodiscard]] static std::string member_for_new_server(const Pool& pool);
 
-  // The client has a server. True: it waits for Chore::position.
+  // The client has a server. True: it waits for InternalQuery::position.
   bool checks_position(Server& server);
   void position_answered(Server& server);
 
@@ -43,7 +37,6 @@ class ReplicaReads {
   std::string next_member(Pool& pool) const;
   void ask(Server& server, bool after_pause);
 
-  Core& core_;
   std::vector<Export> exports_;  // of all workers
 };
 

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "pool/core.h"
+#include "pool/components.h"
 #include "pool/relay/relay_text.h"
 #include "wire/pg_parse.h"
 
@@ -38,13 +38,13 @@ Server* ServerPicker::last_server(const Client& client) {
 }
 
 bool ServerPicker::is_reserved(const Server& server) const {
-  return core_.now_ < server.left.reserved_until;
+  return now() < server.left.reserved_until;
 }
 
 bool ServerPicker::can_grow(const Pool& pool) const {
-  const int size = core_.pool_size(pool);
+  const int size = use<Connector>().pool_size(pool);
   const int servers = pool.share == nullptr ? pool.servers : pool.share->servers.load();
-  return !pool.failure && core_.now_ >= pool.times.full_until && (size == 0 || servers < size || pool.connecting > 0);
+  return !pool.failure && now() >= pool.times.full_until && (size == 0 || servers < size || pool.connecting > 0);
 }
 
 // PostgreSQL fixes temp_buffers when a session first uses a temporary table.
@@ -64,17 +64,18 @@ bool ServerPicker::prepare(Client& client, std::string_view input) {
   if (last == nullptr || !is_reserved(*last)) return false;
   if ((traces.kinds & trace::sequence) != 0) return true;
   last->left.reserved_until = 0;
-  core_.serve_queue(pool);
+  use<Assignment>().serve_queue(pool);
   return false;
 }
 
 Server* ServerPicker::pick(Pool& pool, const Client& client) const {
-  const bool round_robin = core_.settings_.server_round_robin;
+  const bool round_robin = settings_.server_round_robin;
   if (client.session.draw != 0 || (client.session.unlisted != 0 && !round_robin)) {
     Server* last = last_server(client);
     if (last != nullptr && fits(*last, client) && (!round_robin || is_reserved(*last))) return last;
     const auto returns_soon = [&](const Server& server) {
-      return server.chore == Chore::catalog && server.id == client.last_server && server.left.last_client == client.id;
+      return server.internal_query == InternalQuery::catalog && server.id == client.last_server &&
+             server.left.last_client == client.id;
     };
     if (last == nullptr && (client.session.asks_sequences || pool.waiting.size() <= 1) &&
         std::ranges::any_of(pool.busy, returns_soon))
@@ -105,25 +106,25 @@ bool ServerPicker::has_server_of(const Pool& pool, const Client& client) {
     return server.member == client.reader->wanted && (server.client == nullptr || server.client->session.pins == 0);
   };
   return client.reader &&
-         (std::ranges::any_of(pool.lent, is_of_member) || std::ranges::any_of(pool.busy, is_of_member));
+         (std::ranges::any_of(pool.assigned, is_of_member) || std::ranges::any_of(pool.busy, is_of_member));
 }
 
 void ServerPicker::use_idle(Pool& pool) {
-  pool.times.full_until = core_.now_ + 1;
-  core_.serve_queue(pool);
-  if (pool.waiting.empty() || pool.connecting != 0 || core_.too_early(pool)) return;
+  pool.times.full_until = now() + 1;
+  use<Assignment>().serve_queue(pool);
+  if (pool.waiting.empty() || pool.connecting != 0 || use<ConnectFailures>().delays_retry(pool)) return;
   const Client& client = pool.waiting.front();
-  if (has_server_of(pool, client) && !over(client.request_at, core_.now_, kBeforeReplacement)) return;
+  if (has_server_of(pool, client) && !over(client.request_at, now(), kBeforeReplacement)) return;
   const auto unfit = std::find_if(pool.idle.rbegin(), pool.idle.rend(),
                                   [&](const Server& server) { return !fits(server, client) && !is_reserved(server); });
-  if (unfit != pool.idle.rend()) core_.close_server(*unfit, "a waiting client needs another server");
+  if (unfit != pool.idle.rend()) use<Closer>().close_server(*unfit, "a waiting client needs another server");
 }
 
 void ServerPicker::reserve(Server& server, Client& client) const {
   client.session.draw = std::exchange(server.left.draw, 0);
   server.left.firmly_reserved = std::ranges::count(server.pool->followed_draws, client.session.draw) != 0;
   server.left.reserved_draw = client.session.draw;
-  server.left.reserved_until = core_.now_ + (server.left.firmly_reserved ? kFirmReservation : kReservation).count();
+  server.left.reserved_until = now() + (server.left.firmly_reserved ? kFirmReservation : kReservation).count();
 }
 
 void ServerPicker::assigned(Server& server, const Client& client) const {
@@ -138,7 +139,7 @@ void ServerPicker::client_closed(const Client& client) {
   Server* last = last_server(client);
   if (last == nullptr || !is_reserved(*last)) return;
   last->left.reserved_until = 0;
-  core_.serve_queue(*client.pool);
+  use<Assignment>().serve_queue(*client.pool);
 }
 
 }  // namespace pgdba::pool

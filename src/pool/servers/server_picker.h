@@ -5,18 +5,13 @@
 // clients only if such a call has followed the same statement before. A reservation never keeps a pool from growing.
 #pragma once
 
-#include <string_view>
-
-#include "pool/connections.h"
+#include "pool/component.h"
 
 namespace pgdba::pool {
 
-class Core;
-
-class ServerPicker {
+class ServerPicker : Component<Assignment, Closer, ConnectFailures, Connector> {
  public:
-  explicit ServerPicker(Core& core) : core_(core) {}
-
+  using Component::Component;
   // Before the client asks for a server; `input` begins with its next message. True: it need not queue.
   bool prepare(Client& client, std::string_view input);
   // Null: none of the idle servers is for this client.
@@ -36,8 +31,6 @@ class ServerPicker {
   [[nodiscard]] bool is_reserved(const Server& server) const;
   [[nodiscard]] bool can_grow(const Pool& pool) const;
   static Server* last_server(const Client& client);
-
-  Core& core_;
 };
 
 }  // namespace pgdba::pool

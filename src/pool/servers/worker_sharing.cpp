@@ -1,28 +1,28 @@
-// One pool over several workers: idle servers go where clients wait.
+#include "pool/servers/worker_sharing.h"
+
 #include <limits>
 
-#include "pool/core.h"
-#include "pool/login/server_login.h"
+#include "pool/components.h"
 
 namespace pgdba::pool {
 
 namespace {
 
-// A client of another worker goes before ours when it has waited more than twice as long, and this much more: the queue is
-// first come, first served over all workers but for that, or servers would wander with every transaction.
-constexpr Moment kMuchLonger = 10'000;
-constexpr Moment kOldestStep = 1000;  // how exactly the others know
+// A client of another worker has priority if it has waited more than twice as long, plus this margin. With strict order, servers would move between
+// workers with every transaction.
+constexpr TimePoint kMuchLonger = 10'000;
+constexpr TimePoint kOldestStep = 1000;  // the precision of the published time
 
 }  // namespace
 
-void Core::publish_change(Pool& pool) {
+void WorkerSharing::publish_change(Pool& pool) {
   PoolShare::Side& side = pool.share->sides[worker_];
-  if (const bool idle = !pool.idle.empty() && may_lend(pool); idle != pool.shown.idle) {
+  if (const bool idle = !pool.idle.empty() && may_assign(pool); idle != pool.shown.idle) {
     side.idle.store(idle ? 1 : 0);
     pool.shown.idle = idle;
   }
-  const Client* first = !pool.waiting.empty() ? &pool.waiting.front() : !pool.newcomers.empty() ? &pool.newcomers.front() : nullptr;
-  const Moment oldest = first == nullptr ? 0 : first->request_at;
+  const Client* first = !pool.waiting.empty() ? &pool.waiting.front() : !pool.logins.empty() ? &pool.logins.front() : nullptr;
+  const TimePoint oldest = first == nullptr ? 0 : first->request_at;
   if (oldest == 0 ? pool.shown.oldest != 0 : (pool.shown.oldest == 0 || oldest - pool.shown.oldest > kOldestStep)) {
     side.oldest.store(oldest);
     pool.shown.oldest = oldest;
@@ -34,22 +34,20 @@ void Core::publish_change(Pool& pool) {
   }
 }
 
-// The server at the head of the idle ones goes to another worker, if somebody there should have it rather than we.
-bool Core::hand_over(Pool& pool) {
+bool WorkerSharing::hand_over(Pool& pool) {
   if (pool.share == nullptr || pool.idle.empty()) return false;
-  if (pool.share->sides_waiting.load() == (pool.shown.waiting ? 1 : 0)) return false;  // nobody there
-  const Moment before = pool.waiting.empty() ? std::numeric_limits<Moment>::max() : pool.waiting.front().request_at - (now_ - pool.waiting.front().request_at) - kMuchLonger;
+  if (pool.share->sides_waiting.load() == (pool.shown.waiting ? 1 : 0)) return false;  // no client waits on another worker
+  const TimePoint before = pool.waiting.empty() ? std::numeric_limits<TimePoint>::max() : pool.waiting.front().request_at - (now() - pool.waiting.front().request_at) - kMuchLonger;
   const size_t other = pool.share->longest_waiting_beside(worker_, before);
-  if (other == worker_ || !may_lend(pool)) return false;
-  Server* spare = picker_.spare(pool);
+  if (other == worker_ || !may_assign(pool)) return false;
+  Server* spare = use<ServerPicker>().spare(pool);
   if (spare == nullptr) return false;
   host_.give_to_worker(other, take_out(*spare));
   publish(pool);
   return true;
 }
 
-// True: another worker has been asked, and will answer.
-bool Core::ask_others(Pool& pool) {
+bool WorkerSharing::ask_others(Pool& pool) {
   if (pool.share == nullptr) return false;
   if (pool.asked) return true;
   const size_t other = pool.share->idle_beside(worker_);
@@ -59,18 +57,18 @@ bool Core::ask_others(Pool& pool) {
   return true;
 }
 
-std::optional<Transfer> Core::give_away(std::string_view database, std::string_view user) {
-  Pool* pool = find_pool(database, user);
-  // Our own clients come first, and a paused pool keeps what it has.
-  if (pool == nullptr || pool->idle.empty() || !pool->waiting.empty() || !may_lend(*pool)) return std::nullopt;
-  Server* spare = picker_.spare(*pool);
+std::optional<Transfer> WorkerSharing::give_away(std::string_view database, std::string_view user) {
+  Pool* pool = use<Registry>().find_pool(database, user);
+  // This worker's clients have priority, and a paused pool keeps its servers.
+  if (pool == nullptr || pool->idle.empty() || !pool->waiting.empty() || !may_assign(*pool)) return std::nullopt;
+  Server* spare = use<ServerPicker>().spare(*pool);
   if (spare == nullptr) return std::nullopt;
   Transfer transfer = take_out(*spare);
   publish(*pool);
   return transfer;
 }
 
-Transfer Core::take_out(Server& server) {
+Transfer WorkerSharing::take_out(Server& server) {
   Pool& pool = *server.pool;
   server.list.unlink();
   --pool.servers;
@@ -81,14 +79,14 @@ Transfer Core::take_out(Server& server) {
   return transfer;
 }
 
-void Core::adopt(Transfer transfer, Pool& pool) {
+void WorkerSharing::adopt(Transfer transfer, Pool& pool) {
   Server& server = *transfer.server;
   pool.asked = false;
   server.pool = &pool;
   server.parameters = parameters_.intern(std::move(transfer.parameters));
   ++pool.servers;
   server.left.reserved_until = 0;
-  catalog_reader_.adopted(server);
+  use<CatalogReader>().adopted(server);
   if (server.left.temp_buffers) pool.has_used_temp_tables = true;
   if (!pool.welcome.known) {
     pool.welcome.reported = std::move(transfer.welcome);
@@ -96,28 +94,27 @@ void Core::adopt(Transfer transfer, Pool& pool) {
     pool.welcome.known = true;
   }
   if (server.term < route(pool.database->route).term) {
-    close_server(server, "the primary has moved");
+    use<Closer>().close_server(server, "the primary has moved");
     return;
   }
-  // An order that came while it was on its way.
+  // A command may have arrived during the transfer.
   const bool outdated = server.start && pool.defaults.supersede(server.start->fingerprint, server.connected_at);
-  if (outdated || pool.paused || paused_ || server.connected_at <= pool.times.reconnected_at) {
-    close_server(server, "database configuration changed");
+  if (outdated || pool.paused || state_.paused || server.connected_at <= pool.times.reconnected_at) {
+    use<Closer>().close_server(server, "database configuration changed");
     return;
   }
   if (server.close_when_free || server.outdated) {
-    close_server(server, server.close_reason);
+    use<Closer>().close_server(server, server.close_reason);
     return;
   }
-  now_free(server);
-  if (!pool.waiting.empty()) open_servers(pool);
+  use<Assignment>().make_idle(server);
+  if (!pool.waiting.empty()) use<Connector>().open_servers(pool);
 }
 
-// The other worker that was asked has none any more.
-void Core::refused(Pool& pool) {
+void WorkerSharing::refused(Pool& pool) {
   pool.asked = false;
-  open_servers(pool, false);
-  login_checks_.serve_newcomers(pool);
+  use<Connector>().open_servers(pool, false);
+  use<LoginChecks>().serve_logins(pool);
 }
 
 }  // namespace pgdba::pool

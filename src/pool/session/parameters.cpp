@@ -307,12 +307,12 @@ Parameters ParameterSpace::in_doubt(const Parameters& base) {
   return intern(std::move(changed));
 }
 
-Parameters ParameterSpace::unreported_as_own(const Parameters& server, const Parameters& wishes) {
-  Parameters all = wishes;
+Parameters ParameterSpace::unreported_as_own(const Parameters& server, const Parameters& requested) {
+  Parameters all = requested;
   for (size_t i = kAlwaysTracked; i < names_.size(); ++i) {
-    if (server->values[i] || !wishes->values[i]) continue;
+    if (server->values[i] || !requested->values[i]) continue;
     std::vector<Setting> own = all->own;
-    own.push_back({lower(names_[i]), *wishes->values[i]});
+    own.push_back({lower(names_[i]), *requested->values[i]});
     all = with_own(all, std::move(own));
   }
   return all;
@@ -353,7 +353,7 @@ std::string ParameterSpace::set_query(const Parameters& from, const Parameters& 
   return sql;
 }
 
-std::string ParameterSpace::restore_query(const ParameterSet& wishes, const ParameterSet& now, bool functions) const {
+std::string ParameterSpace::restore_query(const ParameterSet& requested, const ParameterSet& now, bool functions) const {
   std::string rows;
   const auto add = [&](std::string_view name, std::string_view value) {
     if (!functions) return append_setting(rows, {std::string(name), std::string(value)}, false);
@@ -361,9 +361,9 @@ std::string ParameterSpace::restore_query(const ParameterSet& wishes, const Para
     rows += name == kRole ? ",'none')" : name.find('.') != name.npos ? ",'')" : ",NULL)";  // what is left of one that is not listed
   };
   for (size_t i = 0; i < names_.size(); ++i) {
-    if (wishes.values[i] && now.values[i] && wishes.values[i] != now.values[i]) add(lower(names_[i]), *wishes.values[i]);
+    if (requested.values[i] && now.values[i] && requested.values[i] != now.values[i]) add(lower(names_[i]), *requested.values[i]);
   }
-  for (const Setting& setting : wishes.own) add(setting.name, setting.value);
+  for (const Setting& setting : requested.own) add(setting.name, setting.value);
   if (rows.empty() || !functions) return rows;
   return "SELECT pg_catalog.set_config(n,v,false) FROM (VALUES " + rows +
          ") w(n,v,unset) LEFT JOIN pg_catalog.pg_show_all_settings() ON pg_catalog.lower(name COLLATE pg_catalog.\"C\") OPERATOR(pg_catalog.=) n "

@@ -73,13 +73,13 @@ class ParameterSpace {
   Parameters overlay_known(const Parameters& base, const Parameters& over);
   // The session's own settings may have any value by now: each will be set or reset for the next client.
   Parameters in_doubt(const Parameters& base);
-  // `wishes`, in which the additional parameters that `server` does not report are settings like any other.
-  Parameters unreported_as_own(const Parameters& server, const Parameters& wishes);
+  // `requested`, in which the additional parameters that `server` does not report are settings like any other.
+  Parameters unreported_as_own(const Parameters& server, const Parameters& requested);
   // The statements that turn `from` into `to`, one Query's text; empty when there is nothing to do. `functions`: set_config() may be called.
   // `default_role`: RESET ROLE returns to a role that may lack the privileges of the login.
   [[nodiscard]] std::string set_query(const Parameters& from, const Parameters& to, bool functions = true, bool default_role = false) const;
-  // The statement that sets those of `wishes` again that a RESET has taken back to the server's own values; empty when it cannot have.
-  [[nodiscard]] std::string restore_query(const ParameterSet& wishes, const ParameterSet& now, bool functions = true) const;
+  // The statement that sets those of `requested` again that a RESET has taken back to the server's own values; empty when it cannot have.
+  [[nodiscard]] std::string restore_query(const ParameterSet& requested, const ParameterSet& now, bool functions = true) const;
   [[nodiscard]] const std::shared_ptr<const ParserSettings>& parser_settings(const ParameterSet& set) const;
   // Whether a server may refuse that although another one has taken it, or what runs under `from` may break it off: then its
   // answer is waited for.

@@ -2,13 +2,13 @@
 
 #include <algorithm>
 
-#include "pool/core.h"
+#include "pool/components.h"
 
 namespace pgdba::pool {
 
 namespace {
 
-constexpr Moment kExpectSequences = 3'600'000'000;  // an hour: one call by hand does not cost a pool for ever
+constexpr TimePoint kExpectSequences = 3'600'000'000;  // an hour: one call by hand does not cost a pool for ever
 
 }  // namespace
 
@@ -18,14 +18,15 @@ void SequenceValues::note_call(Client& client) const {
   if (client.session.draw != 0 && draws.size() < kMostDraws && std::ranges::count(draws, client.session.draw) == 0)
     draws.push_back(client.session.draw);
   client.session.asks_sequences = true;
-  client.pool->times.sequences_until = core_.now_ + kExpectSequences;
-  if (client.pool->share != nullptr) client.pool->share->sequences_until = core_.now_ + kExpectSequences;
+  client.pool->times.sequences_until = now() + kExpectSequences;
+  if (client.pool->share != nullptr) client.pool->share->sequences_until = now() + kExpectSequences;
 }
 
 // A function whose definition has not been read yet may call them too.
 bool SequenceValues::may_read(Client& client, const Traces& traces) const {
   const bool calls = !traces.functions.empty() && client.session.tracking != Tracking::text;
-  const std::optional<uint32_t> called = calls ? core_.calls_.current_kinds(*client.server, traces.functions) : 0;
+  const std::optional<uint32_t> called =
+      calls ? use<FunctionCalls>().current_kinds(*client.server, traces.functions) : 0;
   if (((traces.kinds | called.value_or(0)) & trace::sequence) != 0) {
     note_call(client);
     return true;
@@ -37,8 +38,8 @@ bool SequenceValues::may_read(Client& client, const Traces& traces) const {
 // request every call is a first one. Only where our Query ends nothing of the client's.
 bool SequenceValues::expects_call(const Client& client) const {
   const Pool& pool = *client.pool;
-  const Moment until = pool.share != nullptr ? pool.share->sequences_until.load() : pool.times.sequences_until;
-  if (core_.now_ >= until && client.session.tracking != Tracking::server) return false;
+  const TimePoint until = pool.share != nullptr ? pool.share->sequences_until.load() : pool.times.sequences_until;
+  if (now() >= until && client.session.tracking != Tracking::server) return false;
   return client.session.tracking != Tracking::off && client.server->transaction.status() == 'I' &&
          !client.server->naming.own_unnamed;
 }
@@ -54,17 +55,17 @@ void SequenceValues::discard_before(Server& server, const Traces& traces) {
   std::string messages;
   InternalRequests::open_portal(server, messages, "DISCARD SEQUENCES");
   InternalRequests::execute_portal(server, messages, 0);
-  core_.internal_.send(server, messages);
+  use<InternalRequests>().send(server, messages);
   server.left.stranger = false;
   server.ours.discards = true;
 }
 
-// While the server owes nothing. In a failed transaction it would be refused, as the client's statement is.
+// While no response is outstanding. In a failed transaction it would be refused, as the client's statement is.
 void SequenceValues::discard(Server& server) {
   if (server.transaction.status() == 'E') server.ours.discards = true;  // as one that has failed
   if (server.transaction.status() == 'E' || server.pass != 0 || server.requests.skipping()) return;
   server.left.stranger = server.left.drawn = server.naming.own_unnamed = false;
-  core_.internal_.append_query("DISCARD SEQUENCES");
+  use<InternalRequests>().append_query("DISCARD SEQUENCES");
   ++server.ours.hidden;
 }
 

@@ -4,24 +4,18 @@
 // server that may hold such a value.
 #pragma once
 
-#include "pool/connections.h"
+#include "pool/component.h"
 
 namespace pgdba::pool {
 
-class Core;
-
-class SequenceValues {
+class SequenceValues : Component<FunctionCalls, InternalRequests> {
  public:
-  explicit SequenceValues(Core& core) : core_(core) {}
-
+  using Component::Component;
   void note_call(Client& client) const;
   bool may_read(Client& client, const Traces& traces) const;
   [[nodiscard]] bool expects_call(const Client& client) const;
   void discard_before(Server& server, const Traces& traces);
   void discard(Server& server);
-
- private:
-  Core& core_;
 };
 
 }  // namespace pgdba::pool

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/core.h"
+#include "pool/components.h"
 #include "pool/relay/relay_text.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
@@ -43,16 +43,16 @@ bool SessionSettings::fit_settings(Server& server, Client& client) {
   const std::string* mark = find_setting(client.session.parameters->own, kUnlisted);
   const std::string* here = find_setting(server.parameters->own, kUnlisted);
   if (mark != nullptr && (here == nullptr || *here != *mark))
-    client.session.parameters = core_.parameters_.without(client.session.parameters, kUnlisted);
+    client.session.parameters = parameters_.without(client.session.parameters, kUnlisted);
   if (server.pool->database->route == Route::replica)
-    client.session.parameters = core_.parameters_.without(client.session.parameters, "default_transaction_read_only");
-  std::string sql = settings_sql(core_.parameters_, server, server.parameters, client.session.parameters);
+    client.session.parameters = parameters_.without(client.session.parameters, "default_transaction_read_only");
+  std::string sql = settings_sql(parameters_, server, server.parameters, client.session.parameters);
   if (sql.empty()) return false;
-  if (core_.host_.logs_debug()) [[unlikely]]
+  if (host_.logs_debug()) [[unlikely]]
     log_changes(server, client);
   if (client.session.greeting.unproved || ParameterSpace::may_fail(*server.parameters, *client.session.parameters)) {
-    core_.want_input(client, false);
-    core_.start_chore(server, Chore::parameters, sql);
+    want_input(client, false);
+    use<InternalQueries>().start(server, InternalQuery::parameters, sql);
     return true;
   }
   server.ours.preface.clear();
@@ -63,7 +63,7 @@ bool SessionSettings::fit_settings(Server& server, Client& client) {
 // PL/pgSQL caches its statements, with constants converted under the settings of the first call.
 void SessionSettings::check_function_plans(Server& server, const Client& client) const {
   server.left.foreign_plans =
-      server.left.function_plans != core_.parameters_.parser_settings(*client.session.parameters)->hash;
+      server.left.function_plans != parameters_.parser_settings(*client.session.parameters)->hash;
 }
 
 // Before the client's first request. PostgreSQL would parse the prepared statements again under the current settings.
@@ -71,50 +71,49 @@ void SessionSettings::discard_plans(Server& server) {
   server.left.foreign_plans = false;
   server.left.function_plans = 0;
   server.statements.invalidate();
-  core_.internal_.append_query("DISCARD PLANS");
+  use<InternalRequests>().append_query("DISCARD PLANS");
   ++server.ours.hidden;
 }
 
 // In PgBouncer's words: what a server is told to SET for its next client, and what it makes of it.
 void SessionSettings::log_changes(const Server& server, const Client& client) {
-  const std::string text = differences(core_.parameters_.names(), *server.parameters, *client.session.parameters);
-  if (!text.empty()) core_.host_.log(LogLevel::debug, &server, "varcache_apply: " + text);
+  const std::string text = differences(parameters_.names(), *server.parameters, *client.session.parameters);
+  if (!text.empty()) host_.log(LogLevel::debug, &server, "varcache_apply: " + text);
 }
 
 void SessionSettings::log_spellings(const Server& server, const Client& client) {
-  for (size_t i = 0; i < core_.parameters_.names().size(); ++i) {
+  for (size_t i = 0; i < parameters_.names().size(); ++i) {
     const auto& has = server.parameters->values[i];
     const auto& wanted = client.session.parameters->values[i];
     if (!has || !wanted || *has == *wanted) continue;
-    core_.host_.log(LogLevel::debug, &client,
-                    "varcache_set_canonical: setting " + core_.parameters_.names()[i] + " to its canonical version " +
-                        *wanted + " -> " + *has);
+    host_.log(LogLevel::debug, &client,
+              "varcache_set_canonical: setting " + parameters_.names()[i] + " to its canonical version " + *wanted +
+                  " -> " + *has);
   }
 }
 
 void SessionSettings::settings_fit(Server& server) {
   Client& client = *server.client;
-  if (core_.host_.logs_debug()) [[unlikely]]
+  if (host_.logs_debug()) [[unlikely]]
     log_spellings(server, client);
-  server.parameters = core_.parameters_.with_own(server.parameters, client.session.parameters->own);
-  client.session.parameters = core_.parameters_.overlay(client.session.parameters, server.parameters);
+  server.parameters = parameters_.with_own(server.parameters, client.session.parameters->own);
+  client.session.parameters = parameters_.overlay(client.session.parameters, server.parameters);
   if (std::exchange(client.session.greeting.unproved, false) && client.session.startup) respell_startup(client);
 }
 
 void SessionSettings::log_login_settings(const Server& server, Client& client) {
-  client.session.parameters = core_.parameters_.overlay_known(server.pool->welcome.defaults, client.session.startup);
-  const std::string text =
-      differences(core_.parameters_.names(), *server.pool->welcome.defaults, *client.session.parameters);
-  if (!text.empty()) core_.host_.log(LogLevel::debug, &server, "varcache_apply: " + text);
+  client.session.parameters = parameters_.overlay_known(server.pool->welcome.defaults, client.session.startup);
+  const std::string text = differences(parameters_.names(), *server.pool->welcome.defaults, *client.session.parameters);
+  if (!text.empty()) host_.log(LogLevel::debug, &server, "varcache_apply: " + text);
   log_spellings(server, client);
 }
 
 // In the server's spelling, so that a comparison tells whether a RESET has changed them.
 void SessionSettings::respell_startup(Client& client) {
-  Parameters& wishes = client.session.startup;
-  for (size_t i = 0; i < core_.parameters_.names().size(); ++i) {
-    if (wishes->values[i] && client.session.parameters->values[i])
-      wishes = core_.parameters_.with(wishes, i, *client.session.parameters->values[i]);
+  Parameters& requested = client.session.startup;
+  for (size_t i = 0; i < parameters_.names().size(); ++i) {
+    if (requested->values[i] && client.session.parameters->values[i])
+      requested = parameters_.with(requested, i, *client.session.parameters->values[i]);
   }
 }
 
@@ -135,26 +134,26 @@ bool SessionSettings::restore_startup(Server& server) {
       return each == "all" || iequals(each, name) || (each == "session_authorization" && name == "role");
     });
   };
-  ParameterSet wishes = *client.session.startup;
-  std::erase_if(wishes.own, [&](const Setting& setting) {
+  ParameterSet requested = *client.session.startup;
+  std::erase_if(requested.own, [&](const Setting& setting) {
     return !named(setting.name) && !may_be_reset_unseen(server, setting.name);
   });
-  for (size_t i = 0; i < core_.parameters_.names().size(); ++i) {
+  for (size_t i = 0; i < parameters_.names().size(); ++i) {
     // The client may have chosen the server's default, which then looks like the result of a RESET.
     const Parameters& before = client.session.before_call;
     const bool unchanged = before && before->values[i] == client.session.parameters->values[i];
-    const std::string& name = core_.parameters_.names()[i];
-    if (!named(name) && (unchanged || !may_be_reset_unseen(server, name))) wishes.values[i].reset();
+    const std::string& name = parameters_.names()[i];
+    if (!named(name) && (unchanged || !may_be_reset_unseen(server, name))) requested.values[i].reset();
   }
-  std::string sql = StartupResets::take_privileged(server, wishes.own);
-  sql += core_.parameters_.restore_query(wishes, *client.session.parameters, server.pool->access.setting_functions);
+  std::string sql = StartupResets::take_privileged(server, requested.own);
+  sql += parameters_.restore_query(requested, *client.session.parameters, server.pool->access.setting_functions);
   if (sql.empty()) return false;
   if (server.transaction.status() == 'I' &&
       (server.left.hinders_queries || std::ranges::any_of(server.parameters->own, affects_plans, &Setting::name)))
     sql.insert(0, "SET LOCAL jit_expressions=off;");
   std::string message;
   wire::append_query(message, sql);
-  core_.send(server, message);
+  send(server, message);
   server.requests.push(Request::query);
   server.naming.own_unnamed = false;
   server.ours.restoring = true;
@@ -170,26 +169,26 @@ size_t SessionSettings::hidden_responses(Server& server, std::string_view in) {
     const wire::Scan scan = wire::read_message(in.substr(done), message);
     if (scan == wire::Scan::incomplete) return done;
     if (scan == wire::Scan::invalid) {
-      core_.close_server(server, "server sent an invalid message");
+      use<Closer>().close_server(server, "server sent an invalid message");
       return in.size();
     }
     if (server.ours.restoring && message.type == wire::backend::ready_for_query) {
       server.ours.restoring = false;
       --server.ours.hidden;
-      if (server.requests.size() > 1) core_.send_late_cancels(server);
+      if (server.requests.size() > 1) use<CancelRequests>().send_late_cancels(server);
       return done;
     }
-    if (core_.ends_server(server, message)) return in.size();
+    if (use<RecoveryDriver>().ends_server(server, message)) return in.size();
     if (server.ours.restoring && message.type == wire::backend::parameter_status)
       server.ours.reports.hold(message.body, server.reported);
     if (server.ours.restoring && message.type == wire::backend::error_response) {
-      core_.batch_.pass(in.substr(done, message.size()));
-      core_.send_batch(*server.client);
+      use<Batch>().pass(in.substr(done, message.size()));
+      use<RelayOutput>().send_batch(*server.client);
     }
     if (message.type == wire::backend::notification_response)
-      core_.send_notification(server, in.substr(done, message.size()));
+      use<RelayOutput>().send_notification(server, in.substr(done, message.size()));
     done += message.size();
-    if (message.type == wire::backend::parameter_status) core_.on_parameter(server, message.body);
+    if (message.type == wire::backend::parameter_status) use<ResponseRelay>().on_parameter(server, message.body);
     if (message.type == wire::backend::error_response && !server.ours.restoring) {
       const auto fields = wire::parse_error_response(message.body);
       server.ours.refusal = fields ? fields->message : "malformed error message";
@@ -208,12 +207,12 @@ bool SessionSettings::preface_answered(Server& server) {
     const std::string text = "the settings of this session could not be restored (" +
                              std::exchange(server.ours.refusal, {}) +
                              "): whether the statement was carried out is not known";
-    core_.close_client(client, {.sqlstate = "08007", .text = text});
+    use<Closer>().close_client(client, {.sqlstate = "08007", .text = text});
     return false;
   }
   if (!server.ours.preface.empty()) settings_fit(server);
   server.ours.preface.clear();
-  core_.send_late_cancels(server);
+  use<CancelRequests>().send_late_cancels(server);
   return true;
 }
 

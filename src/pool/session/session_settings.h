@@ -4,16 +4,14 @@
 // might reject those statements, the requests wait for their result.
 #pragma once
 
-#include "pool/connections.h"
+#include "pool/component.h"
 
 namespace pgdba::pool {
 
-class Core;
-
-class SessionSettings {
+class SessionSettings : Component<Batch, CancelRequests, Closer, InternalQueries, InternalRequests, RecoveryDriver,
+                                  RelayOutput, ResponseRelay> {
  public:
-  explicit SessionSettings(Core& core) : core_(core) {}
-
+  using Component::Component;
   bool fit_settings(Server& server, Client& client);
   void check_function_plans(Server& server, const Client& client) const;
   void discard_plans(Server& server);
@@ -27,8 +25,6 @@ class SessionSettings {
   void log_changes(const Server& server, const Client& client);
   void log_spellings(const Server& server, const Client& client);
   bool preface_answered(Server& server);
-
-  Core& core_;
 };
 
 }  // namespace pgdba::pool

@@ -4,9 +4,7 @@
 #include <utility>
 
 #include "base/text.h"
-#include "pool/core.h"
-#include "pool/login/client_login.h"
-#include "pool/login/server_login.h"
+#include "pool/components.h"
 #include "pool/relay/relay_text.h"
 #include "wire/pg_build.h"
 #include "wire/pg_frame.h"
@@ -44,7 +42,7 @@ void SessionTracker::suspect(Client& client, Traces traces, const References* re
   }
   if ((traces.kinds & trace::deallocates) != 0 && client.rewrite) server.naming.forgets = true;
   if ((traces.kinds & trace::function) != 0)
-    core_.calls_.resolve(client, traces, (traces.kinds & trace::prepared) == 0 ? references : nullptr);
+    use<FunctionCalls>().resolve(client, traces, (traces.kinds & trace::prepared) == 0 ? references : nullptr);
   if (server.left.runs_plans) note_plans(server, *client.session.parameters, traces.kinds | server.left.traces.kinds);
   for (const std::string& name : traces.settings) client.pool->custom_parameters.learn(name);
   if ((traces.kinds & trace::settings) != 0)
@@ -53,7 +51,7 @@ void SessionTracker::suspect(Client& client, Traces traces, const References* re
   if (!traces.settings.empty()) traces.kinds |= trace::sets;
   // Servers report these by themselves.
   std::erase_if(traces.settings, [&](const std::string& name) {
-    const auto index = core_.parameters_.index_of(name);
+    const auto index = parameters_.index_of(name);
     return index && server.parameters->values[*index];
   });
   if (traces.settings.empty()) traces.kinds &= ~trace::setting;
@@ -67,8 +65,8 @@ void SessionTracker::suspect(Client& client, Traces traces, const References* re
   }
   if ((traces.kinds & (trace::draws | trace::function)) != 0 && server.left.draw == 0)
     server.left.draw = traces.functions.empty() ? 1 : draw_key(traces.functions.front());
-  if ((traces.kinds & trace::snapshot) != 0 && Core::is_for_readers(*client.pool))
-    core_.replica_reads_.snapshot_exported(server);
+  if ((traces.kinds & trace::snapshot) != 0 && is_for_readers(*client.pool))
+    use<ReplicaReads>().snapshot_exported(server);
   if ((traces.kinds & (trace::temporary | trace::function)) == trace::temporary && !server.left.temp_buffers) {
     const std::string* size = find_setting(client.session.parameters->own, "temp_buffers");
     server.left.temp_buffers = size != nullptr ? *size : "";
@@ -80,10 +78,10 @@ void SessionTracker::suspect(Client& client, Traces traces, const References* re
   const bool may_reset = (traces.kinds & trace::function) != 0 && client.pool->access.setting_functions;
   if (!server.left.undone) client.session.before_call = client.session.parameters;
   if (may_reset || !traces.reset_names.empty() || !traces.resets.empty()) server.left.undone = true;
-  if (!core_.settings_.give_way) traces.databases.clear();
+  if (!settings_.give_way) traces.databases.clear();
   for (const std::string& database : traces.databases) {
-    core_.make_way(database);
-    core_.host_.make_way_elsewhere(database);
+    use<Connector>().make_way(database);
+    host_.make_way_elsewhere(database);
   }
   server.left.traces.add(traces);
 }
@@ -91,7 +89,7 @@ void SessionTracker::suspect(Client& client, Traces traces, const References* re
 // PL/pgSQL caches its statements with their constants (SessionSettings::check_function_plans()).
 void SessionTracker::note_plans(Server& server, const ParameterSet& settings, uint32_t kinds) const {
   constexpr size_t kSeveral = 2;
-  const size_t current = core_.parameters_.parser_settings(settings)->hash;
+  const size_t current = parameters_.parser_settings(settings)->hash;
   size_t& plans = server.left.function_plans;
   plans = (plans == 0 || plans == current) && (kinds & trace::parser) == 0 ? current : kSeveral;
 }
@@ -119,7 +117,7 @@ bool SessionTracker::may_be_temporary(const Server& server) const {
   const uint32_t seen = server.left.traces.kinds;
   const bool creates = (seen & trace::creates) != 0;
   if (creates && (seen & (trace::path | trace::settings)) != 0) return true;
-  const std::string* path = core_.own_value(*server.client->session.parameters, "search_path");
+  const std::string* path = own_value(*server.client->session.parameters, "search_path");
   const size_t at = path == nullptr ? std::string::npos : path->find("pg_temp");
   return at != std::string::npos && (creates || at <= 1);
 }
@@ -160,7 +158,7 @@ uint32_t SessionTracker::unknown_state(const Server& server) const {
 bool SessionTracker::session_stays(Server& server) {
   const uint32_t unknown = unknown_of(server);
   if (unknown != 0) {
-    core_.want_input(*server.client, false);
+    want_input(*server.client, false);
     ask_session(server, unknown);
     return true;
   }
@@ -175,7 +173,7 @@ std::vector<std::string> SessionTracker::unlisted_settings(const Server& server,
     if (name.find('.') != std::string::npos && std::ranges::find(names, name) == names.end()) names.push_back(name);
   };
   for (const std::string& name : traces.settings) take(name);
-  for (const std::string& name : core_.parameters_.names()) take(name);
+  for (const std::string& name : parameters_.names()) take(name);
   for (const Setting& setting : server.parameters->own) take(setting.name);
   return names;
 }
@@ -188,7 +186,7 @@ void SessionTracker::ask_session(Server& server, uint32_t unknown) {
   if ((traces.kinds & trace::function) != 0 && !traces.functions.empty() && server.client != nullptr) {
     const References calls = references_to(traces.functions, has_utf8_session(server));
     wanted.insert(wanted.end(), calls.begin(), calls.end());
-    if (core_.catalog_reader_.reads_definitions(server, std::move(wanted), unknown)) return;
+    if (use<CatalogReader>().reads_definitions(server, std::move(wanted), unknown)) return;
   }
   send_check(server, unknown);
 }
@@ -203,12 +201,13 @@ void SessionTracker::send_check(Server& server, uint32_t unknown) {
   Behavior called;
   if ((traces.kinds & trace::function) != 0) {
     note_plans(server, *server.parameters, traces.kinds);
-    called = core_.calls_.behavior_of(server, traces.functions);
+    called = use<FunctionCalls>().behavior_of(server, traces.functions);
     request.kinds |= called.kinds & (trace::library | trace::seed);
-    if (called.defines) core_.calls_.note_ddl(server);
-    if ((called.kinds & trace::sequence) != 0 && server.client != nullptr) core_.sequences_.note_call(*server.client);
+    if (called.defines) use<FunctionCalls>().note_ddl(server);
+    if ((called.kinds & trace::sequence) != 0 && server.client != nullptr)
+      use<SequenceValues>().note_call(*server.client);
   }
-  request.catalogs = core_.now_ >= pool.access.plain_session_query_until;
+  request.catalogs = now() >= pool.access.plain_session_query_until;
   server.left.kept = server.parameters->own;
   if ((unknown & trace::settings) != 0) {
     request.settings = unlisted_settings(server, traces);
@@ -248,12 +247,12 @@ void SessionTracker::send_session_query(Server& server, SessionQuery::Request re
   const bool frequent = ++server.left.session_queries > kFrequent || (server.left.asked.kinds & trace::call) != 0;
   const bool small = frequent && (request.kinds & trace::settings) == 0 && !request.overrides;
   server.left.query = std::make_unique<SessionQuery>(std::move(request));
-  core_.want_input(server, true);  // also when its client reads slowly
+  want_input(server, true);  // also when its client reads slowly
   const std::string sql = server.left.query->sql();
   std::vector<std::string>& prepared = server.left.prepared_checks;
   const auto index = static_cast<size_t>(std::ranges::find(prepared, sql) - prepared.begin());
   if (!small || sql.empty() || server.client == nullptr || !server.client->rewrite || index == kMostPrepared)
-    return core_.start_chore(server, Chore::session, sql);
+    return use<InternalQueries>().start(server, InternalQuery::session, sql);
   const std::string name = "PGDBA_check_" + std::to_string(index);
   std::string messages;
   if (index == prepared.size()) {
@@ -264,7 +263,7 @@ void SessionTracker::send_session_query(Server& server, SessionQuery::Request re
   wire::append_bind(messages, "", name, {});
   wire::append_execute(messages, "");
   wire::append_sync(messages);
-  core_.send_chore(server, Chore::session, messages);
+  use<InternalQueries>().start_messages(server, InternalQuery::session, messages);
 }
 
 // True: the query has failed, and has been sent in another form.
@@ -277,7 +276,7 @@ bool SessionTracker::retries(Server& server, const SessionQuery& query) {
   if (query.error_state == "57014") {
     request.overrides = server.left.hinders_queries = true;
   } else if (query.error_state.starts_with("42") && request.catalogs) {
-    server.pool->access.plain_session_query_until = core_.now_ + PoolAccess::kRemembered;
+    server.pool->access.plain_session_query_until = now() + PoolAccess::kRemembered;
     request.catalogs = false;
   } else if (query.error_state != "26000") {  // a function has deallocated it
     return false;
@@ -291,7 +290,7 @@ std::vector<Setting> SessionTracker::own_settings(Server& server, const SessionQ
   std::vector<Setting> own = std::move(server.left.kept);
   const std::string initial_role = server.start ? server.start->role : "none";
   for (const auto& [name, value, guessed] : query.values) {
-    const auto index = core_.parameters_.index_of(name);
+    const auto index = parameters_.index_of(name);
     if (index && server.parameters->values[*index]) continue;
     if (ends_with_transaction(name)) continue;
     const bool unset = !value || value->empty();  // empty is what remains of another client's
@@ -323,7 +322,7 @@ void SessionTracker::remember_objects(Client& client, const SessionQuery& query,
   // Objects that were created while recovery was off have unknown settings.
   const bool known = (client.server->left.asked.kinds & trace::parser) == 0 && (session.objects || session.pins == 0);
   if (!session.objects) session.objects = std::make_unique<SessionObjects>();
-  session.objects->update(query, known ? core_.parameters_.parser_settings(*session.parameters)->hash : 0);
+  session.objects->update(query, known ? parameters_.parser_settings(*session.parameters)->hash : 0);
 }
 
 // The server has answered. Its client may have left meanwhile.
@@ -335,16 +334,16 @@ void SessionTracker::session_known(Server& server) {
   uint32_t pins =
       (client == nullptr ? 0 : client->session.pins & ~request.kinds) | (request.kinds & trace::irreversible);
   pins |= query->failed ? (request.kinds & kPins) | trace::settings : query->found;
-  if (!query->failed) server.parameters = core_.parameters_.with_own(server.parameters, own_settings(server, *query));
+  if (!query->failed) server.parameters = parameters_.with_own(server.parameters, own_settings(server, *query));
   if (client == nullptr) {
-    if (server.login) return core_.new_server(server);
+    if (server.login) return use<ServerVerifier>().add_to_pool(server);
     leave_behind(server, pins);
-    return core_.let_go(server);
+    return use<Assignment>().recycle(server);
   }
   remember_objects(*client, *query, pins);
   if (client->session.signal_holds != 0) pins |= trace::signaled;
   if (!query->failed)
-    client->session.parameters = core_.parameters_.with_own(client->session.parameters, server.parameters->own);
+    client->session.parameters = parameters_.with_own(client->session.parameters, server.parameters->own);
   if ((pins & trace::prepared) == 0 && client->rewrite) {
     client->session.prepared_traces.reset();
     client->session.server_names = {};
@@ -356,8 +355,8 @@ void SessionTracker::session_known(Server& server) {
   }
   if (pins != 0) return pin(*client, pins);
   pin(*client, 0);
-  core_.release(server);
-  if (!client->dead && !client->held.empty()) core_.client_input(*client, {});
+  use<Assignment>().release(server);
+  if (!client->dead && !client->held.empty()) use<Dispatcher>().client_input(*client, {});
 }
 
 // A client has left these on the server. DISCARD ALL removes neither a library, a seed nor the size of temp_buffers,
@@ -368,12 +367,6 @@ void SessionTracker::leave_behind(Server& server, uint32_t kinds) {
   if ((kinds & (trace::irreversible | trace::temporary | trace::signaled)) == 0) return;
   server.close_when_free = true;
   server.close_reason = "its session cannot be reset";
-}
-
-int SessionTracker::most_pinned(const Pool& pool) const {
-  constexpr int kLeast = 20;
-  return core_.settings_.max_pinned_servers != 0 ? core_.settings_.max_pinned_servers
-                                                 : std::max(kLeast, 2 * core_.configured_size(pool));
 }
 
 // A statement that would pin its client is refused before it runs: what a statement has done is never undone. If a
@@ -389,7 +382,7 @@ bool SessionTracker::refuses(Client& client, const Traces& traces) const {
     return true;
   }
   if (traces.pins == 0 || client.session.pins != 0 || server.transaction.failed()) return false;
-  if (core_.settings_.refuse_pins) {
+  if (settings_.refuse_pins) {
     server.naming.refusal = {
         .severity = "ERROR",
         .sqlstate = "0A000",
@@ -397,7 +390,7 @@ bool SessionTracker::refuses(Client& client, const Traces& traces) const {
         .hint = "Use a database entry with pool_mode=session."};
     return true;
   }
-  if (Core::pinned_servers(*client.pool) < most_pinned(*client.pool)) return false;
+  if (pinned_servers(*client.pool) < use<Connector>().max_pinned(*client.pool)) return false;
   server.naming.refusal = {
       .severity = "ERROR",
       .sqlstate = "53300",
@@ -412,7 +405,7 @@ void SessionTracker::count_pins(Client& client, uint32_t pins) const {
   const int change = pins != 0 ? 1 : -1;
   pool.pinned += change;
   if (pool.share != nullptr) pool.share->pinned += change;
-  client.session.pinned_at = core_.now_;
+  client.session.pinned_at = now();
 }
 
 // The client keeps its server, because of these; none: no longer.
@@ -422,12 +415,12 @@ void SessionTracker::pin(Client& client, uint32_t pins) {
   count_pins(client, pins);
   if (pins == 0) return;
   if (before == 0) {
-    const bool allowed = !core_.settings_.refuse_pins && Core::pinned_servers(pool) <= most_pinned(pool);
-    core_.host_.log(allowed ? LogLevel::info : LogLevel::warning, &client, "pinned to its server: " + pins_text(pins));
-    core_.open_servers(pool);
+    const bool allowed = !settings_.refuse_pins && pinned_servers(pool) <= use<Connector>().max_pinned(pool);
+    host_.log(allowed ? LogLevel::info : LogLevel::warning, &client, "pinned to its server: " + pins_text(pins));
+    use<Connector>().open_servers(pool);
   }
-  core_.want_input(client, true);
-  core_.resume(client);
+  want_input(client, true);
+  use<Assignment>().resume(client);
 }
 
 }  // namespace pgdba::pool

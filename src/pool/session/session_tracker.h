@@ -5,16 +5,17 @@
 // not assigned to another client before that query has been answered.
 #pragma once
 
-#include "pool/connections.h"
+#include "pool/component.h"
 
 namespace pgdba::pool {
 
-class Core;
+// Lists the reasons why a client is pinned (traces.h).
+std::string pins_text(uint32_t pins);
 
-class SessionTracker {
+class SessionTracker : Component<Assignment, CatalogReader, Connector, Dispatcher, FunctionCalls, InternalQueries,
+                                 ReplicaReads, SequenceValues, ServerVerifier> {
  public:
-  explicit SessionTracker(Core& core) : core_(core) {}
-
+  using Component::Component;
   // `references` and `statement` are null if they are not known.
   void suspect(Client& client, Traces traces, const References* references);
   void suspect_bound(Client& client, Traces traces, const Statement* statement, std::string_view values);
@@ -24,7 +25,6 @@ class SessionTracker {
   void send_check(Server& server, uint32_t unknown);
   void session_known(Server& server);
   static void leave_behind(Server& server, uint32_t kinds);
-  [[nodiscard]] int most_pinned(const Pool& pool) const;
   bool refuses(Client& client, const Traces& traces) const;
   void count_pins(Client& client, uint32_t pins) const;
   void pin(Client& client, uint32_t pins);
@@ -38,8 +38,6 @@ class SessionTracker {
   void send_session_query(Server& server, SessionQuery::Request request);
   void remember_objects(Client& client, const SessionQuery& query, uint32_t pins) const;
   std::vector<Setting> own_settings(Server& server, const SessionQuery& query);
-
-  Core& core_;
 };
 
 }  // namespace pgdba::pool

@@ -4,7 +4,7 @@
 #include <charconv>
 
 #include "base/text.h"
-#include "pool/core.h"
+#include "pool/components.h"
 #include "wire/pg_build.h"
 #include "wire/pg_parse.h"
 
@@ -110,7 +110,7 @@ std::vector<Setting> StartupResets::affected(const Client& client, const Reset& 
   for (size_t i = 0; i < startup.values.size(); ++i) {
     if (!startup.values[i] || !server.parameters->values[i]) continue;
     if (knows_defaults && server.start->parameters.values[i] == startup.values[i]) continue;
-    settings.push_back({lower(core_.parameters_.names()[i]), *startup.values[i]});
+    settings.push_back({lower(parameters_.names()[i]), *startup.values[i]});
   }
   settings.insert(settings.end(), startup.own.rbegin(), startup.own.rend());
   const bool reads_only = client.pool->database->route == Route::replica;
@@ -146,7 +146,7 @@ bool StartupResets::ready_for_query(Client& client, const Traces& traces) {
   const auto affects = [&](const Reset& reset) { return !affected(client, reset).empty(); };
   if (server.requests.empty() || std::ranges::none_of(traces.resets, affects)) return true;
   server.naming.forgets = true;
-  return !core_.waits_for_names(client);
+  return !use<RequestRelay>().waits_for_names(client);
 }
 
 bool StartupResets::send_query(Client& client, std::string_view text, const std::vector<Reset>& resets) {
@@ -179,7 +179,7 @@ bool StartupResets::send_query(Client& client, std::string_view text, const std:
   server.requests.push(Request::query);
   server.ours.insertions = std::make_unique<Insertions>(std::move(insertions));
   server.naming.hidden_rows = true;
-  core_.internal_.send(server, message);
+  use<InternalRequests>().send(server, message);
   return true;
 }
 
@@ -196,7 +196,7 @@ void StartupResets::send_discard(Server& server, std::string_view text, const st
   wire::append_sync(messages);
   server.requests.push(Request::sync);
   server.naming.own_unnamed = false;
-  core_.internal_.send(server, messages);
+  use<InternalRequests>().send(server, messages);
 }
 
 void StartupResets::bind(Client& client, std::string_view portal, const Traces* traces) {
@@ -210,17 +210,17 @@ void StartupResets::bind(Client& client, std::string_view portal, const Traces* 
   portals.emplace(portal, std::move(statements));
 }
 
-Step StartupResets::execute(Client& client, Walk& walk) {
+Step StartupResets::execute(Client& client, MessageCursor& cursor) {
   Server& server = *client.server;
-  if (!walk.whole() && walk.size <= kCollect) return Step::incomplete;
+  if (!cursor.whole() && cursor.size <= kCollect) return Step::incomplete;
   server.requests.push(Request::execute);
-  server.transaction.execute(walk.seen());
-  const auto portal = server.ours.portal_resets.find(walk.body().substr(0, walk.body().find('\0')));
-  if (portal == server.ours.portal_resets.end() || !walk.whole()) return Step::passed;
-  core_.pass_before(walk);
-  std::string messages(walk.seen());
+  server.transaction.execute(cursor.seen());
+  const auto portal = server.ours.portal_resets.find(cursor.body().substr(0, cursor.body().find('\0')));
+  if (portal == server.ours.portal_resets.end() || !cursor.whole()) return Step::passed;
+  use<Batch>().pass_before(cursor);
+  std::string messages(cursor.seen());
   append_hidden(server, messages, portal->second);
-  core_.internal_.send(server, messages);
+  use<InternalRequests>().send(server, messages);
   return Step::taken;
 }
 

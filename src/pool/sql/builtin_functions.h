@@ -33,12 +33,5 @@ uint16_t classify_word(std::string_view word);
 inline bool is_stateless_builtin(std::string_view name) {
   return (classify_word(name) & (word_class::stateless | word_class::syntax)) != 0;
 }
-// These leave the session unchanged too, but matter to transaction recovery.
-inline bool is_writing_builtin(std::string_view name) {
-  return (classify_word(name) & word_class::writing) != 0;
-}
-inline bool is_unrepeatable_builtin(std::string_view name) {
-  return (classify_word(name) & word_class::unrepeatable) != 0;
-}
 
 }  // namespace pgdba::pool

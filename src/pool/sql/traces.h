@@ -1,7 +1,7 @@
 // What a statement's text may leave behind in its session: settings, temporary tables, locks and the like.
 //
-// Exists because a server that is lent by the transaction would show all of it to the next client. The text only raises
-// the suspicion; what is really there the server is asked when the transaction has ended (session_tracker.h).
+// Exists because a server that is assigned per transaction would show all of it to the next client. The text only
+// raises the suspicion; what is really there the server is asked when the transaction has ended (session_tracker.h).
 // Invariant: what a text leaves by its own words is suspected, and so is every call of a function that is not built in.
 #pragma once
 
@@ -90,12 +90,6 @@ struct Traces {
   void guess(std::string_view text);
   void guess_within(std::string_view value);  // also the elements of an array or of JSON
   void guess_all(const std::vector<std::string>& names);
-  // Of a text that cannot be seen.
-  static Traces unseen() {
-    Traces all;
-    all.kinds = trace::anything;
-    return all;
-  }
 };
 
 // For all texts: false only when it leaves nothing. It reads sixteen bytes at a time.

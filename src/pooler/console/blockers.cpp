@@ -13,7 +13,7 @@ void end_transactions_in_flight(pool::Core& core) {
   (void)core.load(pool::Route::primary, &clients);
   for (const pool::Client* client : clients) {
     if (client->own || client->dead || client->server == nullptr) continue;
-    if (!core.interrupt(*client->server, "forced switchover")) core.kill_client(pool::Core::shown_id(*client));
+    if (!core.interrupt(*client->server, "forced switchover")) core.kill_client(pool::shown_id(*client));
   }
 }
 

@@ -88,7 +88,7 @@ std::string_view state_of(const pool::Server& server, const pool::Settings& sett
     case pool::ServerState::idle: return needs_check(server, settings, now) ? "used" : "idle";
     case pool::ServerState::busy:
       if (server.login) return "new";
-      return server.chore == pool::Chore::none && server.being_canceled ? "being_canceled" : "tested";
+      return server.internal_query == pool::InternalQuery::none && server.being_canceled ? "being_canceled" : "tested";
     case pool::ServerState::active: return "active";
   }
   return "";
@@ -126,7 +126,7 @@ class Taker {
     for (const auto& pool : core_.pools()) {
       part.used_servers += pool->servers;
       if (!need.servers) continue;
-      for (const pool::ServerList* list : {&pool->lent, &pool->idle, &pool->busy, &pool->arriving}) {
+      for (const pool::ServerList* list : {&pool->assigned, &pool->idle, &pool->busy, &pool->arriving}) {
         for (const pool::Server& server : *list) part.servers.push_back(figures_of(server));
       }
     }
@@ -156,23 +156,23 @@ class Taker {
     }
     figures.clients = pool.clients;
     figures.servers = pool.servers;
-    for (const pool::ClientQueue* queue : {&pool.waiting, &pool.newcomers, &pool.sessions}) {
+    for (const pool::ClientQueue* queue : {&pool.waiting, &pool.logins, &pool.sessions}) {
       figures.cl_waiting += static_cast<int>(queue->size());
       if (!queue->empty()) figures.maxwait_us = std::max(figures.maxwait_us, core_.now() - queue->front().request_at);
     }
     figures.cl_active = pool.clients - figures.cl_waiting;
-    figures.sv_active = static_cast<int>(pool.lent.size());
+    figures.sv_active = static_cast<int>(pool.assigned.size());
     figures.sv_login = static_cast<int>(pool.arriving.size());
     for (const pool::Server& server : pool.idle) {
       ++(needs_check(server, core_.settings(), core_.now()) ? figures.sv_used : figures.sv_idle);
     }
-    for (const pool::ServerList* list : {&pool.lent, &pool.busy}) {
+    for (const pool::ServerList* list : {&pool.assigned, &pool.busy}) {
       for (const pool::Server& server : *list) figures.sv_active_cancel += server.being_canceled ? 1 : 0;
     }
     for (const pool::Server& server : pool.busy) {
       if (server.login)
         ++figures.sv_login;
-      else if (server.chore == pool::Chore::none && server.being_canceled)
+      else if (server.internal_query == pool::InternalQuery::none && server.being_canceled)
         ++figures.sv_being_canceled;
       else
         ++figures.sv_tested;
@@ -257,7 +257,7 @@ class Taker {
   void common(const pool::Conn& conn, const pool::Parameters& parameters, ConnFigures& figures) const {
     figures.is_client = conn.is_client;
     figures.connected_at = conn.connected_at + boot_to_wall_;
-    figures.id = pool::Core::shown_id(conn);
+    figures.id = pool::shown_id(conn);
     figures.received = conn.held.size();
     figures.packet_left = conn.pass;
     if (auto index = core_.parameters().index_of("application_name"); index && parameters != nullptr) {
@@ -286,7 +286,7 @@ class Taker {
     figures.pins = pool::pins_text(client.session.pins);
     figures.pinned_at = client.session.pinned_at + boot_to_wall_;
     if (figures.state == "waiting") figures.wait_us = core_.now() - client.request_at;
-    if (client.server != nullptr) figures.link = pool::Core::shown_id(*client.server);
+    if (client.server != nullptr) figures.link = pool::shown_id(*client.server);
     if (const auto peer = worker_.peer_process(client)) figures.remote_pid = peer->pid;
     if (client.session.statements) figures.prepared_statements = client.session.statements->size();
     return figures;
@@ -301,7 +301,7 @@ class Taker {
     figures.replication = server.client != nullptr && server.client->replication;
     figures.request_at = (server.client != nullptr ? server.client->request_at : server.since) + boot_to_wall_;
     figures.close_needed = server.close_when_free;
-    if (server.client != nullptr) figures.link = pool::Core::shown_id(*server.client);
+    if (server.client != nullptr) figures.link = pool::shown_id(*server.client);
     figures.remote_pid = static_cast<int64_t>(server.key.pid & 0x7fffffff);
     figures.prepared_statements = server.statements.size();
     return figures;
@@ -326,7 +326,7 @@ class Taker {
       figures.why = "the view is too old";
     const pool::Core::Load load = core_.load(pool::Route::primary);
     figures.held = load.waiting;
-    figures.in_flight = load.lent;
+    figures.in_flight = load.assigned;
     figures.changed_at = directory_.last_change().at;
     figures.held_us = directory_.last_change().held_us;
     figures.closed_us = directory_.closed_us();

@@ -665,7 +665,7 @@ TEST_F(PoolArrivals, a_server_that_gets_in_is_said) {
   refuse_for(500, "connect failed: Connection refused");
   logged();
   Server& server = *rig.server(std::to_string(rig.host.servers));
-  rig.core().log_arrival(server, LogLevel::info, "new connection to server");
+  rig.core().log_attempt(server, LogLevel::info, "new connection to server");
   EXPECT_TRUE(logged().empty());
   rig.step(std::to_string(rig.host.servers) + "! up");
   EXPECT_EQ(logged(), std::vector<std::string>{"new connection to server"});

@@ -69,9 +69,9 @@ class FakeHost : public Host {
     peer.fresh = true;
     server.socket = &peer;
     server.term = term;
-    noted.push_back("> " + peer.name + "! connect" + (server.arrival.ahead ? " to " + server.member : ""));
+    noted.push_back("> " + peer.name + "! connect" + (server.arrival.preconnected ? " to " + server.member : ""));
   }
-  uint16_t connect_nearby(Server& server) override {
+  uint16_t connect_unix_socket(Server& server) override {
     if (!has_unix_socket) return 0;
     of(server).conn = nullptr;  // the core no longer sees the TCP connection
     connect(server);

@@ -184,7 +184,7 @@ struct Features : ::testing::Test {
   FakeLedger ledger;
   Settings settings;
   std::unique_ptr<Core> made;
-  Moment now = 1'000'000'000;
+  TimePoint now = 1'000'000'000;
 
   void SetUp() override {
     directory.databases["db"].name = "db";
@@ -274,7 +274,7 @@ TEST_F(Features, SessionModeKeepsTheServerAndResetsIt) {
   core().client_input(client, query("listen a"));
   core().server_input(server, complete("LISTEN") + ready('I'));
   EXPECT_EQ(client.server, &server);
-  EXPECT_EQ(core().load(Route::fixed).lent, 0) << "a switchover does not wait for a session that does nothing";
+  EXPECT_EQ(core().load(Route::fixed).assigned, 0) << "a switchover does not wait for a session that does nothing";
   take(client);
   const std::string notification("A\0\0\0\x0d\0\0\0\1a\0b\0", 14);
   core().server_input(server, notification);
@@ -326,7 +326,7 @@ TEST_F(Features, ReplicationHasItsOwnServer) {
   core().client_input(client, query("IDENTIFY_SYSTEM"));
   core().server_input(server, complete("IDENTIFY_SYSTEM") + ready('I'));
   EXPECT_EQ(client.server, &server) << "not released between statements";
-  EXPECT_EQ(core().load(Route::fixed).lent, 0) << "a switchover does not wait for it";
+  EXPECT_EQ(core().load(Route::fixed).assigned, 0) << "a switchover does not wait for it";
   core().client_gone(client);
   EXPECT_TRUE(server.dead) << "never used again";
 }
@@ -551,7 +551,7 @@ TEST_F(Features, OneCheckInsteadOfANewConnection) {
   Server& server = *host.connects[0];
   pass(31s);
   core().client_input(client, query("select 1"));
-  EXPECT_EQ(server.chore, Chore::check);
+  EXPECT_EQ(server.internal_query, InternalQuery::check);
   EXPECT_EQ(host.connects.size(), 1U);
   std::string empty;
   wire::append_empty_query_response(empty);
@@ -828,7 +828,7 @@ TEST_F(SessionInASwitchover, BeginsNothingNewAndGoesOnWhenThePrimaryStays) {
   core().client_input(*client, first.substr(9));
   core().client_input(*client, query("select 2"));
   EXPECT_EQ(take(*server), "");
-  EXPECT_EQ(core().load(Route::primary).lent, 0);
+  EXPECT_EQ(core().load(Route::primary).assigned, 0);
   EXPECT_EQ(core().load(Route::primary).waiting, 1);
   route(false, 0);
   EXPECT_EQ(take(*server), "");
@@ -843,11 +843,11 @@ TEST_F(SessionInASwitchover, BeginsNothingNewAndGoesOnWhenThePrimaryStays) {
 
 TEST_F(SessionInASwitchover, EndsWhatItIsIn) {
   begin('T');
-  EXPECT_EQ(core().load(Route::primary).lent, 1);
+  EXPECT_EQ(core().load(Route::primary).assigned, 1);
   core().client_input(*client, query("commit"));
   EXPECT_EQ(take(*server), query("commit"));
   core().server_input(*server, complete("COMMIT") + ready('I'));
-  EXPECT_EQ(core().load(Route::primary).lent, 0);
+  EXPECT_EQ(core().load(Route::primary).assigned, 0);
   core().client_input(*client, query("begin"));
   EXPECT_EQ(take(*server), "") << "the next one waits";
 }
@@ -951,7 +951,7 @@ TEST(Ending, OfText) {
 }
 
 // What a client reads when its server dies before it has answered the last of these.
-TEST_F(Features, FarewellKnowsWhatMayHaveCommitted) {
+TEST_F(Features, CloseReasonKnowsWhatMayHaveCommitted) {
   struct Row {
     const char* name;
     bool block;  // inside of a transaction block

@@ -33,7 +33,7 @@ struct ProbeRounds {
   }
 
   Reachability reachability;
-  Moment now = 1'000'000'000;
+  TimePoint now = 1'000'000'000;
 };
 
 TEST(PoolReachability, the_primary_is_unreachable_after_ten_seconds) {
@@ -61,7 +61,7 @@ TEST(PoolReachability, an_established_connection_counts_while_it_is_acknowledged
 
 TEST(PoolReachability, a_dead_leader_loses_its_lock_first) {
   ProbeRounds rounds;
-  const Moment died_at = rounds.now;
+  const TimePoint died_at = rounds.now;
   EXPECT_EQ(rounds.until_unreachable([&](Observation& seen) { seen.leader_active_at = died_at + 1'000'000; }), 35);
 }
 

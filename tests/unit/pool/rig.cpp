@@ -99,7 +99,7 @@ void Rig::step(std::string_view line) {
   const std::string name = head.substr(0, head.size() - 1);
   const std::string verb = words.size() > 1 ? words[1] : "";
   if (head == "wait" || head == "tick") {
-    now += static_cast<Moment>(std::stod(verb) * 1e6);
+    now += static_cast<TimePoint>(std::stod(verb) * 1e6);
     core().set_now(now);
     if (head == "tick") core().tick();
     return;
@@ -203,10 +203,10 @@ void Rig::check() {
     for (Server& server : pool->idle) {
       ++here;
       EXPECT_TRUE(server.requests.clean() && server.transaction.status() == 'I' && server.client == nullptr &&
-                  server.chore == Chore::none);
+                  server.internal_query == InternalQuery::none);
       EXPECT_EQ(server.state, ServerState::idle);
     }
-    for (Server& server : pool->lent) {
+    for (Server& server : pool->assigned) {
       ++here;
       EXPECT_TRUE(server.client != nullptr && server.client->server == &server &&
                   server.client->state == ClientState::active);
@@ -248,7 +248,7 @@ void Rig::end() {
     EXPECT_EQ(pool->servers, 0);
     EXPECT_EQ(pool->connecting, 0);
     EXPECT_EQ(pool->clients, 0);
-    EXPECT_TRUE(pool->waiting.empty() && pool->newcomers.empty());
+    EXPECT_TRUE(pool->waiting.empty() && pool->logins.empty());
   }
   EXPECT_EQ(ledger.total, 0);
   EXPECT_EQ(directory.admitted, 0);

@@ -51,7 +51,7 @@ struct Rig {
   Core& core();
   bool bytewise = false;
   size_t hashed = 0;  // passwords, slowly
-  Moment now = 1'000'000'000;
+  TimePoint now = 1'000'000'000;
 
  private:
   std::unique_ptr<Core> core_;

@@ -5,7 +5,7 @@
 namespace pgdba::pool::testing {
 namespace {
 
-TEST(PoolFarewell, says_what_is_certain) {
+TEST(PoolCloser, says_what_is_certain) {
   const ScriptRow rows[] = {
       {"nothing was under way", R"(
        a: Q(select 1)
@@ -268,7 +268,7 @@ TEST(PoolFarewell, says_what_is_certain) {
 }
 
 // The goodbye to the server was taken for the rest of it, and PostgreSQL carried out "delete from things where number = 1X".
-TEST(PoolFarewell, nothing_follows_half_a_message) {
+TEST(PoolCloser, nothing_follows_half_a_message) {
   for (const size_t missing : {0U, 2U}) {
     Rig rig;
     rig.run("z! in\n1! up\na! in\na: Q(begin)\n1: C(BEGIN) Z(T)\n");

@@ -44,7 +44,7 @@ void three_ahead(Rig& rig) {
   )");
 }
 
-TEST(PoolAhead, idle_servers_are_traded_for_some_at_the_candidate) {
+TEST(PoolPreconnect, idle_servers_are_traded_for_some_at_the_candidate) {
   const ScriptRow rows[] = {
       {"a quarter stays and serves, and what the candidate says counts for nothing", R"(
        route open 1 x y
@@ -127,7 +127,7 @@ TEST(PoolAhead, idle_servers_are_traded_for_some_at_the_candidate) {
   for (const ScriptRow& row : rows) expect_script(row);
 }
 
-TEST(PoolAhead, they_are_lent_only_on_the_word_of_the_new_primary) {
+TEST(PoolPreconnect, they_are_lent_only_on_the_word_of_the_new_primary) {
   const ScriptRow rows[] = {
       {"one asks until the gate is open, then each of the others", R"(
        route closed 1 x y
@@ -217,7 +217,7 @@ TEST(PoolAhead, they_are_lent_only_on_the_word_of_the_new_primary) {
   for (const ScriptRow& row : rows) expect_script(row);
 }
 
-TEST(PoolAhead, a_pause_does_not_wait_for_them) {
+TEST(PoolPreconnect, a_pause_does_not_wait_for_them) {
   Rig rig;
   three_ahead(rig);
   rig.core().pause("db");

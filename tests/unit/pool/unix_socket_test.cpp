@@ -5,7 +5,7 @@ namespace pgdba::pool::testing {
 namespace {
 
 // The client of a role with CONNECTION LIMIT 1 was refused, because the backend of server 1 had not exited yet.
-TEST(PoolNearby, closed_connections_that_still_count_against_a_limit_cause_no_client_error) {
+TEST(PoolUnixSocket, closed_connections_that_still_count_against_a_limit_cause_no_client_error) {
   Rig rig;
   rig.host.has_unix_socket = true;
   const std::string outputs = rig.run(R"(

@@ -1,0 +1,38 @@
+// Carries out console commands (PAUSE, RESUME, KILL, RECONNECT, DISABLE), reloads and shutdown. An empty database name
+// stands for all databases.
+//
+// Invariant: a paused database assigns no server. PAUSE and RECONNECT close an assigned server only after its release.
+#pragma once
+
+#include "pool/component.h"
+
+namespace pgdba::pool {
+
+class Admin : Component<Assignment, Closer, Connector, Registry, WorkerSharing, WorkerState> {
+ public:
+  using Component::Component;
+  struct Remaining {
+    int servers = 0;
+    int marked = 0;  // to be closed when they are released
+  };
+  void pause(std::string_view database);
+  bool resume(std::string_view database);  // false: it was not paused
+  void kill(std::string_view database);    // pauses, and closes all clients and servers at once
+  void forget_failures();                  // after a reload
+  void set_mode(Pool& pool, PoolMode mode);
+  void reconnect(std::string_view database);
+  bool kill_client(uint64_t id);  // by shown_id(); false: there is none
+  void close_clients(const Database& of, const CloseReason& reason);
+  void set_disabled(std::string_view database, bool disabled);  // refuses new clients
+  [[nodiscard]] Remaining remaining(std::string_view database) const;
+  // Assigned servers stay until they are released; the next tick closes the idle ones.
+  void pause_all(bool paused);
+  void close_waiting(const CloseReason& reason);
+  void close_all_clients(const CloseReason& reason);
+  bool drop_pool(Pool& pool);  // false: it is still in use
+
+ private:
+  void retire_servers(Pool& pool, std::string_view why);
+};
+
+}  // namespace pgdba::pool

@@ -1,0 +1,164 @@
+#include "pool/closer.h"
+
+#include "pool/components.h"
+#include "wire/pg_build.h"
+
+namespace pgdba::pool {
+
+namespace {
+
+// The client has received part of a message, and would read an error as the rest of it.
+bool in_the_middle(const Server& server, const Settings& settings) {
+  return server.pass != 0 && server.internal_query == InternalQuery::none && settings.rules.whole_messages;
+}
+
+}  // namespace
+
+void Closer::client_gone(Client& client) {
+  if (client.server != nullptr && client.server->guard.active()) {
+    if (std::string commit = CommitGuard::held_commit(client); !commit.empty())
+      use<Orphans>().adopt(*client.server, std::move(commit));
+  }
+  if (!client.dead) close_client(client, {.text = {}, .log_text = "client unexpected eof"});
+}
+
+void Closer::close_client(Client& client, const CloseReason& reason) {
+  if (client.dead) return;
+  if (client.recovery) return use<RecoveryDriver>().close(client, reason);
+  if (!reason.text.empty()) host_.log(LogLevel::warning, &client, "pooler error: " + std::string(reason.text));
+  if (!client.own) {
+    const std::string_view why = !reason.log_text.empty() ? reason.log_text
+                                 : !reason.text.empty()   ? reason.text
+                                                          : "client close request";
+    host_.log(LogLevel::info, &client, "closing because: " + std::string(why));
+  }
+  if (!reason.text.empty()) {
+    host_.log_first(client);
+    if (client.login && !client.login->answer.empty()) send(client, client.login->answer);
+    if (client.server == nullptr || !in_the_middle(*client.server, settings_))
+      send_error(client, reason.severity, reason.sqlstate, reason.text);
+  }
+  if (client.login) client.login->cancel_sent = reason.log_text == kCancelDelivered;
+  client.queue.unlink();
+  if (client.pool != nullptr) use<WorkerSharing>().publish(*client.pool);
+  Server* server = client.server;
+  const bool asked = server != nullptr && server->internal_query == InternalQuery::session;
+  const bool outstanding =
+      server != nullptr && !asked &&
+      (server->ours.hidden != 0 || !server->requests.clean() || server->transaction.status() != 'I' ||
+       server->copying || server->internal_query != InternalQuery::none || server->pass != 0 || client.pass != 0);
+  // If the pooler generated the last response, the session state has not been queried yet.
+  if (server != nullptr)
+    SessionTracker::leave_behind(
+        *server, client.session.pins | (asked || outstanding ? 0 : use<SessionTracker>().unknown_of(*server)));
+  if (client.session.pins != 0) use<SessionTracker>().pin(client, 0);
+  if (client.pool != nullptr) --client.pool->clients;
+  if (client.counted) directory_.forget_client(client, *client.pool->database);
+  if (client.owns_pid) ledger_.release_pid(static_cast<uint32_t>(client.cancel_key >> 32));
+  if (!use<BackendSignals>().idle()) use<BackendSignals>().client_closed(client);
+  use<CancelRequests>().remove_key(client);
+  client.dead = true;
+  client.server = nullptr;
+  host_.close(client);
+  use<Registry>().free_later(client);
+  client.all.unlink();
+  if (server == nullptr && client.session.draw != 0) use<ServerPicker>().client_closed(client);
+  if (server == nullptr) return;
+  server->client = nullptr;
+  server->parting.cut_off = client.pass != 0;
+  if (client.session_mode) server->left.reset_due = true;
+  if (asked) {
+    move_to(*server, ServerState::busy, server->pool->busy);  // recycled when it has answered
+  } else if (outstanding || client.replication) {
+    close_server(*server, reason.text.empty() ? "client disconnect while server was not ready" : reason.text);
+  } else {
+    want_input(*server, true);
+    use<Assignment>().release(*server);
+  }
+}
+
+void Closer::close_server(Server& server, std::string_view why) {
+  if (server.dead) return;
+  if (server.orphan) return use<Orphans>().close(server, why);
+  Pool& pool = *server.pool;
+  if (!server.arrival.failed_as_before) {
+    use<ConnectFailures>().flush_log(server);
+    host_.log(LogLevel::info, &server, "closing because: " + std::string(why));
+  }
+  server.dead = true;
+  if (server.left.exports_snapshot) use<ReplicaReads>().snapshot_ended(server);
+  server.list.unlink();
+  use<CancelRequests>().end_cancels(server.id);
+  --pool.servers;
+  if (server.state == ServerState::connecting || server.state == ServerState::login) --pool.connecting;
+  ledger_.give_server(pool);
+  Client* client = server.client;
+  const InternalQuery query = server.internal_query;  // no request of the client is sent before these
+  const bool unsent = client != nullptr && (query == InternalQuery::login || query == InternalQuery::position ||
+                                            query == InternalQuery::inquiry || query == InternalQuery::catalog);
+  server.client = nullptr;
+  if (client != nullptr && client->pass != 0) server.parting.cut_off = true;
+  // After a partial message, Terminate would be read as the rest of it, and could complete a Query.
+  if (server.state != ServerState::connecting && server.state != ServerState::login && !server.parting.cut_off) {
+    std::string bye;
+    wire::append_terminate(bye);
+    const Slice slice{bye.data(), bye.size()};
+    host_.send(server, {&slice, 1});
+  }
+  host_.close(server);
+  use<Registry>().free_later(server);
+  if (client != nullptr && !client->dead) {
+    client->server = nullptr;
+    if (client->state == ClientState::welcome)
+      pool.replicas.push_back(*client);  // gets another server
+    else if (unsent)
+      client->state = ClientState::waiting, pool.waiting.push_front(*client);
+    else
+      close_client(*client, in_the_middle(server, settings_) ? CloseReason{} : close_reason_of(server));
+  }
+  use<WorkerSharing>().publish(pool);
+  if (server.login) use<Preconnector>().poll_promotion(pool, Preconnector::Poll::one);
+  use<Connector>().open_servers(pool);
+  if (unsent) use<Assignment>().serve_queue(pool);
+  if (server.state == ServerState::busy && !server.login) use<LoginChecks>().serve_logins(pool);
+  use<Registry>().notify_server_closed();
+}
+
+CloseReason Closer::close_reason_of(const Server& server) const {
+  if (server.parting.said_goodbye) return {};  // the server's own error has been forwarded
+  // A pinned client has a server before it has sent any request.
+  if (server.transaction.may_commit() && !server.requests.clean() && settings_.rules.doubt_is_said)
+    return kCommitUnknown;
+  if (server.transaction.status() != 'I' || !server.requests.empty()) {
+    return {.sqlstate = "08006", .text = "server connection lost: the transaction was rolled back"};
+  }
+  if (server.term < route(server.pool->database->route).term) {
+    return {.sqlstate = "57P01", .text = "the primary has moved, and this session cannot follow it: connect again"};
+  }
+  return {.sqlstate = "08006", .text = "server conn crashed?"};
+}
+
+void Closer::server_lost(Server& server, std::string_view why) {
+  if (server.dead) return;
+  if (server.orphan) return use<Orphans>().close(server, why);
+  if (server.login || server.state == ServerState::connecting) {  // not accepted yet
+    use<ConnectFailures>().login_failed(
+        server, {.text = std::string(why), .sqlstate = "08006", .at = now(), .from_server = false});
+    return;
+  }
+  note_loss(*server.pool);
+  if (!server.input_wanted) return;  // its last messages are unread; the host reports the loss again after them
+  use<RecoveryDriver>().server_lost(server, LossCause::closed, why);
+}
+
+void Closer::retire(Server& server, std::string_view why) {
+  if (server.dead) return;
+  if (server.client == nullptr && (server.state != ServerState::busy || server.arrival.preconnected)) {
+    close_server(server, why);
+    return;
+  }
+  server.close_when_free = true;
+  server.close_reason = why;
+}
+
+}  // namespace pgdba::pool

@@ -1,0 +1,37 @@
+// Counts the server connections of all workers, so that limits are exact.
+#pragma once
+
+#include <atomic>
+
+#include "pool/connections.h"
+
+namespace pgdba::pool {
+
+class Ledger {
+ public:
+  virtual ~Ledger() = default;
+  // Connection IDs are small, because the console shows them.
+  uint64_t new_id() { return ++last_id_; }
+  // Counts one more server, unless the pool has `limit` servers (0: no limit) or its database or user has too many.
+  enum class Verdict : uint8_t { taken, pool_full, others_full };
+  virtual Verdict take_server(const Pool& pool, int limit) = 0;
+  virtual void give_server(const Pool& pool) = 0;
+  virtual PoolShare* share(const Pool& pool) = 0;  // null: there is only one worker
+  virtual void drop_share(const Pool& /*pool*/) {}
+  // The process IDs that clients receive at login. claim_pid() fails for one that is in use.
+  virtual bool claim_pid(uint32_t /*pid*/, size_t /*worker*/) { return true; }
+  virtual void release_pid(uint32_t /*pid*/) {}
+  virtual std::optional<size_t> worker_of(uint32_t /*pid*/) { return std::nullopt; }
+  // Counts the transactions with DDL in databases of this name. Names can share a counter.
+  std::atomic<uint64_t>& ddl_count(std::string_view database) {
+    return ddl_counts_[std::hash<std::string_view>{}(database) % ddl_counts_.size()];
+  }
+
+  std::atomic<int> orphans{0};  // of all workers (orphans.h)
+
+ private:
+  std::array<std::atomic<uint64_t>, 1021> ddl_counts_{};
+  std::atomic<uint64_t> last_id_{0};
+};
+
+}  // namespace pgdba::pool

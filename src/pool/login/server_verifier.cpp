@@ -1,0 +1,98 @@
+#include "pool/login/server_verifier.h"
+
+#include <utility>
+
+#include "base/text.h"
+#include "pool/components.h"
+#include "pool/recovery/primary_starts.h"
+#include "pool/servers/cluster_state.h"
+
+namespace pgdba::pool {
+
+void ServerVerifier::logged_in(Server& server) {
+  --server.pool->connecting;
+  server.state = ServerState::busy;
+  server.transaction.ready('I');
+  if (server.arrival.witness_port != 0) return use<UnixSocketSwitch>().query_witness(server);
+  if (!use<ServerKind>().identifies(server)) verify(server);
+}
+
+void ServerVerifier::verify(Server& server) {
+  const bool takes_sql = !(server.replication && server.client->physical) && is_postgresql(*server.pool);
+  const std::string question = takes_sql ? directory_.verify_query(*server.pool) : std::string();
+  server.login->checked = !server.replication && !question.empty();
+  if (!question.empty()) return use<InternalQueries>().start(server, InternalQuery::verify, question);
+  if (expects_primary(*server.pool) && settings_.rules.verify_first) {
+    for (const auto& [name, value] : server.login->welcome) {
+      if (name != "in_hot_standby" || value != "on") continue;
+      host_.suspect_leader();
+      return use<ConnectFailures>().login_failed(
+          server, {.text = std::string(kNotYetPrimary), .sqlstate = "08006", .at = now()});
+    }
+  }
+  accepted(server);
+}
+
+void ServerVerifier::verify_answered(Server& server) {
+  server.login->checked = false;
+  if (!is_for_readers(*server.pool)) server.starts = starts_of(server.arrival.row);
+  std::string why = directory_.judge(server, std::exchange(server.arrival.row, {}));
+  if (server.arrival.preconnected)
+    return use<Preconnector>().replace_idle_servers(
+        *server.pool);  // the query only prepared it to answer quickly next time
+  const bool waited = server.arrival.early;
+  server.arrival.early = (why == kNotYetPrimary || why == kNotYetOpen) && !server.replication &&
+                         !over(server.arrival.since, now(), kPromotionTakes);
+  if (why.empty()) return accepted(server);
+  if (!server.arrival.early)
+    return use<ConnectFailures>().login_failed(server, {.text = std::move(why), .sqlstate = "08006", .at = now()});
+  if (!waited) host_.suspect_leader();
+  use<Preconnector>().wait_for_promotion(server);
+}
+
+void ServerVerifier::accepted(Server& server) {
+  Pool& pool = *server.pool;
+  pool.failure.reset();
+  pool.gated_since.erase(server.address);
+  use<Preconnector>().poll_promotion(pool, Preconnector::Poll::all);
+  if (server.replication) return use<Replication>().accepted(server);
+  if (use<UnixSocketSwitch>().try_switch(server)) return;
+  pool.times.crowded_at = 0;
+  server.reported = server.login->welcome;
+  for (const auto& [name, value] : server.reported) {
+    if (name == "server_encoding") server.traits.utf8 = value == "UTF8";
+    if (name == "server_version")
+      server.traits.has_transaction_timeout = parse_int(value.substr(0, 2)).value_or(0) >= 17;
+  }
+  server.login->checked = checks_logins(pool);
+  if (server.login->checked) return use<LoginChecks>().probe(server);
+  probe_done(server);
+}
+
+void ServerVerifier::probe_done(Server& server) {
+  Pool& pool = *server.pool;
+  server.login->checked = pool.access.doubts_server = false;
+  if (!pool.database->connect_query.empty()) {
+    use<InternalQueries>().start(server, InternalQuery::connect_query, pool.database->connect_query);
+    return;
+  }
+  add_to_pool(server);
+}
+
+void ServerVerifier::connect_query_done(Server& server) {
+  if (tracking_of(*server.pool) == Tracking::off) return add_to_pool(server);
+  server.left.traces.add(traces_of(server.pool->database->connect_query));  // has names that PostgreSQL does not list
+  use<SessionTracker>().ask_session(server, trace::settings);
+}
+
+void ServerVerifier::add_to_pool(Server& server) {
+  Pool& pool = *server.pool;
+  use<ConnectFailures>().flush_log(server);
+  use<Admission>().record_parameters(server);
+  server.login.reset();
+  if (server.start) server.start->parameters = *server.parameters;
+  use<Assignment>().make_idle(server);
+  use<Connector>().open_servers(pool);  // for the remaining clients
+}
+
+}  // namespace pgdba::pool

@@ -1,0 +1,123 @@
+#include "pool/relay/dispatcher.h"
+
+#include <algorithm>
+
+#include "pool/components.h"
+
+namespace pgdba::pool {
+
+void Dispatcher::client_input(Client& client, std::string_view bytes) {
+  if (client.dead) return;
+  client.input_at = now();
+  if (client.recovery && !bytes.empty()) [[unlikely]]
+    return use<RecoveryDriver>().input(client, bytes);
+  const size_t fresh = bytes.size();
+  std::string joined;
+  if (!client.held.empty()) {
+    joined.swap(client.held);
+    joined.append(bytes);
+    bytes = joined;
+  }
+  size_t done = 0;
+  if (client.state == ClientState::login) {
+    done = use<ClientAuthenticator>().input(client, bytes);
+  } else if (client.pool != nullptr) {
+    client.pool->stats.received += fresh;
+  }
+  // Each step can change the state, and the next one continues with the remaining input.
+  if (!client.dead && client.state == ClientState::console) done += host_.console_input(client, bytes.substr(done));
+  if (!client.dead && client.state == ClientState::idle) done += idle_input(client, bytes.substr(done));
+  if (!client.dead && client.state == ClientState::active && client.server->internal_query == InternalQuery::none) {
+    done += use<RequestRelay>().forward(client, bytes.substr(done));
+  }
+  if (!client.dead) keep_rest(client, joined, bytes, done);
+}
+
+void Dispatcher::keep_rest(Conn& conn, std::string& joined, std::string_view bytes, size_t done) {
+  if (done >= bytes.size()) return;
+  if (joined.empty()) {
+    conn.held.assign(bytes.substr(done));
+    return;
+  }
+  joined.erase(0, done);
+  conn.held = std::move(joined);
+}
+
+// Reads the input of a client without a server, up to the first message that needs one, and then requests a server.
+size_t Dispatcher::idle_input(Client& client, std::string_view in) {
+  size_t done = 0;
+  while (done < in.size()) {
+    if (client.pass != 0) {  // the rest of an ignored message
+      const size_t more = std::min<size_t>(client.pass, in.size() - done);
+      client.pass -= static_cast<uint32_t>(more);
+      done += more;
+      continue;
+    }
+    const size_t have = in.size() - done;
+    if (have < wire::kHeadSize) return done;
+    const char type = in[done];
+    const uint32_t length = wire::load_u32(in.data() + done + 1);
+    if (length < wire::kMinLength || length > settings_.max_packet_size || !wire::is_frontend_type(type)) {
+      use<Closer>().close_client(client, {.text = "unknown pkt"});
+      return in.size();
+    }
+    const size_t size = size_t{length} + 1;
+    if (type == wire::frontend::terminate) {
+      use<Closer>().close_client(client, {});
+      return in.size();
+    }
+    // Left over from a COPY that the server has refused already; PostgreSQL ignores these, too.
+    if (type == wire::frontend::copy_data || type == wire::frontend::copy_done || type == wire::frontend::copy_fail) {
+      client.pass = static_cast<uint32_t>(size);
+      continue;
+    }
+    if (size > have && size <= kCollect) return done;
+    use<Assignment>().request_server(client, in.substr(done));
+    return done;
+  }
+  return done;
+}
+
+void Dispatcher::drained(Conn& conn) {
+  if (conn.dead) return;
+  conn.backlog = false;
+  if (conn.is_client) {
+    auto& client = static_cast<Client&>(conn);
+    if (client.server != nullptr) {
+      pace(*client.server, client);
+      if (client.server->internal_query == InternalQuery::none) pace(client, *client.server);
+    }
+  } else {
+    auto& server = static_cast<Server&>(conn);
+    if (server.client != nullptr && server.internal_query == InternalQuery::none) pace(*server.client, server);
+  }
+}
+
+void Dispatcher::server_input(Server& server, std::string_view bytes) {
+  if (server.dead) return;
+  if (server.state == ServerState::connecting) return;
+  std::string joined;
+  if (!server.held.empty()) {
+    joined.swap(server.held);
+    joined.append(bytes);
+    bytes = joined;
+  }
+  size_t done = 0;
+  if (server.state == ServerState::login) {
+    done = use<ServerAuthenticator>().input(server, bytes);
+  } else if (server.orphan) [[unlikely]] {
+    done = use<Orphans>().responses(server, bytes);
+  } else if (server.internal_query != InternalQuery::none) {
+    done = use<InternalQueries>().responses(server, bytes);
+  } else if (server.client != nullptr) {
+    if (server.ours.hidden != 0) [[unlikely]]
+      done = use<SessionSettings>().hidden_responses(server, bytes);
+    if (!server.dead && server.ours.hidden == 0)
+      done += use<ResponseRelay>().forward(server, {bytes.data() + done, bytes.size() - done});
+  } else {
+    done = use<InternalQueries>().idle_responses(server, bytes);
+  }
+  if (!server.dead) keep_rest(server, joined, bytes, done);
+}
+
+}  // namespace pgdba::pool

@@ -1,0 +1,25 @@
+// Passes the bytes of a connection to the component that its state calls for.
+//
+// Invariant: bytes that have not been consumed stay in Conn::held, and are presented again before any later ones.
+#pragma once
+
+#include "pool/component.h"
+
+namespace pgdba::pool {
+
+class Dispatcher : Component<Assignment, ClientAuthenticator, Closer, InternalQueries, Orphans, RecoveryDriver,
+                             RequestRelay, ResponseRelay, ServerAuthenticator, SessionSettings> {
+ public:
+  using Component::Component;
+  void client_input(Client& client, std::string_view bytes);
+  void drained(Conn& conn);
+  void server_input(Server& server, std::string_view bytes);
+
+ private:
+  size_t idle_input(Client& client, std::string_view in);
+  // Keeps the unconsumed input. If it is in `joined`, that string is moved, so that a long message is not copied again
+  // with each piece.
+  static void keep_rest(Conn& conn, std::string& joined, std::string_view bytes, size_t done);
+};
+
+}  // namespace pgdba::pool

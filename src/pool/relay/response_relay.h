@@ -1,0 +1,36 @@
+// Forwards a server's responses to its client, and detects the end of a transaction.
+//
+// Invariant: the client receives the responses to its own requests, in order, and none to those of the pooler. The
+// server is released only outside of a transaction and with no response outstanding.
+#pragma once
+
+#include "pool/component.h"
+#include "pool/relay/message_cursor.h"
+
+namespace pgdba::pool {
+
+class ResponseRelay
+    : Component<Admission, Assignment, Batch, Closer, CommitGuard, Dispatcher, FunctionCalls, InternalQueries,
+                QueryBlock, RecoveryDriver, RelayOutput, SessionSettings, SessionTracker, StatementRelay> {
+ public:
+  using Component::Component;
+  // For an error or a notice. True: the server has been closed, and its client is being recovered.
+  bool ends_server(Server& server, MessageCursor& cursor);
+  // Returns how much of `in` has been consumed.
+  size_t forward(Server& server, std::string_view in);
+  void on_complete_tag(Server& server, std::string_view body);
+  void on_parameter(Server& server, std::string_view body);
+
+ private:
+  enum class Response : uint8_t { shown, hidden, last, incomplete, lost };  // `last`: shown, and none is outstanding
+
+  void emit_due(Server& server, MessageCursor& cursor);
+  Response flush_and_close(Server& server, MessageCursor& cursor, std::string_view why);
+  Response take_ready(Server& server, MessageCursor& cursor);
+  Response take_error(Server& server, MessageCursor& cursor);
+  Response take_response(Server& server, MessageCursor& cursor);
+  size_t end_transaction(Server& server, std::string_view rest);
+  void on_error(Server& server, std::string_view body, bool expected);
+};
+
+}  // namespace pgdba::pool

@@ -1,0 +1,175 @@
+#include "pool/servers/connector.h"
+
+#include <algorithm>
+
+#include "pool/components.h"
+
+namespace pgdba::pool {
+
+void Connector::make_way(std::string_view server_database) {
+  constexpr TimePoint kExclusiveAccessWait = 6'000'000;
+  for (size_t i = 0; i < use<Registry>().pools().size(); ++i) {
+    Pool& pool = *use<Registry>().pools()[i];
+    if (pool.database->server_name != server_database) continue;
+    pool.times.makes_way_until = now() + kExclusiveAccessWait;
+    while (!pool.idle.empty())
+      use<Closer>().close_server(pool.idle.front(), "a command needs exclusive access to the database");
+    pool.failure.reset();
+    if (pool.servers == 0) pool.welcome.known = false;
+    for (ServerList* list : {&pool.busy, &pool.assigned}) {
+      for (Server& server : *list) {
+        server.close_when_free = true;
+        server.close_reason = "a command needs exclusive access to the database";
+      }
+    }
+  }
+}
+
+int Connector::give_way(const Crowding& crowding) {
+  std::vector<Server*> idle;
+  for (const auto& pool : use<Registry>().pools()) {
+    if (pool->database->name == crowding.database && pool->user == crowding.user) continue;
+    if (!crowding.only_user.empty() && pool->user != crowding.only_user) continue;
+    if (!crowding.only_database.empty() && pool->database->server_name != crowding.only_database) continue;
+    for (Server& server : pool->idle) {
+      if (server.address == crowding.address) idle.push_back(&server);
+    }
+  }
+  std::ranges::stable_sort(idle, {}, &Server::since);
+  idle.resize(std::min(idle.size(), static_cast<size_t>(crowding.servers)));
+  for (Server* server : idle) {
+    server->pool->times.makes_way_until = now() + PoolAccess::kRemembered;  // min_pool_size must not take the slot back
+    use<Closer>().close_server(*server, "evicted for max_connections");
+  }
+  return static_cast<int>(idle.size());
+}
+
+int Connector::min_size(const Pool& pool) const {
+  const int wanted = pool.database->min_pool_size.value_or(settings_.min_pool_size);
+  const int most = configured_size(pool);
+  return most == 0 ? wanted : std::min(wanted, most);
+}
+
+int Connector::pool_size(const Pool& pool) const {
+  const int size = configured_size(pool), pinned = pinned_servers(pool);
+  return size == 0 || pinned == 0 ? size : size + std::min(pinned, max_pinned(pool));
+}
+
+int Connector::max_pinned(const Pool& pool) const {
+  constexpr int kLeast = 20;
+  const int configured = settings_.max_pinned_servers;
+  return configured != 0 ? configured : std::max(kLeast, 2 * configured_size(pool));
+}
+
+int Connector::configured_size(const Pool& pool) const {
+  if (pool.user_settings != nullptr && pool.user_settings->pool_size) return *pool.user_settings->pool_size;
+  if (pool.database->pool_size) return *pool.database->pool_size;
+  return settings_.default_pool_size;
+}
+
+int Connector::reserve_size(const Pool& pool) const {
+  if (pool.user_settings != nullptr && pool.user_settings->reserve_pool_size)
+    return *pool.user_settings->reserve_pool_size;
+  if (pool.database->reserve_pool_size) return *pool.database->reserve_pool_size;
+  return settings_.reserve_pool_size;
+}
+
+void Connector::open_servers(Pool& pool, bool may_ask) {
+  launch_for_queue(pool, may_ask);
+  if (pool.idle.empty() || pool.waiting.empty() || pool.serving || !may_assign(pool)) return;
+  if (pool.connecting == 0 && !pool.asked && pool.busy.empty()) use<ServerPicker>().use_idle(pool);
+}
+
+void Connector::launch_for_queue(Pool& pool, bool may_ask) {
+  if (!pool.replicas.empty()) use<Replication>().open_servers(pool);
+  if (!may_assign(pool) || (pool.waiting.empty() && pool.logins.empty())) return;
+  if (may_ask && use<WorkerSharing>().ask_others(pool)) return;
+  if (use<ConnectFailures>().delays_retry(pool)) return;
+  // A full pool with a queue is the common case under load, so it is detected without the ledger's lock.
+  const int size = pool_size(pool);
+  if (size > 0 && (pool.share == nullptr ? pool.servers : pool.share->servers.load()) >= size)
+    return open_reserve(pool, size);
+  if (std::ranges::any_of(pool.busy, [](const Server& server) { return server.arrival.early; }))
+    return;  // further logins would be rejected
+  const bool first = pool.servers == pool.connecting;
+  int at_once = pool.failure || first ? 1 : settings_.connects_at_once;
+  // A busy server becomes idle soon, unless it is connected to the candidate of a switchover.
+  int wanted = -static_cast<int>(
+      std::ranges::count_if(pool.busy, [](const Server& server) { return !server.arrival.preconnected; }));
+  for (auto client = pool.waiting.begin(); client != pool.waiting.end() && wanted < at_once; ++client) ++wanted;
+  if (!pool.logins.empty() && pool.idle.empty()) ++wanted;  // one server checks all logins
+  for (const Server& server : pool.arriving) {
+    if (server.replication || server.arrival.preconnected) ++wanted, ++at_once;  // serves no waiting client
+  }
+  while (pool.connecting < std::min(wanted, at_once)) {
+    const Ledger::Verdict verdict = launch(pool, size, Evict::others);
+    if (verdict == Ledger::Verdict::taken) continue;
+    if (verdict == Ledger::Verdict::pool_full) open_reserve(pool, size);
+    return;
+  }
+}
+
+// The pool is full. Each client that has waited for reserve_pool_timeout gets a server of the reserve.
+void Connector::open_reserve(Pool& pool, int size) {
+  const int reserve = reserve_size(pool);
+  const int64_t timeout = settings_.reserve_pool_timeout.count();
+  if (reserve <= 0 || timeout <= 0) return;
+  int entitled = 0;
+  for (const Client& client : pool.waiting) {
+    if (now() - client.request_at < timeout || ++entitled == settings_.connects_at_once) break;
+  }
+  while (pool.connecting < entitled && launch(pool, size + reserve, Evict::others) == Ledger::Verdict::taken) {
+    host_.log(LogLevel::warning, &pool.waiting.front(), "taking connection from reserve_pool");
+  }
+}
+
+Ledger::Verdict Connector::launch(Pool& pool, int limit, Evict evict, Client* dedicated) {
+  Ledger::Verdict verdict = ledger_.take_server(pool, limit);
+  if (verdict == Ledger::Verdict::others_full && evict != Evict::no && evict_for(pool))
+    verdict = ledger_.take_server(pool, limit);
+  if (verdict != Ledger::Verdict::taken && evict == Evict::ours_too && !pool.idle.empty()) {
+    use<Closer>().close_server(pool.idle.back(), "evicted for pool_size");
+    verdict = ledger_.take_server(pool, limit);
+  }
+  if (verdict != Ledger::Verdict::taken) return verdict;
+  Server& server = add_server(pool);
+  if (dedicated != nullptr) {
+    server.replication = true;
+    server.client = dedicated;
+    dedicated->server = &server;
+  } else if (is_for_readers(pool)) {
+    server.member = ReplicaReads::member_for_new_server(pool);
+  }
+  host_.connect(server);
+  return verdict;
+}
+
+Server& Connector::add_server(Pool& pool) {
+  auto* server = new Server;  // Registry deletes it
+  server->id = ledger_.new_id();
+  server->pool = &pool;
+  server->connected_at = server->arrival.since = now();
+  server->check.losses = losses_of(pool);
+  server->parameters = parameters_.empty();
+  ++pool.servers;
+  ++pool.connecting;
+  move_to(*server, ServerState::connecting, pool.arriving);
+  return *server;
+}
+
+// Closes the server that has been idle longest in another pool of the same database or user.
+bool Connector::evict_for(const Pool& pool) {
+  Server* oldest = nullptr;
+  for (const auto& other : use<Registry>().pools()) {
+    if (other.get() == &pool || other->idle.empty()) continue;
+    if (other->database != pool.database && other->user != pool.user) continue;
+    Server& candidate = other->idle.back();
+    if (oldest == nullptr || candidate.since < oldest->since) oldest = &candidate;
+  }
+  if (oldest == nullptr) return false;
+  use<Closer>().close_server(*oldest, oldest->pool->database == pool.database ? "evicted for max_db_connections"
+                                                                              : "evicted for max_user_connections");
+  return true;
+}
+
+}  // namespace pgdba::pool

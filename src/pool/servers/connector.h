@@ -1,0 +1,39 @@
+// Opens server connections within the limits of a pool, and evicts idle ones to make room.
+//
+// Invariants: the ledger counts a server before it connects. While a pool has no working server, or its last attempt
+// has failed, only one connection at a time is opened for waiting clients.
+#pragma once
+
+#include "pool/component.h"
+
+namespace pgdba::pool {
+
+class Connector : Component<Closer, ConnectFailures, Registry, Replication, ServerPicker, WorkerSharing> {
+ public:
+  using Component::Component;
+  enum class Evict : uint8_t { no, others, ours_too };
+  // Closes the servers of a database that a command creates, drops, renames or copies. PostgreSQL waits five seconds
+  // for such connections. The next login finds out whether the database exists.
+  void make_way(std::string_view server_database);
+  // Closes idle servers whose connection slots another pool needs. Returns their number.
+  int give_way(const Crowding& crowding);
+  [[nodiscard]] int min_size(const Pool& pool) const;
+  [[nodiscard]] int pool_size(const Pool& pool) const;  // including the servers of pinned clients
+  [[nodiscard]] int max_pinned(const Pool& pool) const;
+  [[nodiscard]] int reserve_size(const Pool& pool) const;
+  // Opens one server per waiting client, up to connects_at_once. The first is opened alone, so that a wrong password is
+  // tried only once and a promotion is not slowed down.
+  void open_servers(Pool& pool, bool may_ask = true);
+  // `limit`: the pool's maximum over all workers; 0: none. `dedicated`: the only client that will use the server.
+  Ledger::Verdict launch(Pool& pool, int limit, Evict evict, Client* dedicated = nullptr);
+  // The ledger must have counted it.
+  Server& add_server(Pool& pool);
+
+ private:
+  [[nodiscard]] int configured_size(const Pool& pool) const;
+  void launch_for_queue(Pool& pool, bool may_ask);
+  void open_reserve(Pool& pool, int size);
+  bool evict_for(const Pool& pool);
+};
+
+}  // namespace pgdba::pool
