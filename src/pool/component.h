@@ -121,6 +121,7 @@ struct Dependency {
 template <class... Used>
 class Component : protected Environment, Dependency<Used>... {
  public:
+  // NOLINTNEXTLINE(google-explicit-constructor): it is explicit when it has a single argument
   explicit(sizeof...(Used) == 0) Component(const Environment& environment, Used&... used)
       : Environment(environment), Dependency<Used>{used}... {}
 

@@ -91,7 +91,7 @@ void ConnectFailures::login_failed(Server& server, Failure failure) {
     // The refusal may be outdated for a client that arrived after the attempt began. The next attempt decides, if one
     // is running.
     const bool retrying = queue == &pool.logins && pool.connecting > 0 && !delays_retry(pool);
-    while (!queue->empty() && !(retrying && queue->front().request_at > attempted_at))
+    while (!queue->empty() && (!retrying || queue->front().request_at <= attempted_at))
       use<Closer>().close_client(queue->front(), {.sqlstate = failure.sqlstate, .text = failure.text});
   }
 }
