@@ -1,5 +1,5 @@
 // How a simulated pooler learns who leads: etcd's watch with its delays, proofs that it is current, and this pooler's part in
-// a planned switchover. What src/pooler/leader_watch.cpp does with real etcd; the decisions are pool/follow.h, in both.
+// a planned switchover. What src/pooler/leader_watch.cpp does with real etcd; the decisions are pool/servers/cluster_state.h, in both.
 //
 // Invariant: a copy of the keys is as old as its last proof; a wiped or restored etcd is read anew.
 #pragma once
@@ -10,12 +10,13 @@
 
 #include "etcd.h"
 #include "events.h"
-#include "pool/follow.h"
-#include "pool/leader_confirmation.h"
+#include "pool/core.h"
+#include "pool/servers/cluster_state.h"
+#include "pool/servers/leader_confirmation.h"
 
 namespace pgdba::sim {
 
-inline pool::Moment micros(Time time) { return std::chrono::duration_cast<std::chrono::microseconds>(time).count(); }
+inline pool::TimePoint micros(Time time) { return std::chrono::duration_cast<std::chrono::microseconds>(time).count(); }
 
 class World;
 

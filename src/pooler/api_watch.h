@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "base/error.h"
-#include "pool/follow.h"
+#include "pool/servers/cluster_state.h"
 #include "pooler/leader_watch.h"
 #include "wire/rest_cluster.h"
 
@@ -46,7 +46,7 @@ class ApiWatch {
 // timeline is older than a primary's.
 class ApiFollower {
  public:
-  ClusterNews follow(const std::string& body, pool::Moment now = 0);
+  ClusterNews follow(const std::string& body, pool::TimePoint now = 0);
 
  private:
   bool believes(const ClusterMember& leader);

@@ -1,4 +1,4 @@
-// The sockets of a server that changes from TCP to its Unix socket; pool/nearby.cpp has the rule.
+// The sockets of a server that changes from TCP to its Unix socket; pool/login/unix_socket.cpp has the rule.
 #include <sys/epoll.h>
 #include <sys/socket.h>
 
@@ -26,7 +26,7 @@ std::unique_ptr<Socket> connect_in(const std::vector<std::string>& folders, int 
 
 }  // namespace
 
-uint16_t Worker::connect_nearby(pool::Server& server) {
+uint16_t Worker::connect_unix_socket(pool::Server& server) {
   const auto& folders = directory_.loaded().config.settings.server_socket_dirs.names;
   Socket* tcp = socket_of(server);
   sockaddr_storage own{};

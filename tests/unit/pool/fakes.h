@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "pool/core.h"
-#include "pool/follow.h"
+#include "pool/servers/cluster_state.h"
 #include "wire/pg_frame.h"
 
 namespace pgdba::pool::testing {
@@ -69,9 +69,9 @@ class FakeHost : public Host {
     peer.fresh = true;
     server.socket = &peer;
     server.term = term;
-    noted.push_back("> " + peer.name + "! connect" + (server.arrival.ahead ? " to " + server.member : ""));
+    noted.push_back("> " + peer.name + "! connect" + (server.arrival.preconnected ? " to " + server.member : ""));
   }
-  uint16_t connect_nearby(Server& server) override {
+  uint16_t connect_unix_socket(Server& server) override {
     if (!has_unix_socket) return 0;
     of(server).conn = nullptr;  // the core no longer sees the TCP connection
     connect(server);

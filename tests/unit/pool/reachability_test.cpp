@@ -1,12 +1,12 @@
 // A pooler that was cut off from the primary kept its clients, although other poolers worked.
-#include "pool/reachability.h"
+#include "pool/servers/reachability.h"
 
 #include <gtest/gtest.h>
 
 #include <functional>
 #include <vector>
 
-#include "pool/follow.h"
+#include "pool/servers/cluster_state.h"
 #include "unit/pool/rig.h"
 
 namespace pgdba::pool::testing {
@@ -33,7 +33,7 @@ struct ProbeRounds {
   }
 
   Reachability reachability;
-  Moment now = 1'000'000'000;
+  TimePoint now = 1'000'000'000;
 };
 
 TEST(PoolReachability, the_primary_is_unreachable_after_ten_seconds) {
@@ -61,7 +61,7 @@ TEST(PoolReachability, an_established_connection_counts_while_it_is_acknowledged
 
 TEST(PoolReachability, a_dead_leader_loses_its_lock_first) {
   ProbeRounds rounds;
-  const Moment died_at = rounds.now;
+  const TimePoint died_at = rounds.now;
   EXPECT_EQ(rounds.until_unreachable([&](Observation& seen) { seen.leader_active_at = died_at + 1'000'000; }), 35);
 }
 

@@ -1,0 +1,141 @@
+#include "pool/login/admission.h"
+
+#include <algorithm>
+
+#include "pool/components.h"
+#include "wire/pg_build.h"
+
+namespace pgdba::pool {
+
+namespace {
+
+constexpr std::string_view kStandby = "in_hot_standby";
+
+const std::string* value_of(const std::vector<std::pair<std::string, std::string>>& welcome, std::string_view name) {
+  for (const auto& [key, value] : welcome) {
+    if (key == name) return &value;
+  }
+  return nullptr;
+}
+
+}  // namespace
+
+void Admission::admit(Client& client, Pool& pool) {
+  client.session.tracking = tracking_of(pool);
+  if (const std::string text = client.login->untracked; !text.empty() && client.session.tracking == Tracking::off) {
+    client.pool = &pool;
+    ++pool.clients;
+    host_.log(LogLevel::warning, &client, text + "=" + client.login->untracked_value);
+    return use<Closer>().close_client(client, {.text = text});
+  }
+  client.session_mode = pool.mode == PoolMode::session;
+  if (client.session_mode) client.session.tracking = Tracking::off;  // its state never moves
+  client.queue.unlink();
+  std::string answer = std::move(client.login->answer);
+  const bool at_once = !client.replication && pool.welcome.known && !checks_logins(pool);
+  use<ConnectFailures>().forget_outdated_failure(pool);
+  if (!at_once) send(client, answer);
+  if (client.replication) return use<Replication>().admit(client, pool);
+  client.login.reset();
+  client.pool = &pool;
+  client.rewrite = !client.session_mode && settings_.max_prepared_statements > 0;
+  client.request_at = now();
+  ++pool.clients;
+  ++pool.stats.logins;
+  if (at_once) return complete_login(client, std::move(answer));
+  if (use<ConnectFailures>().fails_fast(pool)) return use<ConnectFailures>().fail_fast(client);
+  client.state = ClientState::welcome;
+  want_input(client, false);
+  pool.logins.push_back(client);
+  use<WorkerSharing>().publish(pool);
+  if (pool.idle.empty() || !pool.welcome.known) use<Connector>().open_servers(pool);
+  use<LoginChecks>().serve_logins(pool);
+}
+
+void Admission::complete_login(Client& client, std::string bytes) {
+  Pool& pool = *client.pool;
+  if (!is_postgresql(pool)) client.session.tracking = Tracking::off;
+  if (tracking_of(pool) != Tracking::off) client.session.startup = parameters_.unreported_as_own(pool.welcome.defaults, client.session.startup);
+  client.session.parameters = parameters_.overlay_known(pool.welcome.defaults, client.session.startup);
+  client.session.greeting.unproved = client.session.parameters != pool.welcome.defaults;
+  client.session.greeting.version = pool.welcome.version;
+  if (pool.welcome.told_to != client.session.parameters) {  // most clients of a pool have the same startup parameters
+    pool.welcome.told_to = client.session.parameters;
+    pool.welcome.told.clear();
+    for (const auto& [name, value] : pool.welcome.reported) {
+      const std::string* own = own_value(*client.session.parameters, name);
+      wire::append_parameter_status(pool.welcome.told, name, own != nullptr ? *own : value);
+    }
+  }
+  bytes += pool.welcome.told;
+  client.state = ClientState::idle;
+  send_ready(client, std::move(bytes));
+}
+
+void Admission::send_ready(Client& client, std::string bytes) {
+  if (client.replication || client.pool == nullptr || tracking_of(*client.pool) == Tracking::off) client.session.startup.reset();
+  if (!client.session.greeting.unchecked) client.session.greeting.packet = std::vector<Setting>();
+  use<CancelRequests>().add_key(client);
+  std::string secret(4, '\0');
+  for (size_t i = 0; i < 4; ++i) secret[i] = static_cast<char>(client.cancel_key >> (24 - 8 * i));
+  wire::append_backend_key_data(bytes, {static_cast<uint32_t>(client.cancel_key >> 32), std::move(secret)});
+  if (!settings_.login_notify_message.empty()) {
+    wire::ErrorFields notice;
+    notice.severity = "NOTICE";
+    notice.sqlstate = "00000";
+    notice.message = settings_.login_notify_message;
+    wire::append_notice(bytes, notice);
+  }
+  wire::append_ready_for_query(bytes, 'I');
+  send(client, bytes);
+  want_input(client, true);
+  if (!client.held.empty()) use<Dispatcher>().client_input(client, {});
+}
+
+void Admission::record_parameters(Server& server) {
+  Pool& pool = *server.pool;
+  auto& told = server.login->welcome;
+  const bool changed = pool.welcome.known && std::any_of(told.begin(), told.end(), [&](const auto& entry) {
+                         const std::string* before = value_of(pool.welcome.reported, entry.first);
+                         return !parameters_.index_of(entry.first) && (before == nullptr || *before != entry.second);
+                       });
+  if (changed) ++pool.welcome.version;
+  pool.welcome.reported = std::move(told);
+  pool.welcome.told_to.reset();
+  pool.welcome.defaults = server.parameters;
+  pool.welcome.known = true;
+}
+
+void Admission::report_changes(Client& client) {
+  const Pool& pool = *client.pool;
+  client.session.greeting.version = pool.welcome.version;
+  if (client.own || client.replication) return;
+  std::string bytes;
+  for (const auto& [name, value] : pool.welcome.reported) {
+    if (!parameters_.index_of(name) && own_value(*client.session.parameters, name) == nullptr) wire::append_parameter_status(bytes, name, value);
+  }
+  if (!bytes.empty()) send(client, bytes);
+}
+
+void Admission::on_untracked(Server& server, std::string_view name, std::string_view value) {
+  if (name != kStandby) return;
+  Pool& pool = *server.pool;
+  if (expects_primary(pool) && value == "on") {
+    server.close_when_free = true;
+    server.close_reason = "the server is no longer primary";
+    host_.suspect_leader();
+    return;
+  }
+  report_hot_standby(pool, value);
+}
+
+void Admission::report_hot_standby(Pool& pool, std::string_view value) {
+  for (auto& [known, old] : pool.welcome.reported) {
+    if (known != kStandby || old == value) continue;
+    old = value;
+    pool.welcome.told_to.reset();
+    ++pool.welcome.version;
+  }
+}
+
+}  // namespace pgdba::pool

@@ -1,0 +1,215 @@
+#include "pool/relay/cancel.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "pool/components.h"
+#include "wire/pg_build.h"
+#include "wire/pg_frame.h"
+
+namespace pgdba::pool {
+
+namespace {
+
+// In the last byte of a key: how many peers may still pass it on.
+constexpr uint8_t kHops = 3;
+
+// Why the requester's connection is closed, with PgBouncer's messages.
+constexpr CloseReason kSent{.text = {}, .log_text = kCancelDelivered};
+constexpr CloseReason kFailed{.text = {}, .log_text = "failed cancel request"};
+constexpr CloseReason kIdle{.text = {}, .log_text = "cancel request for idle client"};
+
+}  // namespace
+
+// Random, in PgBouncer's format: the first bit is 0. With peers, bytes 1 and 2 are peer_id and the last two bits are set.
+uint64_t CancelRequests::new_cancel_key(Client& client) {
+  constexpr int kAttempts = 64;  // with peers there are only 32,512 process IDs
+  for (int attempt = 0;; ++attempt) {
+    std::array<uint8_t, 8> bytes;
+    host_.random(bytes);
+    bytes[0] = std::max<uint8_t>(bytes[0] & 0x7f, 1);  // above every process ID of Linux
+    if (settings_.peer_id != 0) {
+      bytes[1] = static_cast<uint8_t>(settings_.peer_id & 0xff);
+      bytes[2] = static_cast<uint8_t>(settings_.peer_id >> 8);
+      bytes[7] |= kHops;
+    }
+    uint64_t key = 0;
+    for (const uint8_t byte : bytes) key = key << 8 | byte;
+    if (keys_.contains(key)) continue;
+    client.owns_pid = ledger_.claim_pid(static_cast<uint32_t>(key >> 32), worker_);
+    if (client.owns_pid || attempt >= kAttempts) return key;
+  }
+}
+
+void CancelRequests::add_key(Client& client) {
+  client.cancel_key = new_cancel_key(client);
+  keys_[client.cancel_key] = &client;
+}
+
+void CancelRequests::remove_key(const Client& client) {
+  if (client.cancel_key != 0) keys_.erase(client.cancel_key);
+}
+
+void CancelRequests::cancel_requested(Client& requester, wire::CancelKey key) {
+  requester.login->stage = LoginStage::cancelling;
+  requester.request_at = now();
+  if (key.secret.size() != 4) return use<Closer>().close_client(requester, kFailed);
+  if (settings_.peer_id != 0) {
+    const int peer = static_cast<int>((key.pid >> 16 & 0xff) | (key.pid >> 8 & 0xff) << 8);
+    const auto last = static_cast<uint8_t>(key.secret[3]);
+    if (peer != settings_.peer_id) {
+      if ((last & kHops) == 0) {
+        return use<Closer>().close_client(requester, {.text = {}, .log_text = "failed to forward cancel request because its TTL was exhausted"});
+      }
+      key.secret[3] = static_cast<char>(last - 1);
+      wait_for_cancel(requester);
+      host_.cancel_at_peer(requester, peer, key);
+      return;
+    }
+    key.secret[3] = static_cast<char>(last | kHops);
+  }
+  cancel(key, true, &requester);
+}
+
+void CancelRequests::cancel(const wire::CancelKey& key, bool ask_others, Client* requester) {
+  const auto none = [&](const CloseReason& why) {
+    if (requester != nullptr) use<Closer>().close_client(*requester, why);
+  };
+  if (key.secret.size() != 4) return none(kFailed);
+  auto found = keys_.find(static_cast<uint64_t>(key.pid) << 32 | wire::load_u32(key.secret.data()));
+  if (found == keys_.end()) {
+    if (ask_others && requester != nullptr && host_.cancel_for(*requester, key)) {
+      wait_for_cancel(*requester);
+      return;
+    }
+    if (ask_others) host_.cancel_elsewhere(key);
+    return none(kFailed);
+  }
+  Client& client = *found->second;
+  if (client.recovery && use<RecoveryDriver>().cancel(client)) return none(kSent);
+  if (client.server != nullptr && client.server->internal_query == InternalQuery::catalog) {  // its statement has not been sent
+    client.server->close_when_free = true;
+    client.server->close_reason = "its client has canceled";
+    use<Assignment>().requeue(client);
+  }
+  if (client.state == ClientState::waiting || (client.state == ClientState::active && client.queue.is_linked())) {
+    cancel_waiting(client);
+    return none(kSent);
+  }
+  if (client.server == nullptr || client.server->internal_query != InternalQuery::none || client.server->requests.empty()) return none(kIdle);
+  cancel_server(*client.server, requester);
+}
+
+void CancelRequests::wait_for_cancel(Client& requester) {
+  requester.queue.unlink();
+  cancelers_.push_back(requester);
+}
+
+void CancelRequests::cancel_server(Server& server, Client* requester) {
+  server.guard.interrupted = server.guard.canceled = true;
+  if (requester != nullptr) {
+    requester->login->cancels = server.id;
+    requester->login->cancel_sent = !server.being_canceled;
+    wait_for_cancel(*requester);
+  } else if (server.being_canceled) {
+    server.cancel_again = true;
+  }
+  if (server.being_canceled) return;
+  if (server.ours.hidden != 0) {  // it would hit the internal Query that runs first
+    if (requester != nullptr) requester->login->cancel_sent = false;
+    server.cancel_again = true;
+    return;
+  }
+  server.being_canceled = true;
+  host_.send_cancel(server);
+}
+
+void CancelRequests::send_late_cancels(Server& server) {
+  if (!std::exchange(server.cancel_again, false) || server.being_canceled) return;
+  for (Client& requester : cancelers_) {
+    if (requester.login->cancels == server.id) requester.login->cancel_sent = true;
+  }
+  server.being_canceled = true;
+  host_.send_cancel(server);
+}
+
+// Drops a request that has not been sent, up to the point at which PostgreSQL would send ReadyForQuery.
+void CancelRequests::cancel_waiting(Client& client) {
+  const std::string& held = client.held;
+  size_t at = 0;
+  bool whole = false;
+  wire::MessageHead head;
+  while (!whole && wire::read_head(std::string_view(held).substr(at), head) == wire::Scan::complete &&
+         head.size() <= held.size() - at) {
+    at += head.size();
+    whole = head.type == wire::frontend::query || head.type == wire::frontend::sync ||
+            head.type == wire::frontend::function_call;
+  }
+  if (!whole) return;
+  client.held.erase(0, at);
+  client.session.repeated = false;  // the canceled transaction may have been a repetition
+  if (uint32_t& reads = client.session.repeated_reads; reads != 0) reads = client.held.empty() ? 0 : reads - 1;
+  client.queue.unlink();
+  use<WorkerSharing>().publish(*client.pool);
+  if (client.server == nullptr) client.state = ClientState::idle;
+  send_error(client, "ERROR", "57014", "canceling statement due to user request");
+  std::string answer;
+  wire::append_ready_for_query(answer, 'I');
+  send(client, answer);
+  want_input(client, true);
+  if (!client.held.empty()) use<Dispatcher>().client_input(client, {});
+}
+
+void CancelRequests::cancel_sent(Server& server, bool delivered) {
+  if (server.dead || !server.being_canceled) return;
+  server.being_canceled = false;
+  bool again = std::exchange(server.cancel_again, false);
+  for (auto at = cancelers_.begin(); at != cancelers_.end();) {
+    Client& requester = *at;
+    ++at;  // closing removes it from the list
+    if (requester.login->cancels != server.id) continue;
+    if (requester.login->cancel_sent) {
+      use<Closer>().close_client(requester, delivered ? kSent : kFailed);
+    } else {
+      requester.login->cancel_sent = again = true;
+    }
+  }
+  if (server.client != nullptr) {
+    if (again && server.internal_query == InternalQuery::none && !server.requests.empty()) {
+      server.being_canceled = true;
+      host_.send_cancel(server);
+      return;
+    }
+    if (again) end_cancels(server.id);
+    return;
+  }
+  end_cancels(server.id);
+  if (server.state == ServerState::busy && server.internal_query == InternalQuery::none) use<Assignment>().recycle(server);
+}
+
+void CancelRequests::end_cancels(uint64_t server_id) {
+  for (auto at = cancelers_.begin(); at != cancelers_.end();) {
+    Client& requester = *at;
+    ++at;
+    if (requester.login->cancels == server_id) use<Closer>().close_client(requester, kIdle);
+  }
+}
+
+void CancelRequests::peer_cancelled(uint64_t requester_id, bool delivered) {
+  for (Client& requester : cancelers_) {
+    if (requester.id != requester_id) continue;
+    use<Closer>().close_client(requester, delivered ? kSent : kFailed);
+    return;
+  }
+}
+
+void CancelRequests::tick() {
+  for (auto at = cancelers_.begin(); at != cancelers_.end();) {
+    Client& requester = *at;
+    ++at;
+    if (requester.login->cancel_sent || !over(requester.request_at, now(), settings_.cancel_wait_timeout)) continue;
+    use<Closer>().close_client(requester, {.text = {}, .log_text = "cancel_wait_timeout"});
+  }
+}
+
+}  // namespace pgdba::pool

@@ -1,0 +1,208 @@
+#include "pool/servers/assignment.h"
+
+#include <utility>
+
+#include "pool/components.h"
+
+namespace pgdba::pool {
+
+void Assignment::request_server(Client& client, std::string_view input) {
+  Pool& pool = *client.pool;
+  client.request_at = now();
+  client.notified = false;
+  bool first = (client.session.draw != 0 || pool.has_used_temp_tables) && use<ServerPicker>().prepare(client, input);
+  if (is_for_readers(pool)) {
+    use<ReplicaReads>().route(client);
+    first = true;  // no waiting client wants an idle server
+  }
+  if ((pool.waiting.empty() || first) && assign(pool, client)) return;
+  if (pool.failure) use<ConnectFailures>().forget_outdated_failure(pool);
+  if (pool.failure && use<ConnectFailures>().fails_fast(pool)) return use<ConnectFailures>().fail_fast(client);
+  client.state = ClientState::waiting;
+  pool.waiting.push_back(client);
+  want_input(client, false);
+  use<WorkerSharing>().publish(pool);
+  use<Connector>().open_servers(pool);
+}
+
+// False: there is no idle server, or the client waits while one is checked.
+bool Assignment::assign(Pool& pool, Client& client) {
+  if (!may_assign(pool)) return false;
+  while (!pool.idle.empty()) {
+    Server* chosen = settings_.server_round_robin ? &pool.idle.back() : &pool.idle.front();
+    if ((client.session.draw | client.session.unlisted) != 0 || client.reader || now() < chosen->left.reserved_until || chosen->left.temp_buffers) {
+      chosen = use<ServerPicker>().pick(pool, client);
+      if (chosen == nullptr) return false;
+    }
+    Server& server = *chosen;
+    if (server.close_when_free) {
+      use<Closer>().close_server(server, server.close_reason);
+      continue;
+    }
+    if (const uint32_t losses = losses_of(pool); server.check.losses != losses && settings_.server_check_query) [[unlikely]] {
+      server.check.losses = losses;
+      use<InternalQueries>().start(server, InternalQuery::check, *settings_.server_check_query);
+      continue;
+    }
+    if (settings_.server_check_query && now() - server.since > settings_.server_check_delay.count()) {
+      use<InternalQueries>().start(server, InternalQuery::check, *settings_.server_check_query);
+      // It serves the queue when it has answered. Without round robin, the others have been idle even longer.
+      if (!settings_.server_round_robin) return false;
+      continue;
+    }
+    if (server.term < route(pool.database->route).term && settings_.rules.newest_term_only) {
+      use<Closer>().close_server(server, "the primary has moved");
+      continue;
+    }
+    link(server, client);
+    return true;
+  }
+  return false;
+}
+
+void Assignment::link(Server& server, Client& client) {
+  Pool& pool = *server.pool;
+  client.state = ClientState::active;
+  client.server = &server;
+  server.client = &client;
+  server.check.used = true;
+  server.guard.mode = RecoveryMode::off;
+  server.left.texts.recorded = pool.catalog.has_calls;
+  if (server.left.reserved_until != 0 || server.left.firmly_reserved) use<ServerPicker>().assigned(server, client);
+  const bool foreign_plans = server.left.function_plans != 0 && server.left.last_client != client.id;
+  if (foreign_plans) [[unlikely]] use<SessionSettings>().check_function_plans(server, client);
+  server.left.stranger = server.left.stranger || server.left.last_client != client.id || client.last_server != server.id;
+  // A view or an operator can draw from a sequence, which no text shows.
+  if (client.session.tracking == Tracking::server && server.left.last_client != 0) server.left.drawn = true;
+  server.left.last_client = client.id;
+  client.last_server = server.id;
+  server.naming.own_unnamed = server.left.undone = false;
+  move_to(server, ServerState::active, pool.assigned);
+  ++pool.stats.assignments;
+  pool.stats.wait_us += static_cast<uint64_t>(now() - client.request_at);
+  if (client.session.greeting.version != pool.welcome.version) [[unlikely]] use<Admission>().report_changes(client);
+  if (client.session.role.contradicts(server.role)) [[unlikely]]
+    return use<Closer>().close_client(client, {.sqlstate = "28000", .text = "the role of this session has been dropped: connect again"});
+  if (client.recovery && use<RecoveryDriver>().inquires(server)) [[unlikely]] return;
+  if (!server.catalog) [[unlikely]] use<CatalogReader>().catalog_of(server);
+  if (!client.session.has_baseline && use<CatalogReader>().reads_baseline(server)) return;
+  if (client.reader && use<ReplicaReads>().checks_position(server)) return;
+  if (client.session.greeting.unchecked && server.start) [[unlikely]] return use<LoginChecks>().check_before_first_statement(server);
+  if (server.parameters != client.session.parameters && settings_.rules.own_parameters && use<SessionSettings>().fit_settings(server, client)) return;
+  client.session.greeting.unproved = false;
+  pace(client, server);
+  pace(server, client);
+}
+
+void Assignment::resume(Client& client) {
+  if (client.dead || client.server == nullptr || client.server->internal_query != InternalQuery::none) return;
+  pace(client, *client.server);
+  std::string held;
+  held.swap(client.held);
+  const size_t done = use<RequestRelay>().forward(client, held);
+  if (!client.dead && done < held.size()) client.held.assign(held, done);
+}
+
+void Assignment::requeue(Client& client) {
+  Server& server = *client.server;
+  Pool& pool = *server.pool;
+  unlink(server);
+  client.state = ClientState::waiting;
+  want_input(client, false);
+  pool.waiting.push_front(client);
+  use<WorkerSharing>().publish(pool);
+  release(server);
+}
+
+void Assignment::unlink(Server& server) {
+  Client* client = server.client;
+  if (client == nullptr) return;
+  if (server.left.draw != 0 && client->session.tracking != Tracking::off) use<ServerPicker>().reserve(server, *client);
+  if (server.left.exports_snapshot) [[unlikely]] use<ReplicaReads>().snapshot_ended(server);
+  server.parting.cut_off = client->pass != 0;
+  client->server = nullptr;
+  client->state = ClientState::idle;
+  if (client->session_mode) server.left.reset_due = true;
+  server.client = nullptr;
+  server.cancel_again = false;
+  server.naming.forgets = server.naming.stalled = server.naming.looks = false;
+  if (server.naming.changed) [[unlikely]] server.naming.changed = nullptr;
+  server.ours.preface.clear();
+  server.guard.journal.reset();
+  if (server.left.traces.kinds != 0) [[unlikely]] {
+    server.left.traces = {};
+    server.left.runs_plans = false;
+  }
+  if (!server.ours.portal_resets.empty()) [[unlikely]] server.ours.portal_resets.clear();
+  want_input(*client, true);
+  want_input(server, true);
+}
+
+void Assignment::release(Server& server) {
+  unlink(server);
+  if (server.being_canceled) {  // the cancel request could hit the next client, or the reset query
+    move_to(server, ServerState::busy, server.pool->busy);
+    return;
+  }
+  recycle(server);
+}
+
+void Assignment::recycle(Server& server) {
+  server.left.draw = 0;
+  server.check.has_served = true;
+  if (server.left.exports_snapshot) [[unlikely]] use<ReplicaReads>().snapshot_ended(server);
+  if (server.outdated) return use<Closer>().close_server(server, server.close_reason.empty() ? "the defaults of its role or database have changed" : server.close_reason);
+  if (server.close_when_free || server.pool->database->server_lifetime.value_or(settings_.server_lifetime).count() == 0) {
+    use<Closer>().close_server(server, server.close_reason.empty() ? "server lifetime over" : server.close_reason);
+    return;
+  }
+  if (server.left.unclean) {
+    use<InternalQueries>().start(server, InternalQuery::reset, "DISCARD ALL");
+    return;
+  }
+  const bool reset = std::exchange(server.left.reset_due, false) || settings_.server_reset_query_always;
+  if (reset) server.parameters = parameters_.in_doubt(server.parameters);  // changes by a session or the reset query are not tracked
+  if (reset && !settings_.server_reset_query.empty()) {
+    use<InternalQueries>().start(server, InternalQuery::reset, settings_.server_reset_query);
+    return;
+  }
+  make_idle(server);
+}
+
+void Assignment::make_idle(Server& server) {
+  Pool& pool = *server.pool;
+  move_to(server, ServerState::idle, pool.idle);
+  if (pool.catalog.polls && use<CatalogReader>().refreshes(server)) return;
+  use<WorkerSharing>().publish(pool);  // before those of other workers are read (share.h)
+  if (!pool.logins.empty()) [[unlikely]] use<LoginChecks>().serve_logins(pool);
+  if (!use<WorkerSharing>().hand_over(pool) && !pool.waiting.empty()) {
+    serve_queue(pool);
+    if (!pool.idle.empty() && !pool.waiting.empty() && !pool.serving) use<Connector>().open_servers(pool);
+  }
+  if (pool.to_trade != 0) [[unlikely]] use<Preconnector>().replace_idle_servers(pool);
+}
+
+void Assignment::serve_queue(Pool& pool) {
+  // A client can release its server within this call. The outer loop then assigns it.
+  if (pool.serving) return;
+  pool.serving = true;
+  for (auto next = pool.waiting.begin(); next != pool.waiting.end();) {
+    Client& client = *next++;
+    if (!assign(pool, client)) {
+      // A reader whose member has busy servers lets those behind it use the idle servers of other members.
+      if (client.reader && !pool.idle.empty() && may_assign(pool) && ServerPicker::has_server_of(pool, client) && client.queue.is_linked()) {
+        next = std::next(pool.waiting.iterator_to(client));
+        continue;
+      }
+      break;
+    }
+    client.queue.unlink();
+    use<WorkerSharing>().publish(pool);
+    resume(client);
+    next = pool.waiting.begin();
+  }
+  pool.serving = false;
+  use<WorkerSharing>().publish(pool);
+}
+
+}  // namespace pgdba::pool

@@ -1,0 +1,90 @@
+#include "pool/servers/preconnect.h"
+
+#include <algorithm>
+
+#include "pool/components.h"
+#include "pool/servers/cluster_state.h"
+
+namespace pgdba::pool {
+
+namespace {
+
+constexpr Micros kUnused = 1s;  // a server that has been idle for longer is not needed right after the switchover
+
+std::vector<Server*> preconnected_servers(Pool& pool) {
+  std::vector<Server*> found;
+  for (ServerList* list : {&pool.busy, &pool.arriving}) {
+    for (Server& server : *list) {
+      if (server.arrival.preconnected) found.push_back(&server);
+    }
+  }
+  return found;
+}
+
+bool asks_for_promotion(const Server& server) {
+  return server.arrival.early && server.internal_query != InternalQuery::none;
+}
+
+}  // namespace
+
+void Preconnector::candidate_changed(Pool& pool) {
+  pool.to_trade = 0;
+  for (Server* server : preconnected_servers(pool)) use<Closer>().close_server(*server, "the switchover was canceled");
+  if (route(pool.database->route).candidate.empty()) return;
+  while (!pool.idle.empty() && over(pool.idle.back().since, now(), kUnused))
+    use<Closer>().close_server(pool.idle.back(), "the primary is about to move");
+  const auto shared = std::ranges::count_if(pool.assigned, [](const Server& server) {
+    return server.client != nullptr && !server.replication && !server.client->session_mode &&
+           server.client->session.pins == 0;
+  });
+  // A quarter remains, because clients are served until the pooler holds them.
+  pool.to_trade = static_cast<int>((pool.idle.size() + static_cast<size_t>(shared)) * 3 / 4);
+}
+
+void Preconnector::replace_idle_servers(Pool& pool) {
+  while (pool.to_trade > 0 && !pool.idle.empty() && pool.connecting < settings_.connects_at_once && !pool.paused &&
+         !state_.paused) {
+    --pool.to_trade;
+    use<Closer>().close_server(pool.idle.back(), "the primary is about to move");
+    if (ledger_.take_server(pool, use<Connector>().pool_size(pool)) != Ledger::Verdict::taken) continue;
+    Server& server = use<Connector>().add_server(pool);
+    server.arrival.preconnected = true;
+    server.member = route(pool.database->route).candidate;
+    host_.connect(server);
+  }
+}
+
+void Preconnector::keep_for_new_leader(Pool& pool) {
+  const RouteState& state = route(pool.database->route);
+  for (Server* server : preconnected_servers(pool)) {
+    if (server->member != state.leader) continue;
+    server->term = state.term;
+    server->arrival.preconnected = false;
+    server->arrival.early = server->state == ServerState::busy;
+    server->arrival.since = now();
+  }
+}
+
+void Preconnector::wait_for_promotion(Server& server) {
+  if (std::ranges::any_of(server.pool->busy, asks_for_promotion)) return;
+  use<InternalQueries>().start(server, InternalQuery::verify,
+                               directory_.verify_query(*server.pool) + std::string(kAfterAPause));
+}
+
+void Preconnector::poll_promotion(Pool& pool, Poll which) {
+  if (which == Poll::one && std::ranges::any_of(pool.busy, asks_for_promotion)) return;
+  std::vector<Server*> resting;
+  for (Server& server : pool.busy) {
+    if (server.arrival.early && server.internal_query == InternalQuery::none && (which == Poll::all || resting.empty()))
+      resting.push_back(&server);
+  }
+  for (Server* server : resting) {
+    if (server->dead || !server->arrival.early) continue;
+    if (settings_.rules.verify_after_promotion)
+      use<InternalQueries>().start(*server, InternalQuery::verify, directory_.verify_query(pool));
+    else
+      server->arrival.early = false, use<ServerVerifier>().accepted(*server);
+  }
+}
+
+}  // namespace pgdba::pool

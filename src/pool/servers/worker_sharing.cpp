@@ -1,0 +1,120 @@
+#include "pool/servers/worker_sharing.h"
+
+#include <limits>
+
+#include "pool/components.h"
+
+namespace pgdba::pool {
+
+namespace {
+
+// A client of another worker has priority if it has waited more than twice as long, plus this margin. With strict order, servers would move between
+// workers with every transaction.
+constexpr TimePoint kMuchLonger = 10'000;
+constexpr TimePoint kOldestStep = 1000;  // the precision of the published time
+
+}  // namespace
+
+void WorkerSharing::publish_change(Pool& pool) {
+  PoolShare::Side& side = pool.share->sides[worker_];
+  if (const bool idle = !pool.idle.empty() && may_assign(pool); idle != pool.shown.idle) {
+    side.idle.store(idle ? 1 : 0);
+    pool.shown.idle = idle;
+  }
+  const Client* first = !pool.waiting.empty() ? &pool.waiting.front() : !pool.logins.empty() ? &pool.logins.front() : nullptr;
+  const TimePoint oldest = first == nullptr ? 0 : first->request_at;
+  if (oldest == 0 ? pool.shown.oldest != 0 : (pool.shown.oldest == 0 || oldest - pool.shown.oldest > kOldestStep)) {
+    side.oldest.store(oldest);
+    pool.shown.oldest = oldest;
+  }
+  if (const bool waits = first != nullptr; waits != pool.shown.waiting) {
+    side.waiting.store(waits ? 1 : 0);
+    pool.share->sides_waiting.fetch_add(waits ? 1 : -1);
+    pool.shown.waiting = waits;
+  }
+}
+
+bool WorkerSharing::hand_over(Pool& pool) {
+  if (pool.share == nullptr || pool.idle.empty()) return false;
+  if (pool.share->sides_waiting.load() == (pool.shown.waiting ? 1 : 0)) return false;  // no client waits on another worker
+  const TimePoint before = pool.waiting.empty() ? std::numeric_limits<TimePoint>::max() : pool.waiting.front().request_at - (now() - pool.waiting.front().request_at) - kMuchLonger;
+  const size_t other = pool.share->longest_waiting_beside(worker_, before);
+  if (other == worker_ || !may_assign(pool)) return false;
+  Server* spare = use<ServerPicker>().spare(pool);
+  if (spare == nullptr) return false;
+  host_.give_to_worker(other, take_out(*spare));
+  publish(pool);
+  return true;
+}
+
+bool WorkerSharing::ask_others(Pool& pool) {
+  if (pool.share == nullptr) return false;
+  if (pool.asked) return true;
+  const size_t other = pool.share->idle_beside(worker_);
+  if (other == worker_) return false;
+  pool.asked = true;
+  host_.ask_worker(pool, other);
+  return true;
+}
+
+std::optional<Transfer> WorkerSharing::give_away(std::string_view database, std::string_view user) {
+  Pool* pool = use<Registry>().find_pool(database, user);
+  // This worker's clients have priority, and a paused pool keeps its servers.
+  if (pool == nullptr || pool->idle.empty() || !pool->waiting.empty() || !may_assign(*pool)) return std::nullopt;
+  Server* spare = use<ServerPicker>().spare(*pool);
+  if (spare == nullptr) return std::nullopt;
+  Transfer transfer = take_out(*spare);
+  publish(*pool);
+  return transfer;
+}
+
+Transfer WorkerSharing::take_out(Server& server) {
+  Pool& pool = *server.pool;
+  server.list.unlink();
+  --pool.servers;
+  Transfer transfer{&server, pool.database->name, pool.user, pool.welcome.reported, *server.parameters, *pool.welcome.defaults};
+  server.parameters = nullptr;
+  server.catalog = nullptr;
+  server.pool = nullptr;
+  return transfer;
+}
+
+void WorkerSharing::adopt(Transfer transfer, Pool& pool) {
+  Server& server = *transfer.server;
+  pool.asked = false;
+  server.pool = &pool;
+  server.parameters = parameters_.intern(std::move(transfer.parameters));
+  ++pool.servers;
+  server.left.reserved_until = 0;
+  use<CatalogReader>().adopted(server);
+  if (server.left.temp_buffers) pool.has_used_temp_tables = true;
+  if (!pool.welcome.known) {
+    pool.welcome.reported = std::move(transfer.welcome);
+    pool.welcome.defaults = parameters_.intern(std::move(transfer.defaults));
+    pool.welcome.known = true;
+  }
+  if (server.term < route(pool.database->route).term) {
+    use<Closer>().close_server(server, "the primary has moved");
+    return;
+  }
+  // A command may have arrived during the transfer.
+  const bool outdated = server.start && pool.defaults.supersede(server.start->fingerprint, server.connected_at);
+  if (outdated || pool.paused || state_.paused || server.connected_at <= pool.times.reconnected_at) {
+    use<Closer>().close_server(server, "database configuration changed");
+    return;
+  }
+  if (server.close_when_free || server.outdated) {
+    use<Closer>().close_server(server, server.close_reason);
+    return;
+  }
+  use<Assignment>().make_idle(server);
+  if (!pool.waiting.empty()) use<Connector>().open_servers(pool);
+}
+
+void WorkerSharing::refused(Pool& pool) {
+  pool.asked = false;
+  use<Connector>().open_servers(pool, false);
+  use<LoginChecks>().serve_logins(pool);
+}
+
+}  // namespace pgdba::pool

@@ -1,0 +1,30 @@
+// Applies a client's settings to the server that it is assigned.
+//
+// Invariant: the client's requests reach the server only behind the statements that apply its settings. If PostgreSQL
+// might reject those statements, the requests wait for their result.
+#pragma once
+
+#include "pool/component.h"
+
+namespace pgdba::pool {
+
+class SessionSettings : Component<Batch, CancelRequests, Closer, InternalQueries, InternalRequests, RecoveryDriver,
+                                  RelayOutput, ResponseRelay> {
+ public:
+  using Component::Component;
+  bool fit_settings(Server& server, Client& client);
+  void check_function_plans(Server& server, const Client& client) const;
+  void discard_plans(Server& server);
+  void settings_fit(Server& server);
+  void log_login_settings(const Server& server, Client& client);
+  void respell_startup(Client& client);
+  bool restore_startup(Server& server);
+  size_t hidden_responses(Server& server, std::string_view in);
+
+ private:
+  void log_changes(const Server& server, const Client& client);
+  void log_spellings(const Server& server, const Client& client);
+  bool preface_answered(Server& server);
+};
+
+}  // namespace pgdba::pool
