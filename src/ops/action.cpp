@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <thread>
 
 #include "base/human.h"
 #include "base/text.h"
@@ -48,7 +47,7 @@ Outcome<std::unique_ptr<ClusterAction>> ClusterAction::begin(Context& context, c
 }
 
 std::optional<Sight> ClusterAction::wait_until(const std::function<bool(const Sight&)>& holds, BootTime deadline, Duration request_timeout) {
-  for (;;) {
+  for (const Wait wait(deadline, 25ms);;) {
     Sight sight = look_again(request_timeout);
     bool done = holds(sight);
     // Many conditions disregard an unreachable member, which must not include one that is merely slow.
@@ -57,8 +56,7 @@ std::optional<Sight> ClusterAction::wait_until(const std::function<bool(const Si
       done = holds(sight);
     }
     if (done) return sight;
-    if (context.loop.now() >= deadline) return std::nullopt;
-    std::this_thread::sleep_for(25ms);
+    if (!wait.more()) return std::nullopt;
   }
 }
 

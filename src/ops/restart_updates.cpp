@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <thread>
 
 #include "base/text.h"
 
@@ -111,18 +110,17 @@ Outcome<void> PendingUpdates::request_restart(const deploy::ProgramSurvey::Entry
 }
 
 Outcome<void> PendingUpdates::wait_until_current(const wire::ProgramState& program, bool rejoins) {
-  const BootTime deadline = action_.context.loop.after(from_seconds(options_.timeout_s));
+  const Wait wait(action_.context.loop.after(from_seconds(options_.timeout_s)), 100ms);
   for (;; refresh()) {
     const auto* entry = survey_.find(program.host, program.program);
     const bool current = entry != nullptr && !entry->state.outdated;
     // Only a status that is newer than the survey is certain to come from the new process.
     if (current && (!rejoins || back_in(action_.look_again(), program.host))) return {};
-    if (action_.context.loop.now() >= deadline)
+    if (!wait.more())
       return give_up(
           Exit::timed_out,
           program.label() + (current ? " has not rejoined the cluster" : " is not running the installed executable"),
           action_.status_command());
-    std::this_thread::sleep_for(100ms);
   }
 }
 

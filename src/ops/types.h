@@ -2,6 +2,7 @@
 #pragma once
 
 #include "deploy/deployment.h"
+#include "deploy/wait.h"
 
 namespace pgdba::ops {
 
@@ -10,6 +11,7 @@ using client::Target;
 using deploy::Context;
 using deploy::Deployment;
 using deploy::Progress;
+using deploy::Wait;
 using wire::MemberSight;
 using wire::Sight;
 

@@ -5,10 +5,10 @@
 
 #include <algorithm>
 #include <csignal>
-#include <thread>
 
 #include "base/text.h"
 #include "deploy/supervisor/supervisor.h"
+#include "deploy/wait.h"
 #include "os/clock.h"
 #include "os/control_socket.h"
 #include "os/executable.h"
@@ -52,7 +52,7 @@ bool lacks_control_socket(const os::ProcessId& process) {
 }
 
 Result<void> wait_for_new_executable(const HostService& service) {
-  for (const BootTime deadline = os::boot_now() + 20s; os::boot_now() < deadline; std::this_thread::sleep_for(50ms)) {
+  for (const Wait wait(os::boot_now() + 20s, 50ms); !wait.expired(); wait.sleep()) {
     const auto found = service_processes(service);
     if (!found.empty() && !runs_old_executable(found.front()) && os::connect_to_control(found.front())) return {};
   }

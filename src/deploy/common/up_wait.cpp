@@ -3,13 +3,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <thread>
 
 #include "base/text.h"
 #include "client/write_probe.h"
 #include "deploy/common/etcd_tls.h"
 #include "deploy/common/pooler_login.h"
-#include "deploy/poll_interval.h"
+#include "deploy/wait.h"
 #include "wire/config_json.h"
 
 namespace pgdba::deploy {
@@ -188,8 +187,9 @@ Outcome<void> Waiting::synchronous() {
 
 void Waiting::settle() {
   // An engine from version 25 on asks a container that is starting each five seconds, whatever its interval.
-  BootTime enough = context_.loop.after(cluster().compose ? 7s : 1s);
-  for (look_closely(); !full_.sight.healthy() && context_.loop.now() < enough; look_closely()) std::this_thread::sleep_for(kPoll);
+  const Wait wait(context_.loop.after(cluster().compose ? 7s : 1s), kPoll);
+  do look_closely();
+  while (!full_.sight.healthy() && wait.more());
 }
 
 Failure Waiting::wrong_password(const std::string& why) const {
@@ -198,16 +198,15 @@ Failure Waiting::wrong_password(const std::string& why) const {
 }
 
 Outcome<void> Waiting::until(const std::string& what, const std::function<bool()>& holds) {
-  const BootTime began = context_.loop.now();
+  const Wait wait(deadline_, kPoll, 250ms);
   while (!holds()) {
     if (auto broken = hopeless_(); broken) return tl::unexpected(*broken);
-    if (context_.loop.now() >= deadline_) {
+    if (!wait.more()) {
       std::string seen = full_.sight.problems.empty() ? "" : " Last status: " + join(full_.sight.problems, "; ") + ".";
       return give_up(Exit::timed_out,
                      fmt::format("timed out waiting for {}.{} The started processes keep running", what, seen),
                      fmt::format("pgdba status{0}   pgdba logs{0}", deployment_.target().flag()));
     }
-    std::this_thread::sleep_for(poll_interval(context_.loop.now() - began));
   }
   return {};
 }

@@ -3,11 +3,11 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <thread>
 
 #include "deploy/common/etcd_tls.h"
 #include "deploy/config/node_files.h"
 #include "deploy/process/process_deployment.h"
+#include "deploy/wait.h"
 #include "wire/etcd_json.h"
 
 namespace pgdba::deploy {
@@ -50,10 +50,10 @@ class EtcdConversion {
   // Retries until the deadline, so the request must be idempotent.
   Result<std::string> post(const Member& member, const char* path, const std::string& body) {
     Rest rest(loop_, {}, local::etcd_tls_context(cluster_));
-    for (;; std::this_thread::sleep_for(50ms)) {
+    for (const Wait wait(deadline_, 50ms);;) {
       auto answer = rest.call({.url = cluster_.client_url(member) + path, .method = "POST", .body = body}, 2s);
       if (answer && answer->status == 200) return std::move(answer->body);
-      if (loop_.now() >= deadline_)
+      if (!wait.more())
         return fail(Errc::timeout, fmt::format("{} is unavailable: {}", member.name,
                                                answer ? client::message_of(*answer) : answer.error().text));
     }

@@ -3,12 +3,12 @@
 #include <fmt/format.h>
 
 #include <csignal>
-#include <thread>
 
 #include "backup/runner.h"
 #include "deploy/common/local_deployment.h"
 #include "deploy/common/secrets.h"
 #include "deploy/config/monitoring.h"
+#include "deploy/wait.h"
 #include "net/password.h"
 #include "os/ports.h"
 #include "os/process.h"
@@ -62,9 +62,8 @@ Outcome<void> start_monitoring(Context& context, const local::Machine& machine, 
   const auto made = role.and_then([&] { return local::write_monitoring_specs(cluster); });
   if (!made) return tl::unexpected(as_failure(made.error()));
   const uint16_t port = cluster.monitoring->prometheus_port;
-  const BootTime deadline = context.loop.after(kPrometheusStarts);
-  while (os::port_is_free(port) && context.loop.now() < deadline) std::this_thread::sleep_for(20ms);
-  if (os::port_is_free(port)) {
+  for (const Wait wait(context.loop.after(kPrometheusStarts), 20ms); os::port_is_free(port);) {
+    if (wait.more()) continue;
     return give_up(Exit::partly, "the cluster is up, but Prometheus did not start",
                    fmt::format("pgdba logs{} {}", target.flag(), local::kPrometheus));
   }

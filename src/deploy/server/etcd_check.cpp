@@ -5,12 +5,12 @@
 
 #include <algorithm>
 #include <map>
-#include <thread>
 
 #include "base/text.h"
 #include "deploy/server/etcd_files.h"
 #include "deploy/server/etcd_members.h"
 #include "deploy/server/node_common.h"
+#include "deploy/wait.h"
 #include "os/files.h"
 
 namespace pgdba::deploy {
@@ -128,15 +128,15 @@ EtcdQuorum check_etcd_quorum(Context& context, node::NodeFile node, Duration tim
     if (::getuid() == 0) out.problems.push_back({out.unchecked, "sudo ls -l " + node.folder()});
     return out;
   }
-  const BootTime deadline = context.loop.after(timeout);
+  const Wait wait(context.loop.after(timeout), 250ms);
   for (int round = 1;; ++round) {
     out = query_etcd_members(context.loop, node, timeout);
     // The local list still contains a server that has just left.
     if (out.failures_tolerated && missing_etcd_voters(node, out)) node.servers = newest_servers(context, node);
     if (auto missing = missing_etcd_voters(node, out)) out.problems.push_back(std::move(*missing));
     // If no member responded, this machine may have stalled, so one round does not decide.
-    if (out.problems.empty() || (context.loop.now() >= deadline && (round > 1 || !out.members.empty()))) return out;
-    std::this_thread::sleep_for(250ms);
+    if (out.problems.empty() || (wait.expired() && (round > 1 || !out.members.empty()))) return out;
+    wait.sleep();
   }
 }
 

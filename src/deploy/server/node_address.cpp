@@ -75,7 +75,7 @@ Outcome<void> apply_address(Context& context, const AddressChange& change, const
   const node::NodeFile& node = change.node;
   const auto failure = [&](const Error& error) { return as_failure(error, node::how_to_see_logs(node)); };
   const auto publish = [&] {
-    return wait_until(context, node, deadline, "etcd to record the new address",
+    return wait_until(node, deadline, "etcd to record the new address",
                       [&] { return publish_address(context.loop, change); });
   };
   {
@@ -84,7 +84,7 @@ Outcome<void> apply_address(Context& context, const AddressChange& change, const
     // Another server signs a certificate only for the address in the server list.
     if (done && !node.self.authority) done = publish();
     if (!done) return done;
-    done = wait_until(context, node, deadline, "the new certificate and configuration",
+    done = wait_until(node, deadline, "the new certificate and configuration",
                       [&] { return write_address_files(context.loop, node); });
     if (!done) return done;
   }

@@ -9,7 +9,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <thread>
 
 #include "base/text.h"
 #include "client/observe.h"
@@ -17,10 +16,10 @@
 #include "deploy/common/pooler_login.h"
 #include "deploy/common/programs.h"
 #include "deploy/connections.h"
-#include "deploy/poll_interval.h"
 #include "deploy/server/adopt.h"
 #include "deploy/server/join.h"
 #include "deploy/server/servers.h"
+#include "deploy/wait.h"
 #include "os/files.h"
 
 namespace pgdba::deploy {
@@ -203,19 +202,18 @@ Result<void> mark_half_made(const node::NodeFile& node, bool half) {
               : os::remove_tree(path);
 }
 
-Outcome<void> wait_until(Context& context, const node::NodeFile& node, BootTime deadline, const std::string& what,
+Outcome<void> wait_until(const node::NodeFile& node, BootTime deadline, const std::string& what,
                          const std::function<Result<void>()>& holds) {
-  for (const BootTime began = context.loop.now();;) {
+  for (const Wait wait(deadline, 50ms, 250ms);;) {
     auto done = holds();
     if (done) return {};
-    if (context.loop.now() >= deadline) {
+    if (!wait.more()) {
       return give_up(
           Exit::timed_out,
           fmt::format("timed out waiting for {}: {}. Started services keep running; rerun the command to resume", what,
                       done.error().text),
           node::how_to_see_logs(node));
     }
-    std::this_thread::sleep_for(std::max<Duration>(50ms, poll_interval(context.loop.now() - began)));
   }
 }
 
@@ -224,7 +222,7 @@ Outcome<void> patch_dynamic_config(Context& context, const node::NodeFile& node,
   const Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
   const client::Call call{node::https(address, node::kRestPort) + "/config", "PATCH", wire::format_json_value(patch)};
-  return wait_until(context, node, deadline, what, [&]() -> Result<void> {
+  return wait_until(node, deadline, what, [&]() -> Result<void> {
     const auto response = rest.call(call, 5s);
     if (!response) return tl::unexpected(response.error());
     if (response->status != 200) return fail(Errc::unavailable, client::message_of(*response));
@@ -235,7 +233,7 @@ Outcome<void> patch_dynamic_config(Context& context, const node::NodeFile& node,
 Outcome<void> enlist_self(Context& context, const node::NodeFile& node, BootTime deadline) {
   auto store = node::open_store(context.loop, node);
   if (!store) return tl::unexpected(as_failure(store.error()));
-  return wait_until(context, node, deadline, "etcd", [&] {
+  return wait_until(node, deadline, "etcd", [&] {
     const BootTime soon = context.loop.after(2s);
     return net::run_blocking(context.loop, node::put_server(**store, node.cluster, node.self, soon), soon + 100ms);
   });
@@ -247,7 +245,7 @@ Outcome<void> wait_write(Context& context, const node::NodeFile& as_known, BootT
   Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
   bool standby = false;
-  auto served = wait_until(context, node, deadline, "a write through the pooler", [&]() -> Result<void> {
+  auto served = wait_until(node, deadline, "a write through the pooler", [&]() -> Result<void> {
     // The role's password is a matter of the database, so it is set where the primary is.
     const Sight sight = client::observe(rest, target, 1s);
     const auto leader =

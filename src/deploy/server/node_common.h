@@ -57,7 +57,7 @@ bool in_protected_home(const std::string& path);
 void warn_about_server(const Context& context, const node::NodeFile& node);
 
 // Asks again until it holds. A failure has the last reason, and where the logs are.
-Outcome<void> wait_until(Context& context, const node::NodeFile& node, BootTime deadline, const std::string& what,
+Outcome<void> wait_until(const node::NodeFile& node, BootTime deadline, const std::string& what,
                          const std::function<Result<void>()>& holds);
 // Retries until the agent at `address` has stored the patch; as the cluster's user.
 Outcome<void> patch_dynamic_config(Context& context, const node::NodeFile& node, const std::string& address,

@@ -11,6 +11,7 @@
 #include "base/text.h"
 #include "deploy/keeper.h"
 #include "deploy/server/node_common.h"
+#include "deploy/wait.h"
 #include "net/http_client.h"
 #include "net/tls.h"
 #include "os/files.h"
@@ -69,7 +70,7 @@ Outcome<void> refuse_registered_copy(Context& context, const node::NodeFile& nod
   if (!store) return tl::unexpected(as_failure(store.error()));
   const std::string key = wire::key_prefix("service", node.cluster) + wire::keys::member(node.self.name);
   bool registered = false;
-  for (const BootTime limit = context.loop.after(timeout);; std::this_thread::sleep_for(250ms)) {
+  for (const Wait wait(context.loop.after(timeout), 250ms);;) {
     const BootTime deadline = context.loop.after(3s);
     const auto range =
         net::run_blocking(context.loop, (*store)->range_prefix(key, dcs::Read::linearizable, deadline), deadline);
@@ -77,7 +78,7 @@ Outcome<void> refuse_registered_copy(Context& context, const node::NodeFile& nod
     if (range ? std::ranges::count(range->kvs, key, &dcs::KeyValue::key) == 0 : !registered) return {};
     if (!std::exchange(registered, true))
       context.progress.say(fmt::format("waiting for the lease of {} to expire", node.self.name));
-    if (context.loop.now() >= limit) break;
+    if (!wait.more()) break;
   }
   return give_up(Exit::refused,
                  fmt::format("{} is stopped here but still registered in etcd, so this machine may be a copy of it; "

@@ -151,7 +151,7 @@ class EtcdEntry {
 Outcome<void> wait_counted_on(Context& context, const NodeFile& node, BootTime deadline) {
   const Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
-  return wait_until(context, node, deadline, "this server to follow the primary", [&]() -> Result<void> {
+  return wait_until(node, deadline, "this server to follow the primary", [&]() -> Result<void> {
     const Sight sight = client::observe(rest, target, 1s);
     const MemberSight* self = sight.find(node.self.name);
     const bool standby = sight.standby_cluster();
@@ -247,7 +247,7 @@ Done node_join(Context& context, const NodeOptions& options) {
     return tl::unexpected(as_failure(done.error()));
   if (node->self.etcd) {
     EtcdEntry entry(context, *node, *identity);
-    auto in = wait_until(context, *node, deadline, "etcd to add this server", [&]() -> Result<void> {
+    auto in = wait_until(*node, deadline, "etcd to add this server", [&]() -> Result<void> {
       auto there = entry.advance();
       if (!there) return tl::unexpected(there.error());
       return *there ? Result<void>{} : fail(Errc::unavailable, "the membership change is still in progress");

@@ -99,20 +99,20 @@ Outcome<void> forget(Context& context, node::EtcdMembers& etcd, dcs::Store& stor
                      const Server& leaving, const Places& places) {
   const auto soon = [&] { return context.loop.after(6s); };
   if (places.successor) {
-    auto votes =
-        wait_until(context, node, context.loop.after(30s), "etcd to promote another server to voting member",
-                   [&] { return net::run_blocking(context.loop, etcd.promote(*places.successor, soon()), soon()); });
+    auto votes = wait_until(node, context.loop.after(30s), "etcd to promote another server to voting member", [&] {
+      return net::run_blocking(context.loop, etcd.promote(*places.successor, soon()), soon());
+    });
     if (!votes) return votes;
   }
   if (places.leaving) {
     // For some seconds after members have lost or found each other etcd changes nothing.
-    auto gone = wait_until(context, node, context.loop.after(30s), "etcd to remove the member", [&] {
+    auto gone = wait_until(node, context.loop.after(30s), "etcd to remove the member", [&] {
       return net::run_blocking(context.loop, etcd.remove(*places.leaving, soon()), soon());
     });
     if (!gone) return gone;
   }
   // The member that was just removed may be the one that is asked, or have led the others.
-  return wait_until(context, node, context.loop.after(30s), "etcd to update the server list", [&] {
+  return wait_until(node, context.loop.after(30s), "etcd to update the server list", [&] {
     return net::run_blocking(context.loop, node::remove_server(store, node.cluster, leaving.name, soon()), soon());
   });
 }
@@ -165,7 +165,7 @@ Result<std::string> read_cluster_key(net::Loop& loop, dcs::Store& store, const N
 Outcome<void> wait_unregistered(Context& context, dcs::Store& store, const NodeFile& node, const Server& server,
                                 Duration timeout) {
   bool registered = false;
-  auto done = wait_until(context, node, context.loop.after(timeout), "etcd", [&]() -> Result<void> {
+  auto done = wait_until(node, context.loop.after(timeout), "etcd", [&]() -> Result<void> {
     const auto value = read_cluster_key(context.loop, store, node, wire::keys::member(server.name));
     if (!value) return tl::unexpected(value.error());
     if (value->empty()) return {};
@@ -185,7 +185,7 @@ Outcome<void> wait_unregistered(Context& context, dcs::Store& store, const NodeF
 
 // Only the leader changes the synchronous set. In strict mode, it keeps the last standby.
 void report_sync_set(Context& context, dcs::Store& store, const NodeFile& node, const Server& server) {
-  const auto left = wait_until(context, node, context.loop.after(20s), "the leader", [&]() -> Result<void> {
+  const auto left = wait_until(node, context.loop.after(20s), "the leader", [&]() -> Result<void> {
     const auto sync = read_cluster_key(context.loop, store, node, wire::keys::sync).and_then(wire::parse_sync);
     if (sync && sync->leader != server.name && !sync->standbys.contains(server.name)) return {};
     return fail(Errc::unavailable, "the synchronous set has not changed");

@@ -46,7 +46,7 @@ Done verify_pooler_host(Context& context, const node::NodeFile& node, BootTime d
   net::PgTarget target = node::superuser_at(node, "127.0.0.1", node::kPoolerPort);
   target.user = local::kPoolerUser;
   bool standby = false;
-  const auto served = wait_until(context, node, deadline, "a query through the pooler", [&] {
+  const auto served = wait_until(node, deadline, "a query through the pooler", [&] {
     target.password = node::ensure_secrets(node).value_or(*secrets).pooler;  // the keeper may fetch a rotated one
     const BootTime soon = context.loop.after(5s);
     return net::run_blocking(context.loop, query_through_pooler(context.loop, target, soon), soon + 100ms)
@@ -84,7 +84,7 @@ Done remove_pooler_host(Context& context, dcs::Store& store, const node::NodeFil
   const auto confirmed = confirm_pooler_removal(context, node, name);
   if (!confirmed) return tl::unexpected(confirmed.error());
   if (!*confirmed) return Exit::done;
-  const auto removed = wait_until(context, node, context.loop.after(30s), "etcd", [&]() -> Result<void> {
+  const auto removed = wait_until(node, context.loop.after(30s), "etcd", [&]() -> Result<void> {
     const BootTime soon = context.loop.after(5s);
     auto list = net::run_blocking(context.loop, node::read_pooler_hosts(store, node, soon), soon);
     if (!list) return tl::unexpected(list.error());

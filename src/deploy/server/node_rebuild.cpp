@@ -6,7 +6,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <thread>
 
 #include "base/text.h"
 #include "deploy/server/etcd_check.h"
@@ -14,6 +13,7 @@
 #include "deploy/server/membership.h"
 #include "deploy/server/node_common.h"
 #include "deploy/server/node_copy.h"
+#include "deploy/wait.h"
 
 namespace pgdba::deploy {
 
@@ -79,7 +79,7 @@ Outcome<void> create_first_member(Context& context, const node::NodeFile& node, 
   alone.servers = {node.self};
   auto store = node::open_store(context.loop, alone);
   if (!store) return tl::unexpected(as_failure(store.error()));
-  return wait_until(context, node, context.loop.after(60s), "the new etcd cluster", [&] {
+  return wait_until(node, context.loop.after(60s), "the new etcd cluster", [&] {
     const BootTime deadline = context.loop.after(2s);
     return net::run_blocking(context.loop, node::put_servers(**store, node.cluster, node.servers, deadline), deadline);
   });
@@ -90,7 +90,7 @@ Outcome<void> rebuild_exclusively(Context& context, const node::NodeFile& node, 
   if (auto done = node::start_services(node, {"keeper"}, owner); !done)
     return tl::unexpected(as_failure(done.error(), node::how_to_see_logs(node)));
   node::EtcdMembers etcd(context.loop, node);
-  auto ready = wait_until(context, node, context.loop.after(20s), "the keeper of this server", [&] {
+  auto ready = wait_until(node, context.loop.after(20s), "the keeper of this server", [&] {
     const BootTime deadline = context.loop.after(3s);
     return net::run_blocking(context.loop, etcd.data_state(node.self.address, deadline), deadline)
         .map([](const wire::JsonValue&) {});
@@ -107,7 +107,7 @@ Outcome<void> rebuild_exclusively(Context& context, const node::NodeFile& node, 
 
 Outcome<void> wait_for_members(Context& context, const node::NodeFile& node, const std::vector<std::string>& names,
                                BootTime deadline) {
-  for (;; std::this_thread::sleep_for(1s)) {
+  for (const Wait wait(deadline, 1s);;) {
     const auto members = check_etcd_quorum(context, node, 1s).members;
     const auto healthy = std::ranges::count_if(members, &EtcdQuorum::Member::healthy);
     const std::string progress = fmt::format("{} of {} etcd members are healthy", healthy,
@@ -116,7 +116,7 @@ Outcome<void> wait_for_members(Context& context, const node::NodeFile& node, con
       context.progress.phase(progress);
       return {};
     }
-    if (context.loop.now() >= deadline)
+    if (!wait.more())
       return give_up(Exit::timed_out, progress + "; the keepers continue to add the members",
                      fmt::format("sudo pgdba node start --cluster {}   (on each server)", node.cluster));
   }

@@ -92,7 +92,7 @@ Outcome<void> lead_alone(Context& context, const NodeFile& node, BootTime deadli
   context.progress.phase("the new etcd cluster is reachable");
   const Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
-  auto leads = wait_until(context, node, deadline, "this server to become the leader", [&]() -> Result<void> {
+  auto leads = wait_until(node, deadline, "this server to become the leader", [&]() -> Result<void> {
     if (client::observe(rest, target, 1s).leader) return {};
     auto answer = rest.call(
         {.url = node::https(node.self.address, node::kRestPort) + "/recovery", .method = "POST", .body = "{}"}, 30s);

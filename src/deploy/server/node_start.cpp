@@ -10,6 +10,7 @@
 #include "deploy/server/membership.h"
 #include "deploy/server/node_common.h"
 #include "deploy/server/node_copy.h"
+#include "deploy/wait.h"
 #include "wire/site_status.h"
 
 namespace pgdba::deploy {
@@ -46,7 +47,7 @@ Outcome<void> wait_for_own_etcd(Context& context, node::NodeFile& node, BootTime
   bool removed = false;
   bool quorum = false;
   bool retry = false;
-  auto ready = wait_until(context, node, deadline, "etcd on this server", [&]() -> Result<void> {
+  auto ready = wait_until(node, deadline, "etcd on this server", [&]() -> Result<void> {
     if (std::exchange(retry, true)) std::this_thread::sleep_for(500ms);  // each attempt opens several TLS connections
     const auto cluster = node::query_membership(context.loop, node);
     quorum = cluster.has_value();
@@ -70,7 +71,7 @@ Outcome<void> wait_for_own_postgres(Context& context, const node::NodeFile& node
   Rest rest(context.loop, target.credentials, target.tls);
   bool superseded = false;
   bool paused = false;
-  auto ready = wait_until(context, node, deadline, "PostgreSQL on this server", [&]() -> Result<void> {
+  auto ready = wait_until(node, deadline, "PostgreSQL on this server", [&]() -> Result<void> {
     const Sight sight = client::observe(rest, target, 1s);
     const MemberSight* self = sight.find(node.self.name);
     if (self == nullptr || !self->status) return fail(Errc::unavailable, "its agent is not responding");
@@ -110,8 +111,8 @@ Done start_and_verify(Context& context, node::NodeFile node, const os::Identity&
   if (auto done = node::start_services(node, node::kAllServices, owner); !done)
     return tl::unexpected(as_failure(done.error(), node::how_to_see_logs(node)));
   // A startup script may run before the network is configured.
-  const BootTime network_up = std::min(deadline, context.loop.after(10s));
-  while (!check_own_address(node) && context.loop.now() < network_up) std::this_thread::sleep_for(250ms);
+  const Wait network(std::min(deadline, context.loop.after(10s)), 250ms);
+  while (!check_own_address(node) && !network.expired()) network.sleep();
   if (auto own = refuse_copy(context.loop, node); !own) return tl::unexpected(own.error());
   if (auto good = check_own_address(node); !good) return tl::unexpected(good.error());
   return verify_services(context, std::move(node), owner, deadline);

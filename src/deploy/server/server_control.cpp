@@ -3,12 +3,12 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <thread>
 
 #include "base/text.h"
 #include "deploy/common/programs.h"
 #include "deploy/server/server_deployment.h"
 #include "deploy/server/setup.h"
+#include "deploy/wait.h"
 #include "os/clock.h"
 
 namespace pgdba::deploy {
@@ -40,15 +40,14 @@ class ServerServices : public ServiceControl {
     const bool start = verb == Verb::start;
     if (start && !is_down(name)) return name + " is already running";
     const std::string logs = fmt::format("sudo pgdba logs{} {}", deployment_.target().flag(), name);
-    const BootTime deadline = os::boot_now() + timeout_;
+    const Wait wait(os::boot_now() + timeout_, 50ms);
     if (auto done = request(verb, name); !done) return tl::unexpected(as_failure(done.error(), logs));
-    for (;; std::this_thread::sleep_for(50ms)) {
+    for (;;) {
       const auto pid = main_pid(name);
       if (!pid) return tl::unexpected(as_failure(pid.error(), logs));
       if (start && *pid != 0) return fmt::format("started {} (process {})", name, *pid);
       if (!start && *pid == 0) return "stopped " + name;
-      if (os::boot_now() >= deadline)
-        return give_up(Exit::timed_out, fmt::format("{} has not {} yet", name, past(verb)), logs);
+      if (!wait.more()) return give_up(Exit::timed_out, fmt::format("{} has not {} yet", name, past(verb)), logs);
     }
   }
 

@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <thread>
-
 #include "net/password.h"
 #include "ops/action.h"
 #include "ops/app/app_login.h"
@@ -161,8 +159,7 @@ Result<void> AppCommand::set_password(AppLogin& login) {
 void AppCommand::verify(AppAccess& access) {
   // A pooler delays further attempts after a replica has rejected a login, so the replicas get time to catch up.
   const auto position = session_.query("SELECT pg_current_wal_flush_lsn() AS lsn");
-  for (const BootTime deadline = context_.loop.after(3s); position && context_.loop.now() < deadline;
-       std::this_thread::sleep_for(25ms)) {
+  for (const Wait wait(context_.loop.after(3s), 25ms); position && !wait.expired(); wait.sleep()) {
     const auto behind = session_.query("SELECT 1 FROM pg_stat_replication WHERE replay_lsn < " +
                                        net::quote_literal(position->text(0, "lsn").value_or("0/0")));
     if (!behind || behind->empty()) break;

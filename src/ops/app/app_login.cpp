@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <thread>
-
 #include "net/pq_url.h"
 
 namespace pgdba::ops {
@@ -37,21 +35,18 @@ bool rejected_by_access_rules(const Result<void>& login) {
 
 Outcome<void> verify_app_login(Context& context, const std::vector<net::PgTarget>& poolers,
                                const net::PgTarget& primary, const AppOptions& options, const AppLogin& login) {
-  const BootTime deadline = context.loop.after(from_seconds(options.timeout_s));
+  const Wait wait(context.loop.after(from_seconds(options.timeout_s)), 250ms);
   Result<void> result;
   for (size_t attempt = 0;; ++attempt) {
     result =
         try_app_login(context.loop, poolers.empty() ? primary : poolers[attempt % poolers.size()], options.name, login);
-    if (result || rejected_by_access_rules(result) || result.error().code == Errc::conflict ||
-        context.loop.now() >= deadline)
-      break;
-    std::this_thread::sleep_for(250ms);
+    if (result || rejected_by_access_rules(result) || result.error().code == Errc::conflict || !wait.more()) break;
   }
   if (result) {
     do {
       result = net::log_in_with_url(login.url, login.password);
-      if (!result) std::this_thread::sleep_for(250ms);
-    } while (!result && context.loop.now() < deadline);
+      if (!result) wait.sleep();
+    } while (!result && !wait.expired());
     if (!result)
       return give_up(
           Exit::partly,

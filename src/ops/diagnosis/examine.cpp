@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <map>
-#include <thread>
 
 #include "base/text.h"
 #include "doctor/disks.h"
@@ -151,13 +150,13 @@ void note_silence(Examination& seen) {
 void await_backup_figures(Rest& rest, const Deployment& deployment, Examination& seen, Duration patience) {
   const auto plan =
       wire::parse_backup_plan(wire::parse_json_value(seen.config).value_or(wire::JsonValue())[wire::kBackupKey]);
-  const BootTime deadline = rest.loop().after(3s);
+  const Wait wait(rest.loop().after(3s), 500ms);
   if (seen.full.sight.standby_cluster()) return;
-  while (plan && plan->enabled && seen.full.sight.leader_answers && rest.loop().now() < deadline) {
+  while (plan && plan->enabled && seen.full.sight.leader_answers && !wait.expired()) {
     const auto& own = seen.full.sight.leader_sight()->status->pgdba;
     const auto figures = wire::parse_json_value(own ? own->backup : "").value_or(wire::JsonValue());
     if (!own || !figures["newest_backup"].is_null() || !figures["problem"].is_null()) return;
-    std::this_thread::sleep_for(500ms);
+    wait.sleep();
     seen.full = deployment.status(rest, patience);
   }
 }

@@ -1,7 +1,5 @@
 #include "ops/passwords/rotate.h"
 
-#include <thread>
-
 #include "base/text.h"
 #include "deploy/common/rotation_files.h"
 #include "net/certificates.h"
@@ -51,15 +49,10 @@ class PasswordRotator {
 };
 
 Result<void> PasswordRotator::wait_for(Duration timeout, const std::function<Result<void>()>& check) {
-  const net::Loop& loop = action_.context.loop;
-  const BootTime deadline = loop.after(timeout);
-  for (BootTime report_at = loop.after(10s);; std::this_thread::sleep_for(200ms)) {
+  for (Wait wait(action_.context.loop.after(timeout), 200ms);;) {
     if (auto same = local::expect_rotation_step(directory_, stored_step_); !same) return same;
     auto done = checks_.refresh().and_then(check);
-    if (done || loop.now() >= deadline) return done;
-    if (loop.now() < report_at) continue;
-    action_.progress().say("waiting: " + done.error().text);
-    report_at = loop.after(10s);
+    if (done || !wait.more(action_.progress(), done.error().text, 10s)) return done;
   }
 }
 

@@ -1,8 +1,6 @@
 // Changes the role of a site. The leader's agent decides each step (agent/sites/site_api.h); this asks and reports.
 #include <fmt/format.h>
 
-#include <thread>
-
 #include "base/human.h"
 #include "ops/action.h"
 #include "ops/sites/cluster_role.h"
@@ -38,7 +36,7 @@ class SiteRoleChanger {
   Outcome<ClusterRoleChange> run();
 
  private:
-  void restart_timeout() { deadline_ = action_.context.loop.after(from_seconds(options_.timeout_s)); }
+  void restart_timeout() { wait_.set_deadline(action_.context.loop.after(from_seconds(options_.timeout_s))); }
   Outcome<wire::JsonValue> request();
   Outcome<void> confirm(const std::string& what);
   Outcome<void> confirm_change(const wire::JsonValue& site);
@@ -50,7 +48,7 @@ class SiteRoleChanger {
   Progress& progress_;
   wire::JsonValue order_;
   Sight sight_;
-  BootTime deadline_;
+  Wait wait_{BootTime(), 200ms};
   ClusterRoleChange result_;
 };
 
@@ -141,7 +139,6 @@ Outcome<void> SiteRoleChanger::finish(const wire::JsonValue& site) {
 }
 
 Outcome<ClusterRoleChange> SiteRoleChanger::run() {
-  std::string shown;
   for (;;) {
     const auto answer = request();
     if (!answer) return tl::unexpected(answer.error());
@@ -167,11 +164,9 @@ Outcome<ClusterRoleChange> SiteRoleChanger::run() {
       progress_.plan(fmt::format("would wait: {}\n", reason));
       return result_;
     }
-    if (action_.context.loop.now() >= deadline_)
+    if (!wait_.more(progress_, reason))
       return give_up(Exit::timed_out, fmt::format("timed out: {}. Rerun the command to continue", reason),
                      action_.status_command());
-    if (std::exchange(shown, reason) != reason) progress_.say("waiting: " + reason);
-    std::this_thread::sleep_for(200ms);
   }
 }
 

@@ -2,14 +2,13 @@
 
 #include <fmt/format.h>
 
-#include <thread>
-
 #include "base/text.h"
 #include "deploy/config/monitoring.h"
 #include "deploy/server/monitoring/monitor_login.h"
 #include "deploy/server/monitoring/service.h"
 #include "deploy/server/monitoring/state.h"
 #include "deploy/server/node_common.h"
+#include "deploy/wait.h"
 #include "monitoring_texts.h"
 
 namespace pgdba::deploy {
@@ -82,7 +81,7 @@ Done wait_for_scrape_targets(Context& context, const node::NodeFile& node, bool 
   std::vector<ScrapeTarget> pending = scrape_targets(node);
   if (!enabled) std::erase_if(pending, [](const ScrapeTarget& target) { return target.job == "pgdba"; });
   Rest rest(context.loop, {}, node_target(node).tls);
-  for (;; std::this_thread::sleep_for(500ms)) {
+  for (const Wait wait(deadline, 500ms);;) {
     std::vector<client::Call> calls;
     for (const ScrapeTarget& target : pending) calls.push_back({target.url()});
     const auto responses = rest.calls(calls, 8s);
@@ -99,7 +98,7 @@ Done wait_for_scrape_targets(Context& context, const node::NodeFile& node, bool 
       }
     }
     if (pending.empty()) return Exit::done;
-    if (context.loop.now() < deadline) continue;
+    if (wait.more()) continue;
     return give_up(Exit::partly,
                    fmt::format("monitoring is {}, but this could not be confirmed for all targets:{}",
                                enabled ? "enabled" : "disabled", problems),

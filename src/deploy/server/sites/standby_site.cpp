@@ -86,18 +86,18 @@ Outcome<void> StandbySite::wait_until_streaming(const node::NodeFile& node, Dura
   context_.progress.say("copying the data of the first site; `pgdba status` shows the progress");
   for (;;) {
     bool copying = false;
-    auto done = wait_until(context_, node, context_.loop.after(timeout), "replication from the first site",
-                           [&]() -> Result<void> {
-                             std::this_thread::sleep_for(200ms);
-                             const Sight sight = client::observe(rest, target, 2s);
-                             const MemberSight* self = sight.find(node.self.name);
-                             if (self == nullptr || !self->status || !self->status->pgdba)
-                               return fail(Errc::unavailable, "the agent is not responding");
-                             const wire::PgdbaStatus& own = *self->status->pgdba;
-                             copying = !own.job.empty() && own.failure.empty();
-                             if (copying || (sight.leader && self->state == "streaming")) return {};
-                             return fail(Errc::unavailable, own.failure.empty() ? own.situation : own.failure);
-                           });
+    auto done =
+        wait_until(node, context_.loop.after(timeout), "replication from the first site", [&]() -> Result<void> {
+          std::this_thread::sleep_for(200ms);
+          const Sight sight = client::observe(rest, target, 2s);
+          const MemberSight* self = sight.find(node.self.name);
+          if (self == nullptr || !self->status || !self->status->pgdba)
+            return fail(Errc::unavailable, "the agent is not responding");
+          const wire::PgdbaStatus& own = *self->status->pgdba;
+          copying = !own.job.empty() && own.failure.empty();
+          if (copying || (sight.leader && self->state == "streaming")) return {};
+          return fail(Errc::unavailable, own.failure.empty() ? own.situation : own.failure);
+        });
     if (!done) return done;
     if (!copying) break;
   }
