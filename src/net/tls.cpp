@@ -1,9 +1,13 @@
 #include "net/tls.h"
 
 #include <fmt/format.h>
+#include <openssl/err.h>
 #include <openssl/ssl.h>
 
+#include <boost/asio/ssl/error.hpp>
+
 #include "net/tls_impl.h"
+#include "net/tls_setup.h"
 
 namespace pgdba::net {
 namespace {
@@ -15,12 +19,12 @@ Result<void> load_certificate(ssl::context& context, const std::string& cert, co
                               const Secret& password) {
   error_code ec;
   context.set_password_callback([password](size_t, ssl::context::password_purpose) { return password.reveal(); }, ec);
-  context.use_certificate_chain_file(cert, ec);
-  if (ec) return fail(Errc::invalid, fmt::format("certificate {}: {}", cert, ec.message()));
-  const std::string& key_file = key.empty() ? cert : key;
-  context.use_private_key_file(key_file, ssl::context::pem, ec);
-  if (ec) return fail(Errc::invalid, fmt::format("private key {}: {}", key_file, ec.message()));
-  return {};
+  const auto failed = use_certificate(context.native_handle(), cert, key);
+  if (!failed) return {};
+  const unsigned long code = ERR_get_error();
+  ec = ERR_SYSTEM_ERROR(code) ? error_code(ERR_GET_REASON(code), boost::system::system_category())
+                              : error_code(static_cast<int>(code), boost::asio::error::get_ssl_category());
+  return fail(Errc::invalid, fmt::format("{} {}: {}", failed->in_key ? "private key" : "certificate", failed->file, ec.message()));
 }
 
 Result<void> load_ca(ssl::context& context, const std::string& file) {
@@ -75,12 +79,8 @@ Result<std::shared_ptr<TlsContext>> TlsContext::server(const TlsServerOptions& o
   }
   // Without a session id context, resuming a session with a client certificate fails.
   SSL_CTX_set_session_id_context(context.native_handle(), reinterpret_cast<const unsigned char*>("pgdba"), 5);
-  if (options.client_certificate == Certificate::none) {
-    context.set_verify_mode(ssl::verify_none, ec);
-  } else {
-    auto mode = ssl::verify_peer;
-    if (options.client_certificate == Certificate::required) mode |= ssl::verify_fail_if_no_peer_cert;
-    context.set_verify_mode(mode, ec);
+  if (options.client_certificate != Certificate::none) {
+    verify_client_certificates(context.native_handle(), options.client_certificate == Certificate::required);
     if (options.ca_file.empty()) return fail(Errc::invalid, "a CA file is required to verify client certificates");
   }
   return out;

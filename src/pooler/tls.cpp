@@ -7,6 +7,7 @@
 #include <openssl/x509.h>
 #include <string_view>
 
+#include "net/tls_setup.h"
 #include "os/files.h"
 #include "pooler/digest.h"
 
@@ -101,11 +102,10 @@ Result<void> set_ciphers(ssl_ctx_st* context, const Side& side) {
 
 Result<void> set_certificate(ssl_ctx_st* context, const Side& side) {
   if (side.cert_file.empty()) return {};
-  if (SSL_CTX_use_certificate_chain_file(context, side.cert_file.c_str()) != 1) return wrong(side.prefix + "_cert_file", side.cert_file);
-  const std::string& key = side.key_file.empty() ? side.cert_file : side.key_file;
-  if (SSL_CTX_use_PrivateKey_file(context, key.c_str(), SSL_FILETYPE_PEM) != 1 || SSL_CTX_check_private_key(context) != 1) {
-    return wrong(side.prefix + "_key_file", key);
+  if (const auto failed = net::use_certificate(context, side.cert_file, side.key_file)) {
+    return wrong(side.prefix + (failed->in_key ? "_key_file" : "_cert_file"), failed->file);
   }
+  if (SSL_CTX_check_private_key(context) != 1) return wrong(side.prefix + "_key_file", side.key_file.empty() ? side.cert_file : side.key_file);
   return {};
 }
 
@@ -153,7 +153,7 @@ Result<std::shared_ptr<const TlsContext>> for_clients(const conf::PoolerSettings
   }
   if (!side.ca_file.empty()) {
     // What is shown is checked, whatever the mode; only `verify-…` insists that something is shown.
-    SSL_CTX_set_verify(context, SSL_VERIFY_PEER | (verify ? SSL_VERIFY_FAIL_IF_NO_PEER_CERT : 0), nullptr);
+    net::verify_client_certificates(context, verify);
     SSL_CTX_set_client_CA_list(context, SSL_load_client_CA_file(side.ca_file.c_str()));
   }
   return *made;
