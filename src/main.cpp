@@ -33,10 +33,10 @@ int main(int argc, char** argv) {
   ::prctl(PR_SET_NAME, "pgdba");
   std::string_view command = argc > 1 ? argv[1] : "";
   if (command == "guardian") return pgdba::guardian::main(argc, argv);
-  if (command == "supervisor" && argc == 4) return pgdba::local::supervisor_main(argv[2], argv[3]);
+  if (command == "supervisor" && argc == 4) return pgdba::deploy::supervisor_main(argv[2], argv[3]);
   const bool service = argc == 3 && (command == "agent" || command == "pooler" || command == "keeper");
-  if (service && !pgdba::node::may_start_service(argv[2])) return 1;
-  if (command == "keeper" && argc == 3) return pgdba::node::keeper_main(argv[2]);
+  if (service && !pgdba::deploy::may_start_service(argv[2])) return 1;
+  if (command == "keeper" && argc == 3) return pgdba::deploy::keeper_main(argv[2]);
   if (command == "container-config" && argc == 3) return pgdba::deploy::container_config_main(argv[2]);
   if (command == pgdba::os::kCheckCommand) return std::fputs(pgdba::os::kCheckOutput, stdout) < 0;
   if (command == "backup-job") return pgdba::backup::job_main();

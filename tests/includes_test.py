@@ -33,19 +33,28 @@ MAY = {
 }
 IMPURE = re.compile(r"#include <(boost/asio|boost/beast|sys/|unistd|fcntl|netinet|arpa|poll|thread|mutex|filesystem|fstream|iostream|ctime|spdlog|libpq)")
 KIND_HEADER = re.compile(r'#include "deploy/(process|compose|server|external|common/local_deployment)[/.]')
-KIND_TEST = re.compile(r"\b(ClusterFile|NodeFile|\w+Deployment|node::\w+)\b|(\.|->)(managed|compose|kind\(\))(?!\w)")
+KIND_TEST = re.compile(r"\b(ClusterFile|NodeFile|\w+Deployment)\b|(\.|->)(managed|compose|kind\(\))(?!\w)")
+DECLARATION = re.compile(r"^(?:(?:class|struct|enum class|using) (\w+)|(?!namespace)[\w\[][^=\n]*?(?<![<\w])(\w+)(?:\(| =))", re.M)
 
 
-def depends_on_kind(name, line):
+def server_names(root):
+    """The types, functions and constants that only the servers of `pgdba node` have."""
+    headers = [root / "src/deploy/keeper.h", *(root / "src/deploy/server").rglob("*.h")]
+    return {kind or other for header in headers for kind, other in DECLARATION.findall(header.read_text())}
+
+
+def depends_on_kind(name, line, of_servers):
     """The public headers of deploy/ must not expose a kind either. The registry stores it, and JSON output has a field `managed`."""
     if name.startswith("src/deploy/"):
         return re.fullmatch(r"src/deploy/\w+\.h", name) and KIND_HEADER.match(line)
     code = re.sub(r'//.*|set\("managed", \w+\.managed\)', "", line)
-    return KIND_HEADER.match(line) or (name.startswith(("src/ops/", "src/cli/")) and KIND_TEST.search(code))
+    names_kind = KIND_TEST.search(code) or of_servers.intersection(re.findall(r"\bdeploy::(\w+)", code))
+    return KIND_HEADER.match(line) or (name.startswith(("src/ops/", "src/cli/")) and names_kind)
 
 
 def problems(root):
     files = 0
+    of_servers = server_names(root)
     for top in ("src", "sim"):
         for path in sorted((root / top).rglob("*")):
             if path.suffix not in (".h", ".cpp") or path.parent == root / "src":
@@ -57,7 +66,7 @@ def problems(root):
                 found = re.match(r'\s*#include "([a-z_]+)/', line)
                 if found and found[1] not in allowed:
                     yield f'{path.relative_to(root)}:{number}: {folder}/ must not include {found[1]}/'
-                if depends_on_kind(str(path.relative_to(root)), line):
+                if depends_on_kind(str(path.relative_to(root)), line, of_servers):
                     yield f'{path.relative_to(root)}:{number}: use deploy/deployment.h instead of the kind of the cluster: {line.strip()}'
                 if folder in PURE and IMPURE.match(line):
                     yield f'{path.relative_to(root)}:{number}: {folder}/ is pure: {line.strip()}'

@@ -13,12 +13,12 @@ namespace {
 
 constexpr std::array<int, 6> kColours = {36, 33, 35, 32, 34, 31};
 
-void print_log_lines(const Terminal& terminal, const std::vector<std::string>& sources, const std::vector<local::LogLine>& lines) {
+void print_log_lines(const Terminal& terminal, const std::vector<std::string>& sources, const std::vector<deploy::LogLine>& lines) {
   size_t width = 0;
   for (const std::string& source : sources) width = std::max(width, source.size());
   bool json = terminal.options().format == Format::json;
   std::string out;
-  for (const local::LogLine& line : lines) {
+  for (const deploy::LogLine& line : lines) {
     if (json) {
       wire::JsonValue item;
       bool known = line.time != WallTime{};
@@ -47,7 +47,7 @@ Done logs(CommandContext& context, const deploy::LogsOptions& options) {
   if (!sources) return tl::unexpected(sources.error());
   deploy::LogsOptions selected = options;
   selected.sources = *sources;
-  const auto print = [&](const std::vector<local::LogLine>& lines) { print_log_lines(context.terminal, *sources, lines); };
+  const auto print = [&](const std::vector<deploy::LogLine>& lines) { print_log_lines(context.terminal, *sources, lines); };
   return (*found)->read_logs(selected, print).map([] { return Exit::done; });
 }
 

@@ -27,8 +27,8 @@ struct EtcdSight {
 struct MachineSight {
   struct Part {
     std::string name;
-    std::optional<local::NodePids> pids;  // the pooler's is that of an agent; of containers there are none
-    std::string state;                    // running, stopped, killed, frozen, crashed, down
+    std::optional<NodePids> pids;  // the pooler's is that of an agent; of containers there are none
+    std::string state;             // running, stopped, killed, frozen, crashed, down
     int64_t restarts = 0;
     std::string last_exit;  // empty: never
     std::string log_dir{}, data_dir{};

@@ -29,7 +29,7 @@ Outcome<bool> in_containers(const Context& context, const UpOptions& options) {
 }  // namespace
 
 Done up(Context& context, const UpOptions& options) {
-  if (!local::problem_with_name(options.name)) select_cluster(context, options.name);
+  if (!problem_with_name(options.name)) select_cluster(context, options.name);
   auto containers = in_containers(context, options);
   if (!containers) return tl::unexpected(containers.error());
   if (*containers && options.monitoring)
@@ -59,9 +59,9 @@ Outcome<std::vector<ClusterListing>> list_clusters(const Context& context) {
     item.location = item.compose_dir.value_or(item.data_dir.value_or(join(item.endpoints, " ")));
     out.push_back(std::move(item));
   }
-  for (const std::string& name : node::clusters_here()) {
+  for (const std::string& name : clusters_here()) {
     if (std::ranges::count(*known, name, &Registered::name) > 0) continue;  // --name selects the registered one
-    if (const auto node = node::read_node_file(name)) {
+    if (const auto node = read_node_file(name)) {
       out.push_back(
           {name, "server", name, false, node->folder(), node->state(), {}, node_target(*node).endpoints(), {}});
     } else {
@@ -77,7 +77,7 @@ Done forget(Context& context, const std::string& name) {
   if (!known) return tl::unexpected(known.error());
   auto entry = std::ranges::find(*known, name, &Registered::name);
   if (entry == known->end()) {
-    if (std::ranges::count(node::clusters_here(), name) > 0)
+    if (std::ranges::count(clusters_here(), name) > 0)
       return give_up(Exit::usage, name + " is not registered: it is listed because this server belongs to it",
                      fmt::format("sudo pgdba node leave --cluster {}   removes this server and its data", name));
     std::vector<std::string> names;

@@ -17,7 +17,7 @@ constexpr const char* kJdbcSocketTimeout = "&socketTimeout=60";
 
 std::string address_list(const std::vector<net::PgTarget>& targets) {
   std::vector<std::string> addresses;
-  for (const net::PgTarget& target : targets) addresses.push_back(node::host_port(target.host, target.port));
+  for (const net::PgTarget& target : targets) addresses.push_back(host_port(target.host, target.port));
   return join(addresses, ",");
 }
 

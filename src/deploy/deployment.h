@@ -59,8 +59,8 @@ class PasswordHosts;
 struct PasswordStore {
   os::Identity owner;
   std::string member;  // the only member that reads this store; empty: all do
-  std::function<Result<local::Secrets>()> read;
-  std::function<Result<void>(const local::Secrets&)> write;  // also regenerates the files that contain them
+  std::function<Result<Secrets>()> read;
+  std::function<Result<void>(const Secrets&)> write;  // also regenerates the files that contain them
 };
 
 struct BackupEnvironment {
@@ -99,7 +99,7 @@ class Deployment {
 
   // Validates and expands the names for read_logs(). No name selects all sources.
   virtual Outcome<std::vector<std::string>> log_sources(const std::vector<std::string>& wanted) const = 0;
-  virtual Outcome<void> read_logs(const LogsOptions& options, const local::LogSink& sink) const = 0;
+  virtual Outcome<void> read_logs(const LogsOptions& options, const LogSink& sink) const = 0;
   virtual std::optional<CapturedLog> capture_log() const { return {}; }  // recent lines that are not in files()
 
   virtual Outcome<std::unique_ptr<ServiceControl>> control(Context& context, Verb verb, double timeout_s) const = 0;

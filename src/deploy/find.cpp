@@ -22,7 +22,7 @@ Opened open_local(const Registered& entry) {
   auto identity = identity_at(entry.root);
   if (!identity) return tl::unexpected(identity.error());
   os::ActAs act(*identity);
-  auto cluster = local::read_cluster_file(entry.root);
+  auto cluster = read_cluster_file(entry.root);
   if (!cluster) {
     bool gone = cluster.error().code == Errc::not_found;
     return give_up(
@@ -42,7 +42,7 @@ Opened open_external(const Context& context, const Registered& entry) {
       {entry.name, entry.scope, entry.system_identifier, entry.members, entry.cacert, *credentials, {}}, entry.pg_host,
       entry.pg_port);
   // The cluster of this server can be registered too. Its certificate authority identifies it.
-  if (const auto node = node::read_node_file(entry.scope)) {
+  if (const auto node = read_node_file(entry.scope)) {
     const auto authority = os::read_file(node->authority_certificate());
     if (authority && *authority == os::read_file(entry.cacert).value_or(""))
       return std::make_shared<ServerDeployment>(*node, std::move(external));
@@ -64,17 +64,17 @@ Opened by_name(const Context& context, const std::vector<Registered>& known, con
   auto found = std::ranges::find(known, name, &Registered::name);
   if (found != known.end()) return found->managed ? open_local(*found) : open_external(context, *found);
   // The registry may have been lost, or belong to another HOME: the folder says that the cluster exists.
-  std::string root = local::default_root(name);
-  if (!local::problem_with_name(name) && os::exists(local::cluster_file_path(root))) {
+  std::string root = default_root(name);
+  if (!problem_with_name(name) && os::exists(cluster_file_path(root))) {
     Registered entry;
     entry.name = name;
     entry.root = root;
     return open_local(entry);
   }
   // A cluster that this server belongs to needs no registration.
-  const auto here = node::clusters_here();
+  const auto here = clusters_here();
   if (std::ranges::find(here, name) != here.end()) {
-    auto node = node::read_node_file(name);
+    auto node = read_node_file(name);
     if (!node) return tl::unexpected(as_failure(node.error()));
     return std::make_shared<ServerDeployment>(*node, ExternalDeployment(node_target(*node)));
   }
@@ -91,7 +91,7 @@ Opened by_name(const Context& context, const std::vector<Registered>& known, con
 Selection select_cluster(const Context& context, const std::string& name) {
   const auto is_other = [&](const std::string& other) { return other != name; };
   const auto known = context.registry.read();
-  const auto here = node::clusters_here();
+  const auto here = clusters_here();
   Selection out{{name, {}, {}}};
   out.needs_name =
       std::ranges::any_of(here, is_other) || (known && std::ranges::any_of(*known, is_other, &Registered::name));
@@ -101,7 +101,7 @@ Selection select_cluster(const Context& context, const std::string& name) {
 }
 
 void select_server_cluster(const Context& context, const std::string& name) {
-  const auto here = node::clusters_here();
+  const auto here = clusters_here();
   if (!name.empty() || here.size() == 1) select_cluster(context, name.empty() ? here.front() : name);
 }
 
@@ -119,11 +119,11 @@ Opened find_deployment(const Context& context, const TargetOptions& options) {
   if (!known) return tl::unexpected(known.error());
   std::string name = options.name;
   // A server means its own cluster, also while a restored one runs beside it.
-  const auto here = node::clusters_here();
+  const auto here = clusters_here();
   if (name.empty() && here.size() == 1 && std::ranges::all_of(*known, &Registered::managed)) name = here.front();
   if (name.empty() && known->size() == 1) name = known->front().name;
   if (name.empty() && known->empty() && here.empty()) {
-    if (!os::exists(local::cluster_file_path(local::default_root(UpOptions().name)))) {
+    if (!os::exists(cluster_file_path(default_root(UpOptions().name)))) {
       return give_up(
           Exit::usage, "no cluster is registered",
           "pgdba up   (creates one on this machine)   or   pgdba cluster connect --name N --patroni-url URL");
@@ -157,7 +157,7 @@ Opened find_server_deployment(const NodeOptions& options) {
 Outcome<os::Identity> identity_at(const std::string& root) {
   // PostgreSQL's processes never run as root, so a cluster file of root's is of containers.
   struct stat info {};
-  if (::getuid() == 0 && ::lstat(local::cluster_file_path(root).c_str(), &info) == 0 && info.st_uid == 0)
+  if (::getuid() == 0 && ::lstat(cluster_file_path(root).c_str(), &info) == 0 && info.st_uid == 0)
     return os::current_identity();
   auto identity = os::choose_identity(root);
   if (!identity) return tl::unexpected(as_failure(identity.error()));

@@ -5,7 +5,7 @@
 
 #include <string>
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 // Until SIGTERM. Returns the exit code.
 int keeper_main(const std::string& cluster);
@@ -14,4 +14,4 @@ int keeper_main(const std::string& cluster);
 // address (server/node_copy.h). Prints the reason.
 bool may_start_service(const std::string& argument);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -9,12 +9,12 @@
 namespace pgdba::deploy {
 
 Outcome<void> place_new_cluster(const Context& context, UpOptions& cluster) {
-  if (auto problem = local::problem_with_name(cluster.name))
+  if (auto problem = problem_with_name(cluster.name))
     return give_up(Exit::usage, fmt::format("--as {} {}", cluster.name, *problem), "pgdba restore --help");
   if (find_deployment(context, {cluster.name, {}, {}})) return name_is_taken(cluster.name);
   if (cluster.port_offset) return {};
   const std::set<uint16_t> reserved = registered_ports(context.registry);
-  cluster.port_offset = local::first_free_offset(
+  cluster.port_offset = first_free_offset(
       cluster.nodes.value_or(3), [&](uint16_t port) { return !reserved.contains(port) && os::port_is_free(port); });
   if (cluster.port_offset) return {};
   return give_up(Exit::failed, "no free ports for another cluster", "the same command with --port-offset N");

@@ -15,13 +15,13 @@ namespace {
 
 struct ManagedRole {
   const char* name;
-  Secret local::Secrets::*secret;
+  Secret deploy::Secrets::*secret;
 };
 
-constexpr std::array<ManagedRole, 4> kManagedRoles = {{{local::kSuperuser, &local::Secrets::superuser},
-                                                       {local::kReplicator, &local::Secrets::replication},
-                                                       {local::kRewinder, &local::Secrets::rewind},
-                                                       {local::kPoolerUser, &local::Secrets::pooler}}};
+constexpr std::array<ManagedRole, 4> kManagedRoles = {{{deploy::kSuperuser, &deploy::Secrets::superuser},
+                                                       {deploy::kReplicator, &deploy::Secrets::replication},
+                                                       {deploy::kRewinder, &deploy::Secrets::rewind},
+                                                       {deploy::kPoolerUser, &deploy::Secrets::pooler}}};
 
 Outcome<Secret> read_new_password(const Progress& progress, const std::string& role) {
   std::string line;
@@ -53,7 +53,7 @@ Outcome<void> verify_new_password(ClusterAction& action, const std::string& role
     if (target.host.empty()) continue;
     target.user = role;
     target.password = password;
-    target.replication = role == local::kReplicator;
+    target.replication = role == deploy::kReplicator;
     const auto login = client::log_in(action.context.loop, std::move(target), 5s);
     if (login) return {};
     why = login.error().code == Errc::denied ? fmt::format("{} does not accept it", member.name) : login.error().text;

@@ -13,7 +13,7 @@
 #include "pg/layout.h"
 #include "wire/json_value.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -219,4 +219,4 @@ ClusterFile plan_cluster(const std::string& name, const std::string& root, int n
   return out;
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -11,7 +11,7 @@
 #include "base/error.h"
 #include "base/time.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 enum class Profile {
   fast,      // ttl 3 s, etcd heartbeat 50 ms and election 500 ms
@@ -114,4 +114,4 @@ std::string choose_socket_root(const std::string& root, const std::vector<Cluste
 // Names and ports of a new cluster with this many nodes (1 to 7) at this offset; etcd's ports are left at 0.
 ClusterFile plan_cluster(const std::string& name, const std::string& root, int nodes, int port_offset);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -5,9 +5,9 @@
 #include "os/clock.h"
 #include "os/durable.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
-deploy::CommonConfig::Tls etcd_tls_files(const ClusterFile& cluster) {
+CommonConfig::Tls etcd_tls_files(const ClusterFile& cluster) {
   const std::string directory = cluster.root + "/tls";
   return {directory + "/etcd-ca.crt", directory + "/etcd.crt", directory + "/etcd.key"};
 }
@@ -46,4 +46,4 @@ Result<void> create_etcd_certificate(const ClusterFile& cluster) {
   return done;
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

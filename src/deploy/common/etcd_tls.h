@@ -8,9 +8,9 @@
 #include "deploy/config/generator.h"
 #include "net/tls.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
-deploy::CommonConfig::Tls etcd_tls_files(const ClusterFile& cluster);
+CommonConfig::Tls etcd_tls_files(const ClusterFile& cluster);
 // Null if the cluster's etcd does not use TLS, or if the files cannot be loaded.
 std::shared_ptr<net::TlsContext> etcd_tls_context(const ClusterFile& cluster);
 // Negative after the expiry, and zero if the files cannot be loaded.
@@ -18,4 +18,4 @@ Duration etcd_certificate_validity(const ClusterFile& cluster);
 // The cluster must be stopped, because etcd reads the authority's certificate only at startup.
 Result<void> create_etcd_certificate(const ClusterFile& cluster);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -61,13 +61,13 @@ Result<void> wait_for_new_executable(const HostService& service) {
 
 // The supervised processes keep running, and the new supervisor adopts them.
 Result<void> replace_supervisor(const HostService& service, const os::Identity& owner, const std::string& path) {
-  const local::Supervised supervised(service.argv[2]);
-  if (const auto process = supervised.running(local::Supervised::supervisor)) {
+  const Supervised supervised(service.argv[2]);
+  if (const auto process = supervised.running(Supervised::supervisor)) {
     if (!os::runs_other_file(process->pid, path)) return {};
     os::send_signal(*process, SIGTERM);
     if (!os::wait_gone({*process}, 10s)) return fail(Errc::invalid, "the supervisor did not exit");
   }
-  return local::start_supervisor(supervised, service.argv[3], owner, path == "/proc/self/exe" ? "" : path)
+  return start_supervisor(supervised, service.argv[3], owner, path == "/proc/self/exe" ? "" : path)
       .map([](const os::ProcessId&) {});
 }
 

@@ -12,13 +12,13 @@ namespace pgdba::deploy {
 
 namespace {
 
-Target managed_target(const local::ClusterFile& cluster) {
+Target managed_target(const ClusterFile& cluster) {
   Target out;
   out.name = cluster.name;
   out.scope = cluster.compose ? cluster.compose->scope : cluster.name;
   for (const auto& node : cluster.nodes) out.members.push_back({node.name, cluster.rest_url(node)});
-  if (auto secret = local::read_rest_secret(cluster))
-    out.credentials = {cluster.compose ? cluster.compose->rest_user : local::kRestUser, std::move(*secret)};
+  if (auto secret = read_rest_secret(cluster))
+    out.credentials = {cluster.compose ? cluster.compose->rest_user : kRestUser, std::move(*secret)};
   return out;
 }
 
@@ -54,7 +54,7 @@ void explain_silence(Sight& sight, const MachineSight& machine) {
 
 }  // namespace
 
-LocalDeployment::LocalDeployment(local::ClusterFile cluster, os::Identity identity)
+LocalDeployment::LocalDeployment(ClusterFile cluster, os::Identity identity)
     : Deployment(managed_target(cluster), std::move(identity)), cluster_(std::move(cluster)) {}
 
 FullSight LocalDeployment::query_members(Rest& rest, Duration timeout, std::optional<MachineSight> machine) const {
@@ -124,7 +124,7 @@ Outcome<Connections> LocalDeployment::connections() const {
   if (cluster_.secure_etcd) {
     std::vector<std::string> endpoints;
     for (const auto& member : cluster_.etcd) endpoints.push_back(cluster_.client_url(member));
-    const auto tls = local::etcd_tls_files(cluster_);
+    const auto tls = etcd_tls_files(cluster_);
     out.extra_variables.insert(out.extra_variables.end(),
                                {{"ETCDCTL_ENDPOINTS", join(endpoints, ",")},
                                 {"ETCDCTL_CACERT", tls.ca},
@@ -168,11 +168,11 @@ Outcome<std::vector<std::string>> LocalDeployment::select_services(const std::ve
   return out;
 }
 
-net::PgTarget superuser_at(const local::ClusterFile& cluster, uint16_t port) {
+net::PgTarget superuser_at(const ClusterFile& cluster, uint16_t port) {
   net::PgTarget out;
   out.host = "127.0.0.1";
   out.port = port;
-  out.user = local::kSuperuser;
+  out.user = kSuperuser;
   out.passfile = cluster.passfile();
   out.application_name = "pgdba_probe";
   out.sslmode = "disable";
@@ -190,7 +190,7 @@ Outcome<os::FileLock> lock_cluster(const Progress& progress, const std::string& 
 std::set<uint16_t> registered_ports(const client::Registry& registry) {
   std::set<uint16_t> out;
   for (const Registered& entry : registry.read().value_or(std::vector<Registered>())) {
-    const auto cluster = entry.managed ? local::read_cluster_file(entry.root) : fail(Errc::not_found, "");
+    const auto cluster = entry.managed ? read_cluster_file(entry.root) : fail(Errc::not_found, "");
     if (cluster) std::ranges::copy(cluster->ports(), std::inserter(out, out.end()));
   }
   return out;
@@ -198,7 +198,7 @@ std::set<uint16_t> registered_ports(const client::Registry& registry) {
 
 bool several_known(const Context& context) {
   const auto known = context.registry.read();
-  return known && known->size() + node::clusters_here().size() > 1;
+  return known && known->size() + clusters_here().size() > 1;
 }
 
 }  // namespace pgdba::deploy

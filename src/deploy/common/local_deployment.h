@@ -11,8 +11,8 @@ namespace pgdba::deploy {
 
 class LocalDeployment : public Deployment {
  public:
-  LocalDeployment(local::ClusterFile cluster, os::Identity identity);
-  const local::ClusterFile& cluster() const { return cluster_; }
+  LocalDeployment(ClusterFile cluster, os::Identity identity);
+  const ClusterFile& cluster() const { return cluster_; }
   // For polling: it may omit the state of the services.
   virtual FullSight quick_status(Rest& rest, Duration timeout) const { return status(rest, timeout); }
 
@@ -31,10 +31,10 @@ class LocalDeployment : public Deployment {
                                                     const std::vector<std::string>& wanted, const char* unknown) const;
 
  private:
-  local::ClusterFile cluster_;
+  ClusterFile cluster_;
 };
 
-net::PgTarget superuser_at(const local::ClusterFile& cluster, uint16_t port);
+net::PgTarget superuser_at(const ClusterFile& cluster, uint16_t port);
 // Serializes the commands that change the cluster in this directory.
 Outcome<os::FileLock> lock_cluster(const Progress& progress, const std::string& root, Duration timeout);
 std::set<uint16_t> registered_ports(const client::Registry& registry);  // includes those of stopped clusters

@@ -10,7 +10,7 @@
 #include "base/text.h"
 #include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -96,4 +96,4 @@ void LogReader::stream(bool follow, const LogSink& sink) {
   for (sink(read()); follow; sink(read())) std::this_thread::sleep_for(200ms);
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -14,7 +14,7 @@
 #include "base/error.h"
 #include "base/time.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 struct LogLine {
   WallTime time{};
@@ -53,4 +53,4 @@ class LogReader {
   std::map<uint64_t, Position> positions_;  // by inode: a rotation renames
 };
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -15,17 +15,17 @@ Task<Result<void>> compare_and_set(net::Loop& loop, net::PgTarget target, Secret
   net::PgConnection db(loop);
   if (auto open = co_await db.connect(std::move(target), deadline); !open) co_return open;
   auto rows = co_await db.query(fmt::format("SELECT rolpassword FROM pg_catalog.pg_authid WHERE rolname = {}",
-                                            net::quote_literal(local::kPoolerUser)),
+                                            net::quote_literal(kPoolerUser)),
                                 {}, deadline);
   if (!rows) co_return tl::unexpected(rows.error());
-  if (rows->empty()) co_return fail(Errc::unavailable, fmt::format("role {} does not exist yet", local::kPoolerUser));
+  if (rows->empty()) co_return fail(Errc::unavailable, fmt::format("role {} does not exist yet", kPoolerUser));
   if (auto stored = rows->text(0, "rolpassword")) {  // a password that an operator has changed is never reset
-    if (wire::password_matches(*stored, local::kPoolerUser, password)) co_return Result<void>{};
-    co_return fail(Errc::denied, fmt::format("the password of role {0} was changed in PostgreSQL: pgdba cluster set-password {0}", local::kPoolerUser));
+    if (wire::password_matches(*stored, kPoolerUser, password)) co_return Result<void>{};
+    co_return fail(Errc::denied, fmt::format("the password of role {0} was changed in PostgreSQL: pgdba cluster set-password {0}", kPoolerUser));
   }
-  auto verifier = net::scram_verifier(password, local::kPoolerUser);
+  auto verifier = net::scram_verifier(password, kPoolerUser);
   if (!verifier) co_return tl::unexpected(verifier.error());
-  auto set = co_await db.query(fmt::format("ALTER ROLE {} LOGIN PASSWORD {}", net::quote_identifier(local::kPoolerUser),
+  auto set = co_await db.query(fmt::format("ALTER ROLE {} LOGIN PASSWORD {}", net::quote_identifier(kPoolerUser),
                                            net::quote_literal(*verifier)),
                                {}, deadline);
   if (!set) co_return tl::unexpected(set.error());

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 std::optional<int> first_free_offset(int nodes, const std::function<bool(uint16_t)>& is_free) {
   for (int offset = 0; offset < 20000; offset += 10) {
@@ -42,4 +42,4 @@ Result<void> choose_etcd_ports(ClusterFile& cluster, const std::set<uint16_t>& a
   return {};
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

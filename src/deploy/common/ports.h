@@ -8,7 +8,7 @@
 #include "deploy/common/cluster_file.h"
 #include "os/ports.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 // The first offset (0, 10, 20 …) at which every port of such a cluster is free; nullopt: none below 20000.
 std::optional<int> first_free_offset(int nodes, const std::function<bool(uint16_t)>& is_free = os::port_is_free);
@@ -19,4 +19,4 @@ std::optional<int> first_free_offset(int nodes, const std::function<bool(uint16_
 Result<void> choose_etcd_ports(ClusterFile& cluster, const std::set<uint16_t>& avoid,
                                const std::function<bool(uint16_t)>& is_free = os::port_is_free);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -12,7 +12,7 @@
 #include "net/process.h"
 #include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -136,4 +136,4 @@ Result<std::string> find_etcd() {
   return fail(Errc::not_found, "no etcd found in PATH. Install it: sudo apt-get install etcd-server");
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -8,7 +8,7 @@
 #include "base/error.h"
 #include "base/time.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 inline constexpr int kOldestMajor = 13;
 inline constexpr int kNewestMajor = 18;
@@ -40,4 +40,4 @@ inline constexpr Duration kSlowProgram = std::chrono::minutes(15);  // systemctl
 // Output of a short-lived program (at most 8 MiB), or Errc::invalid with what it said. After `patience` it is killed: Errc::timeout.
 Result<std::string> run_for_output(const std::vector<std::string>& argv, Duration patience = kSlowProgram);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

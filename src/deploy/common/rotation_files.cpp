@@ -3,7 +3,7 @@
 #include "base/text.h"
 #include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 Result<wire::PasswordRotation> read_rotation(const std::string& directory) {
   const std::string path = directory + wire::kRotationFile;
@@ -48,4 +48,4 @@ Result<void> store_rotation(const std::string& directory, const wire::PasswordRo
   return os::write_atomic(directory + wire::kRotationFile, wire::format_json_value(wire::rotation_to_json(rotation)));
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -7,7 +7,7 @@
 
 #include "wire/password_rotation.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 Result<wire::PasswordRotation> read_rotation(const std::string& directory);  // generation 0 if there is no file
 Result<wire::Passwords> read_passwords(const std::string& directory);        // those that this host stores
@@ -18,4 +18,4 @@ Result<void> expect_rotation_step(const std::string& directory, const std::strin
 Result<void> store_rotation(const std::string& directory, const wire::PasswordRotation& rotation,
                             wire::Passwords passwords, const std::function<Result<void>()>& regenerate);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -8,7 +8,7 @@
 #include "base/text.h"
 #include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -95,4 +95,4 @@ Result<Secret> read_pooler_secret(const ClusterFile& cluster) {
   return read_secret(secret_path(cluster, "pooler"));
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

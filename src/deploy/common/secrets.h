@@ -5,7 +5,7 @@
 #include "base/secret.h"
 #include "deploy/common/cluster_file.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 inline constexpr const char* kSuperuser = "postgres";
 inline constexpr const char* kReplicator = "replicator";
@@ -33,4 +33,4 @@ Result<Secret> read_pooler_secret(const ClusterFile& cluster);
 // would have to quote.
 Result<Secret> generate_secret();
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -18,7 +18,7 @@ namespace {
 constexpr Duration kPoll = 20ms;
 
 // If a node refuses the stored password, the write goes through its socket.
-Result<void> write_at_port(net::Loop& loop, const local::ClusterFile& cluster, uint16_t port, Duration patience) {
+Result<void> write_at_port(net::Loop& loop, const ClusterFile& cluster, uint16_t port, Duration patience) {
   net::PgTarget target = superuser_at(cluster, port);
   auto written = client::write_once(loop, target, patience);
   if (written || written.error().code != Errc::denied || cluster.compose) return written;
@@ -39,8 +39,8 @@ Waiting::Waiting(Context& context, const LocalDeployment& deployment, std::funct
       rest_(context.loop, deployment.target().credentials, deployment.target().tls),
       deadline_(deadline) {}
 
-Outcome<void> Waiting::peer(const local::ClusterFile::Etcd& member) {
-  Rest plain(context_.loop, {}, local::etcd_tls_context(cluster()));  // no business of etcd's who we are to the agents
+Outcome<void> Waiting::peer(const ClusterFile::Etcd& member) {
+  Rest plain(context_.loop, {}, etcd_tls_context(cluster()));  // no business of etcd's who we are to the agents
   std::string url = member.peer_url() + "/members";
   return until(member.name + " to respond to its peers", [&] {
     auto answer = plain.call({.url = url}, 300ms);
@@ -118,7 +118,7 @@ Outcome<void> Waiting::write() {
 }
 
 Outcome<void> Waiting::pooler() {
-  const local::ClusterFile& cluster = deployment_.cluster();
+  const ClusterFile& cluster = deployment_.cluster();
   if (cluster.pooler_port == 0) return {};
   std::string why;
   bool outdated = false;  // a stored password; waiting does not help, and the status that follows has the command
@@ -128,7 +128,7 @@ Outcome<void> Waiting::pooler() {
     auto patience = std::min<Duration>(deadline_ - context_.loop.now(), 5s);
     Result<void> step = fail(Errc::unavailable, "no leader");
     if (node && !may_ask) {
-      step = local::read_pooler_secret(cluster).and_then(
+      step = read_pooler_secret(cluster).and_then(
           [&](const Secret& password) { return ensure_pooler_login(context_.loop, superuser_at(cluster, node->pg_port), password, patience); });
     }
     may_ask = may_ask || step.has_value();
@@ -211,7 +211,7 @@ Outcome<void> Waiting::until(const std::string& what, const std::function<bool()
   return {};
 }
 
-Outcome<void> wait_serving(Progress& progress, Waiting& waiting, const local::ClusterFile& cluster) {
+Outcome<void> wait_serving(Progress& progress, Waiting& waiting, const ClusterFile& cluster) {
   if (auto done = waiting.leader(); !done) return done;
   const bool standby = waiting.full().sight.standby_cluster();
   progress.phase(fmt::format("{} is the {}leader", *waiting.full().sight.leader, standby ? "standby " : ""));

@@ -19,7 +19,7 @@ class Waiting {
   Waiting(Context& context, const LocalDeployment& deployment, std::function<std::optional<Failure>()> hopeless, BootTime deadline);
 
   // The member answers its peers. Others that start only then need not wait a second for an answer of it.
-  Outcome<void> peer(const local::ClusterFile::Etcd& member);
+  Outcome<void> peer(const ClusterFile::Etcd& member);
   Outcome<void> etcd();  // all of its members are healthy
   // It has begun to make the database, so the bootstrap is its own.
   Outcome<void> first_node(const std::string& name);
@@ -44,7 +44,7 @@ class Waiting {
   [[nodiscard]] Failure wrong_password(const std::string& why) const;
   [[nodiscard]] Outcome<void> check_pause() const;  // fails if a pause keeps a member stopped
   Outcome<void> until(const std::string& what, const std::function<bool()>& holds);
-  [[nodiscard]] const local::ClusterFile& cluster() const { return deployment_.cluster(); }
+  [[nodiscard]] const ClusterFile& cluster() const { return deployment_.cluster(); }
 
   Context& context_;
   const LocalDeployment& deployment_;
@@ -55,6 +55,6 @@ class Waiting {
 };
 
 // The last phases, from a leader to a write through the pooler, with a line for each.
-Outcome<void> wait_serving(Progress& progress, Waiting& waiting, const local::ClusterFile& cluster);
+Outcome<void> wait_serving(Progress& progress, Waiting& waiting, const ClusterFile& cluster);
 
 }  // namespace pgdba::deploy

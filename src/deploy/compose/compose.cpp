@@ -16,13 +16,13 @@
 #include "os/files.h"
 #include "wire/json_value.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 namespace {
 
 using wire::JsonValue;
 
-constexpr int kPostgres = 5432, kRest = 8008, kPoolerPort = 6432;  // in the containers
+constexpr int kPostgres = 5432, kRest = 8008, kPoolerListener = 6432;  // in the containers
 constexpr const char* kSamples[] = {"your_strong_password_here", "your_replication_password_here"};
 constexpr const char* kContainerFormat =
     "{{.ID}}\t{{.Label \"com.docker.compose.service\"}}\t{{.State}}\t{{.Status}}\t{{.Label \"com.docker.compose.project.working_dir\"}}";
@@ -96,7 +96,7 @@ Result<ComposeProject> parse_compose_config(std::string_view text, const std::st
     if (known == out.images.end()) known = out.images.insert(known, {name, image, false});
     known->built = known->built || !service["build"].is_null();  // one service builds it for all
     auto postgres = published(name, service, kPostgres), rest = published(name, service, kRest),
-         pooler = published(name, service, kPoolerPort);
+         pooler = published(name, service, kPoolerListener);
     for (const auto* port : {&postgres, &rest, &pooler}) {
       if (!*port) return tl::unexpected(port->error());
     }
@@ -327,4 +327,4 @@ DockerCall compose_call(const std::string& folder, const std::string& project, s
   return out;
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -12,7 +12,7 @@
 #include "deploy/common/cluster_file.h"
 #include "deploy/compose/docker.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 struct ComposeProject {
   std::string folder;  // of docker-compose.yml
@@ -91,4 +91,4 @@ std::optional<ComposeLine> parse_compose_line(std::string_view line);
 // would make its containers there, and `down --purge` delete that project's volumes.
 DockerCall compose_call(const std::string& folder, const std::string& project, std::vector<std::string> arguments);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -11,7 +11,7 @@ namespace pgdba::deploy {
 namespace {
 
 // Docker's words for states in ours. What it says of itself over REST tells more than a node's health check.
-std::string state_of(const local::Container* container, bool node = false) {
+std::string state_of(const Container* container, bool node = false) {
   if (!container) return "down";
   if (container->paused()) return "frozen";
   if (container->state == "exited" || container->state == "created") return "stopped";
@@ -20,12 +20,12 @@ std::string state_of(const local::Container* container, bool node = false) {
   return container->status.find("(unhealthy)") != std::string::npos ? "unhealthy" : "starting";
 }
 
-MachineSight look_at_containers(const local::ClusterFile& cluster, const std::vector<local::Container>& containers) {
+MachineSight look_at_containers(const ClusterFile& cluster, const std::vector<Container>& containers) {
   MachineSight out;
   out.manager = "containers of " + cluster.compose->folder;
   out.pooler_port = cluster.pooler_port;
   auto find = [&](const std::string& service) {
-    auto found = std::ranges::find(containers, service, &local::Container::service);
+    auto found = std::ranges::find(containers, service, &Container::service);
     return found == containers.end() ? nullptr : &*found;
   };
   for (const auto& node : cluster.nodes) out.nodes.push_back({node.name, {}, state_of(find(node.name), true), 0, {}});
@@ -48,7 +48,7 @@ std::vector<std::string> ComposeDeployment::services() const {
 }
 
 FullSight ComposeDeployment::status(Rest& rest, Duration timeout) const {
-  const auto containers = local::containers_of(cluster().compose->project);
+  const auto containers = containers_of(cluster().compose->project);
   if (!containers) {
     FullSight out = quick_status(rest, timeout);
     out.machine_unknown = containers.error().text;
@@ -63,7 +63,7 @@ Hints ComposeDeployment::hints(const std::string& service) const {
   Hints out = LocalDeployment::hints(service);
   out.disk_usage = "docker system df";
   out.disable_recovery = fmt::format("set TRANSACTION_RECOVERY=off in {}, then: {}",
-                                     local::env_file_path(cluster().compose->folder), out.start_cluster);
+                                     env_file_path(cluster().compose->folder), out.start_cluster);
   return out;
 }
 
@@ -85,12 +85,12 @@ Outcome<PasswordStore> ComposeDeployment::password_store() const {
 
 Outcome<std::vector<std::string>> ComposeDeployment::log_sources(const std::vector<std::string>& wanted) const {
   std::vector<std::string> names = wanted;
-  std::ranges::replace(names, std::string(local::kPooler), cluster().compose->pooler);
+  std::ranges::replace(names, std::string(kPooler), cluster().compose->pooler);
   return select_services(services(), names, "the cluster has no container");
 }
 
 BackupEnvironment ComposeDeployment::backup_environment() const {
-  return {"/backup", local::env_file_path(cluster().compose->folder), cluster().root, identity()};
+  return {"/backup", env_file_path(cluster().compose->folder), cluster().root, identity()};
 }
 
 }  // namespace pgdba::deploy

@@ -17,7 +17,7 @@ class ComposeDeployment final : public LocalDeployment {
   Outcome<PasswordStore> password_store() const override;
   Outcome<std::shared_ptr<PasswordHosts>> password_hosts() const override;
   Outcome<std::vector<std::string>> log_sources(const std::vector<std::string>& wanted) const override;
-  Outcome<void> read_logs(const LogsOptions& options, const local::LogSink& sink) const override;
+  Outcome<void> read_logs(const LogsOptions& options, const LogSink& sink) const override;
   std::optional<CapturedLog> capture_log() const override;
   Outcome<std::unique_ptr<ServiceControl>> control(Context& context, Verb verb, double timeout_s) const override;
   Done down(Context& context, const DownOptions& options) const override;

@@ -11,10 +11,10 @@ Failure docker_failure(const Error& error, std::string next) {
   return as_failure(error, std::move(next));
 }
 
-Outcome<void> run_compose(const local::DockerCall& call) {
-  auto answer = local::run_docker(call);
+Outcome<void> run_compose(const DockerCall& call) {
+  auto answer = run_docker(call);
   if (!answer) return tl::unexpected(docker_failure(answer.error()));
-  if (answer->code != 0) return tl::unexpected(docker_failure(local::docker_error(call, *answer)));
+  if (answer->code != 0) return tl::unexpected(docker_failure(docker_error(call, *answer)));
   return {};
 }
 

@@ -11,6 +11,6 @@ namespace pgdba::deploy {
 // With the command that helps, where what Docker said is known.
 Failure docker_failure(const Error& error, std::string next = {});
 // Runs it; progress goes to `on_lines`, or nowhere.
-Outcome<void> run_compose(const local::DockerCall& call);
+Outcome<void> run_compose(const DockerCall& call);
 
 }  // namespace pgdba::deploy

@@ -16,7 +16,7 @@
 #include "os/files.h"
 #include "os/spawn.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -155,4 +155,4 @@ Result<void> check_docker() {
   return {};
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -10,7 +10,7 @@
 #include "base/error.h"
 #include "base/time.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 struct DockerCall {
   std::vector<std::string> arguments;      // after `docker`
@@ -39,4 +39,4 @@ Error docker_error(const DockerCall& call, const DockerAnswer& answer);
 // There is the program, its Compose plugin, and an engine that answers.
 Result<void> check_docker();
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -21,26 +21,26 @@ std::vector<std::string> with_patience(std::vector<std::string> command, double 
   return command;
 }
 
-Outcome<void> stop_in_order(Context& context, const ComposeDeployment& deployment, const std::vector<local::Container>& containers, double seconds) {
-  const local::ClusterFile& cluster = deployment.cluster();
+Outcome<void> stop_in_order(Context& context, const ComposeDeployment& deployment, const std::vector<Container>& containers, double seconds) {
+  const ClusterFile& cluster = deployment.cluster();
   Rest rest(context.loop, deployment.target().credentials, deployment.target().tls);
   Sight sight = deployment.quick_status(rest, 400ms).sight;
   std::vector<std::string> replicas, leaders, etcd, etcd_leader;
   for (const auto& node : cluster.nodes) (sight.leader == node.name ? leaders : replicas).push_back(node.name);
   for (const auto& member : cluster.etcd) etcd.push_back(member.name);
   // It would wait for seconds to hand over to others that are just leaving, too.
-  if (std::string leader = local::etcd_leader_of(containers, etcd); !leader.empty()) {
+  if (std::string leader = etcd_leader_of(containers, etcd); !leader.empty()) {
     std::erase(etcd, leader);
     etcd_leader.push_back(leader);
   }
   for (std::vector<std::string> names : {std::vector<std::string>{cluster.compose->pooler}, replicas, leaders, etcd, etcd_leader}) {
     std::erase_if(names, [&](const std::string& name) {
-      return std::ranges::none_of(containers, [&](const local::Container& c) { return c.service == name && (c.running() || c.paused()); });
+      return std::ranges::none_of(containers, [&](const Container& c) { return c.service == name && (c.running() || c.paused()); });
     });
     if (names.empty()) continue;
     auto command = with_patience({"stop"}, seconds);
     command.insert(command.end(), names.begin(), names.end());
-    local::DockerCall call = local::compose_call(cluster.compose->folder, cluster.compose->project, command);
+    DockerCall call = compose_call(cluster.compose->folder, cluster.compose->project, command);
     call.patience = from_seconds(seconds + 60);
     if (auto done = run_compose(call); !done) return done;
     context.progress.phase("stopped " + join(names, ", "));
@@ -49,13 +49,13 @@ Outcome<void> stop_in_order(Context& context, const ComposeDeployment& deploymen
 }
 
 // What is left of the project in the engine, as sentences.
-Outcome<std::vector<std::string>> look_for_rest(const local::ClusterFile& cluster, bool purged) {
+Outcome<std::vector<std::string>> look_for_rest(const ClusterFile& cluster, bool purged) {
   std::vector<std::string> out;
-  auto containers = local::containers_of(cluster.compose->project);
+  auto containers = containers_of(cluster.compose->project);
   if (!containers) return tl::unexpected(docker_failure(containers.error()));
   for (const auto& container : *containers) out.push_back("container " + container.service);
   for (const char* kind : {"volume", "network"}) {
-    auto names = purged ? local::names_of(kind, cluster.compose->project) : Result<std::vector<std::string>>{};
+    auto names = purged ? names_of(kind, cluster.compose->project) : Result<std::vector<std::string>>{};
     if (!names) return tl::unexpected(docker_failure(names.error()));
     for (const std::string& name : *names) out.push_back(fmt::format("{} {}", kind, name));
   }
@@ -66,10 +66,10 @@ Outcome<std::vector<std::string>> look_for_rest(const local::ClusterFile& cluste
 
 Done ComposeDeployment::down(Context& context, const DownOptions& options) const {
   Progress& progress = context.progress;
-  const local::ClusterFile& cluster = this->cluster();
+  const ClusterFile& cluster = this->cluster();
   const std::string &folder = cluster.compose->folder, &project = cluster.compose->project;
-  if (auto there = local::check_docker(); !there) return tl::unexpected(docker_failure(there.error()));
-  auto containers = local::containers_of(cluster.compose->project);
+  if (auto there = check_docker(); !there) return tl::unexpected(docker_failure(there.error()));
+  auto containers = containers_of(cluster.compose->project);
   if (!containers) return tl::unexpected(docker_failure(containers.error()));
   if (progress.dry_run()) {
     progress.plan(fmt::format("would stop {} and remove its containers{}\n", cluster.name, options.purge ? " and its volumes with all data" : ""));
@@ -86,7 +86,7 @@ Done ComposeDeployment::down(Context& context, const DownOptions& options) const
   bool ran = !containers->empty();
   for (const auto& container : *containers) {
     if (!container.paused() || options.purge) continue;
-    if (auto done = run_compose(local::compose_call(folder, project, {"unpause", container.service})); !done) return tl::unexpected(done.error());
+    if (auto done = run_compose(compose_call(folder, project, {"unpause", container.service})); !done) return tl::unexpected(done.error());
     progress.say(fmt::format("{} was frozen: thawed", container.service));
   }
   // What is about to be deleted need not be closed first.
@@ -95,7 +95,7 @@ Done ComposeDeployment::down(Context& context, const DownOptions& options) const
   }
   auto command = options.purge ? with_patience({"down", "--volumes"}, 0) : with_patience({"down"}, options.timeout_s);
   command.insert(command.begin(), {"--profile", "monitoring"});  // else its containers stay, and the network with them
-  local::DockerCall call = local::compose_call(folder, project, command);
+  DockerCall call = compose_call(folder, project, command);
   call.patience = from_seconds(options.timeout_s + 120);
   if (auto done = run_compose(call); !done) return tl::unexpected(done.error());
   if (ran) progress.phase(options.purge ? "removed the containers, the network and the volumes" : "removed the containers and the network");
@@ -117,7 +117,7 @@ Done ComposeDeployment::down(Context& context, const DownOptions& options) const
   }
   if (auto done = os::remove_tree(cluster.root); !done) return tl::unexpected(as_failure(done.error()));
   if (auto done = context.registry.remove(cluster.name); !done) return tl::unexpected(done.error());
-  std::string env = local::env_file_path(folder);
+  std::string env = env_file_path(folder);
   progress.say(fmt::format("{} was removed: no containers, networks, volumes or open ports ({} checked) remain{}", cluster.name,
                            cluster.ports().size(), os::exists(env) ? "; " + env + " was kept" : ""));
   return Exit::done;

@@ -11,28 +11,28 @@ namespace pgdba::deploy {
 
 namespace {
 
-local::DockerCall call_logs(const local::ClusterFile& cluster, std::vector<std::string> options, const std::vector<std::string>& services) {
+DockerCall call_logs(const ClusterFile& cluster, std::vector<std::string> options, const std::vector<std::string>& services) {
   std::vector<std::string> arguments = {"logs", "--no-color", "--timestamps"};
   arguments.insert(arguments.end(), options.begin(), options.end());
   arguments.insert(arguments.end(), services.begin(), services.end());
-  return local::compose_call(cluster.compose->folder, cluster.compose->project, arguments);
+  return compose_call(cluster.compose->folder, cluster.compose->project, arguments);
 }
 
 }  // namespace
 
-Outcome<void> ComposeDeployment::read_logs(const LogsOptions& options, const local::LogSink& sink) const {
+Outcome<void> ComposeDeployment::read_logs(const LogsOptions& options, const LogSink& sink) const {
   std::string newest;
   auto print = [&](const std::vector<std::string>& texts) {
-    std::vector<local::ComposeLine> lines;
+    std::vector<ComposeLine> lines;
     for (const std::string& text : texts) {
-      if (auto line = local::parse_compose_line(text)) lines.push_back(std::move(*line));
+      if (auto line = parse_compose_line(text)) lines.push_back(std::move(*line));
     }
     // Moments of one format and one zone: their text sorts as they do.
-    std::ranges::stable_sort(lines, {}, &local::ComposeLine::moment);
-    std::vector<local::LogLine> out;
-    for (local::ComposeLine& line : lines) {
+    std::ranges::stable_sort(lines, {}, &ComposeLine::moment);
+    std::vector<LogLine> out;
+    for (ComposeLine& line : lines) {
       newest = std::max(newest, line.moment);
-      out.push_back({local::time_of_line(line.moment).value_or(WallTime{}), std::move(line.service), std::move(line.text)});
+      out.push_back({time_of_line(line.moment).value_or(WallTime{}), std::move(line.service), std::move(line.text)});
     }
     sink(out);
   };
@@ -45,11 +45,11 @@ Outcome<void> ComposeDeployment::read_logs(const LogsOptions& options, const loc
   if (!options.follow) return {};
   // Docker gives what is as new as that again.
   const std::string last = newest;
-  local::DockerCall follow = call_logs(cluster(), {"--follow", "--since", last.empty() ? "0s" : last}, options.sources);
+  DockerCall follow = call_logs(cluster(), {"--follow", "--since", last.empty() ? "0s" : last}, options.sources);
   follow.patience.reset();
   follow.on_lines = [&](std::vector<std::string> texts) {
     std::erase_if(texts, [&](const std::string& line) {
-      auto parsed = local::parse_compose_line(line);
+      auto parsed = parse_compose_line(line);
       return parsed && !last.empty() && parsed->moment <= last;
     });
     print(texts);
@@ -60,7 +60,7 @@ Outcome<void> ComposeDeployment::read_logs(const LogsOptions& options, const loc
 
 std::optional<CapturedLog> ComposeDeployment::capture_log() const {
   CapturedLog out{"containers.log", {}};
-  local::DockerCall call = call_logs(cluster(), {"--tail", "3000"}, {});
+  DockerCall call = call_logs(cluster(), {"--tail", "3000"}, {});
   call.on_lines = [&](const std::vector<std::string>& lines) { out.text += join(lines, "\n") + "\n"; };
   if (auto done = run_compose(call); !done) out.text += done.error().text + "\n";
   return out;

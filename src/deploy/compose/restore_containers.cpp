@@ -96,7 +96,7 @@ Outcome<backup::Restored> ComposeDeployment::restore_as_new(Context& context, Re
   if (!start.pg_bin_dir.empty())
     return give_up(Exit::usage, "--pg-bin-dir cannot be used with containers, whose image has the programs");
   const std::string folder = context.registry.docker_folder(start.name) + "/compose";
-  auto config = local::ask_docker(local::compose_call(cluster().compose->folder, "", {"config", "--format", "json"}))
+  auto config = ask_docker(compose_call(cluster().compose->folder, "", {"config", "--format", "json"}))
                     .and_then(wire::parse_json_value);
   if (!config) return tl::unexpected(as_failure(config.error()));
   // Its name is new, so no volume of an earlier project is mistaken for an empty one.
@@ -113,8 +113,7 @@ Outcome<backup::Restored> ComposeDeployment::restore_as_new(Context& context, Re
   auto written = os::make_private_folder(context.registry.docker_folder(start.name));
   if (written) written = os::make_private_folder(folder);
   if (written) written = os::write_atomic(folder + "/docker-compose.yml", wire::format_yaml_value(project.file()));
-  if (written)
-    written = os::write_atomic(local::env_file_path(folder), "# All values are set in docker-compose.yml.\n");
+  if (written) written = os::write_atomic(env_file_path(folder), "# All values are set in docker-compose.yml.\n");
   if (!written) return tl::unexpected(as_failure(written.error()));
   UpOptions containers;
   containers.name = start.name;

@@ -21,14 +21,11 @@ namespace pgdba::deploy {
 
 namespace {
 
-using local::ComposeProject;
-using local::Container;
-
 constexpr int64_t kTooManyRestarts = 4;
 constexpr int kRefused = 78;  // how the entrypoint ends when the configuration is wrong
 
 Outcome<void> check_docker_options(const UpOptions& options) {
-  if (auto name = local::problem_with_name(options.name))
+  if (auto name = problem_with_name(options.name))
     return give_up(Exit::usage, fmt::format("--name {} {}", options.name, *name), "pgdba up --help");
   const std::pair<const char*, bool> native[] = {{"--nodes", options.nodes.has_value()},
                                                  {"--data-dir", !options.data_dir.empty()},
@@ -49,14 +46,14 @@ Outcome<void> check_docker_options(const UpOptions& options) {
 std::vector<std::string> missing_images(const ComposeProject& project) {
   std::vector<std::string> out;
   for (const auto& image : project.images) {
-    auto found = local::ask_docker({.arguments = {"image", "inspect", "--format", "{{.Id}}", image.name}});
+    auto found = ask_docker({.arguments = {"image", "inspect", "--format", "{{.Id}}", image.name}});
     if (!found) out.push_back(fmt::format("{} ({})", image.name, image.built ? "building" : "pulling"));
   }
   return out;
 }
 
 std::string last_lines(const ComposeProject& project, const std::string& service, int lines) {
-  auto text = local::ask_docker(local::compose_call(project.folder, project.name,
+  auto text = ask_docker(compose_call(project.folder, project.name,
                                                     {"logs", "--no-color", "--no-log-prefix", "--tail", std::to_string(lines), service}));
   return std::string(trim(text ? *text : ""));
 }
@@ -66,7 +63,7 @@ Outcome<void> start_containers(Progress& progress, const ComposeProject& project
   auto missing = missing_images(project);
   if (!missing.empty()) progress.phase("images: " + join(missing, ", ") + "; this takes several minutes");
   const std::vector<std::string> services = project.services();
-  local::DockerCall call = local::compose_call(project.folder, project.name, {"up", "-d"});
+  DockerCall call = compose_call(project.folder, project.name, {"up", "-d"});
   // Pulling and building show what they do.
   if (missing.empty())
     call.patience = patience + 60s;
@@ -87,10 +84,10 @@ Outcome<void> start_containers(Progress& progress, const ComposeProject& project
   // The service that checks .env ends with a line that says which rule is broken.
   std::string rule = done.error().text.find("check-env") == std::string::npos ? "" : last_lines(project, "check-env", 1);
   if (!rule.empty())
-    return give_up(Exit::refused, rule, fmt::format("edit {}, then: pgdba up --docker", local::env_file_path(project.folder)));
+    return give_up(Exit::refused, rule, fmt::format("edit {}, then: pgdba up --docker", env_file_path(project.folder)));
   if (!missing.empty() && done.error().next.empty()) {
     done.error().next = fmt::format("set ETCD_IMAGE or PGDBA_IMAGE in {} to an image that exists locally or can be pulled, then: pgdba up --docker",
-                                    local::env_file_path(project.folder));
+                                    env_file_path(project.folder));
   }
   if (done.error().next.empty()) done.error().next = fmt::format("(cd {} && docker compose ps -a)   or   pgdba logs", project.folder);
   return done;
@@ -105,15 +102,15 @@ class Restarts {
   std::optional<Failure> operator()() {
     if (loop_.now() < next_) return std::nullopt;
     next_ = loop_.after(1s);
-    auto containers = local::containers_of(project_.name);
+    auto containers = containers_of(project_.name);
     if (!containers) return std::nullopt;
     const std::vector<std::string> services = project_.services();
     std::erase_if(*containers, [&](const Container& container) {
       return container.running() || container.paused() || std::ranges::find(services, container.service) == services.end();
     });
-    auto exits = local::exits_of(*containers);
+    auto exits = exits_of(*containers);
     if (!exits) return std::nullopt;
-    for (const local::ContainerExits& one : *exits) {
+    for (const ContainerExits& one : *exits) {
       if (one.restarts < kTooManyRestarts && one.code != kRefused) continue;
       std::string lines;
       for (const std::string& line : split(last_lines(project_, one.service, 6), '\n')) lines += "\n    " + line;
@@ -134,13 +131,13 @@ class Restarts {
 Outcome<void> thaw(const Progress& progress, const DockerPlan& plan) {
   for (const Container& container : plan.containers) {
     if (!container.paused()) continue;
-    if (auto done = run_compose(local::compose_call(plan.project.folder, plan.project.name, {"unpause", container.service})); !done) return done;
+    if (auto done = run_compose(compose_call(plan.project.folder, plan.project.name, {"unpause", container.service})); !done) return done;
     progress.say(fmt::format("{} was frozen: thawed", container.service));
   }
   return {};
 }
 
-Done start_project(Context& context, const UpOptions& options, const DockerPlan& plan, const local::ClusterFile& cluster, const std::string& folder) {
+Done start_project(Context& context, const UpOptions& options, const DockerPlan& plan, const ClusterFile& cluster, const std::string& folder) {
   Progress& progress = context.progress;
   const ComposeProject& project = plan.project;
   // What stays: check-env, for one, ends when it has checked.
@@ -161,7 +158,7 @@ Done start_project(Context& context, const UpOptions& options, const DockerPlan&
   auto patience = from_seconds(options.timeout_s);
   if (auto done = thaw(progress, plan); !done) return tl::unexpected(done.error());
   if (auto done = start_containers(progress, project, patience); !done) return tl::unexpected(done.error());
-  auto after = local::containers_of(project.name);
+  auto after = containers_of(project.name);
   if (!after) return tl::unexpected(docker_failure(after.error()));
 
   ComposeDeployment deployment(cluster, os::current_identity());
@@ -199,10 +196,10 @@ Done up_docker(Context& context, const UpOptions& options) {
   auto entry = std::ranges::find(*known, options.name, &Registered::name);
   bool registered = entry != known->end() && !entry->compose.empty();
   std::string root = registered ? entry->root : context.registry.docker_folder(options.name);
-  auto old = local::read_cluster_file(root);
+  auto old = read_cluster_file(root);
   // One that cannot be read is written anew, but not what a newer pgdba wrote.
   if (!old && old.error().code == Errc::conflict) return tl::unexpected(as_failure(old.error()));
-  if (std::string native = local::default_root(options.name); !registered && os::exists(local::cluster_file_path(native))) {
+  if (std::string native = default_root(options.name); !registered && os::exists(cluster_file_path(native))) {
     return give_up(Exit::refused, fmt::format("{} is the name of a non-Docker cluster in {}", options.name, native),
                    "pgdba up --docker --name OTHER");
   }
@@ -228,17 +225,17 @@ Done up_docker(Context& context, const UpOptions& options) {
   auto lock = lock_cluster(context.progress, root, 60s);
   if (!lock) return tl::unexpected(lock.error());
   if (plan->makes_env) {
-    auto env = local::make_env_file(*folder);
+    auto env = make_env_file(*folder);
     if (!env && env.error().code != Errc::conflict) return tl::unexpected(as_failure(env.error()));
-    if (env) progress.say(fmt::format("created {} with two random passwords, readable only by you", local::env_file_path(*folder)));
+    if (env) progress.say(fmt::format("created {} with two random passwords, readable only by you", env_file_path(*folder)));
     plan = plan_up_docker(*folder);
     if (!plan) return tl::unexpected(plan.error());
   }
   const ComposeProject& project = plan->project;
   if (!plan->overridden.empty()) progress.warn(fmt::format("the environment overrides {} in .env", join(plan->overridden, ", ")));
-  const local::ClusterFile cluster =
-      local::cluster_of(project, options.name, root, old ? old->created : context.loop.wall_now());
-  if (auto done = local::write_compose_state(cluster, project); !done) return tl::unexpected(as_failure(done.error()));
+  const ClusterFile cluster =
+      cluster_of(project, options.name, root, old ? old->created : context.loop.wall_now());
+  if (auto done = write_compose_state(cluster, project); !done) return tl::unexpected(as_failure(done.error()));
   Registered now;
   now.name = options.name;
   now.managed = true;

@@ -21,9 +21,6 @@ namespace pgdba::deploy {
 
 namespace {
 
-using local::ComposeProject;
-using local::Container;
-
 bool has_compose_file(const std::string& folder) {
   return std::ranges::any_of(std::initializer_list<const char*>{"docker-compose.yml", "docker-compose.yaml", "compose.yml", "compose.yaml"},
                              [&](const char* name) { return os::exists(folder + "/" + name); });
@@ -63,9 +60,9 @@ Outcome<std::string> find_compose_folder(const UpOptions& options, const std::st
 }
 
 Outcome<DockerPlan> plan_up_docker(const std::string& folder) {
-  if (auto there = local::check_docker(); !there) return tl::unexpected(docker_failure(there.error()));
+  if (auto there = check_docker(); !there) return tl::unexpected(docker_failure(there.error()));
   DockerPlan plan;
-  const std::string env = local::env_file_path(folder), to_edit = fmt::format("edit {}, then: pgdba up --docker", env);
+  const std::string env = env_file_path(folder), to_edit = fmt::format("edit {}, then: pgdba up --docker", env);
   plan.overridden = passwords_in_environment();
   plan.makes_env = !os::exists(env) && plan.overridden.empty();
   if (!os::exists(env) && plan.overridden.size() == 1) {
@@ -74,13 +71,13 @@ Outcome<DockerPlan> plan_up_docker(const std::string& folder) {
   }
   if (os::exists(env) && ::access(env.c_str(), R_OK) != 0)
     return give_up(Exit::failed, os::errno_text("cannot read " + env), fmt::format("sudo chown $USER {}   or, as its owner: pgdba up --docker", env));
-  auto project = local::read_compose_project(folder);
+  auto project = read_compose_project(folder);
   if (!project) return tl::unexpected(docker_failure(project.error(), to_edit));
-  if (auto problem = plan.makes_env ? std::nullopt : local::problem_with_passwords(*project))
+  if (auto problem = plan.makes_env ? std::nullopt : problem_with_passwords(*project))
     return give_up(Exit::refused, *problem, to_edit);
-  auto containers = local::containers_of(project->name);
+  auto containers = containers_of(project->name);
   if (!containers) return tl::unexpected(docker_failure(containers.error()));
-  auto volumes = local::names_of("volume", project->name);
+  auto volumes = names_of("volume", project->name);
   if (!volumes) return tl::unexpected(docker_failure(volumes.error()));
   plan.has_data = !volumes->empty();
   if (plan.makes_env && plan.has_data) {
@@ -116,16 +113,16 @@ Outcome<void> check_published_ports(const DockerPlan& plan, const std::vector<ui
   check(plan.project.pooler, plan.project.pooler_port, "_PORT");
   if (taken.empty()) return {};
   return give_up(Exit::failed, join(taken, "; "),
-                 fmt::format("free the port, or set another one in {}: {}", local::env_file_path(plan.project.folder), join(variables, " ")));
+                 fmt::format("free the port, or set another one in {}: {}", env_file_path(plan.project.folder), join(variables, " ")));
 }
 
 // Containers made anew with a password that the database does not have could not use it: a change begins in PostgreSQL.
 Outcome<void> check_passwords(Context& context, const DockerPlan& plan) {
   const ComposeProject& project = plan.project;
   const Secret& pooler = project.pooler_password.empty() ? project.replication : project.pooler_password;
-  const std::tuple<const char*, const char*, const Secret&> roles[] = {{"POSTGRES_PASSWORD", local::kSuperuser, project.superuser},
-                                                                       {"REPLICATION_PASSWORD", local::kReplicator, project.replication},
-                                                                       {"POOLER_PASSWORD", local::kPoolerUser, pooler}};
+  const std::tuple<const char*, const char*, const Secret&> roles[] = {{"POSTGRES_PASSWORD", kSuperuser, project.superuser},
+                                                                       {"REPLICATION_PASSWORD", kReplicator, project.replication},
+                                                                       {"POOLER_PASSWORD", kPoolerUser, pooler}};
   for (const auto& node : project.nodes) {
     auto own = std::ranges::find(plan.containers, node.name, &Container::service);
     if (own == plan.containers.end() || !own->running()) continue;
@@ -134,7 +131,7 @@ Outcome<void> check_passwords(Context& context, const DockerPlan& plan) {
       if (in || in.error().code != Errc::denied) continue;
       return give_up(Exit::refused, fmt::format("{} in .env does not match the password of role {} in the running database", variable, role),
                      fmt::format("pgdba psql   and run \\password {}   or restore the old password in {}", role,
-                                 local::env_file_path(project.folder)));
+                                 env_file_path(project.folder)));
     }
   }
   return {};
@@ -145,7 +142,7 @@ Outcome<void> check_free_name(const Context& context, const UpOptions& options, 
   auto known = context.registry.read();
   if (!known) return tl::unexpected(known.error());
   for (const Registered& entry : *known) {
-    if (entry.name != options.name && entry.compose == project.folder && os::exists(local::cluster_file_path(entry.root))) {
+    if (entry.name != options.name && entry.compose == project.folder && os::exists(cluster_file_path(entry.root))) {
       return give_up(Exit::refused, fmt::format("the containers of {} are already registered as cluster {}", project.folder, entry.name),
                      "pgdba up --docker --name " + entry.name);
     }

@@ -15,8 +15,8 @@ namespace pgdba::deploy {
 Outcome<std::string> find_compose_folder(const UpOptions& options, const std::string& registered);
 
 struct DockerPlan {
-  local::ComposeProject project;
-  std::vector<local::Container> containers;  // before
+  ComposeProject project;
+  std::vector<Container> containers;  // before
   bool has_data = false;                     // volumes of an earlier start
   bool makes_env = false;                    // there is no .env yet
   std::vector<std::string> overridden;       // passwords that the environment has, which Compose prefers to those of .env
@@ -29,6 +29,6 @@ Outcome<void> check_published_ports(const DockerPlan& plan, const std::vector<ui
 // The database that runs takes the passwords of .env.
 Outcome<void> check_passwords(Context& context, const DockerPlan& plan);
 // The name is free, or of this very project.
-Outcome<void> check_free_name(const Context& context, const UpOptions& options, const local::ComposeProject& project);
+Outcome<void> check_free_name(const Context& context, const UpOptions& options, const ComposeProject& project);
 
 }  // namespace pgdba::deploy

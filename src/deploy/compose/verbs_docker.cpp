@@ -13,8 +13,6 @@ namespace pgdba::deploy {
 
 namespace {
 
-using local::Container;
-
 class Containers : public ServiceControl {
  public:
   Containers(const ComposeDeployment& deployment, os::FileLock lock, double timeout_s)
@@ -22,7 +20,7 @@ class Containers : public ServiceControl {
 
   // Once before anything is asked, and after each change.
   Outcome<void> look() {
-    auto found = local::containers_of(cluster_.compose->project);
+    auto found = containers_of(cluster_.compose->project);
     if (!found) return tl::unexpected(docker_failure(found.error()));
     containers_ = std::move(*found);
     return {};
@@ -32,10 +30,10 @@ class Containers : public ServiceControl {
   [[nodiscard]] bool is_down(const std::string& name) const override { return !is(name, {"running", "paused"}); }
   [[nodiscard]] bool is_frozen(const std::string& name) const override { return is(name, {"paused"}); }
   [[nodiscard]] Outcome<std::string> resolve(const std::string& name) const override {
-    if (name != "etcd-leader") return name == local::kPooler ? cluster_.compose->pooler : name;
+    if (name != "etcd-leader") return name == kPooler ? cluster_.compose->pooler : name;
     std::vector<std::string> members;
     for (const auto& member : cluster_.etcd) members.push_back(member.name);
-    if (std::string leader = local::etcd_leader_of(containers_, members); !leader.empty()) return leader;
+    if (std::string leader = etcd_leader_of(containers_, members); !leader.empty()) return leader;
     return give_up(Exit::failed, "etcd has no leader now", "pgdba status" + flag_);
   }
   [[nodiscard]] double ttl_s() const override { return cluster_.compose->ttl_s; }
@@ -48,7 +46,7 @@ class Containers : public ServiceControl {
     });
   }
 
-  const local::ClusterFile& cluster_;
+  const ClusterFile& cluster_;
   std::vector<std::string> names_;
   os::FileLock lock_;
   double timeout_s_;
@@ -77,7 +75,7 @@ Outcome<std::string> Containers::act(Verb verb, const std::string& name) {
     case Verb::freeze: command = {"pause", name}; break;
     case Verb::thaw: command = {"unpause", name}; break;
   }
-  local::DockerCall call = local::compose_call(cluster_.compose->folder, cluster_.compose->project, command);
+  DockerCall call = compose_call(cluster_.compose->folder, cluster_.compose->project, command);
   call.patience = from_seconds(timeout_s_ + 60);
   if (auto done = run_compose(call); !done) return tl::unexpected(done.error());
   if (auto seen = look(); !seen) return tl::unexpected(seen.error());

@@ -9,7 +9,7 @@
 #include "monitoring_texts.h"
 #include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -156,4 +156,4 @@ Result<void> write_monitoring_specs(const ClusterFile& cluster) {
   return supervised.write_spec(prometheus_spec(cluster));
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

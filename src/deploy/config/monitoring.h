@@ -13,7 +13,7 @@
 #include "base/error.h"
 #include "deploy/common/cluster_file.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 inline constexpr const char* kPrometheus = "prometheus";      // its name among the processes, and of its folder
 inline constexpr const char* kMonitorUser = "pgdba_monitor";  // the exporters log in as this role
@@ -35,4 +35,4 @@ Result<void> write_monitoring_specs(const ClusterFile& cluster);
 // targets/NAME.yml for each job.
 std::string targets_text(const ClusterFile& cluster, std::string_view job);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

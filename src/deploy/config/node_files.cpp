@@ -14,7 +14,7 @@
 #include "deploy/config/pooler_files.h"
 #include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -24,16 +24,16 @@ std::string loopback(uint16_t port) {
 
 }  // namespace
 
-deploy::CommonConfig common_config(const ClusterFile& cluster) {
+CommonConfig common_config(const ClusterFile& cluster) {
   std::vector<std::string> hosts;
   for (const auto& member : cluster.etcd) hosts.push_back(loopback(member.client_port));
-  deploy::CommonConfig config{"Written by `pgdba up`, and again at each `up`.", cluster.name, hosts};
+  CommonConfig config{"Written by `pgdba up`, and again at each `up`.", cluster.name, hosts};
   if (cluster.secure_etcd) config.etcd_tls = etcd_tls_files(cluster);
   return config;
 }
 
 std::string patroni_yaml(const ClusterFile& cluster, const ClusterFile::Node& node, const Secrets& secrets, bool new_cluster) {
-  deploy::PatroniConfig config;
+  PatroniConfig config;
   config.name = node.name;
   config.log_dir = cluster.log_folder(node.name);
   config.rest_listen = config.rest_address = loopback(node.rest_port);
@@ -65,7 +65,7 @@ std::string patroni_yaml(const ClusterFile& cluster, const ClusterFile::Node& no
                           {"shared_buffers", "32MB"}, {"work_mem", "4MB"}, {"maintenance_work_mem", "32MB"},
                           {"autovacuum_max_workers", 2}, {"max_parallel_workers", 2}, {"jit", "off"},
                           {"huge_pages", "off"}, {"min_wal_size", "64MB"}, {"max_wal_size", "512MB"}};
-  return deploy::generate_patroni_yaml(common_config(cluster), config);
+  return generate_patroni_yaml(common_config(cluster), config);
 }
 
 std::string passfile_field(const Secret& password) {
@@ -145,7 +145,7 @@ Result<void> write_patroni_files(const ClusterFile& cluster) {
     return !std::filesystem::is_empty(cluster.data_dir(node.name), problem) && !problem;
   });
   for (const auto& node : cluster.nodes) {
-    const std::string text = deploy::keep_member_tags(cluster.yaml(node.name), patroni_yaml(cluster, node, *secrets, new_cluster));
+    const std::string text = keep_member_tags(cluster.yaml(node.name), patroni_yaml(cluster, node, *secrets, new_cluster));
     if (auto done = os::write_atomic(cluster.yaml(node.name), text); !done) return done;
   }
   return {};
@@ -187,4 +187,4 @@ Result<void> write_specs(const ClusterFile& cluster, const std::vector<std::stri
   return {};
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -12,9 +12,9 @@
 #include "deploy/config/generator.h"
 #include "deploy/supervisor/supervised.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
-deploy::CommonConfig common_config(const ClusterFile& cluster);
+CommonConfig common_config(const ClusterFile& cluster);
 // `new_cluster`: no node has data, so nobody waits for one that does before a database is made.
 std::string patroni_yaml(const ClusterFile& cluster, const ClusterFile::Node& node, const Secrets& secrets, bool new_cluster);
 
@@ -36,4 +36,4 @@ Result<void> write_patroni_files(const ClusterFile& cluster);
 // Hands these processes (nodes, etcd members) to the supervisor, which starts each as soon as its spec is there.
 Result<void> write_specs(const ClusterFile& cluster, const std::vector<std::string>& names);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

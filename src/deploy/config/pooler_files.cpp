@@ -8,10 +8,10 @@
 #include "deploy/config/node_files.h"
 #include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 std::string pooler_ini_text(const ClusterFile& cluster) {
-  deploy::PoolerIniConfig config;
+  PoolerIniConfig config;
   config.listen_addr = "127.0.0.1";
   config.listen_port = cluster.pooler_port;
   if (cluster.monitoring) config.http_listen = fmt::format("127.0.0.1:{}", cluster.monitoring->pooler_port);
@@ -19,7 +19,7 @@ std::string pooler_ini_text(const ClusterFile& cluster) {
   config.auth_seed_file = cluster.pooler_folder() + "/salt.seed";
   config.include = fmt::format("{}/{}", cluster.pooler_folder(), kOwnIni);
   if (cluster.retry_transactions) config.transaction_recovery = "retry";
-  return deploy::generate_pooler_ini(common_config(cluster), config);
+  return generate_pooler_ini(common_config(cluster), config);
 }
 
 std::string own_ini_text(const std::vector<std::string>& databases) {
@@ -78,4 +78,4 @@ Result<void> write_pooler_files(const ClusterFile& cluster, const Secrets& secre
   return os::write_atomic(cluster.pooler_ini(), pooler_ini_text(cluster));
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -16,7 +16,7 @@
 #include "deploy/common/secrets.h"
 #include "deploy/supervisor/supervised.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 inline constexpr std::string_view kOwnIni = "local.ini";
 
@@ -32,4 +32,4 @@ Spec pooler_spec(const ClusterFile& cluster);
 // Folder and files. Nothing where a cluster has no pooler.
 Result<void> write_pooler_files(const ClusterFile& cluster, const Secrets& secrets);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

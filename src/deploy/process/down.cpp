@@ -18,12 +18,10 @@ namespace pgdba::deploy {
 
 namespace {
 
-using local::Machine;
-
 // Ends them at the same time. What had to be killed is named.
 Outcome<std::vector<std::string>> end_all(const Machine& machine, const std::vector<std::string>& names, bool cleanly,
                                           Duration patience) {
-  std::vector<std::optional<Result<local::Reached>>> results(names.size());
+  std::vector<std::optional<Result<Reached>>> results(names.size());
   std::vector<std::thread> threads;
   for (size_t i = 0; i < names.size(); ++i) {
     threads.emplace_back([&, i] { results[i] = cleanly ? machine.stop(names[i], patience) : machine.kill(names[i]); });
@@ -44,7 +42,7 @@ bool nothing_made(const std::string& root) {
 
 Outcome<void> end_in_order(Context& context, const DownOptions& options, const Deployment& deployment, const Machine& machine, bool ran) {
   Progress& progress = context.progress;
-  const local::ClusterFile& cluster = machine.cluster();
+  const ClusterFile& cluster = machine.cluster();
   // A node that is to stop cleanly asks etcd, and waits for the others.
   for (const std::string& name : options.purge ? std::vector<std::string>{} : machine.names()) {
     if (!machine.report(name).frozen) continue;
@@ -59,8 +57,8 @@ Outcome<void> end_in_order(Context& context, const DownOptions& options, const D
   for (const EtcdSight& member : seen.machine->etcd) (member.leader ? etcd_leader : etcd).push_back(member.name);
   std::vector<std::string> killed;
   std::vector<std::string> pooler;
-  if (cluster.pooler_port != 0) pooler.emplace_back(local::kPooler);
-  for (const auto& [what, names] : {std::pair<std::string, std::vector<std::string>>{"monitoring", local::monitors(cluster)},
+  if (cluster.pooler_port != 0) pooler.emplace_back(kPooler);
+  for (const auto& [what, names] : {std::pair<std::string, std::vector<std::string>>{"monitoring", monitors(cluster)},
                                     {"pooler", pooler},
                                     {"replicas", replicas},
                                     {"leader", leaders},
@@ -82,9 +80,9 @@ Outcome<void> end_in_order(Context& context, const DownOptions& options, const D
 
 Done delete_cluster(Context& context, const Target& target, const Machine& machine) {
   Progress& progress = context.progress;
-  const local::ClusterFile& cluster = machine.cluster();
+  const ClusterFile& cluster = machine.cluster();
   progress.phase("deleting " + cluster.root);
-  auto outside = local::remove_outside(cluster);
+  auto outside = remove_outside(cluster);
   if (!outside) return tl::unexpected(as_failure(outside.error()));
   auto left = machine.purge();
   if (!left) return tl::unexpected(as_failure(left.error()));
@@ -99,7 +97,7 @@ Done delete_cluster(Context& context, const Target& target, const Machine& machi
   return Exit::done;
 }
 
-void warn_of_backup_key(const Progress& progress, const local::ClusterFile& cluster) {
+void warn_of_backup_key(const Progress& progress, const ClusterFile& cluster) {
   const auto repository = backup::read_repository(cluster.data_dir(cluster.nodes.front().name) + ".pgdba/backup");
   if (!repository || repository->keys.cipher.empty()) return;
   progress.warn(fmt::format("the backups in {} are kept, but their encryption key is deleted with {}: restoring them will require your own copy of PGDBA_BACKUP_KEY",
@@ -114,7 +112,7 @@ Outcome<void> ProcessDeployment::stop_services(Context& context) const {
 
 Done ProcessDeployment::down(Context& context, const DownOptions& options) const {
   Progress& progress = context.progress;
-  const local::ClusterFile& cluster = this->cluster();
+  const ClusterFile& cluster = this->cluster();
   if (progress.dry_run()) {
     progress.plan(fmt::format("would stop {}{}\n", cluster.name, options.purge ? " and delete " + cluster.root : ""));
     return Exit::done;

@@ -35,7 +35,7 @@ std::optional<Recommendation> ProcessDeployment::check_etcd_access() const {
     if (!has_other_login_users(identity().uid)) return std::nullopt;
     return Recommendation{"other users of this machine can write to etcd", up + " --secure-etcd"};
   }
-  const Duration validity = local::etcd_certificate_validity(cluster());
+  const Duration validity = etcd_certificate_validity(cluster());
   if (validity <= Duration::zero()) return Recommendation{"the certificate of etcd is expired or unreadable", up, true};
   if (validity > 24h * 180) return std::nullopt;
   return Recommendation{fmt::format("the certificate of etcd expires in {} days", validity / 24h),

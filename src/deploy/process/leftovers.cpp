@@ -17,7 +17,7 @@
 #include "os/files.h"
 #include "pg/datadir/marks.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -139,4 +139,4 @@ Result<std::string> program_for(const os::Identity& identity, const std::string&
   return target;
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

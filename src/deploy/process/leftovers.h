@@ -10,7 +10,7 @@
 #include "os/identity.h"
 #include "os/process.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 // Before a kill: notes which /dev/shm/PostgreSQL.* these processes have mapped, in <node>/shared_memory.
 void remember_shared_memory(const ClusterFile& cluster, const std::string& node,
@@ -28,4 +28,4 @@ Result<std::string> program_for(const os::Identity& identity, const std::string&
 // What left the node without usable data, and what its last attempt to clone ended with: one line. Empty: nothing did.
 std::string why_unusable(const ClusterFile& cluster, const std::string& node);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

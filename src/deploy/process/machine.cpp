@@ -18,7 +18,7 @@
 #include "os/files.h"
 #include "os/ports.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -275,4 +275,4 @@ LogFiles log_files(const ClusterFile& cluster) {
   };
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -17,7 +17,7 @@
 #include "os/identity.h"
 #include "os/process.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 struct ProcessReport {
   std::string name;
@@ -84,4 +84,4 @@ class Machine {
 std::vector<std::string> log_sources(const ClusterFile& cluster);
 LogFiles log_files(const ClusterFile& cluster);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -8,9 +8,6 @@ namespace pgdba::deploy {
 
 namespace {
 
-using local::Machine;
-using local::Reached;
-
 // Processes of this machine.
 class Processes : public ServiceControl {
  public:
@@ -37,9 +34,9 @@ class Processes : public ServiceControl {
     return give_up(Exit::failed, "etcd has no leader now", "pgdba status" + flag_);
   }
   [[nodiscard]] bool needs_start(const std::string& name) const override {
-    return is_down(name) || machine_.report(name).want != local::Want::up;
+    return is_down(name) || machine_.report(name).want != Want::up;
   }
-  [[nodiscard]] double ttl_s() const override { return machine_.cluster().profile == local::Profile::fast ? 3 : 10; }
+  [[nodiscard]] double ttl_s() const override { return machine_.cluster().profile == Profile::fast ? 3 : 10; }
   Outcome<std::string> act(Verb verb, const std::string& name) override;
 
  private:
@@ -55,9 +52,9 @@ class Processes : public ServiceControl {
 
 Outcome<std::string> Processes::start(const std::string& name) {
   auto report = machine_.report(name);
-  if (report.id && report.want == local::Want::up) return fmt::format("{} is already running", name);
+  if (report.id && report.want == Want::up) return fmt::format("{} is already running", name);
   machine_.supervised().forget_exits(name);
-  if (auto done = machine_.want(name, local::Want::up); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = machine_.want(name, Want::up); !done) return tl::unexpected(as_failure(done.error()));
   if (auto supervisor = machine_.ensure_supervisor(deployment_.identity()); !supervisor)
     return tl::unexpected(as_failure(supervisor.error()));
   auto id = machine_.wait_started(name, 15s);

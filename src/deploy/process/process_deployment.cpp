@@ -16,7 +16,7 @@ namespace pgdba::deploy {
 namespace {
 
 // Whether the first node that answers refuses the stored password of the superuser.
-bool stored_password_is_refused(net::Loop& loop, const local::ClusterFile& cluster) {
+bool stored_password_is_refused(net::Loop& loop, const ClusterFile& cluster) {
   std::vector<std::string> variables;  // log_in() removes those of libpq, and psql must inherit them
   for (char** entry = environ; *entry != nullptr; ++entry) {
     if (std::string_view(*entry).starts_with("PG")) variables.emplace_back(*entry);
@@ -41,24 +41,24 @@ Hints ProcessDeployment::hints(const std::string& service) const {
   out.data_dir = cluster().data_dir(service);
   out.disable_recovery = fmt::format(
       "add transaction_recovery = off at the top of {0}/{1}, then: pgdba stop pooler{2} && pgdba start pooler{2}",
-      cluster().pooler_folder(), local::kOwnIni, target().flag());
+      cluster().pooler_folder(), kOwnIni, target().flag());
   return out;
 }
 
 LocalFiles ProcessDeployment::files() const {
   LocalFiles out = LocalDeployment::files();
   out.pooler_ini = cluster().pooler_ini();
-  out.configs = {{"cluster.json", local::cluster_file_path(cluster().root)},
+  out.configs = {{"cluster.json", cluster_file_path(cluster().root)},
                  {"pooler.ini", out.pooler_ini},
-                 {"pooler.local.ini", fmt::format("{}/{}", cluster().pooler_folder(), local::kOwnIni)}};
+                 {"pooler.local.ini", fmt::format("{}/{}", cluster().pooler_folder(), kOwnIni)}};
   out.disks.push_back({"", cluster().root});
   for (const auto& node : cluster().nodes) {
     out.add_member(node.name, cluster().data_dir(node.name), node.name + "/");
     out.configs.push_back({node.name + "/patroni.yml", cluster().yaml(node.name)});
     out.disks.push_back({"", cluster().data_dir(node.name) + "/pg_wal"});
   }
-  for (const std::string& source : local::log_sources(cluster())) {
-    for (const std::string& path : local::log_files(cluster())(source))
+  for (const std::string& source : deploy::log_sources(cluster())) {
+    for (const std::string& path : log_files(cluster())(source))
       out.logs.push_back({source + path.substr(path.rfind('/')), path});
   }
   return out;
@@ -78,23 +78,23 @@ Outcome<PsqlLaunch> ProcessDeployment::psql(Context& context) const {
 }
 
 Outcome<PasswordStore> ProcessDeployment::password_store() const {
-  const auto write = [this](const local::Secrets& secrets) {
-    return local::write_secrets(cluster(), secrets).and_then([&] { return local::write_node_files(cluster()); });
+  const auto write = [this](const Secrets& secrets) {
+    return write_secrets(cluster(), secrets).and_then([&] { return write_node_files(cluster()); });
   };
-  return PasswordStore{identity(), {}, [this] { return local::ensure_secrets(cluster()); }, write};
+  return PasswordStore{identity(), {}, [this] { return ensure_secrets(cluster()); }, write};
 }
 
 Outcome<std::vector<std::string>> ProcessDeployment::log_sources(const std::vector<std::string>& wanted) const {
-  return select_services(local::log_sources(cluster()), wanted, "no log for");
+  return select_services(deploy::log_sources(cluster()), wanted, "no log for");
 }
 
-Outcome<void> ProcessDeployment::read_logs(const LogsOptions& options, const local::LogSink& sink) const {
-  local::LogReader(local::log_files(cluster()), options.sources, options.lines).stream(options.follow, sink);
+Outcome<void> ProcessDeployment::read_logs(const LogsOptions& options, const LogSink& sink) const {
+  LogReader(log_files(cluster()), options.sources, options.lines).stream(options.follow, sink);
   return {};
 }
 
 Outcome<void> ProcessDeployment::check_reinit(const std::string& leader) const {
-  if (!local::clone_deletes_leaders(cluster(), leader)) return {};
+  if (!clone_deletes_leaders(cluster(), leader)) return {};
   return give_up(
       Exit::refused,
       "the nodes share a tablespace directory, and the running agents would delete the leader's rows in it",
@@ -113,7 +113,7 @@ Outcome<backup::Restored> ProcessDeployment::restore_as_new(Context& context, Re
   request.cluster.nodes = static_cast<int>(cluster().nodes.size());
   if (request.cluster.pg_bin_dir.empty() && request.postgres == std::to_string(cluster().pg_major))
     request.cluster.pg_bin_dir = cluster().bin_dir;
-  request.cluster.profile = local::to_string(cluster().profile);
+  request.cluster.profile = to_string(cluster().profile);
   return restore_as_processes(context, std::move(request));
 }
 

@@ -17,7 +17,7 @@ class ProcessDeployment final : public LocalDeployment {
   Outcome<PasswordStore> password_store() const override;
   Outcome<std::shared_ptr<PasswordHosts>> password_hosts() const override;
   Outcome<std::vector<std::string>> log_sources(const std::vector<std::string>& wanted) const override;
-  Outcome<void> read_logs(const LogsOptions& options, const local::LogSink& sink) const override;
+  Outcome<void> read_logs(const LogsOptions& options, const LogSink& sink) const override;
   Outcome<std::unique_ptr<ServiceControl>> control(Context& context, Verb verb, double timeout_s) const override;
   ProgramSurvey survey_services(net::Loop& loop, const Sight& sight, Duration timeout) const override;
   Done down(Context& context, const DownOptions& options) const override;

@@ -15,11 +15,10 @@ namespace {
 
 class ProcessPasswordHosts final : public PasswordHosts {
  public:
-  explicit ProcessPasswordHosts(const local::ClusterFile& cluster)
-      : cluster_(cluster), supervised_(cluster.supervised()) {}
+  explicit ProcessPasswordHosts(const ClusterFile& cluster) : cluster_(cluster), supervised_(cluster.supervised()) {}
 
   Result<std::vector<PasswordHost>> survey() override {
-    if (!supervised_.running(local::kPooler)) return std::vector<PasswordHost>();
+    if (!supervised_.running(kPooler)) return std::vector<PasswordHost>();
     PasswordHost host;
     host.name = "this machine";
     host.step = os::read_file(cluster_.pooler_folder() + wire::kPoolerRotationFile).value_or("");
@@ -30,10 +29,10 @@ class ProcessPasswordHosts final : public PasswordHosts {
   Result<void> publish(const wire::PasswordRotation& rotation, const std::string& previous_step) override {
     const auto lock = os::FileLock::take(cluster_.root + "/lock", 30s);
     if (!lock) return tl::unexpected(lock.error());
-    if (auto same = local::expect_rotation_step(cluster_.secrets(), previous_step); !same) return same;
-    return local::store_rotation(cluster_.secrets(), rotation, {}, [&] {
+    if (auto same = expect_rotation_step(cluster_.secrets(), previous_step); !same) return same;
+    return store_rotation(cluster_.secrets(), rotation, {}, [&] {
       if (!rotation.in_progress()) restart_exporters();
-      return local::write_node_files(cluster_);
+      return write_node_files(cluster_);
     });
   }
 
@@ -41,12 +40,12 @@ class ProcessPasswordHosts final : public PasswordHosts {
   // They read their password only at startup.
   void restart_exporters() const {
     for (const auto& member : cluster_.nodes) {
-      if (const auto process = supervised_.running(local::exporter_name(member))) os::send_signal(*process, SIGTERM);
+      if (const auto process = supervised_.running(exporter_name(member))) os::send_signal(*process, SIGTERM);
     }
   }
 
-  local::ClusterFile cluster_;
-  local::Supervised supervised_;
+  ClusterFile cluster_;
+  Supervised supervised_;
 };
 
 }  // namespace

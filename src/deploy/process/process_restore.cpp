@@ -20,7 +20,7 @@ constexpr const char* kRestoreWork = "/restore";
 
 // A restore that was killed leaves no cluster, only its folder.
 void remove_leftover(const std::string& root, const std::string& work) {
-  if (!os::exists(work + "/pgbackrest.conf") || os::exists(local::cluster_file_path(root))) return;
+  if (!os::exists(work + "/pgbackrest.conf") || os::exists(cluster_file_path(root))) return;
   auto lock = os::FileLock::take(root + "/lock", 1s);
   if (!lock) return;
   for (const std::string& name : os::list_folder(root)) {
@@ -28,7 +28,7 @@ void remove_leftover(const std::string& root, const std::string& work) {
   }
 }
 
-Outcome<local::ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
+Outcome<ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
   UpOptions& wanted = request.cluster;
   wanted.secure_etcd = true;
   if (auto placed = place_new_cluster(context, wanted); !placed) return tl::unexpected(placed.error());
@@ -37,16 +37,16 @@ Outcome<local::ClusterFile> plan_restore(Context& context, RestoreRequest& reque
     const auto used = pg::selected_programs(pg::Layout::beside(data_dir), major);
     if (wanted.pg_bin_dir.empty() && used && os::is_folder(used->bin_dir)) wanted.pg_bin_dir = used->bin_dir;
   }
-  const std::string packaged = local::packaged_bin_dir(request.postgres);
+  const std::string packaged = packaged_bin_dir(request.postgres);
   if (wanted.pg_bin_dir.empty() && os::exists(packaged + "/postgres")) wanted.pg_bin_dir = packaged;
   if (wanted.pg_bin_dir.empty()) wanted.pg_bin_dir = pg::find_install("", major).value_or(pg::Install()).bin_dir;
   auto root = find_root(context, wanted);
   if (!root) return tl::unexpected(root.error());
-  if (auto problem = local::problem_with_root(*root))
+  if (auto problem = problem_with_root(*root))
     return give_up(Exit::usage, fmt::format("{} {}", *root, *problem), "another --data-dir");
   {
     const os::ActAs act(request.identity);
-    if (os::exists(local::cluster_file_path(*root))) return name_is_taken(wanted.name);
+    if (os::exists(cluster_file_path(*root))) return name_is_taken(wanted.name);
     if (!context.progress.dry_run()) remove_leftover(*root, *root + kRestoreWork);
   }
   // As the caller: it reads the caller's list of clusters.
@@ -58,28 +58,27 @@ Outcome<local::ClusterFile> plan_restore(Context& context, RestoreRequest& reque
                    fmt::format("the backup is from PostgreSQL {}, but only version {} was found", postgres,
                                made->cluster.pg_major),
                    "sudo apt-get install postgresql-" + postgres + "   or the same command with --pg-bin-dir DIR");
-  if (auto free = check_ports(local::Machine(made->cluster)); !free)
+  if (auto free = check_ports(Machine(made->cluster)); !free)
     return give_up(free.error().exit, free.error().text, "the same command without --port-offset");
   return made->cluster;
 }
 
 // From an empty folder to a cluster that was never started.
-Result<backup::Restored> make_cluster(Context& context, const RestoreRequest& request,
-                                      const local::ClusterFile& cluster) {
+Result<backup::Restored> make_cluster(Context& context, const RestoreRequest& request, const ClusterFile& cluster) {
   backup::Repository repository = request.repository;
   repository.work = cluster.root + kRestoreWork;
   backup::RestoreOrder order = request.order;
   order.data_dir = cluster.data_dir(cluster.nodes.front().name);
   auto done = backup::write_settings(repository);
   if (done) done = os::make_private_folder(cluster.node_folder(cluster.nodes.front().name));
-  const auto secrets = done.and_then([&] { return local::ensure_secrets(cluster); });
+  const auto secrets = done.and_then([&] { return ensure_secrets(cluster); });
   if (!secrets) return tl::unexpected(secrets.error());
   const backup::NewHome home{cluster.bin_dir,
                              cluster.socket_root + "/restore",
-                             {{local::kSuperuser, secrets->superuser, {}},
-                              {local::kReplicator, secrets->replication, {}},
-                              {local::kRewinder, secrets->rewind, {}},
-                              {local::kPoolerUser, secrets->pooler, {}}},
+                             {{kSuperuser, secrets->superuser, {}},
+                              {kReplicator, secrets->replication, {}},
+                              {kRewinder, secrets->rewind, {}},
+                              {kPoolerUser, secrets->pooler, {}}},
                              {},
                              request.neighbors};
   backup::Runner runner(context.loop, request.identity);
@@ -92,7 +91,7 @@ Result<backup::Restored> make_cluster(Context& context, const RestoreRequest& re
       done = backup::keep_origin(pg::Layout::beside(cluster.data_dir(replica.name)),
                                  request.replica_job(restored->history));
   }
-  if (done) done = local::write_cluster_file(cluster);
+  if (done) done = write_cluster_file(cluster);
   if (done) done = os::remove_tree(repository.work);
   return done.and_then([&] { return restored; });
 }
@@ -128,7 +127,7 @@ Outcome<backup::Restored> restore_as_processes(Context& context, RestoreRequest 
     if (!lock)
       return give_up(Exit::refused, fmt::format("another pgdba command is running in {}", cluster->root),
                      "the same command later");
-    if (os::exists(local::cluster_file_path(cluster->root)))
+    if (os::exists(cluster_file_path(cluster->root)))
       return give_up(Exit::refused, "another command has created a cluster in " + cluster->root);
     restored = make_cluster(context, request, *cluster);
     if (!restored) {

@@ -14,7 +14,7 @@ namespace pgdba::deploy {
 namespace {
 
 // The cluster runs a copy of pgdba if its user may not execute the original (program_for()).
-bool runs_stale_copy(const local::Machine& machine) {
+bool runs_stale_copy(const Machine& machine) {
   const std::string copy = machine.cluster().root + "/pgdba";
   const auto supervisor = machine.supervisor();
   if (!supervisor || os::installed_path(supervisor->pid) != copy) return false;
@@ -25,19 +25,19 @@ bool runs_stale_copy(const local::Machine& machine) {
 }  // namespace
 
 ProgramSurvey ProcessDeployment::survey_services(net::Loop&, const Sight&, Duration) const {
-  const local::Machine machine(cluster());
+  const Machine machine(cluster());
   HostServices host{{}, identity(), fmt::format("pgdba stop{0} pooler && pgdba start{0} pooler", target().flag())};
   for (const std::string& name : machine.names()) {
     const auto spec = machine.supervised().read_spec(name);
     if (spec && spec->argv.size() > 2 && spec->argv.front() == "self")
-      host.services.push_back({name == local::kPooler ? "" : name, spec->argv});
+      host.services.push_back({name == kPooler ? "" : name, spec->argv});
   }
   host.add_supervisor("", machine.supervised().folder(), cluster().root + "/log/supervisor.log");
   ProgramSurvey survey;
   for (wire::ProgramState& state : host.inspect(runs_stale_copy(machine))) {
     const auto restart = [this, host, state]() -> Result<void> {
-      if (runs_stale_copy(local::Machine(cluster()))) {
-        if (auto copied = local::copy_program(cluster().root + "/pgdba"); !copied) return copied;
+      if (runs_stale_copy(Machine(cluster()))) {
+        if (auto copied = copy_program(cluster().root + "/pgdba"); !copied) return copied;
       }
       return host.restart(state.host, state.program);
     };

@@ -14,19 +14,19 @@ namespace pgdba::deploy {
 
 namespace {
 
-std::string down_word(const local::ProcessReport& report) {
-  if (report.want == local::Want::killed) return "killed";
-  if (report.want == local::Want::stopped) return "stopped";
+std::string down_word(const ProcessReport& report) {
+  if (report.want == Want::killed) return "killed";
+  if (report.want == Want::stopped) return "stopped";
   return report.exits.last.empty() ? "down" : "crashed";
 }
 
-std::string state_of(const local::ProcessReport& report) {
+std::string state_of(const ProcessReport& report) {
   return report.frozen ? "frozen" : report.id ? "running" : down_word(report);
 }
 
-MachineSight look_at_machine(const local::Machine& machine) {
+MachineSight look_at_machine(const Machine& machine) {
   MachineSight out;
-  auto part = [](const local::ProcessReport& report, local::NodePids pids) {
+  auto part = [](const ProcessReport& report, NodePids pids) {
     return MachineSight::Part{report.name, pids, state_of(report), report.exits.restarts, report.exits.last};
   };
   for (const auto& node : machine.cluster().nodes) {
@@ -42,7 +42,7 @@ MachineSight look_at_machine(const local::Machine& machine) {
     out.etcd.push_back(std::move(sight));
   }
   if (machine.cluster().pooler_port != 0) {
-    auto report = machine.report(local::kPooler);
+    auto report = machine.report(kPooler);
     out.pooler = part(report, {report.id ? std::optional(report.id->pid) : std::nullopt, {}, {}});
   }
   out.pooler_port = machine.cluster().pooler_port;
@@ -53,9 +53,9 @@ MachineSight look_at_machine(const local::Machine& machine) {
 }
 
 // A clone that fails again and again looks like one that takes long.
-void explain_clones(Sight& sight, const local::ClusterFile& cluster) {
+void explain_clones(Sight& sight, const ClusterFile& cluster) {
   for (const MemberSight& member : sight.members) {
-    const std::string why = local::why_unusable(cluster, member.name);
+    const std::string why = why_unusable(cluster, member.name);
     // A clone writes that mark before it begins, in case it does not finish.
     if (member.status && member.state == "creating replica" && why.ends_with("was interrupted")) continue;
     for (std::string& problem : sight.problems) {
@@ -93,9 +93,9 @@ void look_at_etcd(Rest& rest, MachineSight& machine, Duration patience) {
 }  // namespace
 
 FullSight ProcessDeployment::status(Rest& rest, Duration timeout) const {
-  FullSight out = query_members(rest, timeout, look_at_machine(local::Machine(cluster())));
+  FullSight out = query_members(rest, timeout, look_at_machine(Machine(cluster())));
   explain_clones(out.sight, cluster());
-  Rest etcd(rest.loop(), {}, local::etcd_tls_context(cluster()));
+  Rest etcd(rest.loop(), {}, etcd_tls_context(cluster()));
   look_at_etcd(etcd, *out.machine, timeout);
   add_service_problems(out);
   if (cluster().secure_etcd && !cluster().etcd_is_protected())

@@ -18,7 +18,7 @@ constexpr Duration kRenewEtcdCertificateBefore = 24h * 365 * 5;
 
 class EtcdConversion {
  public:
-  EtcdConversion(net::Loop& loop, local::ClusterFile& cluster, const os::Identity& identity, Duration timeout)
+  EtcdConversion(net::Loop& loop, ClusterFile& cluster, const os::Identity& identity, Duration timeout)
       : loop_(loop), cluster_(cluster), identity_(identity), machine_(cluster), deadline_(loop.after(timeout)) {}
 
   Result<void> check_members() {
@@ -34,14 +34,14 @@ class EtcdConversion {
   }
 
  private:
-  using Member = local::ClusterFile::Etcd;
+  using Member = ClusterFile::Etcd;
 
   Result<void> start_members() {
-    auto done = local::write_specs(cluster_, machine_.names_of_etcd());
+    auto done = write_specs(cluster_, machine_.names_of_etcd());
     for (const Member& member : cluster_.etcd) {
       machine_.supervised().forget_exits(member.name);
-      if (done) done = machine_.thaw(member.name).map([](const local::Reached&) {});
-      if (done) done = machine_.want(member.name, local::Want::up);
+      if (done) done = machine_.thaw(member.name).map([](const Reached&) {});
+      if (done) done = machine_.want(member.name, Want::up);
     }
     if (done) done = machine_.ensure_supervisor(identity_).map([](const os::ProcessId&) {});
     return done;
@@ -49,7 +49,7 @@ class EtcdConversion {
 
   // Retries until the deadline, so the request must be idempotent.
   Result<std::string> post(const Member& member, const char* path, const std::string& body) {
-    Rest rest(loop_, {}, local::etcd_tls_context(cluster_));
+    Rest rest(loop_, {}, etcd_tls_context(cluster_));
     for (const Wait wait(deadline_, 50ms);;) {
       auto answer = rest.call({.url = cluster_.client_url(member) + path, .method = "POST", .body = body}, 2s);
       if (answer && answer->status == 200) return std::move(answer->body);
@@ -82,36 +82,35 @@ class EtcdConversion {
   Result<void> convert_peer(Member& member) {
     member.peer_tls = true;
     auto done = wait_for_members(member.name);
-    if (done) done = machine_.stop(member.name, 10s).map([](const local::Reached&) {});
+    if (done) done = machine_.stop(member.name, 10s).map([](const Reached&) {});
     if (done) done = update_peer_url(member);
-    if (done) done = local::write_specs(cluster_, machine_.names_of_etcd());
-    if (done) done = local::write_cluster_file(cluster_);
-    if (done) done = machine_.want(member.name, local::Want::up);
+    if (done) done = write_specs(cluster_, machine_.names_of_etcd());
+    if (done) done = write_cluster_file(cluster_);
+    if (done) done = machine_.want(member.name, Want::up);
     return done;
   }
 
   net::Loop& loop_;
-  local::ClusterFile& cluster_;
+  ClusterFile& cluster_;
   const os::Identity& identity_;
-  local::Machine machine_;
+  Machine machine_;
   BootTime deadline_;
 };
 
 Outcome<void> renew_etcd_certificate(Context& context, const UpPlan& plan, const os::Identity& identity) {
-  const Duration validity = local::etcd_certificate_validity(plan.cluster);
+  const Duration validity = etcd_certificate_validity(plan.cluster);
   if (validity > kRenewEtcdCertificateBefore) return {};
-  if (local::Machine(plan.cluster).anything_runs()) {
+  if (Machine(plan.cluster).anything_runs()) {
     if (validity > Duration::zero()) return {};
     context.progress.say(
         fmt::format("restarting {} to replace the expired or unreadable certificate of etcd", plan.cluster.name));
     if (auto done = ProcessDeployment(plan.cluster, identity).stop_services(context); !done) return done;
   }
-  if (auto done = local::create_etcd_certificate(plan.cluster); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = create_etcd_certificate(plan.cluster); !done) return tl::unexpected(as_failure(done.error()));
   return {};
 }
 
-Outcome<void> convert_etcd(Context& context, local::ClusterFile& cluster, const os::Identity& identity,
-                           Duration timeout) {
+Outcome<void> convert_etcd(Context& context, ClusterFile& cluster, const os::Identity& identity, Duration timeout) {
   const auto failed = [&](const char* state, const Error& error) {
     return give_up(error.code == Errc::timeout ? Exit::timed_out : Exit::failed,
                    fmt::format("the conversion of etcd to TLS {}: {}", state, error.text),
@@ -120,7 +119,7 @@ Outcome<void> convert_etcd(Context& context, local::ClusterFile& cluster, const 
   const ProcessDeployment before(cluster, identity);
   if (!cluster.secure_etcd) {
     // After a reboot, the supervisor would start the nodes together with etcd.
-    if (!local::Machine(cluster).anything_runs()) {
+    if (!Machine(cluster).anything_runs()) {
       if (auto done = before.stop_services(context); !done) return done;
     }
     if (auto done = EtcdConversion(context.loop, cluster, identity, timeout).check_members(); !done)
@@ -129,9 +128,9 @@ Outcome<void> convert_etcd(Context& context, local::ClusterFile& cluster, const 
   context.progress.say(fmt::format("converting etcd to TLS; {} is stopped during the conversion", cluster.name));
   if (auto done = before.stop_services(context); !done) return done;
   cluster.secure_etcd = true;
-  auto done = local::create_etcd_certificate(cluster);
-  if (done) done = local::write_cluster_file(cluster);
-  if (done) done = local::write_node_files(cluster);
+  auto done = create_etcd_certificate(cluster);
+  if (done) done = write_cluster_file(cluster);
+  if (done) done = write_node_files(cluster);
   if (done) done = EtcdConversion(context.loop, cluster, identity, timeout).convert_peers();
   if (!done) return failed("is incomplete, and PostgreSQL is stopped", done.error());
   context.progress.phase(

@@ -14,7 +14,7 @@
 #include "pg/datadir/elsewhere.h"
 #include "pg/datadir/marks.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -127,4 +127,4 @@ Result<std::vector<std::string>> remove_outside(const ClusterFile& cluster) {
   return std::vector<std::string>(out.begin(), out.end());
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

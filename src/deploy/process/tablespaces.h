@@ -13,7 +13,7 @@
 #include "base/error.h"
 #include "deploy/common/cluster_file.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 struct SharedTablespaces {
   std::vector<std::string> folders;  // none: nothing is shared, and the rest is empty
@@ -33,4 +33,4 @@ bool clone_deletes_leaders(const ClusterFile& cluster, const std::string& leader
 // deletes what its nodes have put elsewhere. Comes back with what stays there, since others may use it.
 Result<std::vector<std::string>> remove_outside(const ClusterFile& cluster);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -24,19 +24,16 @@ namespace pgdba::deploy {
 
 namespace {
 
-using local::ClusterFile;
-using local::Machine;
-
 Outcome<void> check_options(const UpOptions& options) {
   std::string problem;
-  if (auto name = local::problem_with_name(options.name)) problem = fmt::format("--name {} {}", options.name, *name);
-  if (options.nodes && (*options.nodes < 1 || *options.nodes > local::kMaxNodes)) {
-    problem = fmt::format("--nodes must be 1 to {}, not {}", local::kMaxNodes, *options.nodes);
+  if (auto name = problem_with_name(options.name)) problem = fmt::format("--name {} {}", options.name, *name);
+  if (options.nodes && (*options.nodes < 1 || *options.nodes > kMaxNodes)) {
+    problem = fmt::format("--nodes must be 1 to {}, not {}", kMaxNodes, *options.nodes);
   }
   if (options.port_offset && (*options.port_offset < 0 || *options.port_offset > 50000)) {
     problem = fmt::format("--port-offset must be 0 to 50000, not {}", *options.port_offset);
   }
-  if (!options.profile.empty() && !local::parse_profile(options.profile)) {
+  if (!options.profile.empty() && !parse_profile(options.profile)) {
     problem = fmt::format("--profile must be fast or standard, not {}", options.profile);
   }
   if (!problem.empty()) return give_up(Exit::usage, problem, "pgdba up --help");
@@ -56,7 +53,7 @@ Outcome<std::vector<std::string>> want_all(const Context& context, const Machine
       started.push_back(name);
       machine.supervised().forget_exits(name);
     }
-    if (auto done = machine.want(name, local::Want::up); !done) return tl::unexpected(as_failure(done.error()));
+    if (auto done = machine.want(name, Want::up); !done) return tl::unexpected(as_failure(done.error()));
   }
   return started;
 }
@@ -66,7 +63,7 @@ Outcome<std::vector<std::string>> want_all(const Context& context, const Machine
 Outcome<void> start_new_etcd(const Machine& machine, Waiting& waiting) {
   const ClusterFile& cluster = machine.cluster();
   if (auto answers = waiting.peer(cluster.etcd.front()); !answers) return answers;
-  if (auto done = local::write_specs(cluster, machine.names_of_etcd()); !done)
+  if (auto done = write_specs(cluster, machine.names_of_etcd()); !done)
     return tl::unexpected(as_failure(done.error()));
   return {};
 }
@@ -85,21 +82,21 @@ Outcome<void> wait_ready(Context& context, const UpPlan& plan, const Machine& ma
     progress.phase(fmt::format("{} is initializing the database", cluster.nodes.front().name));
   }
   if (plan.etcd_is_new) {
-    if (auto done = local::write_specs(cluster, machine.names()); !done) return tl::unexpected(as_failure(done.error()));
+    if (auto done = write_specs(cluster, machine.names()); !done) return tl::unexpected(as_failure(done.error()));
   }
   return wait_serving(progress, waiting, cluster);
 }
 
 constexpr int64_t kTooOften = 4;
 
-std::string last_lines(const local::ClusterFile& cluster, const std::string& name) {
+std::string last_lines(const ClusterFile& cluster, const std::string& name) {
   std::string out;
-  for (const local::LogLine& line : local::LogReader(local::log_files(cluster), {name}, 6).read()) out += "\n    " + line.text;
+  for (const LogLine& line : LogReader(log_files(cluster), {name}, 6).read()) out += "\n    " + line.text;
   return out.empty() ? " (none)" : out;
 }
 
-std::optional<Failure> never_starts(const local::Machine& machine, const Target& target) {
-  const std::vector<std::string> monitors = local::monitors(machine.cluster());  // the cluster is well without them
+std::optional<Failure> never_starts(const Machine& machine, const Target& target) {
+  const std::vector<std::string> monitors = deploy::monitors(machine.cluster());  // the cluster is well without them
   for (const std::string& name : machine.names()) {
     if (std::ranges::find(monitors, name) != monitors.end()) continue;
     auto report = machine.report(name);
@@ -122,13 +119,13 @@ Outcome<void> write_cluster(Context& context, const UpOptions& options, const Up
   entry.added = cluster.created;
   if (auto done = context.registry.put(entry); !done) return tl::unexpected(done.error());
   if (plan.is_new || !options.pg_bin_dir.empty() || options.monitoring) {
-    if (auto done = local::write_cluster_file(cluster); !done) return tl::unexpected(as_failure(done.error()));
+    if (auto done = write_cluster_file(cluster); !done) return tl::unexpected(as_failure(done.error()));
   }
-  if (auto done = local::write_node_files(cluster); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = write_node_files(cluster); !done) return tl::unexpected(as_failure(done.error()));
   if (options.monitoring) tell_pooler(machine);
   if (auto parted = part_tablespaces(context.progress, machine); !parted) return tl::unexpected(parted.error());
   std::vector<std::string> first = {cluster.etcd.front().name, cluster.nodes.front().name};
-  if (auto done = local::write_specs(cluster, plan.etcd_is_new ? first : machine.names()); !done) {
+  if (auto done = write_specs(cluster, plan.etcd_is_new ? first : machine.names()); !done) {
     return tl::unexpected(as_failure(done.error()));
   }
   return {};
@@ -145,7 +142,7 @@ Outcome<void> run_supervisor(Progress& progress, const Machine& machine, const o
   }
   // A supervisor of an older build cannot start a pooler: it starts the program that it is itself. What it watches goes
   // on, and the next one adopts it.
-  if (machine.supervisor_is_another_program() && !machine.report(local::kPooler).id && cluster.pooler_port != 0) {
+  if (machine.supervisor_is_another_program() && !machine.report(kPooler).id && cluster.pooler_port != 0) {
     if (auto done = machine.stop_supervisor(); !done) return tl::unexpected(as_failure(done.error()));
   }
   auto supervisor = machine.ensure_supervisor(identity);
@@ -181,7 +178,7 @@ Done start_cluster(Context& context, const UpOptions& options, const UpPlan& pla
                                     : fmt::format("{}: starting {}", cluster.name, join(*started, ", ")));
   if (auto done = wait_ready(context, plan, machine, waiting); !done) return tl::unexpected(done.error());
   // Without `delay: 0`: there is data now, and a node that loses its own has to wait for the others.
-  if (auto done = local::write_patroni_files(cluster); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = write_patroni_files(cluster); !done) return tl::unexpected(as_failure(done.error()));
   if (cluster.monitoring) {
     if (auto done = start_monitoring(context, machine, target, waiting.full().sight); !done) return tl::unexpected(done.error());
   }
@@ -198,13 +195,13 @@ Done up_processes(Context& context, const UpOptions& options) {
   if (auto good = check_options(options); !good) return tl::unexpected(good.error());
   auto root = find_root(context, options);
   if (!root) return tl::unexpected(root.error());
-  if (auto problem = local::problem_with_root(*root))
+  if (auto problem = problem_with_root(*root))
     return give_up(Exit::usage, fmt::format("{} {}", *root, *problem), "pgdba up --data-dir DIR");
   auto identity = os::choose_identity(*root);
   if (!identity) return tl::unexpected(as_failure(identity.error()));
 
   // Before anything is written: what refuses leaves no trace.
-  if (progress.dry_run() || !os::exists(local::cluster_file_path(*root))) {
+  if (progress.dry_run() || !os::exists(cluster_file_path(*root))) {
     os::ActAs act(*identity);
     auto plan = plan_up(context, options, *root, *identity);
     if (!plan) return tl::unexpected(plan.error());
@@ -231,7 +228,7 @@ Done up_processes(Context& context, const UpOptions& options) {
   Machine machine(cluster);
   if (auto free = check_ports(machine); !free) return tl::unexpected(free.error());
 
-  if (plan->is_new && !local::is_tested_major(cluster.pg_major)) {
+  if (plan->is_new && !is_tested_major(cluster.pg_major)) {
     progress.warn(fmt::format("PostgreSQL {} is supported but untested; the tested versions are 15, 17 and 18", cluster.pg_major));
   }
   if (auto done = write_cluster(context, options, *plan, machine, *root); !done) return tl::unexpected(done.error());

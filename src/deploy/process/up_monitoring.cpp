@@ -20,35 +20,34 @@ namespace {
 constexpr Duration kPrometheusStarts = 20s;
 
 // With the rights to read statistics, and no others. The server never sees its password.
-Result<std::string> role_sql(const local::ClusterFile& cluster) {
-  auto secret = local::ensure_monitor_secret(cluster);
+Result<std::string> role_sql(const ClusterFile& cluster) {
+  auto secret = ensure_monitor_secret(cluster);
   if (!secret) return tl::unexpected(secret.error());
-  auto verifier = net::scram_verifier(*secret, local::kMonitorUser);
+  auto verifier = net::scram_verifier(*secret, kMonitorUser);
   if (!verifier) return verifier;
   return fmt::format(
       "SET log_min_duration_statement = -1; SET log_min_error_statement = panic;"
       "DO $$BEGIN IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = '{0}') THEN CREATE ROLE {0} LOGIN IN "
       "ROLE pg_monitor; END IF; END$$;"
       "ALTER ROLE {0} PASSWORD '{1}'",
-      local::kMonitorUser, *verifier);
+      kMonitorUser, *verifier);
 }
 
 }  // namespace
 
-Outcome<void> plan_monitoring(const Context& context, local::ClusterFile& cluster) {
+Outcome<void> plan_monitoring(const Context& context, ClusterFile& cluster) {
   if (cluster.monitoring) return {};
-  if (auto chosen = local::choose_monitoring(cluster, registered_ports(context.registry), os::port_is_free); !chosen)
+  if (auto chosen = choose_monitoring(cluster, registered_ports(context.registry), os::port_is_free); !chosen)
     return tl::unexpected(as_failure(chosen.error()));
   return {};
 }
 
-void tell_pooler(const local::Machine& machine) {
-  if (auto pooler = machine.report(local::kPooler).id) os::send_signal(*pooler, SIGHUP);
+void tell_pooler(const Machine& machine) {
+  if (auto pooler = machine.report(kPooler).id) os::send_signal(*pooler, SIGHUP);
 }
 
-Outcome<void> start_monitoring(Context& context, const local::Machine& machine, const Target& target,
-                               const Sight& sight) {
-  const local::ClusterFile& cluster = machine.cluster();
+Outcome<void> start_monitoring(Context& context, const Machine& machine, const Target& target, const Sight& sight) {
+  const ClusterFile& cluster = machine.cluster();
   const auto* leader = sight.leader && sight.leader_answers ? cluster.find_node(*sight.leader) : nullptr;
   if (leader == nullptr)
     return give_up(Exit::partly, "could not start monitoring: the cluster has no leader",
@@ -59,13 +58,13 @@ Outcome<void> start_monitoring(Context& context, const local::Machine& machine, 
     if (sight.standby_cluster()) return {};  // its roles are replicated
     return runner.ask(superuser_at(cluster, leader->pg_port), sql, 10s).map([](const net::Rows&) {});
   });
-  const auto made = role.and_then([&] { return local::write_monitoring_specs(cluster); });
+  const auto made = role.and_then([&] { return write_monitoring_specs(cluster); });
   if (!made) return tl::unexpected(as_failure(made.error()));
   const uint16_t port = cluster.monitoring->prometheus_port;
   for (const Wait wait(context.loop.after(kPrometheusStarts), 20ms); os::port_is_free(port);) {
     if (wait.more()) continue;
     return give_up(Exit::partly, "the cluster is up, but Prometheus did not start",
-                   fmt::format("pgdba logs{} {}", target.flag(), local::kPrometheus));
+                   fmt::format("pgdba logs{} {}", target.flag(), kPrometheus));
   }
   context.progress.phase(fmt::format("Prometheus is listening on http://127.0.0.1:{}", port));
   return {};

@@ -8,13 +8,12 @@
 namespace pgdba::deploy {
 
 // Programs and ports; refuses before anything is written. Nothing where the cluster is monitored already.
-Outcome<void> plan_monitoring(const Context& context, local::ClusterFile& cluster);
+Outcome<void> plan_monitoring(const Context& context, ClusterFile& cluster);
 
 // The pooler that runs answers Prometheus from now on, without losing a client.
-void tell_pooler(const local::Machine& machine);
+void tell_pooler(const Machine& machine);
 
 // The cluster takes writes: makes the exporters' role, starts what is not there, and waits until Prometheus answers.
-Outcome<void> start_monitoring(Context& context, const local::Machine& machine, const Target& target,
-                               const Sight& sight);
+Outcome<void> start_monitoring(Context& context, const Machine& machine, const Target& target, const Sight& sight);
 
 }  // namespace pgdba::deploy

@@ -19,18 +19,15 @@ namespace pgdba::deploy {
 
 namespace {
 
-using local::ClusterFile;
-using local::Machine;
-
 // Programs and ports of a cluster that does not exist yet.
 Outcome<ClusterFile> plan_new(const Context& context, const UpOptions& options, const std::string& root,
                               const os::Identity& identity) {
   int nodes = options.nodes.value_or(3);
   int offset = options.port_offset.value_or(0);
-  ClusterFile plan = local::plan_cluster(options.name, root, nodes, offset);
-  auto programs = local::find_postgres(options.pg_bin_dir);
+  ClusterFile plan = plan_cluster(options.name, root, nodes, offset);
+  auto programs = find_postgres(options.pg_bin_dir);
   if (!programs) return tl::unexpected(as_failure(programs.error()));
-  auto etcd = local::find_etcd();
+  auto etcd = find_etcd();
   if (!etcd) return tl::unexpected(as_failure(etcd.error()));
   plan.bin_dir = programs->bin_dir;
   plan.pg_major = programs->major;
@@ -38,13 +35,13 @@ Outcome<ClusterFile> plan_new(const Context& context, const UpOptions& options, 
   plan.retry_transactions = true;
   plan.secure_etcd = options.secure_etcd;
   for (auto& member : plan.etcd) member.peer_tls = options.secure_etcd;
-  plan.profile = local::parse_profile(options.profile).value_or(local::Profile::fast);
-  plan.socket_root = local::choose_socket_root(root, plan.nodes, identity.uid);
+  plan.profile = parse_profile(options.profile).value_or(Profile::fast);
+  plan.socket_root = choose_socket_root(root, plan.nodes, identity.uid);
   plan.created = context.loop.wall_now();
-  auto random = local::generate_secret();  // not secret here: only another one each time
+  auto random = generate_secret();  // not secret here: only another one each time
   if (!random) return tl::unexpected(as_failure(random.error()));
   plan.token = fmt::format("{}-{}", options.name, random->reveal().substr(0, 8));
-  if (auto done = local::choose_etcd_ports(plan, registered_ports(context.registry)); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = choose_etcd_ports(plan, registered_ports(context.registry)); !done) return tl::unexpected(as_failure(done.error()));
   return plan;
 }
 
@@ -91,21 +88,21 @@ Outcome<std::string> find_root(const Context& context, const UpOptions& options)
   if (!wanted.empty() && os::exists(wanted) && !os::is_folder(wanted))
     return give_up(Exit::usage, fmt::format("--data-dir {} is not a directory", options.data_dir));
   if (!registered.empty() && !wanted.empty() && registered != wanted &&
-      os::exists(local::cluster_file_path(registered))) {
+      os::exists(cluster_file_path(registered))) {
     return give_up(
         Exit::refused, fmt::format("cluster {} is in {}, not in {}", options.name, registered, wanted),
         fmt::format("pgdba up --name {0}   or another --name   or   pgdba down --name {0} --purge", options.name));
   }
   for (const Registered& other : *known) {
     auto inside = [](const std::string& one, const std::string& two) { return (one + "/").starts_with(two + "/"); };
-    if (wanted.empty() || !other.managed || other.name == options.name || !os::exists(local::cluster_file_path(other.root))) continue;
+    if (wanted.empty() || !other.managed || other.name == options.name || !os::exists(cluster_file_path(other.root))) continue;
     if (inside(wanted, other.root) || inside(other.root, wanted)) {
       return give_up(Exit::refused, fmt::format("{} and {} of cluster {} are nested: purging one would remove both", wanted, other.root, other.name),
                      "choose another --data-dir");
     }
   }
   if (!wanted.empty()) return wanted;
-  return registered.empty() ? local::default_root(options.name) : registered;
+  return registered.empty() ? default_root(options.name) : registered;
 }
 
 Outcome<void> prepare_root(const std::string& root, const os::Identity& identity) {
@@ -161,15 +158,15 @@ Outcome<void> check_ports(const Machine& machine) {
     check(member.name, member.client_port);
     check(member.name, member.peer_port);
   }
-  if (cluster.pooler_port != 0) check(local::kPooler, cluster.pooler_port);
+  if (cluster.pooler_port != 0) check(kPooler, cluster.pooler_port);
   if (cluster.monitoring) {
-    check(local::kPrometheus, cluster.monitoring->prometheus_port);
-    check(local::kPooler, cluster.monitoring->pooler_port);
-    for (size_t i = 0; i < cluster.nodes.size(); ++i) check(local::exporter_name(cluster.nodes[i]), cluster.monitoring->exporter_ports.at(i));
+    check(kPrometheus, cluster.monitoring->prometheus_port);
+    check(kPooler, cluster.monitoring->pooler_port);
+    for (size_t i = 0; i < cluster.nodes.size(); ++i) check(exporter_name(cluster.nodes[i]), cluster.monitoring->exporter_ports.at(i));
   }
   if (taken.empty()) return {};
-  auto offset = local::first_free_offset(static_cast<int>(cluster.nodes.size()));
-  bool exists = os::exists(local::cluster_file_path(cluster.root));
+  auto offset = first_free_offset(static_cast<int>(cluster.nodes.size()));
+  bool exists = os::exists(cluster_file_path(cluster.root));
   std::string next =
       exists   ? fmt::format("stop the process using the port, or create another cluster: pgdba up --name OTHER --port-offset {}",
                              offset.value_or(100))
@@ -181,7 +178,7 @@ Outcome<void> check_ports(const Machine& machine) {
 
 Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const std::string& root,
                         const os::Identity& identity) {
-  auto found = local::read_cluster_file(root);
+  auto found = read_cluster_file(root);
   if (!found && found.error().code == Errc::denied && identity.dropped) return tl::unexpected(closed_to(identity, root));
   if (!found && found.error().code != Errc::not_found) return tl::unexpected(as_failure(found.error()));
   if (!found) {
@@ -202,7 +199,7 @@ Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const 
   }
   if (auto same = check_same(*found, options); !same) return tl::unexpected(same.error());
   if (!options.pg_bin_dir.empty()) {
-    auto programs = local::find_postgres(options.pg_bin_dir);
+    auto programs = find_postgres(options.pg_bin_dir);
     if (!programs) return tl::unexpected(as_failure(programs.error()));
     if (programs->major != found->pg_major) {
       return give_up(

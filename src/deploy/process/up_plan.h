@@ -22,7 +22,7 @@ Outcome<void> prepare_root(const std::string& root, const os::Identity& identity
 bool folder_is_free(const std::string& root);
 
 struct UpPlan {
-  local::ClusterFile cluster;
+  ClusterFile cluster;
   bool is_new = false;
   bool etcd_is_new = false;  // also of a cluster that a restore has made
 };
@@ -31,6 +31,6 @@ Outcome<UpPlan> plan_up(const Context& context, const UpOptions& options, const 
                         const os::Identity& identity);
 
 // Every port of what does not run yet is free, or held by a process of this very cluster.
-Outcome<void> check_ports(const local::Machine& machine);
+Outcome<void> check_ports(const Machine& machine);
 
 }  // namespace pgdba::deploy

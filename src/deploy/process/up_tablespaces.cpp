@@ -9,9 +9,9 @@
 
 namespace pgdba::deploy {
 
-Outcome<void> part_tablespaces(const Progress& progress, const local::Machine& machine) {
-  const local::ClusterFile& cluster = machine.cluster();
-  const local::SharedTablespaces shared = local::find_shared_tablespaces(cluster);
+Outcome<void> part_tablespaces(const Progress& progress, const Machine& machine) {
+  const ClusterFile& cluster = machine.cluster();
+  const SharedTablespaces shared = find_shared_tablespaces(cluster);
   if (shared.folders.empty()) return {};
   const std::string where = join(shared.folders, ", ");
   const bool runs =
@@ -32,7 +32,7 @@ Outcome<void> part_tablespaces(const Progress& progress, const local::Machine& m
                     cluster.name, where));
     return {};
   }
-  if (auto done = local::order_own_tablespaces(cluster, shared); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = order_own_tablespaces(cluster, shared); !done) return tl::unexpected(as_failure(done.error()));
   progress.say(fmt::format(
       "tablespaces in {} were shared by all nodes: {} keeps them, {} {} cloned again with directories of {} own", where,
       shared.keeper, join(shared.others, " and "), shared.others.size() == 1 ? "is" : "are",

@@ -8,6 +8,6 @@
 namespace pgdba::deploy {
 
 // Before anything is started. While a node runs only a warning: what it takes is `down` and `up`.
-Outcome<void> part_tablespaces(const Progress& progress, const local::Machine& machine);
+Outcome<void> part_tablespaces(const Progress& progress, const Machine& machine);
 
 }  // namespace pgdba::deploy

@@ -13,18 +13,18 @@
 #include "pg/datadir/separate.h"
 #include "pg/server/processes.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
 constexpr std::string_view kGiven = "pgdba:given=", kOldHash = "pgdba:old=";
 
 // Single-user mode takes a statement a line, goes on after an error, and prints values as `name = "value"`.
-Result<std::string> statements(const local::Secrets& secrets) {
+Result<std::string> statements(const Secrets& secrets) {
   std::string out, verifiers;
-  for (const auto& [user, password, rights] : {std::tuple{local::kSuperuser, &secrets.superuser, "SUPERUSER"},
-                                               {local::kReplicator, &secrets.replication, "REPLICATION"},
-                                               {local::kRewinder, &secrets.rewind, ""}}) {
+  for (const auto& [user, password, rights] : {std::tuple{kSuperuser, &secrets.superuser, "SUPERUSER"},
+                                               {kReplicator, &secrets.replication, "REPLICATION"},
+                                               {kRewinder, &secrets.rewind, ""}}) {
     auto verifier = net::scram_verifier(*password, user);
     if (!verifier) return tl::unexpected(verifier.error());
     out += fmt::format("CREATE ROLE {} LOGIN\n", user);  // fails where it exists
@@ -32,9 +32,9 @@ Result<std::string> statements(const local::Secrets& secrets) {
     verifiers += (verifiers.empty() ? "" : ", ") + net::quote_literal(*verifier);
   }
   // The role exists only in data that pgdba has managed before. Otherwise this fails, and the agent creates the role.
-  auto pooler = net::scram_verifier(secrets.pooler, local::kPoolerUser);
+  auto pooler = net::scram_verifier(secrets.pooler, kPoolerUser);
   if (!pooler) return tl::unexpected(pooler.error());
-  out += fmt::format("ALTER ROLE {} LOGIN PASSWORD {}\n", local::kPoolerUser, net::quote_literal(*pooler));
+  out += fmt::format("ALTER ROLE {} LOGIN PASSWORD {}\n", kPoolerUser, net::quote_literal(*pooler));
   out += fmt::format("SELECT '{}' || count(*) FROM pg_authid WHERE rolpassword IN ({})\n", kGiven, verifiers);
   out += fmt::format("SELECT '{}' || rolname FROM pg_authid WHERE rolcanlogin AND rolpassword LIKE 'md5%'\n", kOldHash);
   return out;
@@ -78,14 +78,14 @@ std::optional<std::string> problem_with_data(const std::string& data_dir) {
 }
 
 Result<std::map<std::string, std::string>> settings_of_data(const NodeFile& node) {
-  auto text = local::run_for_output({"env", "LC_ALL=C", node.bin_dir + "/pg_controldata", node.data()});
+  auto text = run_for_output({"env", "LC_ALL=C", node.bin_dir + "/pg_controldata", node.data()});
   if (!text) return tl::unexpected(text.error());
   auto control = pg::parse_controldata(*text);
   if (!control) return tl::unexpected(std::move(control.error()).context(node.data()));
   return std::move(control->settings);
 }
 
-Task<Result<std::vector<std::string>>> let_members_in(net::Loop& loop, NodeFile node, local::Secrets secrets,
+Task<Result<std::vector<std::string>>> let_members_in(net::Loop& loop, NodeFile node, Secrets secrets,
                                                       os::Identity identity, BootTime deadline) {
   auto text = statements(secrets);
   if (!text) co_return tl::unexpected(text.error());
@@ -117,4 +117,4 @@ Task<Result<std::vector<std::string>>> let_members_in(net::Loop& loop, NodeFile 
   co_return values_after(ran->output, kOldHash);
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -15,7 +15,7 @@
 #include "net/loop.h"
 #include "os/identity.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 std::optional<int> data_major(const std::string& data_dir);  // none: it is no data directory
 // Why it cannot be adopted as it is, and what to do; none: it can. As its owner.
@@ -24,7 +24,7 @@ std::optional<std::string> problem_with_data(const std::string& data_dir);
 Result<std::map<std::string, std::string>> settings_of_data(const NodeFile& node);
 
 // Gives the passwords. The answer: roles that have to set theirs again, since nobody logs in here by an MD5 hash. Root.
-Task<Result<std::vector<std::string>>> let_members_in(net::Loop& loop, NodeFile node, local::Secrets secrets,
+Task<Result<std::vector<std::string>>> let_members_in(net::Loop& loop, NodeFile node, Secrets secrets,
                                                       os::Identity identity, BootTime deadline);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

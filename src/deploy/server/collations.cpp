@@ -11,7 +11,7 @@
 #include "deploy/server/servers.h"
 #include "os/files.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -89,11 +89,11 @@ Result<std::string> run_icu_probe(const std::string& bin_dir, const std::vector<
   const std::string data = directory + "/data", script = directory + "/script", output = directory + "/versions";
   if (auto done = os::write_atomic(script, icu_version_script(locales, output), 0600, false); !done)
     return tl::unexpected(done.error());
-  auto ran = local::run_for_output({bin_dir + "/initdb", "--no-sync", "--no-locale", "--encoding=UTF8", data}, 60s);
+  auto ran = run_for_output({bin_dir + "/initdb", "--no-sync", "--no-locale", "--encoding=UTF8", data}, 60s);
   if (!ran) return ran;
-  ran = local::run_for_output(
+  ran = run_for_output(
       {"sh", "-c", R"(exec "$0" --single -F -D "$1" postgres < "$2")", bin_dir + "/postgres", data, script},
-      local::kQuickProgram);
+      kQuickProgram);
   return ran ? os::read_file(output) : ran;
 }
 
@@ -131,4 +131,4 @@ Result<std::vector<std::string>> icu_versions(const std::string& bin_dir, const 
   return versions;
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -9,7 +9,7 @@
 #include "net/loop.h"
 #include "os/identity.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 struct Collation {
   bool icu = false;  // otherwise libc
@@ -34,4 +34,4 @@ bool same_libc_order(const Collation& collation, const std::string& other_versio
 Result<std::vector<std::string>> icu_versions(const std::string& bin_dir, const std::vector<std::string>& locales,
                                               const os::Identity& user);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

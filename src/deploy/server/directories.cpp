@@ -7,7 +7,7 @@
 #include "deploy/server/setup.h"
 #include "os/durable.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -22,7 +22,7 @@ bool directory_is_unused(const std::string& path) {
 Result<void> restore_ownership(const std::string& path, const os::Identity& owner) {
   struct stat info {};
   if (::lstat(path.c_str(), &info) != 0 || info.st_uid == owner.uid || S_ISLNK(info.st_mode)) return {};
-  const auto done = local::run_for_output({"chown", "-hR", fmt::format("{}:{}", owner.uid, owner.gid), path});
+  const auto done = run_for_output({"chown", "-hR", fmt::format("{}:{}", owner.uid, owner.gid), path});
   if (!done) return tl::unexpected(done.error());
   const os::ActAs act(owner);
   if (::chmod(path.c_str(), info.st_mode & 0700) != 0)
@@ -57,4 +57,4 @@ Result<bool> restore_directories(const NodeFile& node, const os::Identity& owner
   return done.map([&] { return lost; });
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

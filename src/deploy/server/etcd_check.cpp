@@ -17,15 +17,15 @@ namespace pgdba::deploy {
 
 namespace {
 
-using EtcdProbes = std::map<std::string, node::EtcdProbe>;  // by peer URL
+using EtcdProbes = std::map<std::string, EtcdProbe>;  // by peer URL
 
-Task<void> store_etcd_probe(node::EtcdMembers& etcd, std::string peer_url, BootTime deadline, node::EtcdProbe& out) {
+Task<void> store_etcd_probe(EtcdMembers& etcd, std::string peer_url, BootTime deadline, EtcdProbe& out) {
   out = co_await etcd.probe(std::move(peer_url), deadline);
 }
 
 // Queries, in parallel, the members that are not in `probes` yet.
-void add_etcd_probes(net::Loop& loop, node::EtcdMembers& etcd, const std::vector<std::string>& peer_urls,
-                     Duration timeout, EtcdProbes& probes) {
+void add_etcd_probes(net::Loop& loop, EtcdMembers& etcd, const std::vector<std::string>& peer_urls, Duration timeout,
+                     EtcdProbes& probes) {
   const BootTime deadline = loop.after(timeout);
   std::vector<Task<void>> tasks;
   for (const std::string& url : peer_urls) {
@@ -35,43 +35,43 @@ void add_etcd_probes(net::Loop& loop, node::EtcdMembers& etcd, const std::vector
 }
 
 // The list of a member without a leader can be outdated, and a member that lost its data may list only itself.
-std::vector<node::EtcdMember> current_etcd_membership(const EtcdProbes& probes) {
-  node::EtcdProbe best;
+std::vector<EtcdMember> current_etcd_membership(const EtcdProbes& probes) {
+  EtcdProbe best;
   for (const auto& [url, probe] : probes) {
     if (!probe.members.empty() &&
         std::pair(probe.has_leader, probe.members.size()) > std::pair(best.has_leader, best.members.size()))
       best = probe;
   }
-  std::erase_if(best.members, [](const node::EtcdMember& member) { return member.peer_urls.empty(); });
-  std::ranges::sort(best.members, {}, &node::EtcdMember::name);
+  std::erase_if(best.members, [](const EtcdMember& member) { return member.peer_urls.empty(); });
+  std::ranges::sort(best.members, {}, &EtcdMember::name);
   return best.members;
 }
 
-const char* etcd_member_state(const node::EtcdMember& member, const node::EtcdProbe& probe, size_t cluster_size) {
+const char* etcd_member_state(const EtcdMember& member, const EtcdProbe& probe, size_t cluster_size) {
   if (probe.id == 0) return "not responding";
   if (probe.id != member.id || (probe.members.size() == 1 && cluster_size > 1)) return "in another cluster";
   return probe.has_leader ? "ok" : "without a leader";
 }
 
-EtcdQuorum query_etcd_members(net::Loop& loop, const node::NodeFile& node, Duration timeout) {
-  node::EtcdMembers etcd(loop, node);
+EtcdQuorum query_etcd_members(net::Loop& loop, const NodeFile& node, Duration timeout) {
+  EtcdMembers etcd(loop, node);
   EtcdProbes probes;
   std::vector<std::string> urls;
-  for (const node::Server& server : node.servers) {
-    if (server.etcd) urls.push_back(node::etcd_peer_url(server));
+  for (const Server& server : node.servers) {
+    if (server.etcd) urls.push_back(etcd_peer_url(server));
   }
   add_etcd_probes(loop, etcd, urls, timeout, probes);
   const auto members = current_etcd_membership(probes);
-  for (const node::EtcdMember& member : members) urls.push_back(member.peer_urls.front());
+  for (const EtcdMember& member : members) urls.push_back(member.peer_urls.front());
   add_etcd_probes(loop, etcd, urls, timeout, probes);
 
   EtcdQuorum out;
   int voters = 0;
   int healthy_voters = 0;
   if (const auto good = check_own_address(node); !good) out.problems.push_back({good.error().text, good.error().next});
-  for (const node::EtcdMember& member : members) {
+  for (const EtcdMember& member : members) {
     const std::string& url = member.peer_urls.front();
-    const auto server = std::ranges::find(node.servers, url, node::etcd_peer_url);
+    const auto server = std::ranges::find(node.servers, url, etcd_peer_url);
     const std::string& own_name = member.name.empty() ? url : member.name;
     const EtcdQuorum::Member seen{server != node.servers.end() ? server->name : own_name, !member.learner,
                                   etcd_member_state(member, probes[url], members.size())};
@@ -99,13 +99,13 @@ EtcdQuorum query_etcd_members(net::Loop& loop, const node::NodeFile& node, Durat
 }
 
 // With an even number of servers, one is a learner by design.
-std::optional<EtcdQuorum::Problem> missing_etcd_voters(const node::NodeFile& node, const EtcdQuorum& quorum) {
-  const auto servers = std::ranges::count_if(node.servers, &node::Server::etcd);
+std::optional<EtcdQuorum::Problem> missing_etcd_voters(const NodeFile& node, const EtcdQuorum& quorum) {
+  const auto servers = std::ranges::count_if(node.servers, &Server::etcd);
   const auto expected = servers % 2 == 0 ? servers - 1 : servers;
   const auto voters = std::ranges::count_if(quorum.members, &EtcdQuorum::Member::voter);
   if (quorum.members.empty() || voters >= expected) return std::nullopt;
   std::vector<std::string> names;
-  for (const node::Server& server : node.servers) {
+  for (const Server& server : node.servers) {
     const auto member = std::ranges::find(quorum.members, server.name, &EtcdQuorum::Member::name);
     if (server.etcd && (member == quorum.members.end() || !member->voter)) names.push_back(server.name);
   }
@@ -117,9 +117,9 @@ std::optional<EtcdQuorum::Problem> missing_etcd_voters(const node::NodeFile& nod
 
 }  // namespace
 
-EtcdQuorum check_etcd_quorum(Context& context, node::NodeFile node, Duration timeout) {
+EtcdQuorum check_etcd_quorum(Context& context, NodeFile node, Duration timeout) {
   EtcdQuorum out;
-  if (node.self.role == node::Role::pooler) {
+  if (node.self.role == Role::pooler) {
     out.unchecked = "etcd was not checked: a pooler host has no access to it";
     return out;
   }

@@ -8,6 +8,6 @@
 namespace pgdba::deploy {
 
 // Reports problems only if they persist for `timeout`, so that an election or one slow response raises no alert.
-EtcdQuorum check_etcd_quorum(Context& context, node::NodeFile node, Duration timeout);
+EtcdQuorum check_etcd_quorum(Context& context, NodeFile node, Duration timeout);
 
 }  // namespace pgdba::deploy

@@ -7,7 +7,7 @@
 #include "deploy/server/node_common.h"
 #include "os/durable.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -60,7 +60,7 @@ Result<void> write_etcd_urls(const NodeFile& node) {
 
 Result<void> disable_etcd_bootstrap(const NodeFile& node) {
   if (!node.self.etcd || etcd_rebuild_running(node)) return {};
-  if (deploy::half_made(node) && !has_etcd_wal(node)) return {};
+  if (half_made(node) && !has_etcd_wal(node)) return {};
   if (node.servers.size() == 1 && os::exists(node.etcd_yaml())) return {};
   // An existing cluster without peers cannot be joined.
   return write_etcd_bootstrap(node, {own_etcd_member(node), true});
@@ -86,4 +86,4 @@ bool etcd_rebuild_running(const NodeFile& node) {
   return os::exists(node.in_folder("rebuild.lock")) && !lock_etcd_rebuild(node, 100ms);
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -6,7 +6,7 @@
 #include "deploy/server/texts.h"
 #include "os/files.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 std::string etcd_peer_url(const Server& server);
 // An `initial-cluster` value that lists only this server.
@@ -29,4 +29,4 @@ Result<std::string> move_etcd_data_aside(const NodeFile& node, WallTime now);
 Result<os::FileLock> lock_etcd_rebuild(const NodeFile& node, Duration timeout);
 bool etcd_rebuild_running(const NodeFile& node);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -10,7 +10,7 @@
 #include "wire/cluster_json.h"
 #include "wire/keys.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 Task<void> EtcdLeaderPlacement::poll(NodeFile node) {
   if (!node.self.etcd || node.servers.size() < 3 || loop_.now() < next_attempt_) co_return;
@@ -38,4 +38,4 @@ Task<void> EtcdLeaderPlacement::poll(NodeFile node) {
   }
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -9,7 +9,7 @@
 #include "deploy/server/node_file.h"
 #include "net/loop.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 class EtcdLeaderPlacement {
  public:
@@ -25,4 +25,4 @@ class EtcdLeaderPlacement {
   BootTime next_attempt_{};  // etcd rejects writes during a transfer, so failed ones are not repeated at once
 };
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

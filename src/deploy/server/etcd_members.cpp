@@ -9,7 +9,7 @@
 #include "wire/etcd_json.h"
 #include "wire/json_value.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -180,4 +180,4 @@ Task<EtcdProbe> EtcdMembers::probe(std::string peer_url, BootTime deadline) {
   co_return out;
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

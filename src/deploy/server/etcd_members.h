@@ -14,7 +14,7 @@
 #include "net/tls.h"
 #include "wire/etcd.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 using EtcdMember = wire::etcd::Member;
 
@@ -68,4 +68,4 @@ class EtcdMembers {
   net::TlsClientOptions tls_;
 };
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

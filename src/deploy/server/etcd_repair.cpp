@@ -13,7 +13,7 @@
 #include "net/log.h"
 #include "net/process.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -132,8 +132,8 @@ Task<Result<bool>> EtcdRepair::step(const NodeFile& node) {
   joining_ = joining_ && !has_etcd_wal(node);
   if (auto done = joining_ ? Result<void>() : disable_etcd_bootstrap(node); !done)
     co_return tl::unexpected(done.error());
-  if (deploy::membership_changing(node) || etcd_rebuild_running(node)) co_return true;
-  if (const auto address = deploy::check_own_address(node); !address)
+  if (membership_changing(node) || etcd_rebuild_running(node)) co_return true;
+  if (const auto address = check_own_address(node); !address)
     co_return fail(Errc::unavailable, address.error().text + ": " + address.error().next);
 
   EtcdMembers etcd(loop_, node);
@@ -179,4 +179,4 @@ Task<bool> EtcdRepair::poll(NodeFile node) {
   co_return complete.value_or(false);
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -10,7 +10,7 @@
 
 #include "deploy/server/membership.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 class EtcdRepair {
  public:
@@ -40,4 +40,4 @@ class EtcdRepair {
   std::string problem_;
 };
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

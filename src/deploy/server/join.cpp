@@ -7,7 +7,7 @@
 #include "net/http_client.h"
 #include "wire/json_value.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -15,16 +15,16 @@ using wire::JsonValue;
 
 struct NamedSecret {
   const char* name;
-  Secret local::Secrets::*field;
+  Secret Secrets::*field;
 };
-constexpr NamedSecret kSecrets[] = {{"superuser", &local::Secrets::superuser},
-                                    {"replication", &local::Secrets::replication},
-                                    {"rewind", &local::Secrets::rewind},
-                                    {"rest", &local::Secrets::rest},
-                                    {"pooler", &local::Secrets::pooler}};
+constexpr NamedSecret kSecrets[] = {{"superuser", &Secrets::superuser},
+                                    {"replication", &Secrets::replication},
+                                    {"rewind", &Secrets::rewind},
+                                    {"rest", &Secrets::rest},
+                                    {"pooler", &Secrets::pooler}};
 
 bool role_needs(Role role, const NamedSecret& secret) {
-  return role == Role::data || (role == Role::pooler && secret.field == &local::Secrets::pooler);
+  return role == Role::data || (role == Role::pooler && secret.field == &Secrets::pooler);
 }
 
 Task<Result<net::Response>> exchange(net::Loop& loop, std::string address, net::TlsClientOptions tls,
@@ -247,4 +247,4 @@ Task<Result<std::string>> ask_to_renew(net::Loop& loop, NodeFile node, std::stri
   co_return said->text("certificate");
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -20,7 +20,7 @@
 #include "net/certificates.h"
 #include "net/loop.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 struct JoinRequest {
   Secret secret;  // the token's
@@ -48,7 +48,7 @@ struct Admission {
   std::vector<Server> servers;
   std::string certificate;
   Secret authority_key;  // empty: enough others have it
-  local::Secrets secrets;
+  Secrets secrets;
   WallTime now{};  // of the server that answers
   bool retry_transactions = false;
 };
@@ -85,4 +85,4 @@ Task<Result<wire::JsonValue>> post_to_keeper(net::Loop& loop, std::string addres
 Task<Result<std::string>> ask_to_renew(net::Loop& loop, NodeFile node, std::string address, std::string public_key,
                                        BootTime deadline);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

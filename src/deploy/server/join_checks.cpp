@@ -17,7 +17,7 @@ namespace {
 Result<std::string> source_address_for(const std::string& destination) {
   sockaddr_in address{};
   address.sin_family = AF_INET;
-  address.sin_port = htons(node::kEtcdPeerPort);
+  address.sin_port = htons(kEtcdPeerPort);
   if (::inet_pton(AF_INET, destination.c_str(), &address.sin_addr) != 1)
     return fail(Errc::invalid, destination + ": not an IPv4 address");
   const os::Fd fd(::socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0));
@@ -38,7 +38,7 @@ std::optional<std::pair<int64_t, int64_t>> major_and_minor(const std::string& ve
 }
 
 // etcd supports members of the cluster version and, for a rolling upgrade, of the next minor version.
-Outcome<void> compare_etcd_version(const Progress& progress, const node::NodeFile& node, const std::string& required) {
+Outcome<void> compare_etcd_version(const Progress& progress, const NodeFile& node, const std::string& required) {
   const auto cluster = major_and_minor(required);
   if (!cluster) return {};
   const std::string version = version_of_etcd(node);
@@ -54,29 +54,29 @@ Outcome<void> compare_etcd_version(const Progress& progress, const node::NodeFil
   return {};
 }
 
-std::vector<std::string> collation_mismatches(const Progress& progress, const node::NodeFile& node,
-                                              const os::Identity& user, const std::vector<node::Collation>& used) {
+std::vector<std::string> collation_mismatches(const Progress& progress, const NodeFile& node, const os::Identity& user,
+                                              const std::vector<Collation>& used) {
   std::vector<std::string> out, icu_locales;
-  const auto add = [&](const node::Collation& collation, const std::string& own) {
+  const auto add = [&](const Collation& collation, const std::string& own) {
     out.push_back(fmt::format("{} collation {} has version {} in cluster {}, but {} on this server",
                               collation.icu ? "ICU" : "libc", collation.locale, collation.version, node.cluster,
                               own.empty() ? "is not supported" : own));
   };
-  for (const node::Collation& collation : used) {
+  for (const Collation& collation : used) {
     if (collation.icu) {
       icu_locales.push_back(collation.locale);
-    } else if (!node::same_libc_order(collation, node::libc_version())) {
-      add(collation, node::libc_version());
+    } else if (!same_libc_order(collation, libc_version())) {
+      add(collation, libc_version());
     }
   }
   if (icu_locales.empty()) return out;
-  const auto versions = node::icu_versions(node.bin_dir, icu_locales, user);
+  const auto versions = icu_versions(node.bin_dir, icu_locales, user);
   if (!versions) {
     progress.warn("could not check ICU collation versions: " + versions.error().text);
     return out;
   }
   auto own = versions->begin();
-  for (const node::Collation& collation : used) {
+  for (const Collation& collation : used) {
     if (!collation.icu) continue;
     if (*own != collation.version) add(collation, *own);
     ++own;
@@ -86,15 +86,15 @@ std::vector<std::string> collation_mismatches(const Progress& progress, const no
 
 }  // namespace
 
-std::string version_of_etcd(const node::NodeFile& node) {
+std::string version_of_etcd(const NodeFile& node) {
   if (node.etcd_program.empty()) return "";
-  const std::string text = local::run_for_output({node.etcd_program, "--version"}, local::kQuickProgram).value_or("");
+  const std::string text = run_for_output({node.etcd_program, "--version"}, kQuickProgram).value_or("");
   constexpr std::string_view kBefore = "Version: ";  // "etcd Version: 3.4.23\n…"
   const size_t at = text.find(kBefore);
   return at == std::string::npos ? "" : text.substr(at + kBefore.size(), text.find('\n', at) - at - kBefore.size());
 }
 
-Outcome<void> check_source_address(const Context& context, const node::NodeFile& node, const std::string& destination) {
+Outcome<void> check_source_address(const Context& context, const NodeFile& node, const std::string& destination) {
   const auto source = source_address_for(destination);
   if (!source) context.progress.warn("could not check the route to " + source.error().text);
   if (!source || *source == node.self.address) return {};
@@ -102,13 +102,13 @@ Outcome<void> check_source_address(const Context& context, const node::NodeFile&
       Exit::refused,
       fmt::format("the route to {} has the source address {}, not {}, so the other servers would reject "
                   "this server's {} connections. Nothing was changed",
-                  destination, *source, node.self.address, node.self.role == node::Role::pooler ? "pooler" : "etcd"),
+                  destination, *source, node.self.address, node.self.role == Role::pooler ? "pooler" : "etcd"),
       fmt::format("the same command with --address {}   or change the route shown by: ip route get {}", *source,
                   destination));
 }
 
-Outcome<void> check_requirements(const Context& context, const node::NodeFile& node, const os::Identity& user,
-                                 const node::Requirements& required, bool allow_collation_mismatch) {
+Outcome<void> check_requirements(const Context& context, const NodeFile& node, const os::Identity& user,
+                                 const Requirements& required, bool allow_collation_mismatch) {
   for (const std::string& text : required.unchecked) context.progress.warn("could not check " + text);
   for (const std::string& address : required.addresses) {
     if (auto good = check_source_address(context, node, address); !good) return good;

@@ -12,7 +12,7 @@
 #include "os/files.h"
 #include "wire/tuning_record.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -64,7 +64,7 @@ FROM pg_settings s WHERE name IN ('shared_buffers', 'max_connections', 'shared_p
 
 Task<Result<void>> add_settings(net::Loop& loop, const NodeFile& node, Requirements& out) {
   const BootTime deadline = loop.after(5s);
-  const client::Target cluster = deploy::node_target(node);
+  const client::Target cluster = node_target(node);
   client::Rest rest(loop, cluster.credentials, cluster.tls);
   const client::Call call{https(node.self.address, kRestPort) + "/config"};
   const auto response = co_await rest.send(call, deadline);
@@ -159,4 +159,4 @@ Task<net::Response> answer_requirements(net::Loop& loop, NodeFile node, std::str
   co_return out;
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

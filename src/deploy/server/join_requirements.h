@@ -4,7 +4,7 @@
 #include "deploy/server/join.h"
 #include "net/http_server.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 // Does not count as a use of the token.
 Result<void> validate_token(const NodeFile& node, const JoinRequest& request, WallTime now);
@@ -16,4 +16,4 @@ Task<Result<Requirements>> requirements_for(net::Loop& loop, const NodeFile& nod
 // Validates the token without consuming it, and changes nothing.
 Task<net::Response> answer_requirements(net::Loop& loop, NodeFile node, std::string body, std::string peer_address);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

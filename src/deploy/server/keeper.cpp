@@ -29,7 +29,7 @@
 #include "os/files.h"
 #include "wire/json_value.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -266,7 +266,7 @@ Task<void> Keeper::repair_etcd() {
 }
 
 Task<void> Keeper::check_removed() {
-  if (deploy::membership_changing(node_)) co_return;
+  if (membership_changing(node_)) co_return;
   const auto cluster = co_await membership_from_peers(loop_, node_);
   if (!cluster || !cluster->removed(node_.self)) co_return;
   if (auto done = exclude_removed_member(node_); !done)
@@ -276,7 +276,7 @@ Task<void> Keeper::check_removed() {
 // When the only voter changes its address, the second server can read the new one only from its own learner. Its
 // services cannot discover that address, so they are restarted; PostgreSQL keeps running.
 Task<void> Keeper::follow_only_voter() {
-  if (node_.servers.size() != 2 || deploy::membership_changing(node_)) co_return;
+  if (node_.servers.size() != 2 || membership_changing(node_)) co_return;
   const auto range =
       co_await store_.range_prefix(servers_prefix(node_.cluster), dcs::Read::serializable, loop_.after(5s));
   const auto servers = range.and_then(parse_servers);
@@ -302,7 +302,7 @@ Task<void> Keeper::keep_list() {
     co_return;
   }
   // The only server starts an empty etcd after losing its data.
-  if (servers->empty() && node_.servers.size() == 1 && !deploy::membership_changing(node_)) {
+  if (servers->empty() && node_.servers.size() == 1 && !membership_changing(node_)) {
     (void)co_await put_server(store_, node_.cluster, node_.self, loop_.after(5s));
     co_return;
   }
@@ -381,4 +381,4 @@ int keeper_main(const std::string& cluster) {
   return code;
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

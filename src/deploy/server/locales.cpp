@@ -8,7 +8,7 @@
 #include "deploy/common/programs.h"
 #include "deploy/server/servers.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -25,7 +25,7 @@ std::string plain_locale(const std::string& name) {
 }  // namespace
 
 std::vector<std::string> installed_locales() {
-  const auto said = local::run_for_output({"env", "LC_ALL=C", "locale", "-a"}, local::kQuickProgram);
+  const auto said = run_for_output({"env", "LC_ALL=C", "locale", "-a"}, kQuickProgram);
   return said ? split(trim(*said), '\n') : std::vector<std::string>{};
 }
 
@@ -51,4 +51,4 @@ Result<void> check_locales(const std::vector<std::string>& wanted, const std::ve
                           join(missing, " and ")));
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

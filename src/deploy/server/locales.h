@@ -8,7 +8,7 @@
 #include "deploy/server/node_file.h"
 #include "net/loop.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 std::vector<std::string> installed_locales();  // empty: this machine does not tell
 
@@ -19,4 +19,4 @@ Task<Result<std::vector<std::string>>> locales_in_use(net::Loop& loop, NodeFile 
 // where nothing is known.
 Result<void> check_locales(const std::vector<std::string>& wanted, const std::vector<std::string>& installed);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -8,7 +8,7 @@
 #include "deploy/server/setup.h"
 #include "net/log.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -55,7 +55,7 @@ Result<Membership> query_membership(net::Loop& loop, const NodeFile& node) {
 
 Result<void> exclude_removed_member(const NodeFile& node) {
   if (!node.self.has_data()) return {};
-  const std::string tags(deploy::kRemovedMemberTags);
+  const std::string tags(kRemovedMemberTags);
   const auto text = os::read_file(node.yaml());
   if (!text) return tl::unexpected(text.error());
   if (text->ends_with(tags)) return {};
@@ -67,4 +67,4 @@ Result<void> exclude_removed_member(const NodeFile& node) {
   return {};
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -5,7 +5,7 @@
 
 #include "deploy/server/etcd_members.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 struct Membership {
   Server source;  // whose etcd member responded
@@ -27,4 +27,4 @@ Result<Membership> query_membership(net::Loop& loop, const NodeFile& node);
 // This sets tags on its member, and the leader then changes the synchronous set by its usual rules.
 Result<void> exclude_removed_member(const NodeFile& node);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

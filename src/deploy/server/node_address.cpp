@@ -20,14 +20,14 @@ namespace {
 constexpr const char* kNotOnCopy = "If this machine is a copy, it will replace the original. Continue?";
 
 struct AddressChange {
-  node::NodeFile node;                 // with the new address
+  NodeFile node;                       // with the new address
   std::vector<std::string> addresses;  // under which the cluster may list this server, including interrupted attempts
 };
 
-Outcome<void> check_address_change(const AddressChange& change, const node::Membership& cluster) {
-  const node::Server& self = change.node.self;
+Outcome<void> check_address_change(const AddressChange& change, const Membership& cluster) {
+  const Server& self = change.node.self;
   bool listed = false;
-  for (const node::Server& server : cluster.servers) {
+  for (const Server& server : cluster.servers) {
     if (server.name == self.name) {
       listed = std::ranges::count(change.addresses, server.address) > 0;
     } else if (server.address == self.address) {
@@ -40,40 +40,39 @@ Outcome<void> check_address_change(const AddressChange& change, const node::Memb
 }
 
 Result<void> publish_address(net::Loop& loop, const AddressChange& change) {
-  const node::NodeFile& node = change.node;
-  const auto cluster = node::query_membership(loop, node);
+  const NodeFile& node = change.node;
+  const auto cluster = query_membership(loop, node);
   if (!cluster) return tl::unexpected(cluster.error());
   if (auto good = check_address_change(change, *cluster); !good) return fail(Errc::denied, good.error().text);
   const BootTime deadline = loop.after(10s);
-  node::EtcdMembers etcd(loop, node, cluster->source);
-  node::Server previous = node.self;
+  EtcdMembers etcd(loop, node, cluster->source);
+  Server previous = node.self;
   for (const std::string& address : change.addresses) {
     previous.address = address;
-    const node::EtcdMember* member = cluster->member_of(previous);
+    const EtcdMember* member = cluster->member_of(previous);
     if (member == nullptr || (!member->name.empty() && member->name != node.self.name)) continue;
-    auto done = net::run_blocking(loop, etcd.update(member->id, node::etcd_peer_url(node.self), deadline), deadline);
+    auto done = net::run_blocking(loop, etcd.update(member->id, etcd_peer_url(node.self), deadline), deadline);
     if (!done) return done;
   }
-  auto store = node::open_store(loop, node);
+  auto store = open_store(loop, node);
   if (!store) return tl::unexpected(store.error());
-  return net::run_blocking(loop, node::put_server(**store, node.cluster, node.self, deadline), deadline);
+  return net::run_blocking(loop, put_server(**store, node.cluster, node.self, deadline), deadline);
 }
 
-Result<void> write_address_files(net::Loop& loop, const node::NodeFile& node) {
+Result<void> write_address_files(net::Loop& loop, const NodeFile& node) {
   const auto key = os::read_file(node.certificate()).and_then(net::public_key_of);
   if (!key) return tl::unexpected(key.error());
-  const auto certificate = net::run_blocking(loop, node::new_certificate(loop, node, *key), loop.after(20s));
+  const auto certificate = net::run_blocking(loop, new_certificate(loop, node, *key), loop.after(20s));
   if (!certificate) return tl::unexpected(certificate.error());
   if (auto done = os::write_atomic(node.certificate(), *certificate, 0644); !done) return done;
-  if (auto done = node.self.etcd ? node::write_etcd_urls(node) : Result<void>(); !done) return done;
-  return node::ensure_secrets(node).and_then(
-      [&](const local::Secrets& secrets) { return node::write_settings(node, secrets, false); });
+  if (auto done = node.self.etcd ? write_etcd_urls(node) : Result<void>(); !done) return done;
+  return ensure_secrets(node).and_then([&](const Secrets& secrets) { return write_settings(node, secrets, false); });
 }
 
 Outcome<void> apply_address(Context& context, const AddressChange& change, const os::Identity& owner,
                             BootTime deadline) {
-  const node::NodeFile& node = change.node;
-  const auto failure = [&](const Error& error) { return as_failure(error, node::how_to_see_logs(node)); };
+  const NodeFile& node = change.node;
+  const auto failure = [&](const Error& error) { return as_failure(error, how_to_see_logs(node)); };
   const auto publish = [&] {
     return wait_until(node, deadline, "etcd to record the new address",
                       [&] { return publish_address(context.loop, change); });
@@ -89,7 +88,7 @@ Outcome<void> apply_address(Context& context, const AddressChange& change, const
     if (!done) return done;
   }
   if (node.self.etcd) {
-    if (auto done = node::start_services(node, {"etcd"}, owner); !done) return done.map_error(failure);
+    if (auto done = start_services(node, {"etcd"}, owner); !done) return done.map_error(failure);
   }
   if (auto done = publish(); !done) return done;
   return os::remove_tree(previous_address_file(node)).map_error(failure);
@@ -102,7 +101,7 @@ Done node_set_address(Context& context, const NodeOptions& options) {
   const auto node = find_node(options);
   if (!node) return tl::unexpected(node.error());
   if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
-  if (node->self.role == node::Role::pooler)
+  if (node->self.role == Role::pooler)
     return give_up(Exit::refused, "a pooler host has to join again to change its address",
                    fmt::format("sudo pgdba node replace {0} --cluster {1}   (on a data server; then here: sudo pgdba "
                                "node reset --cluster {1})",
@@ -116,15 +115,15 @@ Done node_set_address(Context& context, const NodeOptions& options) {
   }
   AddressChange change{*node, split(os::read_prefix(previous_address_file(*node), 4096), ' ')};
   change.addresses.push_back(node->self.address);
-  const auto cluster = node::query_membership(context.loop, *node);
+  const auto cluster = query_membership(context.loop, *node);
   if (!cluster && !node->self.authority)
     return tl::unexpected(as_failure(cluster.error(), "sudo pgdba node list --cluster " + node->cluster));
-  const node::Membership known = cluster.value_or(node::Membership{{}, node->servers, {}});
+  const Membership known = cluster.value_or(Membership{{}, node->servers, {}});
   change.node.self.address = *address;
   if (auto good = check_address_change(change, known); !good) return tl::unexpected(good.error());
   change.addresses.push_back(*address);
   change.node.servers = known.servers;
-  std::ranges::find(change.node.servers, node->self.name, &node::Server::name)->address = *address;
+  std::ranges::find(change.node.servers, node->self.name, &Server::name)->address = *address;
 
   const std::string plan = fmt::format("change the address of {} from {} to {} and restart its services",
                                        node->self.name, change.addresses.front(), *address);
@@ -137,8 +136,8 @@ Done node_set_address(Context& context, const NodeOptions& options) {
   if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
   const auto owner = prepare_server(context, *node);
   if (!owner) return tl::unexpected(owner.error());
-  if (auto done = node::stop_services(*node, node::kAllServices, *owner, 60s); !done)
-    return tl::unexpected(as_failure(done.error(), node::how_to_see_logs(*node)));
+  if (auto done = stop_services(*node, kAllServices, *owner, 60s); !done)
+    return tl::unexpected(as_failure(done.error(), how_to_see_logs(*node)));
   if (auto own = refuse_registered_copy(context, *node, from_seconds(options.timeout_s)); !own)
     return tl::unexpected(own.error());
   const BootTime deadline = context.loop.after(from_seconds(options.timeout_s));

@@ -25,11 +25,10 @@ namespace {
 
 constexpr uint64_t kLeastDisk = 1024ull * 1024 * 1024;
 
-std::vector<uint16_t> ports_of_role(node::Role role) {
-  if (role == node::Role::pooler) return {node::kPoolerPort};
-  if (role == node::Role::witness) return {node::kEtcdPort, node::kEtcdPeerPort, node::kJoinPort};
-  return {node::kPostgresPort, node::kRestPort,     node::kPoolerPort,
-          node::kEtcdPort,     node::kEtcdPeerPort, node::kJoinPort};
+std::vector<uint16_t> ports_of_role(Role role) {
+  if (role == Role::pooler) return {kPoolerPort};
+  if (role == Role::witness) return {kEtcdPort, kEtcdPeerPort, kJoinPort};
+  return {kPostgresPort, kRestPort, kPoolerPort, kEtcdPort, kEtcdPeerPort, kJoinPort};
 }
 
 bool can_listen(const std::string& address, uint16_t port) {
@@ -44,7 +43,7 @@ bool can_listen(const std::string& address, uint16_t port) {
 }
 
 std::string said_by(const std::vector<std::string>& command) {
-  auto output = local::run_for_output(command, local::kQuickProgram);
+  auto output = run_for_output(command, kQuickProgram);
   return output ? *output : "";
 }
 
@@ -58,14 +57,14 @@ bool lacks_learners(const std::string& version) {
 // By a program, since the C library's own look-up has no deadline.
 std::vector<std::string> addresses_of_name(const std::string& name) {
   std::vector<std::string> out;
-  for (const std::string& line : split(local::run_for_output({"getent", "ahostsv4", name}, 2s).value_or(""), '\n')) {
+  for (const std::string& line : split(run_for_output({"getent", "ahostsv4", name}, 2s).value_or(""), '\n')) {
     if (line.find("STREAM") != std::string::npos) out.push_back(line.substr(0, line.find(' ')));
   }
   return out;
 }
 
 // The servers call each other by address. The name is in the certificate, for applications and people.
-std::optional<std::string> name_hint(const node::Server& self) {
+std::optional<std::string> name_hint(const Server& self) {
   const auto found = addresses_of_name(self.name);
   if (std::ranges::any_of(found, [](const std::string& address) { return can_listen(address, 0); }))
     return std::nullopt;
@@ -75,8 +74,8 @@ std::optional<std::string> name_hint(const node::Server& self) {
 }
 
 // The rules are the operator's; we only say what they have to let through.
-std::optional<std::string> firewall_hint(node::Role role) {
-  if (role == node::Role::pooler) return std::nullopt;
+std::optional<std::string> firewall_hint(Role role) {
+  if (role == Role::pooler) return std::nullopt;
   std::vector<std::string> ports;
   for (uint16_t port : ports_of_role(role)) ports.push_back(std::to_string(port));
   if (said_by({"ufw", "status"}).find("Status: active") != std::string::npos)
@@ -96,7 +95,7 @@ std::optional<std::string> firewall_hint(node::Role role) {
   return std::nullopt;
 }
 
-void check_protected_paths(const node::NodeFile& node, std::vector<std::string>& problems) {
+void check_protected_paths(const NodeFile& node, std::vector<std::string>& problems) {
   const auto check = [&](const std::string& path, const char* destination) {
     if (!path.empty() && in_protected_home(path))
       problems.push_back(
@@ -117,10 +116,10 @@ bool in_protected_home(const std::string& path) {
   const auto in_home = [](const std::string& name) {
     return name.starts_with("/home/") || name.starts_with("/root/") || name.starts_with("/run/user/");
   };
-  return node::has_systemd() && (in_home(path + "/") || in_home(os::real_path(path) + "/"));
+  return has_systemd() && (in_home(path + "/") || in_home(os::real_path(path) + "/"));
 }
 
-Outcome<void> check_server(const node::NodeFile& node) {
+Outcome<void> check_server(const NodeFile& node) {
   std::vector<std::string> problems;
   if (os::exists(node.in_folder("node.json"))) {
     return give_up(Exit::refused, fmt::format("this server already belongs to cluster {}", node.cluster),
@@ -130,34 +129,32 @@ Outcome<void> check_server(const node::NodeFile& node) {
   for (const std::string& folder : {node.folder(), node.state()}) {
     if (!os::list_folder(folder).empty()) problems.push_back(folder + " contains unrelated files");
   }
-  if (auto problem = node.data_dir.empty() ? std::nullopt : node::problem_with_data(node.data_dir))
+  if (auto problem = node.data_dir.empty() ? std::nullopt : problem_with_data(node.data_dir))
     problems.push_back(*problem);
   check_protected_paths(node, problems);
   for (uint16_t port : ports_of_role(node.self.role)) {
     if (can_listen(node.self.address, port) && can_listen("127.0.0.1", port)) continue;
     std::string text = os::describe_holder(os::find_holder(port));
-    if (port == node::kPostgresPort) text += " (Debian's own server: sudo systemctl disable --now postgresql)";
-    if (port == node::kEtcdPort) text += " (Debian's own etcd: sudo systemctl disable --now etcd)";
+    if (port == kPostgresPort) text += " (Debian's own server: sudo systemctl disable --now postgresql)";
+    if (port == kEtcdPort) text += " (Debian's own etcd: sudo systemctl disable --now etcd)";
     problems.push_back(std::move(text));
   }
-  if (auto good = node::check_locales({node::kLocale}, node::installed_locales());
-      !good && node.data_dir.empty() && node.self.has_data())
+  if (auto good = check_locales({kLocale}, installed_locales()); !good && node.data_dir.empty() && node.self.has_data())
     problems.push_back(good.error().text);
   // Without it PostgreSQL before 15 collects no statistics, and so never vacuums.
-  if (local::run_for_output({"getent", "hosts", "localhost"}, 10s).value_or("").empty())
+  if (run_for_output({"getent", "hosts", "localhost"}, 10s).value_or("").empty())
     problems.emplace_back("the name localhost does not resolve (/etc/hosts needs \"127.0.0.1 localhost\")");
   if (const std::string version = version_of_etcd(node); lacks_learners(version))
     problems.push_back(fmt::format("{} is etcd {}, and 3.4 or later is needed", node.etcd_program, version));
   struct statvfs disk {};
-  if (node.self.role != node::Role::pooler && ::statvfs("/var/lib", &disk) == 0 &&
-      disk.f_bavail * disk.f_frsize < kLeastDisk)
+  if (node.self.role != Role::pooler && ::statvfs("/var/lib", &disk) == 0 && disk.f_bavail * disk.f_frsize < kLeastDisk)
     problems.push_back(fmt::format("/var/lib has only {} left", human_bytes(disk.f_bavail * disk.f_frsize)));
   if (problems.empty()) return {};
   return give_up(Exit::refused, join(problems, "; ") + ". Nothing was changed",
                  "fix these problems, then rerun the command");
 }
 
-void warn_about_server(const Context& context, const node::NodeFile& node) {
+void warn_about_server(const Context& context, const NodeFile& node) {
   const std::string version = version_of_etcd(node);
   if (!version.empty() && dcs::ends_renewed_leases(version)) {
     context.progress.warn(

@@ -60,29 +60,29 @@ Outcome<void> need_root(std::string_view command) {
                  fmt::format("sudo pgdba node {}", command));
 }
 
-Outcome<node::NodeFile> find_node(const NodeOptions& options) {
-  const auto known = node::clusters_here();
+Outcome<NodeFile> find_node(const NodeOptions& options) {
+  const auto known = clusters_here();
   if (options.cluster.empty() && known.size() != 1) {
     if (known.empty())
       return give_up(Exit::usage, "this server does not belong to a cluster", "sudo pgdba node create --cluster NAME");
     return give_up(Exit::usage, "this server belongs to several clusters: " + join(known, ", "),
                    "the same command with --cluster " + known.front());
   }
-  auto found = node::read_node_file(options.cluster.empty() ? known.front() : options.cluster);
+  auto found = read_node_file(options.cluster.empty() ? known.front() : options.cluster);
   if (!found) return tl::unexpected(as_failure(found.error(), "pgdba node list"));
   return *found;
 }
 
-Target node_target(const node::NodeFile& node) {
+Target node_target(const NodeFile& node) {
   Target out;
   out.name = out.scope = node.cluster;
-  for (const node::Server& server : node.servers) {
-    if (server.has_data()) out.members.push_back({server.name, node::https(server.address, node::kRestPort)});
+  for (const Server& server : node.servers) {
+    if (server.has_data()) out.members.push_back({server.name, https(server.address, kRestPort)});
   }
   out.cacert = node.authority_certificate();
   // Only root and the cluster's user may read it; everybody else may look, and change nothing.
   if (auto password = os::read_file(node.folder() + "/secrets/rest", 4096))
-    out.credentials = {local::kRestUser, Secret(std::string(trim(*password)))};
+    out.credentials = {kRestUser, Secret(std::string(trim(*password)))};
   std::string problem;
   out.tls = client::tls_for(out.endpoints(), out.cacert, problem);
   return out;
@@ -97,7 +97,7 @@ Outcome<std::string> choose_address(const std::string& requested) {
                                : "this machine has several addresses: " + join(own, ", "),
                    "the same command with --address set to an address that the other servers can reach");
   }
-  if (auto problem = node::problem_with_address(address))
+  if (auto problem = problem_with_address(address))
     return give_up(Exit::usage, fmt::format("--address {} {}", address, *problem));
   if (std::ranges::find(own, address) == own.end())
     return give_up(Exit::usage,
@@ -105,7 +105,7 @@ Outcome<std::string> choose_address(const std::string& requested) {
   return address;
 }
 
-std::string previous_address_file(const node::NodeFile& node) {
+std::string previous_address_file(const NodeFile& node) {
   return node.in_folder("previous-address");
 }
 
@@ -114,7 +114,7 @@ bool has_address(const std::string& address) {
   return all.empty() || std::ranges::count(all, address) > 0;
 }
 
-Outcome<void> check_own_address(const node::NodeFile& node) {
+Outcome<void> check_own_address(const NodeFile& node) {
   const std::string next = "sudo pgdba node set-address --cluster " + node.cluster;
   if (os::exists(previous_address_file(node)))
     return give_up(Exit::failed, fmt::format("the address change of {} has not finished", node.self.name), next);
@@ -127,50 +127,50 @@ Outcome<void> check_own_address(const node::NodeFile& node) {
       fmt::format("{}   (if this machine is a copy: sudo pgdba node reset --cluster {})", next, node.cluster));
 }
 
-bool membership_changing(const node::NodeFile& node) {
+bool membership_changing(const NodeFile& node) {
   return half_made(node) || os::exists(previous_address_file(node));
 }
 
-tl::unexpected<Failure> removed_from_cluster(const node::NodeFile& node) {
+tl::unexpected<Failure> removed_from_cluster(const NodeFile& node) {
   return give_up(Exit::failed,
                  fmt::format("{} was removed from {} and has to join again", node.self.name, node.cluster),
                  "sudo pgdba node reset --cluster " + node.cluster);
 }
 
-Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string& cluster) {
-  node::NodeFile node;
+Outcome<NodeFile> plan_node(const NodeOptions& options, const std::string& cluster) {
+  NodeFile node;
   node.cluster = cluster;
   node.self.name = options.name.empty() ? short_host_name() : options.name;
-  if (auto problem = node::problem_with_server_name(node.self.name))
+  if (auto problem = problem_with_server_name(node.self.name))
     return give_up(Exit::usage, fmt::format("the name of this server, {}, {}", node.self.name, *problem),
                    "the same command with --name db1");
   const auto address = choose_address(options.address);
   if (!address) return tl::unexpected(address.error());
   node.self.address = *address;
-  node.self.role = node::parse_role(options.role).value_or(node::Role::data);
-  if (node.self.role == node::Role::witness) {
-    const auto program = local::find_etcd();
+  node.self.role = parse_role(options.role).value_or(Role::data);
+  if (node.self.role == Role::witness) {
+    const auto program = find_etcd();
     if (!program) return tl::unexpected(as_failure(program.error()));
     node.etcd_program = *program;
   }
   if (!node.self.has_data()) return node;
   std::string bin_dir = options.pg_bin_dir;
-  const auto major = options.data_dir.empty() ? std::nullopt : node::data_major(options.data_dir);
+  const auto major = options.data_dir.empty() ? std::nullopt : data_major(options.data_dir);
   if (!options.data_dir.empty()) {
     node.data_dir = os::absolute(options.data_dir);
     if (!major)
       return give_up(Exit::usage, options.data_dir + " is not a PostgreSQL data directory",
                      "show data_directory   in psql prints the path");
-    if (bin_dir.empty()) bin_dir = local::packaged_bin_dir(std::to_string(*major));
+    if (bin_dir.empty()) bin_dir = packaged_bin_dir(std::to_string(*major));
   }
-  auto postgres = local::find_postgres(bin_dir);
+  auto postgres = find_postgres(bin_dir);
   if (!postgres) return tl::unexpected(as_failure(postgres.error()));
   if (major && postgres->major != *major)
     return give_up(Exit::usage,
                    fmt::format("{} has PostgreSQL {}, but the data directory is from version {}", postgres->bin_dir,
                                postgres->major, *major),
                    "the same command with --pg-bin-dir");
-  auto etcd = local::find_etcd();
+  auto etcd = find_etcd();
   if (!etcd) return tl::unexpected(as_failure(etcd.error()));
   node.bin_dir = postgres->bin_dir;
   node.pg_major = postgres->major;
@@ -178,12 +178,12 @@ Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string&
   return node;
 }
 
-std::vector<node::Server> newest_servers(Context& context, const node::NodeFile& node) {
-  if (node.self.role == node::Role::pooler) return node.servers;
-  auto store = node::open_store(context.loop, node);
+std::vector<Server> newest_servers(Context& context, const NodeFile& node) {
+  if (node.self.role == Role::pooler) return node.servers;
+  auto store = open_store(context.loop, node);
   if (!store) return node.servers;
   const BootTime deadline = context.loop.after(3s);
-  auto servers = net::run_blocking(context.loop, node::read_servers(**store, node.cluster, deadline), deadline);
+  auto servers = net::run_blocking(context.loop, read_servers(**store, node.cluster, deadline), deadline);
   return servers && !servers->empty() ? *servers : node.servers;
 }
 
@@ -192,17 +192,17 @@ std::optional<WallTime> certificate_expiry(const std::string& path) {
   return expiry ? std::optional(*expiry) : std::nullopt;
 }
 
-bool half_made(const node::NodeFile& node) {
+bool half_made(const NodeFile& node) {
   return os::exists(node.in_folder("unfinished"));
 }
 
-Result<void> mark_half_made(const node::NodeFile& node, bool half) {
+Result<void> mark_half_made(const NodeFile& node, bool half) {
   const std::string path = node.in_folder("unfinished");
   return half ? os::write_atomic(path, "`pgdba node create` or `join` has not finished; rerun the command to resume.\n")
               : os::remove_tree(path);
 }
 
-Outcome<void> wait_until(const node::NodeFile& node, BootTime deadline, const std::string& what,
+Outcome<void> wait_until(const NodeFile& node, BootTime deadline, const std::string& what,
                          const std::function<Result<void>()>& holds) {
   for (const Wait wait(deadline, 50ms, 250ms);;) {
     auto done = holds();
@@ -212,16 +212,16 @@ Outcome<void> wait_until(const node::NodeFile& node, BootTime deadline, const st
           Exit::timed_out,
           fmt::format("timed out waiting for {}: {}. Started services keep running; rerun the command to resume", what,
                       done.error().text),
-          node::how_to_see_logs(node));
+          how_to_see_logs(node));
     }
   }
 }
 
-Outcome<void> patch_dynamic_config(Context& context, const node::NodeFile& node, const std::string& address,
+Outcome<void> patch_dynamic_config(Context& context, const NodeFile& node, const std::string& address,
                                    const wire::JsonValue& patch, BootTime deadline, const std::string& what) {
   const Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
-  const client::Call call{node::https(address, node::kRestPort) + "/config", "PATCH", wire::format_json_value(patch)};
+  const client::Call call{https(address, kRestPort) + "/config", "PATCH", wire::format_json_value(patch)};
   return wait_until(node, deadline, what, [&]() -> Result<void> {
     const auto response = rest.call(call, 5s);
     if (!response) return tl::unexpected(response.error());
@@ -230,18 +230,17 @@ Outcome<void> patch_dynamic_config(Context& context, const node::NodeFile& node,
   });
 }
 
-Outcome<void> enlist_self(Context& context, const node::NodeFile& node, BootTime deadline) {
-  auto store = node::open_store(context.loop, node);
+Outcome<void> enlist_self(Context& context, const NodeFile& node, BootTime deadline) {
+  auto store = open_store(context.loop, node);
   if (!store) return tl::unexpected(as_failure(store.error()));
   return wait_until(node, deadline, "etcd", [&] {
     const BootTime soon = context.loop.after(2s);
-    return net::run_blocking(context.loop, node::put_server(**store, node.cluster, node.self, soon), soon + 100ms);
+    return net::run_blocking(context.loop, put_server(**store, node.cluster, node.self, soon), soon + 100ms);
   });
 }
 
-Outcome<void> wait_write(Context& context, const node::NodeFile& as_known, BootTime deadline,
-                         const std::string& report) {
-  node::NodeFile node = as_known;
+Outcome<void> wait_write(Context& context, const NodeFile& as_known, BootTime deadline, const std::string& report) {
+  NodeFile node = as_known;
   Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
   bool standby = false;
@@ -249,66 +248,66 @@ Outcome<void> wait_write(Context& context, const node::NodeFile& as_known, BootT
     // The role's password is a matter of the database, so it is set where the primary is.
     const Sight sight = client::observe(rest, target, 1s);
     const auto leader =
-        std::ranges::find_if(node.servers, [&](const node::Server& server) { return sight.leader == server.name; });
+        std::ranges::find_if(node.servers, [&](const Server& server) { return sight.leader == server.name; });
     if (leader == node.servers.end()) {
       // Others may have joined since this server last heard of it.
       node.servers = newest_servers(context, node);
       target.members = node_target(node).members;
       return fail(Errc::unavailable, sight.problems.empty() ? "no primary yet" : join(sight.problems, "; "));
     }
-    const auto secrets = node::ensure_secrets(node);  // the keeper may have fetched rotated passwords
+    const auto secrets = ensure_secrets(node);  // the keeper may have fetched rotated passwords
     if (!secrets) return tl::unexpected(secrets.error());
-    if (auto set = ensure_pooler_login(context.loop, node::superuser_at(node, leader->address, node::kPostgresPort),
-                                       secrets->pooler, 3s);
+    if (auto set =
+            ensure_pooler_login(context.loop, superuser_at(node, leader->address, kPostgresPort), secrets->pooler, 3s);
         !set)
       return set;
     standby = sight.standby_cluster();
     const auto probe = standby ? client::read_once : client::write_once;
-    return probe(context.loop, node::superuser_at(node, "127.0.0.1", node::kPoolerPort), 5s);
+    return probe(context.loop, superuser_at(node, "127.0.0.1", kPoolerPort), 5s);
   });
   if (served && !report.empty())
     context.progress.phase(standby ? "a read through this server's pooler succeeded" : report);
   return served;
 }
 
-Outcome<std::string> join_line(const Context& context, const node::NodeFile& node, int servers, node::Role role) {
+Outcome<std::string> join_line(const Context& context, const NodeFile& node, int servers, Role role) {
   auto lock = os::FileLock::take(node.tokens() + ".lock", 5s);
   if (!lock) return tl::unexpected(as_failure(lock.error()));
-  std::vector<node::IssuedToken> tokens;
+  std::vector<IssuedToken> tokens;
   if (auto text = os::read_file(node.tokens())) {
-    auto read = node::parse_issued(*text);
+    auto read = parse_issued(*text);
     if (!read) return tl::unexpected(as_failure(read.error()));
     tokens = std::move(*read);
   }
   // Old ones are kept for a day, so that whoever comes late hears why.
   const WallTime now = context.loop.wall_now();
-  std::erase_if(tokens, [&](const node::IssuedToken& token) { return token.ends + std::chrono::hours(24) < now; });
-  auto secret = local::generate_secret();
+  std::erase_if(tokens, [&](const IssuedToken& token) { return token.ends + std::chrono::hours(24) < now; });
+  auto secret = generate_secret();
   auto certificate = os::read_file(node.authority_certificate());
   if (!secret) return tl::unexpected(as_failure(secret.error()));
   if (!certificate) return tl::unexpected(as_failure(certificate.error()));
   auto print = net::fingerprint(*certificate);
   if (!print) return tl::unexpected(as_failure(print.error()));
-  const WallTime ends = std::chrono::floor<std::chrono::seconds>(now + node::kTokenLives);
-  tokens.push_back({node::token_hash(*secret, role), ends, servers, {}});
-  if (auto done = os::write_atomic(node.tokens(), node::format_issued(tokens)); !done)
+  const WallTime ends = std::chrono::floor<std::chrono::seconds>(now + kTokenLives);
+  tokens.push_back({token_hash(*secret, role), ends, servers, {}});
+  if (auto done = os::write_atomic(node.tokens(), format_issued(tokens)); !done)
     return tl::unexpected(as_failure(done.error()));
-  const std::string flag = role == node::Role::data ? "" : fmt::format("--role {} ", node::role_name(role));
-  const std::string command = role == node::Role::site ? "create --standby-of " : "join " + flag;
-  return "sudo pgdba node " + command + node::format_token({node.cluster, node.self.address, ends, *print, *secret});
+  const std::string flag = role == Role::data ? "" : fmt::format("--role {} ", role_name(role));
+  const std::string command = role == Role::site ? "create --standby-of " : "join " + flag;
+  return "sudo pgdba node " + command + format_token({node.cluster, node.self.address, ends, *print, *secret});
 }
 
-void print_connection(const Context& context, const node::NodeFile& node) {
+void print_connection(const Context& context, const NodeFile& node) {
   std::vector<net::PgTarget> poolers;
-  for (const node::Server& server : node.servers) {
-    if (server.has_data()) poolers.push_back(node::superuser_at(node, server.address, node::kPoolerPort));
+  for (const Server& server : node.servers) {
+    if (server.has_data()) poolers.push_back(superuser_at(node, server.address, kPoolerPort));
   }
-  if (node.self.role == node::Role::pooler) poolers = {node::superuser_at(node, "127.0.0.1", node::kPoolerPort)};
+  if (node.self.role == Role::pooler) poolers = {superuser_at(node, "127.0.0.1", kPoolerPort)};
   context.progress.say("applications: " + application_url(poolers));
   context.progress.say("this URL is for libpq; for JDBC, pgx and node-postgres, see docs/connect.md");
   if (!node.self.has_data()) return;
   context.progress.say(fmt::format("superuser: sudo -u postgres PGPASSFILE={} psql -h 127.0.0.1 -p {} postgres",
-                                   node.passfile(), node::kPoolerPort));
+                                   node.passfile(), kPoolerPort));
 }
 
 }  // namespace pgdba::deploy

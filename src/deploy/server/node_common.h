@@ -17,14 +17,14 @@ namespace pgdba::deploy {
 
 Outcome<void> need_root(std::string_view command);
 // The cluster that this server belongs to.
-Outcome<node::NodeFile> find_node(const NodeOptions& options);
+Outcome<NodeFile> find_node(const NodeOptions& options);
 // The cluster's members by the addresses that this server knows, with the authority and the password for changes.
-Target node_target(const node::NodeFile& node);
+Target node_target(const NodeFile& node);
 
 // As etcd has them; what this server knew last where etcd does not answer.
-std::vector<node::Server> newest_servers(Context& context, const node::NodeFile& node);
+std::vector<Server> newest_servers(Context& context, const NodeFile& node);
 
-std::vector<node::Server> newest_pooler_hosts(Context& context, const node::NodeFile& node);
+std::vector<Server> newest_pooler_hosts(Context& context, const NodeFile& node);
 
 std::optional<WallTime> certificate_expiry(const std::string& path);  // none: the file is not readable
 
@@ -32,53 +32,51 @@ std::optional<WallTime> certificate_expiry(const std::string& path);  // none: t
 Outcome<std::string> choose_address(const std::string& requested);
 bool has_address(const std::string& address);  // also true if the addresses cannot be listed
 // Fails if the machine has lost the configured address, or if `set-address` was interrupted.
-Outcome<void> check_own_address(const node::NodeFile& node);
-std::string previous_address_file(const node::NodeFile& node);
+Outcome<void> check_own_address(const NodeFile& node);
+std::string previous_address_file(const NodeFile& node);
 // `create`, `join` or `set-address` has not finished, so etcd and the local files may disagree.
-bool membership_changing(const node::NodeFile& node);
-tl::unexpected<Failure> removed_from_cluster(const node::NodeFile& node);
+bool membership_changing(const NodeFile& node);
+tl::unexpected<Failure> removed_from_cluster(const NodeFile& node);
 
 // Restores missing directories and generated files, and returns the cluster's user.
-Outcome<os::Identity> prepare_server(const Context& context, const node::NodeFile& node);
+Outcome<os::Identity> prepare_server(const Context& context, const NodeFile& node);
 // Starts all services, and waits for this server's etcd member, its PostgreSQL and a write through its pooler.
-Done start_and_verify(Context& context, node::NodeFile node, const os::Identity& owner, BootTime deadline);
-Done verify_services(Context& context, node::NodeFile node, const os::Identity& owner, BootTime deadline);
+Done start_and_verify(Context& context, NodeFile node, const os::Identity& owner, BootTime deadline);
+Done verify_services(Context& context, NodeFile node, const os::Identity& owner, BootTime deadline);
 
 // Name, address and programs of this server for a cluster that it is about to belong to.
-Outcome<node::NodeFile> plan_node(const NodeOptions& options, const std::string& cluster);
+Outcome<NodeFile> plan_node(const NodeOptions& options, const std::string& cluster);
 // A server whose `create` or `join` ended half-way goes on where it stopped.
-bool half_made(const node::NodeFile& node);
-Result<void> mark_half_made(const node::NodeFile& node, bool half);
+bool half_made(const NodeFile& node);
+Result<void> mark_half_made(const NodeFile& node, bool half);
 // Ports, disk, locale, names, etcd's version, and what is in the way. Every problem at once; nothing is changed.
-Outcome<void> check_server(const node::NodeFile& node);
+Outcome<void> check_server(const NodeFile& node);
 // Whether ProtectHome in the systemd units covers this path or its target. False without systemd.
 bool in_protected_home(const std::string& path);
 // What works today and may hurt later: etcd's version, the host name, the clock, a firewall.
-void warn_about_server(const Context& context, const node::NodeFile& node);
+void warn_about_server(const Context& context, const NodeFile& node);
 
 // Asks again until it holds. A failure has the last reason, and where the logs are.
-Outcome<void> wait_until(const node::NodeFile& node, BootTime deadline, const std::string& what,
+Outcome<void> wait_until(const NodeFile& node, BootTime deadline, const std::string& what,
                          const std::function<Result<void>()>& holds);
 // Retries until the agent at `address` has stored the patch; as the cluster's user.
-Outcome<void> patch_dynamic_config(Context& context, const node::NodeFile& node, const std::string& address,
+Outcome<void> patch_dynamic_config(Context& context, const NodeFile& node, const std::string& address,
                                    const wire::JsonValue& patch, BootTime deadline, const std::string& what);
 // Puts this server on the list in a new etcd, as soon as that answers.
-Outcome<void> enlist_self(Context& context, const node::NodeFile& node, BootTime deadline);
+Outcome<void> enlist_self(Context& context, const NodeFile& node, BootTime deadline);
 // A write through this server's pooler, acknowledged; as the cluster's user. In a standby cluster, a read.
 // Unless `report` is empty, prints it after a write, or a corresponding line after a read.
-Outcome<void> wait_write(Context& context, const node::NodeFile& node, BootTime deadline,
-                         const std::string& report = {});
+Outcome<void> wait_write(Context& context, const NodeFile& node, BootTime deadline, const std::string& report = {});
 
 // node_pooler.cpp
-Done verify_pooler_host(Context& context, const node::NodeFile& node, BootTime deadline);
-Done leave_as_pooler_host(Context& context, const node::NodeFile& node, const os::Identity& owner,
+Done verify_pooler_host(Context& context, const NodeFile& node, BootTime deadline);
+Done leave_as_pooler_host(Context& context, const NodeFile& node, const os::Identity& owner,
                           const NodeOptions& options);
-Done remove_pooler_host(Context& context, dcs::Store& store, const node::NodeFile& node, const std::string& name);
+Done remove_pooler_host(Context& context, dcs::Store& store, const NodeFile& node, const std::string& name);
 
-Outcome<node::Token> read_token(const Context& context, const std::string& text);  // "-": from standard input
+Outcome<Token> read_token(const Context& context, const std::string& text);  // "-": from standard input
 // A new token of this server, and the line to type elsewhere; as the cluster's user.
-Outcome<std::string> join_line(const Context& context, const node::NodeFile& node, int servers,
-                               node::Role role = node::Role::data);
-void print_connection(const Context& context, const node::NodeFile& node);
+Outcome<std::string> join_line(const Context& context, const NodeFile& node, int servers, Role role = Role::data);
+void print_connection(const Context& context, const NodeFile& node);
 
 }  // namespace pgdba::deploy

@@ -22,15 +22,15 @@ namespace pgdba::deploy {
 namespace {
 
 // Another machine may have received the address, so an open port is not sufficient.
-bool serves_cluster_certificate(net::Loop& loop, const node::NodeFile& node, const std::string& address) {
+bool serves_cluster_certificate(net::Loop& loop, const NodeFile& node, const std::string& address) {
   net::TlsClientOptions options;
   options.ca_file = node.authority_certificate();
   options.cert_file = node.certificate();
   options.key_file = node.key();
   const auto tls = net::TlsContext::client(options);
   if (!tls) return false;
-  for (const uint16_t port : {node::kJoinPort, node::kRestPort, node::kEtcdPort}) {
-    const auto url = net::parse_url(node::https(address, port));
+  for (const uint16_t port : {kJoinPort, kRestPort, kEtcdPort}) {
+    const auto url = net::parse_url(https(address, port));
     if (!url) continue;
     net::HttpConnection connection(loop, *url, *tls);
     const BootTime deadline = loop.after(1s);
@@ -41,7 +41,7 @@ bool serves_cluster_certificate(net::Loop& loop, const node::NodeFile& node, con
 
 }  // namespace
 
-std::string find_original(net::Loop& loop, const node::NodeFile& node) {
+std::string find_original(net::Loop& loop, const NodeFile& node) {
   // An interrupted `set-address` may have been started while the original was down.
   std::vector<std::string> addresses = split(os::read_prefix(previous_address_file(node), 4096), ' ');
   if (std::ranges::count(addresses, node.self.address) == 0) addresses.push_back(node.self.address);
@@ -51,7 +51,7 @@ std::string find_original(net::Loop& loop, const node::NodeFile& node) {
   return {};
 }
 
-Outcome<void> refuse_copy(net::Loop& loop, const node::NodeFile& node) {
+Outcome<void> refuse_copy(net::Loop& loop, const NodeFile& node) {
   const std::string original = find_original(loop, node);
   if (original.empty()) return {};
   std::string next = fmt::format("sudo pgdba node reset --cluster {}   (to join as a new server", node.cluster);
@@ -64,9 +64,9 @@ Outcome<void> refuse_copy(net::Loop& loop, const node::NodeFile& node) {
                  next + ")");
 }
 
-Outcome<void> refuse_registered_copy(Context& context, const node::NodeFile& node, Duration timeout) {
+Outcome<void> refuse_registered_copy(Context& context, const NodeFile& node, Duration timeout) {
   if (has_address(node.self.address) || !node.self.has_data()) return {};
-  const auto store = node::open_store(context.loop, node);
+  const auto store = open_store(context.loop, node);
   if (!store) return tl::unexpected(as_failure(store.error()));
   const std::string key = wire::key_prefix("service", node.cluster) + wire::keys::member(node.self.name);
   bool registered = false;
@@ -88,27 +88,23 @@ Outcome<void> refuse_registered_copy(Context& context, const node::NodeFile& nod
                              node.self.address));
 }
 
-}  // namespace pgdba::deploy
-
-namespace pgdba::node {
-
 bool may_start_service(const std::string& argument) {
   for (const std::string& cluster : clusters_here()) {
     const auto node = read_node_file(cluster);
     if (!node || (argument != cluster && argument != node->yaml() && argument != node->pooler_ini())) continue;
-    if (deploy::has_address(node->self.address)) return true;
+    if (has_address(node->self.address)) return true;
     net::Loop loop;
-    auto allowed = deploy::refuse_copy(loop, *node);
+    auto allowed = refuse_copy(loop, *node);
     // A pooler host has no data and no vote.
     if (allowed && node->self.role == Role::pooler) return true;
     // The network may not be configured yet. This also limits the rate of restarts.
-    for (int i = 0; i < 40 && !deploy::has_address(node->self.address); ++i) std::this_thread::sleep_for(250ms);
-    if (deploy::has_address(node->self.address)) return true;
-    if (allowed) allowed = deploy::check_own_address(*node);
+    for (int i = 0; i < 40 && !has_address(node->self.address); ++i) std::this_thread::sleep_for(250ms);
+    if (has_address(node->self.address)) return true;
+    if (allowed) allowed = check_own_address(*node);
     if (!allowed) fmt::print(stderr, "pgdba: not starting: {}: {}\n", allowed.error().text, allowed.error().next);
     return allowed.has_value();
   }
   return true;
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

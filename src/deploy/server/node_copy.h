@@ -13,11 +13,11 @@
 namespace pgdba::deploy {
 
 // The address at which the original responds with a certificate of this cluster. Empty if there is none.
-std::string find_original(net::Loop& loop, const node::NodeFile& node);
+std::string find_original(net::Loop& loop, const NodeFile& node);
 // Fails if the original responds, with the commands that apply to a copy.
-Outcome<void> refuse_copy(net::Loop& loop, const node::NodeFile& node);
+Outcome<void> refuse_copy(net::Loop& loop, const NodeFile& node);
 // Call it after stopping the local agent. Fails if an agent keeps this server's member key alive, as the original does
 // when only this machine cannot reach it.
-Outcome<void> refuse_registered_copy(Context& context, const node::NodeFile& node, Duration timeout);
+Outcome<void> refuse_registered_copy(Context& context, const NodeFile& node, Duration timeout);
 
 }  // namespace pgdba::deploy

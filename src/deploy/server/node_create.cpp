@@ -14,15 +14,13 @@ namespace pgdba::deploy {
 
 namespace {
 
-using node::NodeFile;
-
 std::string first_member(const NodeFile& node) {
-  return fmt::format("{}={}", node.self.name, node::https(node.self.address, node::kEtcdPeerPort));
+  return fmt::format("{}={}", node.self.name, https(node.self.address, kEtcdPeerPort));
 }
 
 // Everything that would be written, with *** for what is secret.
 void print_plan(const Context& context, const NodeFile& node, const os::Identity& identity) {
-  local::Secrets hidden;
+  Secrets hidden;
   for (Secret* secret : {&hidden.superuser, &hidden.replication, &hidden.rewind, &hidden.rest, &hidden.pooler})
     *secret = Secret("***");
   std::string out =
@@ -30,7 +28,7 @@ void print_plan(const Context& context, const NodeFile& node, const os::Identity
                   node.cluster, node.self.name, node.self.address, identity.user, node.pg_major, node.bin_dir);
   if (!node.data_dir.empty()) {
     out += fmt::format("would start PostgreSQL with the data in {}, after setting new passwords for {}, {} and {}\n",
-                       node.data_dir, local::kSuperuser, local::kReplicator, local::kRewinder);
+                       node.data_dir, kSuperuser, kReplicator, kRewinder);
   }
   out += fmt::format(
       "would create in {}: a CA (ca.crt, ca.key), this server's server.crt and server.key, passwords in "
@@ -40,13 +38,12 @@ void print_plan(const Context& context, const NodeFile& node, const os::Identity
   const auto file = [&](const std::string& path, const std::string& text) {
     out += fmt::format("\n==> {} <==\n{}", path, text);
   };
-  file(node.yaml(), node::agent_text(node, hidden, true));
-  file(node.pooler_ini(), node::pooler_text(node));
-  file(node.etcd_yaml(), node::etcd_text(node, {first_member(node), false}));
-  for (const node::Service& service : node::services(node)) {
-    if (node::has_systemd())
-      file("/etc/systemd/system/" + node::unit_name(node, service),
-           node::unit_text(node, service, "pgdba", identity.user));
+  file(node.yaml(), agent_text(node, hidden, true));
+  file(node.pooler_ini(), pooler_text(node));
+  file(node.etcd_yaml(), etcd_text(node, {first_member(node), false}));
+  for (const Service& service : services(node)) {
+    if (has_systemd())
+      file("/etc/systemd/system/" + unit_name(node, service), unit_text(node, service, "pgdba", identity.user));
     else
       out += fmt::format("\nwould run {} under pgdba's own supervisor: {}\n", service.name, join(service.argv, " "));
   }
@@ -55,7 +52,7 @@ void print_plan(const Context& context, const NodeFile& node, const os::Identity
 
 Result<void> write_files(NodeFile& node, StandbySite* site) {
   if (auto done = mark_half_made(node, true); !done) return done;
-  auto authority = node::read_authority(node);
+  auto authority = read_authority(node);
   if (!authority && authority.error().code == Errc::not_found) {
     authority = net::make_authority(node.cluster);
     if (!authority) return tl::unexpected(authority.error());
@@ -64,29 +61,27 @@ Result<void> write_files(NodeFile& node, StandbySite* site) {
   }
   if (!authority) return tl::unexpected(authority.error());
   if (auto linked = site != nullptr ? site->link(node) : Result<void>(); !linked) return linked;
-  auto secrets = node::ensure_secrets(node);
+  auto secrets = ensure_secrets(node);
   if (!secrets) return tl::unexpected(secrets.error());
   auto pair = net::make_key_pair();
   if (!pair) return tl::unexpected(pair.error());
   auto certificate = net::sign_server(*authority, pair->public_key, node.self.name, node.self.address);
   if (!certificate) return tl::unexpected(certificate.error());
-  if (auto done = node::write_certificates(node, authority->certificate, *certificate, pair->private_key); !done)
-    return done;
-  if (auto done = os::write_atomic(node.etcd_yaml(), node::etcd_text(node, {first_member(node), false})); !done)
-    return done;
-  return node::write_settings(node, *secrets, true);
+  if (auto done = write_certificates(node, authority->certificate, *certificate, pair->private_key); !done) return done;
+  if (auto done = os::write_atomic(node.etcd_yaml(), etcd_text(node, {first_member(node), false})); !done) return done;
+  return write_settings(node, *secrets, true);
 }
 
 // A server that was there before: its roles for the cluster get their passwords, while nothing else runs on its data.
 Outcome<void> adopt(Context& context, const NodeFile& node, const os::Identity& identity) {
   auto secrets = [&] {
     const os::ActAs act(identity);
-    return node::ensure_secrets(node);
+    return ensure_secrets(node);
   }();
   if (!secrets) return tl::unexpected(as_failure(secrets.error()));
   const BootTime deadline = context.loop.after(5min);  // it may have to recover from a crash
   auto old =
-      net::run_blocking(context.loop, node::let_members_in(context.loop, node, *secrets, identity, deadline), deadline);
+      net::run_blocking(context.loop, let_members_in(context.loop, node, *secrets, identity, deadline), deadline);
   if (!old) return tl::unexpected(as_failure(old.error()));
   if (!old->empty())
     context.progress.warn(
@@ -118,9 +113,9 @@ Outcome<void> finish(Context& context, NodeFile& node, bool require_tls, BootTim
   create_statements_extension(context, node);
   if (!node.data_dir.empty())
     context.progress.say("The adopted server keeps its settings. To review them: sudo pgdba cluster config tune");
-  auto secrets = node::ensure_secrets(node);
+  auto secrets = ensure_secrets(node);
   // From now on no server makes a database anew.
-  auto done = secrets ? node::write_settings(node, *secrets, false) : Result<void>(tl::unexpected(secrets.error()));
+  auto done = secrets ? write_settings(node, *secrets, false) : Result<void>(tl::unexpected(secrets.error()));
   if (done) done = mark_half_made(node, false);
   if (done) done = os::remove_tree(StandbySite::offer_file(node));
   if (!done) return tl::unexpected(as_failure(done.error()));
@@ -140,14 +135,14 @@ Outcome<void> plan_data(Context& context, const NodeOptions& options, NodeFile& 
     node.tuning = initial_tuning(context.progress, node);
     return {};
   }
-  auto settings = node::settings_of_data(node);
+  auto settings = settings_of_data(node);
   if (!settings) return tl::unexpected(as_failure(settings.error()));
   node.adopted = std::move(*settings);
   return {};
 }
 
 Outcome<std::string> create_first_server(Context& context, const NodeOptions& options, StandbySite* site) {
-  if (auto problem = local::problem_with_name(options.cluster))
+  if (auto problem = problem_with_name(options.cluster))
     return give_up(Exit::usage, fmt::format("--cluster {} {}", options.cluster, *problem),
                    "sudo pgdba node create --cluster prod");
   if (auto root = need_root("create --cluster " + options.cluster); !root) return tl::unexpected(root.error());
@@ -175,23 +170,22 @@ Outcome<std::string> create_first_server(Context& context, const NodeOptions& op
     return std::string();
   }
   if (!node->data_dir.empty() && !again) {
-    auto sure = context.progress.confirm(
-        fmt::format("Role {} in {} will get a new password, and clients will need TLS. Continue?", local::kSuperuser,
-                    node->data_dir));
+    auto sure = context.progress.confirm(fmt::format(
+        "Role {} in {} will get a new password, and clients will need TLS. Continue?", kSuperuser, node->data_dir));
     if (!sure) return tl::unexpected(sure.error());
   }
   const auto timeout = from_seconds(options.timeout_s);
   BootTime deadline = context.loop.after(timeout);
-  if (auto made = node::make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
+  if (auto made = make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
   {
     const os::ActAs act(*identity);
     if (auto done = write_files(*node, site); !done) return tl::unexpected(as_failure(done.error()));
   }
   context.progress.phase(fmt::format("{}: files in {}, data in {}", node->cluster, node->folder(), node->state()));
-  if (!node->data_dir.empty() && !node::problem_with_data(node->data_dir)) {
+  if (!node->data_dir.empty() && !problem_with_data(node->data_dir)) {
     if (auto done = adopt(context, *node, *identity); !done) return tl::unexpected(done.error());
   }
-  if (auto done = node::start_services(*node, node::kAllServices, *identity); !done)
+  if (auto done = start_services(*node, kAllServices, *identity); !done)
     return tl::unexpected(as_failure(done.error()));
   const os::ActAs act(*identity);
   if (site != nullptr) {
@@ -228,7 +222,7 @@ Outcome<std::string> node_token(Context& context, const NodeOptions& options) {
   if (!node) return tl::unexpected(node.error());
   if (!node->self.authority) {
     std::vector<std::string> able;
-    for (const node::Server& server : node->servers) {
+    for (const Server& server : node->servers) {
       if (server.authority) able.push_back(server.name);
     }
     return give_up(Exit::refused, "this server does not have the CA key",
@@ -238,7 +232,7 @@ Outcome<std::string> node_token(Context& context, const NodeOptions& options) {
   if (!identity) return tl::unexpected(as_failure(identity.error()));
   const os::ActAs act(*identity);
   if (options.standby) return standby_site_line(context, *node);
-  auto line = join_line(context, *node, options.servers, node::parse_role(options.role).value_or(node::Role::data));
+  auto line = join_line(context, *node, options.servers, parse_role(options.role).value_or(Role::data));
   if (!line) return tl::unexpected(line.error());
   context.progress.say(fmt::format("On {}, within an hour:", options.servers == 1
                                                                  ? "the new server"

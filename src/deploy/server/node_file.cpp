@@ -7,7 +7,7 @@
 #include "os/files.h"
 #include "pg/server/programs.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 using wire::JsonValue;
 
@@ -68,7 +68,7 @@ std::vector<std::string> NodeFile::etcd_urls() const {
 
 std::string format_node_file(const NodeFile& node) {
   JsonValue out;
-  out.set("format", kFormat)
+  out.set("format", kNodeFileFormat)
       .set("cluster", node.cluster)
       .set("self", json_of(node.self))
       .set("servers", json_of(node.servers))
@@ -84,10 +84,10 @@ std::string format_node_file(const NodeFile& node) {
 Result<NodeFile> parse_node_file(std::string_view text, const std::string& path) {
   auto value = wire::parse_json_value(text);
   if (!value) return tl::unexpected(std::move(value.error()).context(path));
-  if (value->integer("format", 1) > kFormat) {
+  if (value->integer("format", 1) > kNodeFileFormat) {
     return fail(Errc::invalid,
                 fmt::format("{} has format {}, and this pgdba supports format {}: use the newer pgdba that wrote it",
-                            path, value->integer("format"), kFormat));
+                            path, value->integer("format"), kNodeFileFormat));
   }
   NodeFile out;
   out.cluster = value->text("cluster");
@@ -140,4 +140,4 @@ Result<Server> parse_server(std::string_view text) {
   return server_of(*value);
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -11,9 +11,9 @@
 #include "deploy/server/role.h"
 #include "wire/json_value.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
-inline constexpr int kFormat = 1;  // of node.json and the files beside it
+inline constexpr int kNodeFileFormat = 1;  // of node.json and the files beside it
 
 // The same on each server of each cluster: one line in a firewall, and nothing to look up.
 inline constexpr uint16_t kPostgresPort = 5432;
@@ -98,4 +98,4 @@ wire::JsonValue json_of(const std::vector<Server>& servers);
 std::vector<Server> servers_of(const wire::JsonValue& list);
 Result<Server> parse_server(std::string_view text);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -24,40 +24,36 @@ namespace pgdba::deploy {
 
 namespace {
 
-using node::EtcdStep;
-using node::NodeFile;
-
 struct Admitted {
   std::string authority;
   Secret key;
-  node::Admission admission;
+  Admission admission;
 };
 
-tl::unexpected<Failure> join_failure(const node::Token& token, const NodeFile& node, const Error& error) {
-  const std::string flag = node.self.has_data() ? "" : fmt::format(" --role {}", node::role_name(node.self.role));
+tl::unexpected<Failure> join_failure(const Token& token, const NodeFile& node, const Error& error) {
+  const std::string flag = node.self.has_data() ? "" : fmt::format(" --role {}", role_name(node.self.role));
   return tl::unexpected(
       as_failure(error, fmt::format("sudo pgdba node token{}   on {} creates a new token", flag, token.address)));
 }
 
-Result<node::Requirements> query_requirements(net::Loop& loop, const node::Token& token, const NodeFile& node) {
+Result<Requirements> query_requirements(net::Loop& loop, const Token& token, const NodeFile& node) {
   const BootTime deadline = loop.after(25s);
-  const auto authority = net::run_blocking(loop, node::fetch_authority(loop, token, deadline), deadline);
+  const auto authority = net::run_blocking(loop, fetch_authority(loop, token, deadline), deadline);
   if (!authority) return tl::unexpected(authority.error());
   const Temporary file(*authority);
   if (!file.good()) return fail(Errc::denied, "could not write to /tmp");
   if (!node.self.has_data()) {
-    const auto supported =
-        net::run_blocking(loop, node::check_role_support(loop, token.address, file.path()), deadline);
+    const auto supported = net::run_blocking(loop, check_role_support(loop, token.address, file.path()), deadline);
     if (!supported) return tl::unexpected(supported.error());
   }
-  const node::JoinRequest request{
-      token.secret, node.self.name, node.self.address, {}, node.pg_major, node::installed_locales(), node.self.role};
-  return net::run_blocking(loop, node::fetch_requirements(loop, token, file.path(), request, deadline), deadline);
+  const JoinRequest request{token.secret,  node.self.name,      node.self.address, {},
+                            node.pg_major, installed_locales(), node.self.role};
+  return net::run_blocking(loop, fetch_requirements(loop, token, file.path(), request, deadline), deadline);
 }
 
 // Returns the settings that must be lowered for this server.
 Outcome<std::vector<ProposedSetting>> compare_with_cluster(Context& context, const NodeOptions& options,
-                                                           const node::Token& token, const NodeFile& node,
+                                                           const Token& token, const NodeFile& node,
                                                            const os::Identity& user) {
   if (auto good = check_source_address(context, node, token.address); !good) return tl::unexpected(good.error());
   const auto required = query_requirements(context.loop, token, node);
@@ -72,33 +68,31 @@ Outcome<std::vector<ProposedSetting>> compare_with_cluster(Context& context, con
   return {};
 }
 
-Outcome<Admitted> ask(Context& context, const node::Token& token, const NodeFile& node) {
+Outcome<Admitted> ask(Context& context, const Token& token, const NodeFile& node) {
   const BootTime deadline = context.loop.after(25s);
-  auto authority = net::run_blocking(context.loop, node::fetch_authority(context.loop, token, deadline), deadline);
+  auto authority = net::run_blocking(context.loop, fetch_authority(context.loop, token, deadline), deadline);
   if (!authority) return join_failure(token, node, authority.error());
   const Temporary file(*authority);
   auto pair = net::make_key_pair();
   if (!file.good() || !pair) return give_up(Exit::failed, "could not write to /tmp or generate a key");
-  node::JoinRequest request{token.secret,     node.self.name, node.self.address,
-                            pair->public_key, node.pg_major,  node::installed_locales(),
-                            node.self.role};
+  JoinRequest request{token.secret,  node.self.name,      node.self.address, pair->public_key,
+                      node.pg_major, installed_locales(), node.self.role};
   auto admission = net::run_blocking(
-      context.loop, node::ask_to_join(context.loop, token, file.path(), std::move(request), deadline), deadline);
+      context.loop, ask_to_join(context.loop, token, file.path(), std::move(request), deadline), deadline);
   if (!admission) return join_failure(token, node, admission.error());
   return Admitted{std::move(*authority), std::move(pair->private_key), std::move(*admission)};
 }
 
 Result<void> write_files(const NodeFile& node, const Admitted& admitted) {
   if (auto done = mark_half_made(node, true); !done) return done;
-  if (auto done = node::write_certificates(node, admitted.authority, admitted.admission.certificate, admitted.key);
-      !done)
+  if (auto done = write_certificates(node, admitted.authority, admitted.admission.certificate, admitted.key); !done)
     return done;
   if (!admitted.admission.authority_key.empty()) {
     if (auto done = os::write_atomic(node.authority_key(), admitted.admission.authority_key.reveal()); !done)
       return done;
   }
-  if (auto done = node::write_secrets(node, admitted.admission.secrets); !done) return done;
-  return node::write_settings(node, admitted.admission.secrets, false);
+  if (auto done = write_secrets(node, admitted.admission.secrets); !done) return done;
+  return write_settings(node, admitted.admission.secrets, false);
 }
 
 // One step at a time, each seen before the next: who else joins at this moment finds its own turn.
@@ -112,8 +106,8 @@ class EtcdEntry {
     const BootTime deadline = context_.loop.after(6s);
     auto members = net::run_blocking(context_.loop, members_.list(deadline), deadline);
     if (!members) return tl::unexpected(members.error());
-    const std::string me = node::https(node_.self.address, node::kEtcdPeerPort);
-    const EtcdStep step = node::next_step(*members, me);
+    const std::string me = https(node_.self.address, kEtcdPeerPort);
+    const EtcdStep step = next_step(*members, me);
     if (step.kind == EtcdStep::Kind::add_me) {
       members = net::run_blocking(context_.loop, members_.add_learner(me, deadline), deadline);
       if (!members) return tl::unexpected(members.error());
@@ -122,13 +116,12 @@ class EtcdEntry {
     }
     if (!started_) {
       const os::ActAs act(identity_);
-      if (auto done = os::write_atomic(node_.etcd_yaml(),
-                                       node::etcd_text(node_, {node::initial_cluster(*members, node_), true}));
+      if (auto done = os::write_atomic(node_.etcd_yaml(), etcd_text(node_, {initial_cluster(*members, node_), true}));
           !done)
         return ended(done);
     }
     if (!started_) {
-      if (auto done = node::start_services(node_, {"etcd"}, identity_); !done) return ended(done);
+      if (auto done = start_services(node_, {"etcd"}, identity_); !done) return ended(done);
       started_ = true;
     }
     if (step.kind == EtcdStep::Kind::promote_me)
@@ -144,7 +137,7 @@ class EtcdEntry {
   Context& context_;
   const NodeFile& node_;
   const os::Identity& identity_;
-  node::EtcdMembers members_;
+  EtcdMembers members_;
   bool started_ = false;
 };
 
@@ -176,7 +169,7 @@ Done verify_joined(Context& context, const NodeFile& node, const os::Identity& o
 
 // The services run as `postgres`. Without PostgreSQL, no package has created that account.
 Result<os::Identity> create_service_user(const NodeFile& node) {
-  auto created = local::run_for_output(
+  auto created = run_for_output(
       {"/usr/sbin/useradd", "--system", "--user-group", "--home-dir", "/var/lib/postgresql", "postgres"});
   if (!created) return tl::unexpected(std::move(created.error()).context("could not create the user postgres"));
   return os::choose_identity(node.state());
@@ -184,10 +177,10 @@ Result<os::Identity> create_service_user(const NodeFile& node) {
 
 }  // namespace
 
-Outcome<node::Token> read_token(const Context& context, const std::string& text) {
+Outcome<Token> read_token(const Context& context, const std::string& text) {
   std::string line = text;
   if (text == "-") std::getline(std::cin, line);  // not for everybody to see in the list of processes
-  auto token = node::parse_token(line);
+  auto token = parse_token(line);
   if (!token)
     return give_up(Exit::usage, token.error().text,
                    "sudo pgdba node token   on a server of the cluster creates a new token");
@@ -195,8 +188,7 @@ Outcome<node::Token> read_token(const Context& context, const std::string& text)
   if (context.progress.dry_run() && context.loop.wall_now() >= token->ends)
     return give_up(Exit::refused, fmt::format("the token expired at {}", format_utc(token->ends)),
                    fmt::format("sudo pgdba node token   on {}", token->address));
-  if (auto problem = local::problem_with_name(token->cluster))
-    return give_up(Exit::usage, "the token's cluster " + *problem);
+  if (auto problem = problem_with_name(token->cluster)) return give_up(Exit::usage, "the token's cluster " + *problem);
   return *token;
 }
 
@@ -236,14 +228,14 @@ Done node_join(Context& context, const NodeOptions& options) {
 
   if (needs_user) identity = create_service_user(*node);
   if (!identity) return tl::unexpected(as_failure(identity.error()));
-  if (auto made = node::make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
+  if (auto made = make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
   {
     const os::ActAs act(*identity);
     if (auto done = write_files(*node, *admitted); !done) return tl::unexpected(as_failure(done.error()));
     if (auto done = apply_downsizing(context, *node, token->address, *lowered, deadline); !done)
       return tl::unexpected(done.error());
   }
-  if (auto done = node::start_services(*node, {"agent", "pooler", "keeper"}, *identity); !done)
+  if (auto done = start_services(*node, {"agent", "pooler", "keeper"}, *identity); !done)
     return tl::unexpected(as_failure(done.error()));
   if (node->self.etcd) {
     EtcdEntry entry(context, *node, *identity);

@@ -16,9 +16,6 @@ namespace pgdba::deploy {
 
 namespace {
 
-using node::NodeFile;
-using node::Server;
-
 struct Places {
   std::optional<uint64_t> leaving;    // its member of etcd; none: it has none
   std::optional<uint64_t> successor;  // a learner that gets its vote
@@ -34,17 +31,16 @@ Outcome<T> ask(Context& context, Task<Result<T>> task, std::string_view what) {
                  "pgdba node list   or, if most servers are permanently lost: sudo pgdba node recover"));
 }
 
-bool at(const node::EtcdMember& member, const Server& server) {
-  return std::ranges::find(member.peer_urls, node::https(server.address, node::kEtcdPeerPort)) !=
-         member.peer_urls.end();
+bool at(const EtcdMember& member, const Server& server) {
+  return std::ranges::find(member.peer_urls, https(server.address, kEtcdPeerPort)) != member.peer_urls.end();
 }
 
-bool answers(Context& context, node::EtcdMembers& etcd, const NodeFile& node, const node::EtcdMember& member) {
+bool answers(Context& context, EtcdMembers& etcd, const NodeFile& node, const EtcdMember& member) {
   const auto server = std::ranges::find_if(node.servers, [&](const Server& other) { return at(member, other); });
   if (server == node.servers.end()) return false;
   const BootTime deadline = context.loop.after(3s);
   bool healthy = false;
-  const auto look = [](node::EtcdMembers& members_of, std::string address, BootTime until, bool& result) -> Task<void> {
+  const auto look = [](EtcdMembers& members_of, std::string address, BootTime until, bool& result) -> Task<void> {
     result = co_await members_of.healthy(std::move(address), until);
   };
   context.loop.run_blocking(look(etcd, server->address, deadline, healthy), deadline);
@@ -53,14 +49,14 @@ bool answers(Context& context, node::EtcdMembers& etcd, const NodeFile& node, co
 
 // Those that stay must have a majority among themselves, and all of them together one for the change itself. A learner
 // that answers takes the place of a voter.
-Outcome<Places> check_quorum(Context& context, node::EtcdMembers& etcd, const NodeFile& node, const Server& leaving) {
+Outcome<Places> check_quorum(Context& context, EtcdMembers& etcd, const NodeFile& node, const Server& leaving) {
   auto members = ask(context, etcd.list(context.loop.after(6s)), "etcd");
   if (!members) return tl::unexpected(members.error());
   Places out;
   bool votes = false;
   size_t alive = 0;
   std::optional<uint64_t> learner;
-  for (const node::EtcdMember& member : *members) {
+  for (const EtcdMember& member : *members) {
     if (at(member, leaving)) {
       out.leaving = member.id;
       votes = !member.learner;
@@ -95,7 +91,7 @@ Outcome<Places> check_quorum(Context& context, node::EtcdMembers& etcd, const No
 }
 
 // Its place in etcd first: the same command again then still finds the server on the list.
-Outcome<void> forget(Context& context, node::EtcdMembers& etcd, dcs::Store& store, const NodeFile& node,
+Outcome<void> forget(Context& context, EtcdMembers& etcd, dcs::Store& store, const NodeFile& node,
                      const Server& leaving, const Places& places) {
   const auto soon = [&] { return context.loop.after(6s); };
   if (places.successor) {
@@ -113,7 +109,7 @@ Outcome<void> forget(Context& context, node::EtcdMembers& etcd, dcs::Store& stor
   }
   // The member that was just removed may be the one that is asked, or have led the others.
   return wait_until(node, context.loop.after(30s), "etcd to update the server list", [&] {
-    return net::run_blocking(context.loop, node::remove_server(store, node.cluster, leaving.name, soon()), soon());
+    return net::run_blocking(context.loop, remove_server(store, node.cluster, leaving.name, soon()), soon());
   });
 }
 
@@ -125,8 +121,8 @@ bool only_looks(const Context& context, const Server& leaving, const NodeFile& n
 
 Outcome<void> leave_here(Context& context, const NodeFile& node, const os::Identity& identity, const Server& self,
                          Duration patience) {
-  node::EtcdMembers etcd(context.loop, node);
-  auto store = node::open_store(context.loop, node);
+  EtcdMembers etcd(context.loop, node);
+  auto store = open_store(context.loop, node);
   if (!store) return tl::unexpected(as_failure(store.error()));
   auto places = check_quorum(context, etcd, node, self);
   if (!places) return tl::unexpected(places.error());
@@ -139,14 +135,13 @@ Outcome<void> leave_here(Context& context, const NodeFile& node, const os::Ident
       !sure)
     return sure;
   // The agent hands over before it ends, for which it needs etcd.
-  if (auto done = node::stop_services(node, {"agent", "pooler", "keeper"}, identity, patience); !done)
+  if (auto done = stop_services(node, {"agent", "pooler", "keeper"}, identity, patience); !done)
     return tl::unexpected(as_failure(done.error()));
   if (auto own = refuse_registered_copy(context, node, patience); !own) return own;
   if (self.has_data()) context.progress.phase("PostgreSQL is stopped; another server is the leader");
   if (auto done = forget(context, etcd, **store, node, self, *places); !done) return done;
-  if (auto done = node::stop_services(node, {"etcd"}, identity, 20s); !done)
-    return tl::unexpected(as_failure(done.error()));
-  if (auto done = node::remove_everything(node); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = stop_services(node, {"etcd"}, identity, 20s); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = remove_everything(node); !done) return tl::unexpected(as_failure(done.error()));
   context.progress.phase(fmt::format("{} has left {}", self.name, node.cluster));
   return {};
 }
@@ -201,14 +196,14 @@ void report_sync_set(Context& context, dcs::Store& store, const NodeFile& node, 
 Outcome<void> forget_dead(Context& context, const NodeFile& node, const Server& dead, Duration timeout) {
   const Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
-  const std::string probe = dead.has_data() ? node::https(dead.address, node::kRestPort) + "/liveness"
-                                            : node::https(dead.address, node::kJoinPort) + "/roles";
+  const std::string probe =
+      dead.has_data() ? https(dead.address, kRestPort) + "/liveness" : https(dead.address, kJoinPort) + "/roles";
   if (rest.call({.url = probe}, 2s)) {
     return give_up(Exit::refused, fmt::format("{} is still running and would continue outside the cluster", dead.name),
                    fmt::format("sudo pgdba node leave   on {}", dead.name));
   }
-  node::EtcdMembers etcd(context.loop, node);
-  auto store = node::open_store(context.loop, node);
+  EtcdMembers etcd(context.loop, node);
+  auto store = open_store(context.loop, node);
   if (!store) return tl::unexpected(as_failure(store.error()));
   auto places = check_quorum(context, etcd, node, dead);
   if (!places) return tl::unexpected(places.error());
@@ -232,11 +227,11 @@ Done node_leave(Context& context, const NodeOptions& options) {
   if (!node) return tl::unexpected(node.error());
   if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
   auto identity = os::choose_identity(node->state());
-  auto store = node::open_store(context.loop, *node);
+  auto store = open_store(context.loop, *node);
   if (!identity) return tl::unexpected(as_failure(identity.error()));
-  if (node->self.role == node::Role::pooler) return leave_as_pooler_host(context, *node, *identity, options);
+  if (node->self.role == Role::pooler) return leave_as_pooler_host(context, *node, *identity, options);
   if (!store) return tl::unexpected(as_failure(store.error()));
-  auto servers = ask(context, node::read_servers(**store, node->cluster, context.loop.after(6s)), "etcd");
+  auto servers = ask(context, read_servers(**store, node->cluster, context.loop.after(6s)), "etcd");
   if (!servers) return tl::unexpected(servers.error());
   node->servers = std::move(*servers);
   const std::string name = options.server.empty() ? node->self.name : options.server;
@@ -272,7 +267,7 @@ Outcome<std::string> node_replace(Context& context, const NodeOptions& options) 
     for (const auto& hosts :
          {node->servers, node->poolers, newest_servers(context, *node), newest_pooler_hosts(context, *node)}) {
       const auto host = std::ranges::find(hosts, options.server, &Server::name);
-      if (host != hosts.end()) replacement.role = node::role_name(host->role);
+      if (host != hosts.end()) replacement.role = role_name(host->role);
     }
   }
   auto gone = node_leave(context, options);

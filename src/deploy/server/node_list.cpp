@@ -13,7 +13,7 @@ namespace pgdba::deploy {
 namespace {
 
 // Only root and the cluster's user can query etcd. For other users the role is unknown, which is not "none".
-std::optional<std::string> etcd_role(const EtcdQuorum& quorum, const node::Server& server) {
+std::optional<std::string> etcd_role(const EtcdQuorum& quorum, const Server& server) {
   if (quorum.members.empty()) return std::nullopt;
   const auto found = std::ranges::find(quorum.members, server.name, &EtcdQuorum::Member::name);
   if (found == quorum.members.end()) return "none";
@@ -30,15 +30,15 @@ Outcome<ServerList> list_servers(Context& context, const NodeOptions& options) {
   Rest rest(context.loop, target.credentials, target.tls);
   const Sight sight = client::observe(rest, target, 2s);
   ServerList out{node->cluster, {}, check_etcd_quorum(context, *node, 2s)};
-  std::vector<node::Server> hosts = node->servers;
-  for (node::Server& host : newest_pooler_hosts(context, *node)) hosts.push_back(std::move(host));
-  for (const node::Server& server : hosts) {
+  std::vector<Server> hosts = node->servers;
+  for (Server& host : newest_pooler_hosts(context, *node)) hosts.push_back(std::move(host));
+  for (const Server& server : hosts) {
     const MemberSight* seen = sight.find(server.name);
     const char* leader = sight.standby_cluster() ? "standby leader" : "primary";
     const std::string state = seen == nullptr ? "missing" : sight.leader == server.name ? leader : seen->state;
     out.servers.push_back({server.name, server.address, server.has_data() ? state : "none",
                            etcd_role(out.quorum, server), server.authority, server.certificate_ends,
-                           node::role_name(server.role)});
+                           role_name(server.role)});
   }
   return out;
 }
@@ -58,7 +58,7 @@ Outcome<ServerStatus> server_status(Context& context, const NodeOptions& options
                       certificate_expiry(node->authority_certificate()),
                       half_made(*node),
                       quorum,
-                      node::role_name(node->self.role)};
+                      role_name(node->self.role)};
 }
 
 }  // namespace pgdba::deploy

@@ -20,29 +20,27 @@ namespace pgdba::deploy {
 namespace {
 
 // This server's list lacks a server that joined just before etcd was lost, or while this server was down.
-void add_servers_known_to_peers(Context& context, node::NodeFile& node) {
-  node::EtcdMembers etcd(context.loop, node);
-  for (const node::Server& peer : std::vector(node.servers)) {
+void add_servers_known_to_peers(Context& context, NodeFile& node) {
+  EtcdMembers etcd(context.loop, node);
+  for (const Server& peer : std::vector(node.servers)) {
     if (peer.name == node.self.name) continue;
     const BootTime deadline = context.loop.after(3s);
     const auto state = net::run_blocking(context.loop, etcd.data_state(peer.address, deadline), deadline);
     if (!state) continue;
-    for (const node::Server& server : node::servers_of((*state)["servers"])) {
-      const auto same = [&](const node::Server& own) {
-        return own.name == server.name || own.address == server.address;
-      };
+    for (const Server& server : servers_of((*state)["servers"])) {
+      const auto same = [&](const Server& own) { return own.name == server.name || own.address == server.address; };
       if (std::ranges::none_of(node.servers, same)) node.servers.push_back(server);
     }
   }
-  std::ranges::sort(node.servers, {}, &node::Server::name);
+  std::ranges::sort(node.servers, {}, &Server::name);
 }
 
 // Returns the servers whose members will be in the new cluster.
-Outcome<std::vector<std::string>> check_rebuild(Context& context, const node::NodeFile& node) {
-  node::EtcdMembers etcd(context.loop, node);
+Outcome<std::vector<std::string>> check_rebuild(Context& context, const NodeFile& node) {
+  EtcdMembers etcd(context.loop, node);
   std::vector<std::string> reachable = {node.self.name};
   std::vector<std::string> with_data;
-  for (const node::Server& server : node.servers) {
+  for (const Server& server : node.servers) {
     if (!server.etcd || server.name == node.self.name) continue;
     const BootTime deadline = context.loop.after(3s);
     const auto state = net::run_blocking(context.loop, etcd.data_state(server.address, deadline), deadline);
@@ -53,10 +51,10 @@ Outcome<std::vector<std::string>> check_rebuild(Context& context, const node::No
     if (!state || state->boolean("has_data", true))
       with_data.push_back(server.name + (state ? " has etcd data" : " does not respond or runs an older pgdba"));
   }
-  if (node::query_membership(context.loop, node))
+  if (query_membership(context.loop, node))
     return give_up(Exit::refused, "etcd has a quorum, so its members are repaired automatically; nothing was changed",
                    "sudo pgdba node list --cluster " + node.cluster);
-  if (2 * std::ssize(with_data) >= std::ranges::count_if(node.servers, &node::Server::etcd))
+  if (2 * std::ssize(with_data) >= std::ranges::count_if(node.servers, &Server::etcd))
     return give_up(Exit::refused,
                    fmt::format("etcd could regain its quorum: {}; nothing was changed", join(with_data, ", ")),
                    fmt::format("sudo pgdba node start --cluster {}   (on each server; then rerun this command on one "
@@ -65,31 +63,31 @@ Outcome<std::vector<std::string>> check_rebuild(Context& context, const node::No
   return reachable;
 }
 
-Outcome<void> create_first_member(Context& context, const node::NodeFile& node, const os::Identity& owner) {
+Outcome<void> create_first_member(Context& context, const NodeFile& node, const os::Identity& owner) {
   const WallTime now = context.loop.wall_now();
-  auto done = node::stop_services(node, {"etcd"}, owner, 15s).and_then([&] {
+  auto done = stop_services(node, {"etcd"}, owner, 15s).and_then([&] {
     const os::ActAs act(owner);
-    return node::move_etcd_data_aside(node, now).and_then([&](const std::string&) {
-      return node::write_etcd_bootstrap(node, {node::own_etcd_member(node), false, format_utc(now)});
+    return move_etcd_data_aside(node, now).and_then([&](const std::string&) {
+      return write_etcd_bootstrap(node, {own_etcd_member(node), false, format_utc(now)});
     });
   });
-  if (done) done = node::start_services(node, {"etcd"}, owner);
-  if (!done) return tl::unexpected(as_failure(done.error(), node::how_to_see_logs(node)));
-  node::NodeFile alone = node;
+  if (done) done = start_services(node, {"etcd"}, owner);
+  if (!done) return tl::unexpected(as_failure(done.error(), how_to_see_logs(node)));
+  NodeFile alone = node;
   alone.servers = {node.self};
-  auto store = node::open_store(context.loop, alone);
+  auto store = open_store(context.loop, alone);
   if (!store) return tl::unexpected(as_failure(store.error()));
   return wait_until(node, context.loop.after(60s), "the new etcd cluster", [&] {
     const BootTime deadline = context.loop.after(2s);
-    return net::run_blocking(context.loop, node::put_servers(**store, node.cluster, node.servers, deadline), deadline);
+    return net::run_blocking(context.loop, put_servers(**store, node.cluster, node.servers, deadline), deadline);
   });
 }
 
 // The second check, under the lock, detects the same command on another server through that server's keeper.
-Outcome<void> rebuild_exclusively(Context& context, const node::NodeFile& node, const os::Identity& owner) {
-  if (auto done = node::start_services(node, {"keeper"}, owner); !done)
-    return tl::unexpected(as_failure(done.error(), node::how_to_see_logs(node)));
-  node::EtcdMembers etcd(context.loop, node);
+Outcome<void> rebuild_exclusively(Context& context, const NodeFile& node, const os::Identity& owner) {
+  if (auto done = start_services(node, {"keeper"}, owner); !done)
+    return tl::unexpected(as_failure(done.error(), how_to_see_logs(node)));
+  EtcdMembers etcd(context.loop, node);
   auto ready = wait_until(node, context.loop.after(20s), "the keeper of this server", [&] {
     const BootTime deadline = context.loop.after(3s);
     return net::run_blocking(context.loop, etcd.data_state(node.self.address, deadline), deadline)
@@ -98,20 +96,20 @@ Outcome<void> rebuild_exclusively(Context& context, const node::NodeFile& node, 
   if (!ready) return ready;
   const auto lock = [&] {
     const os::ActAs act(owner);
-    return node::lock_etcd_rebuild(node, 2s);
+    return lock_etcd_rebuild(node, 2s);
   }();
   if (!lock) return tl::unexpected(as_failure(lock.error(), "sudo pgdba node list --cluster " + node.cluster));
   if (auto good = check_rebuild(context, node); !good) return tl::unexpected(good.error());
   return create_first_member(context, node, owner);
 }
 
-Outcome<void> wait_for_members(Context& context, const node::NodeFile& node, const std::vector<std::string>& names,
+Outcome<void> wait_for_members(Context& context, const NodeFile& node, const std::vector<std::string>& names,
                                BootTime deadline) {
   for (const Wait wait(deadline, 1s);;) {
     const auto members = check_etcd_quorum(context, node, 1s).members;
     const auto healthy = std::ranges::count_if(members, &EtcdQuorum::Member::healthy);
-    const std::string progress = fmt::format("{} of {} etcd members are healthy", healthy,
-                                             std::ranges::count_if(node.servers, &node::Server::etcd));
+    const std::string progress =
+        fmt::format("{} of {} etcd members are healthy", healthy, std::ranges::count_if(node.servers, &Server::etcd));
     if (healthy >= std::ssize(names) && std::ranges::count_if(members, &EtcdQuorum::Member::voter) % 2 == 1) {
       context.progress.phase(progress);
       return {};

@@ -19,17 +19,15 @@ namespace pgdba::deploy {
 
 namespace {
 
-using node::NodeFile;
-
 // While it is there, the etcd that answers is that of an attempt which ended half-way.
 std::string recovery_mark(const NodeFile& node) {
   return node.in_folder("recovering");
 }
 
 // Not by REST alone: an agent that waits for etcd does not listen yet.
-bool still_runs(Context& context, const node::Server& server) {
-  for (const uint16_t port : {node::kEtcdPort, node::kPoolerPort, node::kPostgresPort, node::kRestPort}) {
-    const auto url = net::parse_url("http://" + node::host_port(server.address, port));
+bool still_runs(Context& context, const Server& server) {
+  for (const uint16_t port : {kEtcdPort, kPoolerPort, kPostgresPort, kRestPort}) {
+    const auto url = net::parse_url("http://" + host_port(server.address, port));
     if (!url) continue;
     net::HttpConnection connection(context.loop, *url);
     const BootTime soon = context.loop.after(1s);
@@ -39,9 +37,9 @@ bool still_runs(Context& context, const node::Server& server) {
 }
 
 bool has_majority(Context& context, const NodeFile& node) {
-  auto store = node::open_store(context.loop, node);
+  auto store = open_store(context.loop, node);
   const BootTime soon = context.loop.after(6s);
-  return store && net::run_blocking(context.loop, node::read_servers(**store, node.cluster, soon), soon + 100ms);
+  return store && net::run_blocking(context.loop, read_servers(**store, node.cluster, soon), soon + 100ms);
 }
 
 // The names of those that are given up.
@@ -49,11 +47,11 @@ Outcome<std::vector<std::string>> check_alone(Context& context, const NodeFile& 
   if (!os::exists(recovery_mark(node)) && has_majority(context, node))
     return give_up(Exit::refused, "etcd has a quorum; nothing was changed",
                    "sudo pgdba node replace SERVER   to replace a failed server");
-  if (!node::data_major(node.data()))
+  if (!data_major(node.data()))
     return give_up(Exit::refused, "this server has no data in " + node.data(),
                    "the same command on a server that has data");
   std::vector<std::string> gone;
-  for (const node::Server& server : node.servers) {
+  for (const Server& server : node.servers) {
     if (server.name == node.self.name) continue;
     if (still_runs(context, server)) {
       return give_up(
@@ -69,22 +67,22 @@ Result<void> write_files_of_one(const NodeFile& node, WallTime now) {
   if (auto done = os::write_atomic(recovery_mark(node), "`pgdba node recover` has not finished; run it again.\n");
       !done)
     return done;
-  if (auto moved = node::move_etcd_data_aside(node, now); !moved) return tl::unexpected(moved.error());
-  const std::string config = node::etcd_text(node, {node::own_etcd_member(node), false, format_utc(now)});
+  if (auto moved = move_etcd_data_aside(node, now); !moved) return tl::unexpected(moved.error());
+  const std::string config = etcd_text(node, {own_etcd_member(node), false, format_utc(now)});
   if (auto done = os::write_atomic(node.etcd_yaml(), config); !done) return done;
   if (auto done = os::remove_tree(previous_address_file(node)); !done) return done;
-  auto secrets = node::ensure_secrets(node);
+  auto secrets = ensure_secrets(node);
   if (!secrets) return tl::unexpected(secrets.error());
-  return node::write_settings(node, *secrets, false);
+  return write_settings(node, *secrets, false);
 }
 
 Result<void> restart_alone(const NodeFile& node, const os::Identity& identity, WallTime now) {
-  if (auto done = node::stop_services(node, node::kAllServices, identity, 30s); !done) return done;
+  if (auto done = stop_services(node, kAllServices, identity, 30s); !done) return done;
   {
     const os::ActAs act(identity);
     if (auto done = write_files_of_one(node, now); !done) return done;
   }
-  return node::start_services(node, node::kAllServices, identity);
+  return start_services(node, kAllServices, identity);
 }
 
 Outcome<void> lead_alone(Context& context, const NodeFile& node, BootTime deadline) {
@@ -94,8 +92,8 @@ Outcome<void> lead_alone(Context& context, const NodeFile& node, BootTime deadli
   Rest rest(context.loop, target.credentials, target.tls);
   auto leads = wait_until(node, deadline, "this server to become the leader", [&]() -> Result<void> {
     if (client::observe(rest, target, 1s).leader) return {};
-    auto answer = rest.call(
-        {.url = node::https(node.self.address, node::kRestPort) + "/recovery", .method = "POST", .body = "{}"}, 30s);
+    auto answer =
+        rest.call({.url = https(node.self.address, kRestPort) + "/recovery", .method = "POST", .body = "{}"}, 30s);
     return fail(Errc::unavailable, answer ? answer->body : answer.error().text);
   });
   if (!leads) return leads;

@@ -17,18 +17,18 @@ namespace pgdba::deploy {
 
 namespace {
 
-Outcome<void> check_reset(Context& context, const node::NodeFile& node, const os::Identity& owner, bool delete_data) {
+Outcome<void> check_reset(Context& context, const NodeFile& node, const os::Identity& owner, bool delete_data) {
   const os::ActAs act(owner);
   if (!find_original(context.loop, node).empty()) return {};
-  if (node.self.role == node::Role::pooler) {
-    const auto listed = node::pooler_host_listed(context.loop, node);
+  if (node.self.role == Role::pooler) {
+    const auto listed = pooler_host_listed(context.loop, node);
     if (!listed) context.progress.warn("could not verify that this pooler host was removed: " + listed.error().text);
     if (!listed.value_or(false)) return {};
     return give_up(Exit::refused,
                    fmt::format("{} is still a pooler host of {}; nothing was changed", node.self.name, node.cluster),
                    "sudo pgdba node leave --cluster " + node.cluster);
   }
-  const auto cluster = node::query_membership(context.loop, node);
+  const auto cluster = query_membership(context.loop, node);
   // Without the address, this can be a copy of a stopped server, which `node leave` would remove.
   const bool listed = cluster && cluster->lists(node.self);
   if (listed && has_address(node.self.address))
@@ -44,7 +44,7 @@ Outcome<void> check_reset(Context& context, const node::NodeFile& node, const os
     return give_up(Exit::refused, "PostgreSQL is running as a primary on this server; nothing was changed", stop);
   if (cluster && !listed) return {};
   const std::string unknown = fmt::format("could not verify that {} was removed from {}", node.self.name, node.cluster);
-  if (!listed && (running || node::find_service_process(node, "agent") || node::find_service_process(node, "etcd")))
+  if (!listed && (running || find_service_process(node, "agent") || find_service_process(node, "etcd")))
     return give_up(Exit::refused, unknown + ", and its services are running; nothing was changed", stop);
   if (delete_data)
     return give_up(Exit::refused, unknown + ", so it may have the only copy of the data; nothing was changed",
@@ -63,7 +63,7 @@ Result<void> delete_state(const std::string& state) {
   return {};
 }
 
-Outcome<void> check_separate(Context& context, const node::NodeFile& node, const os::Identity& owner,
+Outcome<void> check_separate(Context& context, const NodeFile& node, const os::Identity& owner,
                              const pg::Separation& separation) {
   // A copy in an isolated network cannot ask the cluster, but it lacks the server's address.
   if (!pg::is_being_separated(separation.layout)) {
@@ -86,7 +86,7 @@ Result<void> separate_data(net::Loop& loop, const os::Identity& owner, const pg:
 
 // A separate cluster must not keep the credentials of the original. The settings go last, so that the command can be
 // rerun.
-Result<void> delete_all_but_data(const node::NodeFile& node, const std::string& moved_settings) {
+Result<void> delete_all_but_data(const NodeFile& node, const std::string& moved_settings) {
   for (const char* name : {"etcd", "log", "pgpass.agent", "run", "salt.seed", "supervised", "work"}) {
     if (auto done = os::remove_tree(node.in_state(name)); !done) return done;
   }
@@ -95,7 +95,7 @@ Result<void> delete_all_but_data(const node::NodeFile& node, const std::string& 
       .and_then([&] { return os::remove_tree(moved_settings); });
 }
 
-Done separate_server(Context& context, const node::NodeFile& node, const os::Identity& owner, Duration timeout) {
+Done separate_server(Context& context, const NodeFile& node, const os::Identity& owner, Duration timeout) {
   const pg::Layout layout = pg::Layout::beside(node.data());
   if (!node.self.has_data() || pg::data_dir_major(node.data()) == 0)
     return give_up(Exit::refused, "this server has no data to separate",
@@ -115,8 +115,8 @@ Done separate_server(Context& context, const node::NodeFile& node, const os::Ide
   if (auto sure = context.progress.confirm(fmt::format("This will {}. Continue?", plan)); !sure)
     return tl::unexpected(sure.error());
   const std::string moved_settings = node.folder() + ".before-" + format_utc(context.loop.wall_now());
-  const auto done = node::restore_directories(node, owner)
-                        .and_then([&](bool) { return node::stop_services(node, node::kAllServices, owner, timeout); })
+  const auto done = restore_directories(node, owner)
+                        .and_then([&](bool) { return stop_services(node, kAllServices, owner, timeout); })
                         .and_then([&] { return separate_data(context.loop, owner, separation); })
                         .and_then([&] { return delete_all_but_data(node, moved_settings); });
   if (!done)
@@ -150,12 +150,12 @@ Done node_reset(Context& context, const NodeOptions& options) {
   }
   if (auto sure = context.progress.confirm(fmt::format("This will {}. Continue?", plan)); !sure)
     return tl::unexpected(sure.error());
-  auto done = node::restore_directories(*node, *owner).and_then([&](bool) {
-    return node::stop_services(*node, node::kAllServices, *owner, from_seconds(options.timeout_s));
+  auto done = restore_directories(*node, *owner).and_then([&](bool) {
+    return stop_services(*node, kAllServices, *owner, from_seconds(options.timeout_s));
   });
-  if (!done) return tl::unexpected(as_failure(done.error(), node::how_to_see_logs(*node)));
+  if (!done) return tl::unexpected(as_failure(done.error(), how_to_see_logs(*node)));
   done = options.delete_data ? delete_state(state) : os::rename_durably(state, state + suffix);
-  if (done) done = node::give_folder(state, 0700, *owner);
+  if (done) done = give_folder(state, 0700, *owner);
   // The settings go last, so that the command can be rerun, and one level down, where they do not count as a cluster.
   if (done) done = os::make_private_folder(settings);
   if (done) done = os::rename_durably(node->folder(), settings + "/settings");

@@ -17,39 +17,38 @@ namespace pgdba::deploy {
 
 namespace {
 
-Result<void> restore_configuration(const node::NodeFile& node, const os::Identity& owner) {
+Result<void> restore_configuration(const NodeFile& node, const os::Identity& owner) {
   const os::ActAs act(owner);
-  if (auto done = node::disable_etcd_bootstrap(node); !done) return done;
+  if (auto done = disable_etcd_bootstrap(node); !done) return done;
   const auto generated = {node.yaml(), node.pooler_ini(), node.passfile(), node.in_folder("userlist.txt")};
   // New passwords would not match those of the cluster.
   if (std::ranges::all_of(generated, os::exists) || !os::exists(node.in_folder("secrets"))) return {};
-  return node::ensure_secrets(node).and_then(
-      [&](const local::Secrets& secrets) { return node::write_settings(node, secrets, false); });
+  return ensure_secrets(node).and_then([&](const Secrets& secrets) { return write_settings(node, secrets, false); });
 }
 
-Task<Result<void>> check_own_etcd(net::Loop& loop, const node::NodeFile& node, const node::Membership& cluster) {
-  node::EtcdMembers etcd(loop, node);
-  const std::string url = node::etcd_peer_url(node.self);
-  const node::EtcdProbe own = co_await etcd.probe(url, loop.after(2s));
-  const node::EtcdMember* member = cluster.member_of(node.self);
-  if (!node::has_etcd_wal(node)) co_return fail(Errc::unavailable, "the member has no data");
+Task<Result<void>> check_own_etcd(net::Loop& loop, const NodeFile& node, const Membership& cluster) {
+  EtcdMembers etcd(loop, node);
+  const std::string url = etcd_peer_url(node.self);
+  const EtcdProbe own = co_await etcd.probe(url, loop.after(2s));
+  const EtcdMember* member = cluster.member_of(node.self);
+  if (!has_etcd_wal(node)) co_return fail(Errc::unavailable, "the member has no data");
   if (own.id == 0) co_return fail(Errc::unavailable, "the member is not responding");
   if (member == nullptr || member->id != own.id || (own.members.size() == 1 && cluster.members.size() > 1))
     co_return fail(Errc::unavailable, "the member is in another cluster");
   if (!own.has_leader) co_return fail(Errc::unavailable, "the member has no leader");
-  if (node::next_step(cluster.members, url).kind != node::EtcdStep::Kind::done)
+  if (next_step(cluster.members, url).kind != EtcdStep::Kind::done)
     co_return fail(Errc::unavailable, "the member is not a voting member yet");
   co_return Result<void>{};
 }
 
 // Updates the server list in `node`.
-Outcome<void> wait_for_own_etcd(Context& context, node::NodeFile& node, BootTime deadline) {
+Outcome<void> wait_for_own_etcd(Context& context, NodeFile& node, BootTime deadline) {
   bool removed = false;
   bool quorum = false;
   bool retry = false;
   auto ready = wait_until(node, deadline, "etcd on this server", [&]() -> Result<void> {
     if (std::exchange(retry, true)) std::this_thread::sleep_for(500ms);  // each attempt opens several TLS connections
-    const auto cluster = node::query_membership(context.loop, node);
+    const auto cluster = query_membership(context.loop, node);
     quorum = cluster.has_value();
     if (!cluster) return tl::unexpected(cluster.error());
     removed = cluster->removed(node.self);
@@ -66,7 +65,7 @@ Outcome<void> wait_for_own_etcd(Context& context, node::NodeFile& node, BootTime
   return ready;
 }
 
-Outcome<void> wait_for_own_postgres(Context& context, const node::NodeFile& node, BootTime deadline) {
+Outcome<void> wait_for_own_postgres(Context& context, const NodeFile& node, BootTime deadline) {
   const Target target = node_target(node);
   Rest rest(context.loop, target.credentials, target.tls);
   bool superseded = false;
@@ -94,22 +93,22 @@ Outcome<void> wait_for_own_postgres(Context& context, const node::NodeFile& node
 
 }  // namespace
 
-Outcome<os::Identity> prepare_server(const Context& context, const node::NodeFile& node) {
+Outcome<os::Identity> prepare_server(const Context& context, const NodeFile& node) {
   const auto failure = [&](const Error& error) {
     return tl::unexpected(as_failure(error, fmt::format("sudo ls -la {} {}", node.folder(), node.state())));
   };
   const auto owner = os::choose_identity(node.folder());
   if (!owner) return failure(owner.error());
-  const auto lost = node::restore_directories(node, *owner);
+  const auto lost = restore_directories(node, *owner);
   if (!lost) return failure(lost.error());
   if (*lost) context.progress.warn(node.state() + " was missing or empty and has been created again");
   if (auto done = restore_configuration(node, *owner); !done) return failure(done.error());
   return *owner;
 }
 
-Done start_and_verify(Context& context, node::NodeFile node, const os::Identity& owner, BootTime deadline) {
-  if (auto done = node::start_services(node, node::kAllServices, owner); !done)
-    return tl::unexpected(as_failure(done.error(), node::how_to_see_logs(node)));
+Done start_and_verify(Context& context, NodeFile node, const os::Identity& owner, BootTime deadline) {
+  if (auto done = start_services(node, kAllServices, owner); !done)
+    return tl::unexpected(as_failure(done.error(), how_to_see_logs(node)));
   // A startup script may run before the network is configured.
   const Wait network(std::min(deadline, context.loop.after(10s)), 250ms);
   while (!check_own_address(node) && !network.expired()) network.sleep();
@@ -118,9 +117,9 @@ Done start_and_verify(Context& context, node::NodeFile node, const os::Identity&
   return verify_services(context, std::move(node), owner, deadline);
 }
 
-Done verify_services(Context& context, node::NodeFile node, const os::Identity& owner, BootTime deadline) {
+Done verify_services(Context& context, NodeFile node, const os::Identity& owner, BootTime deadline) {
   const os::ActAs act(owner);
-  if (node.self.role == node::Role::pooler) return verify_pooler_host(context, node, deadline);
+  if (node.self.role == Role::pooler) return verify_pooler_host(context, node, deadline);
   if (auto ready = wait_for_own_etcd(context, node, deadline); !ready) return tl::unexpected(ready.error());
   if (node.self.etcd) context.progress.phase("the etcd member of this server is healthy");
   if (!node.self.has_data()) return Exit::done;

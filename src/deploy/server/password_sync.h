@@ -11,7 +11,7 @@
 #include "net/http_client.h"
 #include "wire/password_rotation.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 // Sends signed requests to keepers. `node` must outlive it.
 class PasswordClient {
@@ -55,4 +55,4 @@ class PasswordSync {
   std::map<std::string, std::string> logged_;  // the last problem, by address
 };
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

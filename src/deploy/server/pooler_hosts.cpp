@@ -7,7 +7,7 @@
 #include "deploy/server/setup.h"
 #include "os/files.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -20,15 +20,14 @@ Result<JoinRequest> authenticate_pooler_host(const NodeFile& node, const std::st
   if (!request) return request;
   const auto secrets = ensure_secrets(node);
   if (!secrets) return tl::unexpected(secrets.error());
-  auto accepted =
-      local::read_rotation(node.in_folder("secrets")).value_or(wire::PasswordRotation()).both_passwords("pooler");
+  auto accepted = read_rotation(node.in_folder("secrets")).value_or(wire::PasswordRotation()).both_passwords("pooler");
   accepted.push_back(secrets->pooler);
   const auto matches = [&](const Secret& password) {
     return !password.empty() && net::sha256_hex(password.reveal()) == net::sha256_hex(request->secret.reveal());
   };
   if (std::ranges::none_of(accepted, matches))
-    return fail(Errc::denied, fmt::format("wrong password: sudo pgdba cluster set-password {} --name {}",
-                                          local::kPoolerUser, node.cluster));
+    return fail(Errc::denied,
+                fmt::format("wrong password: sudo pgdba cluster set-password {} --name {}", kPoolerUser, node.cluster));
   request->role = Role::pooler;
   return request;
 }
@@ -105,4 +104,4 @@ Task<Result<wire::JsonValue>> answer_pooler_host(net::Loop& loop, dcs::Store& st
   co_return out.set("authority", os::read_file(node.authority_certificate()).value_or(""));
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -14,7 +14,7 @@
 #include "dcs/store.h"
 #include "deploy/server/join.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 struct PoolerHosts {
   std::vector<Server> hosts;
@@ -30,4 +30,4 @@ Result<std::string> sign_for_role(const net::Authority& authority, const JoinReq
 Task<Result<wire::JsonValue>> answer_pooler_host(net::Loop& loop, dcs::Store& store, NodeFile node, std::string path,
                                                  std::string body, std::string peer_address);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

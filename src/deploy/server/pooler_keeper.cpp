@@ -11,7 +11,7 @@
 #include "net/tls_files.h"
 #include "os/files.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -30,8 +30,8 @@ Result<void> refresh_pooler_host(net::Loop& loop, NodeFile& node) {
     return fail(Errc::not_found,
                 "this host was removed from the cluster: sudo pgdba node reset --cluster " + node.cluster);
   if (current != node) {
-    auto written = ensure_secrets(node).and_then(
-        [&](const local::Secrets& secrets) { return write_settings(current, secrets, false); });
+    auto written =
+        ensure_secrets(node).and_then([&](const Secrets& secrets) { return write_settings(current, secrets, false); });
     if (!written) return written;
     node = std::move(current);
   }
@@ -98,4 +98,4 @@ void run_pooler_keeper(NodeFile node) {
   }
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -5,7 +5,7 @@
 #include "deploy/server/node_file.h"
 #include "net/loop.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 // Sends the request to each data server until one accepts it. Blocks.
 Result<wire::JsonValue> call_keepers(net::Loop& loop, const NodeFile& node, const char* path);
@@ -14,4 +14,4 @@ Result<bool> pooler_host_listed(net::Loop& loop, const NodeFile& node);
 
 [[noreturn]] void run_pooler_keeper(NodeFile node);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -16,7 +16,7 @@
 #include "os/process.h"
 #include "pg/server/processes.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -52,7 +52,7 @@ Task<Result<void>> tell_pooler(net::Loop& loop, const NodeFile& node) {
   net::PgTarget target;
   target.host = "127.0.0.1";
   target.port = kPoolerPort;
-  target.user = local::kSuperuser;
+  target.user = kSuperuser;
   target.dbname = "pgbouncer";
   target.passfile = node.passfile();
   target.application_name = "pgdba_keeper";
@@ -181,4 +181,4 @@ Task<void> Renewal::look(NodeFile node) {
   problem_ = std::move(problem);
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

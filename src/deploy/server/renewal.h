@@ -15,7 +15,7 @@
 #include "net/loop.h"
 #include "net/tls_files.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 // Signs a certificate for this server, or requests one from a server that has the CA key.
 Task<Result<std::string>> new_certificate(net::Loop& loop, const NodeFile& node, std::string public_key);
@@ -39,4 +39,4 @@ class Renewal {
   std::string problem_;
 };
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -4,7 +4,7 @@
 #include <optional>
 #include <string_view>
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 enum class Role {
   data,     // PostgreSQL, the agent, a pooler, and etcd on the first five servers
@@ -26,4 +26,4 @@ inline std::optional<Role> parse_role(std::string_view name) {
   return std::nullopt;
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

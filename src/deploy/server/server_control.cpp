@@ -17,7 +17,7 @@ namespace {
 
 class ServerServices : public ServiceControl {
  public:
-  ServerServices(const ServerDeployment& deployment, const node::NodeFile& node, os::Identity owner, Verb verb,
+  ServerServices(const ServerDeployment& deployment, const NodeFile& node, os::Identity owner, Verb verb,
                  Duration timeout)
       : deployment_(deployment), node_(node), owner_(std::move(owner)), verb_(verb), timeout_(timeout) {}
 
@@ -54,10 +54,10 @@ class ServerServices : public ServiceControl {
  private:
   // 0: the service is not running.
   Result<int64_t> main_pid(const std::string& name) const {
-    if (!node::has_systemd())
-      return local::Supervised(node_.supervised()).running(deployment_.service_of(name)).value_or(os::ProcessId()).pid;
-    const auto output = local::run_for_output(
-        {"systemctl", "show", "--property=MainPID", "--value", deployment_.unit_of(name)}, local::kQuickProgram);
+    if (!has_systemd())
+      return Supervised(node_.supervised()).running(deployment_.service_of(name)).value_or(os::ProcessId()).pid;
+    const auto output = run_for_output(
+        {"systemctl", "show", "--property=MainPID", "--value", deployment_.unit_of(name)}, kQuickProgram);
     if (!output) return tl::unexpected(output.error());
     if (const auto pid = parse_int(trim(*output))) return *pid;
     return fail(Errc::invalid, "unexpected output of systemctl: " + *output);
@@ -65,16 +65,16 @@ class ServerServices : public ServiceControl {
 
   // A unit stays enabled, so a stopped service starts again at boot.
   Result<void> request(Verb verb, const std::string& name) const {
-    if (node::has_systemd())
-      return local::run_for_output({"systemctl", infinitive(verb), "--no-block", deployment_.unit_of(name)})
+    if (has_systemd())
+      return run_for_output({"systemctl", infinitive(verb), "--no-block", deployment_.unit_of(name)})
           .map([](const std::string&) {});
     const std::vector<std::string> service = {deployment_.service_of(name)};
-    return verb == Verb::start ? node::start_services(node_, service, owner_)
-                               : node::stop_services(node_, service, owner_, timeout_);
+    return verb == Verb::start ? start_services(node_, service, owner_)
+                               : stop_services(node_, service, owner_, timeout_);
   }
 
   const ServerDeployment& deployment_;
-  const node::NodeFile& node_;
+  const NodeFile& node_;
   os::Identity owner_;
   Verb verb_;
   Duration timeout_;
@@ -84,18 +84,18 @@ class ServerServices : public ServiceControl {
 
 std::vector<std::string> ServerDeployment::service_names() const {
   std::vector<std::string> out;
-  for (const node::Service& service : node::services(node_))
+  for (const Service& service : services(node_))
     out.push_back(service.name == "agent" ? node_.self.name : service.name);
   return out;
 }
 
 std::string ServerDeployment::unit_of(const std::string& name) const {
-  return node::unit_name(node_, {service_of(name), {}, {}});
+  return unit_name(node_, {service_of(name), {}, {}});
 }
 
 Outcome<std::string> ServerDeployment::resolve_service(const std::string& name, const char* command) const {
   if (name == "agent" || name == node_.self.name) return node_.self.name;
-  if (std::ranges::count(node_.servers, name, &node::Server::name) == 0) return name;
+  if (std::ranges::count(node_.servers, name, &Server::name) == 0) return name;
   return give_up(Exit::refused,
                  fmt::format("`{}` works only on the services of this server, {}", command, node_.self.name),
                  fmt::format("sudo pgdba {0}{1} {2}   (on {2})", command, target().flag(), name));

@@ -43,7 +43,7 @@ Hints ServerDeployment::hints(const std::string& service) const {
 LocalFiles ServerDeployment::files() const {
   LocalFiles out;
   out.disks = {{node_.self.name, node_.state()}};
-  if (node_.self.role != node::Role::witness) {
+  if (node_.self.role != Role::witness) {
     out.secrets_dir = node_.in_folder("secrets");
     out.pooler_ini = node_.pooler_ini();
   }
@@ -61,9 +61,9 @@ LocalFiles ServerDeployment::files() const {
 
 std::vector<CertificateExpiry> ServerDeployment::certificates(Context& context) const {
   std::vector<CertificateExpiry> out;
-  std::vector<node::Server> hosts = newest_servers(context, node_);
+  std::vector<Server> hosts = newest_servers(context, node_);
   hosts.insert(hosts.end(), node_.poolers.begin(), node_.poolers.end());
-  for (const node::Server& server : hosts) {
+  for (const Server& server : hosts) {
     const auto own = server.name == node_.self.name ? certificate_expiry(node_.certificate()) : std::nullopt;
     out.push_back({server.name, own ? own : parse_utc(server.certificate_ends)});
   }
@@ -82,13 +82,13 @@ Outcome<Connections> ServerDeployment::connections() const {
         ::getuid() != 0 ? "the same command with sudo" : "sudo pgdba cluster set-password postgres" + target().flag());
   // This server comes first, because a failed server delays each connection by the timeout.
   std::vector<std::string> addresses = {node_.self.address};
-  for (const node::Server& server : node_.servers) {
+  for (const Server& server : node_.servers) {
     if (server.name != node_.self.name && server.has_data()) addresses.push_back(server.address);
   }
   Connections out;
   for (const std::string& host : addresses) {
-    out.members.push_back(node::superuser_at(node_, host, node::kPostgresPort));
-    out.poolers.push_back(node::superuser_at(node_, host, node::kPoolerPort));
+    out.members.push_back(superuser_at(node_, host, kPostgresPort));
+    out.poolers.push_back(superuser_at(node_, host, kPoolerPort));
   }
   return out;
 }
@@ -104,7 +104,7 @@ Outcome<PsqlLaunch> ServerDeployment::psql(Context& context) const {
 
 Door ServerDeployment::member_connection(const Sight& sight, size_t index) const {
   const MemberSight& member = sight.members[index];
-  Door out{member.name, node::superuser_at(node_, member.host, member.port.value_or(node::kPostgresPort)), {}, {}};
+  Door out{member.name, superuser_at(node_, member.host, member.port.value_or(kPostgresPort)), {}, {}};
   out.psql =
       fmt::format("sudo -u postgres PGPASSFILE={} psql -h {} -p {}", node_.passfile(), member.host, out.target.port);
   if (::access(node_.passfile().c_str(), R_OK) != 0) out.closed = "only root can query PostgreSQL: sudo pgdba doctor";
@@ -117,15 +117,15 @@ Door ServerDeployment::member_connection(const Sight& sight, size_t index) const
 Outcome<PasswordStore> ServerDeployment::password_store() const {
   if (::getuid() != 0)
     return give_up(Exit::usage, "only root can change the files of this server", "the same command with sudo");
-  if (node_.self.role == node::Role::witness)
+  if (node_.self.role == Role::witness)
     return give_up(Exit::refused, "a witness stores no passwords", "the same command on a data server");
-  const auto write = [this](const local::Secrets& secrets) -> Result<void> {
+  const auto write = [this](const Secrets& secrets) -> Result<void> {
     if (!node_.self.has_data() && !(secrets.superuser.empty() && secrets.replication.empty() && secrets.rewind.empty()))
-      return fail(Errc::denied, fmt::format("a pooler host stores only the password of {}", local::kPoolerUser));
-    return node::write_secrets(node_, secrets).and_then([&] { return node::write_settings(node_, secrets, false); });
+      return fail(Errc::denied, fmt::format("a pooler host stores only the password of {}", kPoolerUser));
+    return write_secrets(node_, secrets).and_then([&] { return write_settings(node_, secrets, false); });
   };
   return owner().map([&](const os::Identity& user) {
-    return PasswordStore{user, node_.self.name, [this] { return node::ensure_secrets(node_); }, write};
+    return PasswordStore{user, node_.self.name, [this] { return ensure_secrets(node_); }, write};
   });
 }
 

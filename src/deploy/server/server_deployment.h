@@ -9,7 +9,7 @@ namespace pgdba::deploy {
 
 class ServerDeployment final : public ExternalDeployment {
  public:
-  ServerDeployment(node::NodeFile node, ExternalDeployment remote)
+  ServerDeployment(NodeFile node, ExternalDeployment remote)
       : ExternalDeployment(std::move(remote)), node_(std::move(node)) {
     target().lists_all_members = true;
   }
@@ -25,7 +25,7 @@ class ServerDeployment final : public ExternalDeployment {
   Outcome<PasswordStore> password_store() const override;
   Outcome<std::shared_ptr<PasswordHosts>> password_hosts() const override;
   Outcome<std::vector<std::string>> log_sources(const std::vector<std::string>& wanted) const override;
-  Outcome<void> read_logs(const LogsOptions& options, const local::LogSink& sink) const override;
+  Outcome<void> read_logs(const LogsOptions& options, const LogSink& sink) const override;
   std::optional<CapturedLog> capture_log() const override;
   Outcome<std::unique_ptr<ServiceControl>> control(Context& context, Verb verb, double timeout_s) const override;
   ProgramSurvey survey_services(net::Loop& loop, const Sight& sight, Duration timeout) const override;
@@ -42,7 +42,7 @@ class ServerDeployment final : public ExternalDeployment {
  private:
   Outcome<os::Identity> owner() const;
 
-  node::NodeFile node_;
+  NodeFile node_;
 };
 
 }  // namespace pgdba::deploy

@@ -21,9 +21,9 @@ namespace {
 
 using SourcesByUnit = std::map<std::string, std::string>;
 
-local::LogLine journal_line(const wire::JsonValue& entry, const SourcesByUnit& sources) {
+LogLine journal_line(const wire::JsonValue& entry, const SourcesByUnit& sources) {
   const std::chrono::microseconds time(parse_int(entry.text("__REALTIME_TIMESTAMP")).value_or(0));
-  local::LogLine line{WallTime(std::chrono::duration_cast<WallTime::duration>(time)), "systemd", entry.text("MESSAGE")};
+  LogLine line{WallTime(std::chrono::duration_cast<WallTime::duration>(time)), "systemd", entry.text("MESSAGE")};
   for (const char* field : {"_SYSTEMD_UNIT", "UNIT"}) {  // systemd's own messages about a unit have the second
     if (const auto found = sources.find(entry.text(field)); found != sources.end()) line.source = found->second;
   }
@@ -35,7 +35,7 @@ local::LogLine journal_line(const wire::JsonValue& entry, const SourcesByUnit& s
 }
 
 Result<void> run_journalctl(const SourcesByUnit& sources, const std::vector<std::string>& options,
-                            const std::function<void(local::LogLine)>& on_line) {
+                            const std::function<void(LogLine)>& on_line) {
   net::ProcessSpec spec;
   spec.argv = {"journalctl", "--quiet", "--all", "--output=json", "--output-fields=MESSAGE,UNIT,_SYSTEMD_UNIT"};
   spec.argv.insert(spec.argv.end(), options.begin(), options.end());
@@ -68,22 +68,22 @@ Result<void> run_journalctl(const SourcesByUnit& sources, const std::vector<std:
   return {};
 }
 
-Result<void> stream_journal(const SourcesByUnit& sources, const LogsOptions& options, const local::LogSink& sink) {
+Result<void> stream_journal(const SourcesByUnit& sources, const LogsOptions& options, const LogSink& sink) {
   const std::string since = fmt::format("--since=@{}", os::wall_now().time_since_epoch() / 1s);
   const std::string limit = options.lines > 0 ? fmt::format("--lines={}", options.lines) : "--no-tail";
-  std::vector<local::LogLine> lines;
+  std::vector<LogLine> lines;
   std::map<std::string, WallTime> newest;
   for (const auto& source : sources) {  // the limit applies to each source
-    auto done = run_journalctl({source}, {limit}, [&](local::LogLine line) {
+    auto done = run_journalctl({source}, {limit}, [&](LogLine line) {
       newest[line.source] = line.time;
       lines.push_back(std::move(line));
     });
     if (!done) return done;
   }
-  std::ranges::stable_sort(lines, {}, &local::LogLine::time);
+  std::ranges::stable_sort(lines, {}, &LogLine::time);
   sink(lines);
   if (!options.follow) return {};
-  return run_journalctl(sources, {"--follow", "--no-tail", since}, [&](const local::LogLine& line) {
+  return run_journalctl(sources, {"--follow", "--no-tail", since}, [&](const LogLine& line) {
     if (line.time > newest[line.source]) sink({line});
   });
 }
@@ -92,7 +92,7 @@ Result<void> stream_journal(const SourcesByUnit& sources, const LogsOptions& opt
 
 Outcome<std::vector<std::string>> ServerDeployment::log_sources(const std::vector<std::string>& wanted) const {
   std::vector<std::string> all = service_names(), out;
-  if (!node::has_systemd()) all.emplace_back(local::Supervised::supervisor);
+  if (!has_systemd()) all.emplace_back(Supervised::supervisor);
   for (const std::string& name : wanted) {
     const auto source = resolve_service(name, "logs");
     if (!source) return tl::unexpected(source.error());
@@ -103,14 +103,14 @@ Outcome<std::vector<std::string>> ServerDeployment::log_sources(const std::vecto
   return wanted.empty() ? all : out;
 }
 
-Outcome<void> ServerDeployment::read_logs(const LogsOptions& options, const local::LogSink& sink) const {
+Outcome<void> ServerDeployment::read_logs(const LogsOptions& options, const LogSink& sink) const {
   if (::getuid() != 0)
     return give_up(Exit::refused, "only root can read the logs of this server", "the same command with sudo");
-  if (node::has_systemd()) {
+  if (has_systemd()) {
     SourcesByUnit sources;
     for (const std::string& source : options.sources) sources[unit_of(source)] = source;
     return stream_journal(sources, options, sink).map_error([&](const Error& error) {
-      return as_failure(error, node::how_to_see_logs(node_));
+      return as_failure(error, how_to_see_logs(node_));
     });
   }
   const auto user = owner();
@@ -120,13 +120,13 @@ Outcome<void> ServerDeployment::read_logs(const LogsOptions& options, const loca
     const std::string path = node_.in_state("log/") + service_of(source) + ".log";
     return std::vector{path + ".1", path};
   };
-  local::LogReader(paths, options.sources, options.lines).stream(options.follow, sink);
+  LogReader(paths, options.sources, options.lines).stream(options.follow, sink);
   return {};
 }
 
 std::optional<CapturedLog> ServerDeployment::capture_log() const {
-  if (!node::has_systemd()) return std::nullopt;
-  const auto output = local::run_for_output({"journalctl", "--no-pager", "-n", "20000", "-u", unit_of("*")}, 15s);
+  if (!has_systemd()) return std::nullopt;
+  const auto output = run_for_output({"journalctl", "--no-pager", "-n", "20000", "-u", unit_of("*")}, 15s);
   return CapturedLog{"journal.log", output ? *output : output.error().text};
 }
 

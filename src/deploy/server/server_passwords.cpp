@@ -11,15 +11,15 @@ namespace {
 
 class ServerPasswordHosts final : public PasswordHosts {
  public:
-  explicit ServerPasswordHosts(node::NodeFile self) : node_(std::move(self)), client_(loop_, node_) {}
+  explicit ServerPasswordHosts(NodeFile self) : node_(std::move(self)), client_(loop_, node_) {}
 
   Result<std::vector<PasswordHost>> survey() override {
     const auto steps = call_keeper(wire::JsonValue());
     if (!steps) return tl::unexpected(steps.error());
-    node_ = node::read_node_file(node_.cluster).value_or(node_);
-    std::vector<node::Server> servers = node_.servers;
+    node_ = read_node_file(node_.cluster).value_or(node_);
+    std::vector<Server> servers = node_.servers;
     servers.insert(servers.end(), node_.poolers.begin(), node_.poolers.end());
-    std::erase_if(servers, [](const node::Server& server) { return server.role == node::Role::witness; });
+    std::erase_if(servers, [](const Server& server) { return server.role == Role::witness; });
     std::vector<PasswordHost> hosts(servers.size());
     std::vector<Task<void>> probes;
     for (size_t i = 0; i < servers.size(); ++i) probes.push_back(probe(servers[i], *steps, hosts[i]));
@@ -40,23 +40,23 @@ class ServerPasswordHosts final : public PasswordHosts {
         .map_error([&](Error error) { return std::move(error).context("the keeper of " + node_.self.name); });
   }
 
-  Task<void> probe(const node::Server& server, const wire::JsonValue& steps, PasswordHost& host) {
+  Task<void> probe(const Server& server, const wire::JsonValue& steps, PasswordHost& host) {
     host.name = server.name;
     host.step = steps.text(server.name);
-    bool running = co_await net::port_is_open(loop_, server.address, node::kPoolerPort, loop_.after(500ms));
-    if (running) host.pooler = node::superuser_at(node_, server.address, node::kPoolerPort);
+    bool running = co_await net::port_is_open(loop_, server.address, kPoolerPort, loop_.after(500ms));
+    if (running) host.pooler = superuser_at(node_, server.address, kPoolerPort);
     bool fetches = !steps[server.name].is_null();
     if (fetches && server.has_data())  // a report outlives its keeper by a few seconds
-      fetches = co_await net::port_is_open(loop_, server.address, node::kJoinPort, loop_.after(500ms));
+      fetches = co_await net::port_is_open(loop_, server.address, kJoinPort, loop_.after(500ms));
     if (fetches) co_return;
     if (!running && server.has_data())
-      running = co_await net::port_is_open(loop_, server.address, node::kRestPort, loop_.after(500ms));
+      running = co_await net::port_is_open(loop_, server.address, kRestPort, loop_.after(500ms));
     host.state = running ? PasswordHost::State::unsupported : PasswordHost::State::down;
   }
 
   net::Loop loop_;
-  node::NodeFile node_;
-  node::PasswordClient client_;
+  NodeFile node_;
+  PasswordClient client_;
 };
 
 }  // namespace

@@ -5,7 +5,7 @@
 #include "dcs/etcd.h"
 #include "deploy/common/secrets.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -23,7 +23,7 @@ net::PgTarget superuser_at(const NodeFile& node, const std::string& host, uint16
   net::PgTarget out;
   out.host = host;
   out.port = port;
-  out.user = local::kSuperuser;
+  out.user = kSuperuser;
   out.passfile = node.passfile();
   out.application_name = "pgdba_node";
   out.sslmode = "verify-ca";
@@ -79,4 +79,4 @@ Task<Result<void>> remove_server(dcs::Store& store, std::string cluster, std::st
   co_return co_await change(store, std::move(op), deadline);
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -10,7 +10,7 @@
 #include "net/pq.h"
 #include "wire/keys.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 using wire::servers_prefix;
 
@@ -25,4 +25,4 @@ Task<Result<void>> put_server(dcs::Store& store, std::string cluster, Server ser
 Task<Result<void>> put_servers(dcs::Store& store, std::string cluster, std::vector<Server> servers, BootTime deadline);
 Task<Result<void>> remove_server(dcs::Store& store, std::string cluster, std::string name, BootTime deadline);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

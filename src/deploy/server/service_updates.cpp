@@ -11,13 +11,13 @@
 #include "net/log.h"
 #include "net/self_restart.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
-deploy::HostServices host_services(const NodeFile& node, const os::Identity& owner) {
+HostServices host_services(const NodeFile& node, const os::Identity& owner) {
   const std::string& name = node.self.name;
-  deploy::HostServices host{{}, owner, fmt::format("sudo systemctl restart pgdba-{}-pooler", node.cluster)};
+  HostServices host{{}, owner, fmt::format("sudo systemctl restart pgdba-{}-pooler", node.cluster)};
   for (const Service& service : services(node)) {
     if (service.argv.front() == "self") host.services.push_back({name, service.argv});
   }
@@ -51,7 +51,7 @@ Result<void> restart_through_keeper(net::Loop& loop, const NodeFile& node, const
 }
 
 void survey_keepers(net::Loop& loop, const NodeFile& node, const std::vector<Server>& hosts, Duration timeout,
-                    deploy::ProgramSurvey& survey) {
+                    ProgramSurvey& survey) {
   if (hosts.empty()) return;
   net::TlsClientOptions options;
   options.ca_file = node.authority_certificate();
@@ -87,7 +87,7 @@ void enable_keeper_restart() {
 
 Task<net::Response> answer_programs(net::Loop& loop, NodeFile node, const net::Request& request,
                                     const net::PeerAddress& peer) {
-  const deploy::HostServices host = host_services(node, os::current_identity());
+  const HostServices host = host_services(node, os::current_identity());
   net::Response response;
   response.headers.emplace_back("Content-Type", "application/json");
   std::string message = "restarted";
@@ -104,7 +104,7 @@ Task<net::Response> answer_programs(net::Loop& loop, NodeFile node, const net::R
     const std::string program = wire::parse_json_value(request.body).value_or(wire::JsonValue()).text("program");
     log::info("keeper", "restart requested from={} service={}", peer.ip, log::quoted(program));
     const std::function<Result<void>()> restart =
-        std::bind_front(&deploy::HostServices::restart, host, node.self.name, program);
+        std::bind_front(&HostServices::restart, host, node.self.name, program);
     const auto done = co_await loop.offload(restart);
     if (!done) {
       response.status = 409;
@@ -132,25 +132,21 @@ void start_programs_listener(const NodeFile& node) {
   }).detach();
 }
 
-}  // namespace pgdba::node
-
-namespace pgdba::deploy {
-
 // Root inspects this host directly, because its keeper may be of a version without the route.
 ProgramSurvey ServerDeployment::survey_services(net::Loop& loop, const Sight& sight, Duration timeout) const {
   ProgramSurvey survey;
-  std::vector<node::Server> hosts = node_.servers;
+  std::vector<Server> hosts = node_.servers;
   hosts.insert(hosts.end(), node_.poolers.begin(), node_.poolers.end());
   const auto user = owner();
   const bool direct = user && ::getuid() == 0;
-  std::erase_if(hosts, [&](const node::Server& host) {
+  std::erase_if(hosts, [&](const Server& host) {
     const MemberSight* member = sight.find(host.name);
     return (direct && host.name == node_.self.name) || (member != nullptr && !member->status);
   });
-  node::survey_keepers(loop, node_, hosts, timeout, survey);
+  survey_keepers(loop, node_, hosts, timeout, survey);
   if (!direct) return survey;
   const os::ActAs inspecting(*user);
-  const HostServices host = node::host_services(node_, *user);
+  const HostServices host = host_services(node_, *user);
   for (const wire::ProgramState& state : host.inspect()) {
     const auto restart = [host, state] {
       const os::ActAs restarting(host.owner);

@@ -5,7 +5,7 @@
 #include "net/http_server.h"
 #include "wire/program_state.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 void enable_keeper_restart();
 Task<net::Response> answer_programs(net::Loop& loop, NodeFile node, const net::Request& request,
@@ -13,4 +13,4 @@ Task<net::Response> answer_programs(net::Loop& loop, NodeFile node, const net::R
 // The keeper of a pooler host has no other route, and serves this one on a separate thread.
 void start_programs_listener(const NodeFile& node);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -19,15 +19,15 @@
 #include "deploy/supervisor/supervisor.h"
 #include "os/files.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
 constexpr const char* kUnits = "/etc/systemd/system/";
 
 // secrets.h keeps the passwords of a cluster below its root; here that is the folder of the settings.
-local::ClusterFile as_cluster(const NodeFile& node) {
-  local::ClusterFile out;
+ClusterFile as_cluster(const NodeFile& node) {
+  ClusterFile out;
   out.name = node.cluster;
   out.root = node.folder();
   return out;
@@ -35,7 +35,7 @@ local::ClusterFile as_cluster(const NodeFile& node) {
 
 Result<void> systemctl(std::vector<std::string> arguments) {
   arguments.insert(arguments.begin(), "systemctl");
-  auto done = local::run_for_output(arguments);
+  auto done = run_for_output(arguments);
   if (!done) return tl::unexpected(std::move(done.error()).context(join(arguments, " ")));
   return {};
 }
@@ -55,18 +55,18 @@ Result<void> start_units(const NodeFile& node, const std::vector<Service>& wante
 }
 
 Result<void> start_supervised(const NodeFile& node, const std::vector<Service>& wanted, const os::Identity& identity) {
-  const local::Supervised supervised(node.supervised());
+  const Supervised supervised(node.supervised());
   {
     const os::ActAs act(identity);
     for (const Service& service : wanted) {
-      const local::Spec spec = supervised_spec(node, service);
+      const Spec spec = supervised_spec(node, service);
       if (auto done = os::make_private_folder(spec.folder); !done) return done;
       if (auto done = supervised.write_spec(spec); !done) return done;
-      if (auto done = supervised.write_want(spec.name, local::Want::up); !done) return done;
+      if (auto done = supervised.write_want(spec.name, Want::up); !done) return done;
     }
-    if (supervised.running(local::Supervised::supervisor)) return {};
+    if (supervised.running(Supervised::supervisor)) return {};
   }
-  auto started = local::start_supervisor(supervised, node.in_state("log/supervisor.log"), identity, "");
+  auto started = start_supervisor(supervised, node.in_state("log/supervisor.log"), identity, "");
   if (!started) return tl::unexpected(started.error());
   return {};
 }
@@ -77,10 +77,9 @@ std::vector<Service> wanted_services(const NodeFile& node, const std::vector<std
   return out;
 }
 
-Result<void> stop_one(const local::Supervised& supervised, const local::Spec& spec, const std::string& data,
-                      Duration patience) {
+Result<void> stop_one(const Supervised& supervised, const Spec& spec, const std::string& data, Duration patience) {
   const std::string& name = spec.name;
-  if (auto done = supervised.write_want(name, local::Want::stopped); !done) return done;
+  if (auto done = supervised.write_want(name, Want::stopped); !done) return done;
   const auto id = supervised.running(name);
   if (id) {
     // On SIGTERM the pooler would wait for its idle clients too.
@@ -89,7 +88,7 @@ Result<void> stop_one(const local::Supervised& supervised, const local::Spec& sp
     os::wait_gone({*id}, name == "etcd" ? std::min<Duration>(patience, 15s) : patience);
   }
   // A guardian follows its PostgreSQL within moments; what is left after that hangs.
-  auto killed = os::kill_node({local::node_marker(spec.folder), data}, 10s);
+  auto killed = os::kill_node({node_marker(spec.folder), data}, 10s);
   if (!killed) return tl::unexpected(killed.error());
   return {};
 }
@@ -125,18 +124,18 @@ Result<void> make_state_directories(const NodeFile& node, const os::Identity& id
   return {};
 }
 
-Result<local::Secrets> ensure_secrets(const NodeFile& node) {
-  if (node.self.has_data()) return local::ensure_secrets(as_cluster(node));
-  local::Secrets secrets;
+Result<Secrets> ensure_secrets(const NodeFile& node) {
+  if (node.self.has_data()) return ensure_secrets(as_cluster(node));
+  Secrets secrets;
   if (node.self.role == Role::witness) return secrets;
-  auto password = local::read_pooler_secret(as_cluster(node));
+  auto password = read_pooler_secret(as_cluster(node));
   if (!password) return tl::unexpected(password.error());
   secrets.pooler = std::move(*password);
   return secrets;
 }
 
-Result<void> write_secrets(const NodeFile& node, const local::Secrets& secrets) {
-  if (node.self.has_data()) return local::write_secrets(as_cluster(node), secrets);
+Result<void> write_secrets(const NodeFile& node, const Secrets& secrets) {
+  if (node.self.has_data()) return write_secrets(as_cluster(node), secrets);
   if (node.self.role == Role::witness) return {};
   if (auto done = os::make_private_folder(node.in_folder("secrets")); !done) return done;
   return os::write_atomic(node.in_folder("secrets/pooler"), secrets.pooler.reveal() + "\n");
@@ -157,7 +156,7 @@ Result<void> write_certificates(const NodeFile& node, const std::string& authori
   return os::write_atomic(node.certificate(), certificate, 0644);
 }
 
-Result<void> write_settings(const NodeFile& node, const local::Secrets& secrets, bool first) {
+Result<void> write_settings(const NodeFile& node, const Secrets& secrets, bool first) {
   if (node.self.role == Role::witness) return write_node_file(node);
   const std::string pooler_ini = keep_pooler_metrics(node, pooler_text(node));
   const std::string own = node.in_folder("pooler.local.ini");
@@ -167,15 +166,15 @@ Result<void> write_settings(const NodeFile& node, const local::Secrets& secrets,
   }
   if (node.self.role == Role::pooler) {
     const std::string user =
-        fmt::format("\"{}\" \"{}\"\n", local::kPoolerUser, join(split(secrets.pooler.reveal(), '"'), "\"\""));
+        fmt::format("\"{}\" \"{}\"\n", kPoolerUser, join(split(secrets.pooler.reveal(), '"'), "\"\""));
     if (auto done = os::write_atomic(node.in_folder("userlist.txt"), user); !done) return done;
     if (auto done = os::write_atomic(node.pooler_ini(), pooler_ini); !done) return done;
     return write_node_file(node);
   }
-  const std::string yaml = deploy::keep_member_tags(node.yaml(), agent_text(node, secrets, first));
+  const std::string yaml = keep_member_tags(node.yaml(), agent_text(node, secrets, first));
   for (const auto& [path, text] : {std::pair{node.yaml(), yaml},
                                    {node.pooler_ini(), pooler_ini},
-                                   {node.in_folder("userlist.txt"), local::userlist_text(secrets)},
+                                   {node.in_folder("userlist.txt"), userlist_text(secrets)},
                                    {node.passfile(), passfile_text(secrets)}}) {
     if (auto done = os::write_atomic(path, text); !done) return done;
   }
@@ -205,7 +204,7 @@ Result<void> stop_services(const NodeFile& node, const std::vector<std::string>&
     return systemctl({"daemon-reload"});
   }
   const os::ActAs act(identity);
-  const local::Supervised supervised(node.supervised());
+  const Supervised supervised(node.supervised());
   for (const Service& service : all) {
     const std::string data = service.name == "agent" ? os::real_path(node.data()) : "";
     if (auto done = stop_one(supervised, supervised_spec(node, service), data, patience); !done) return done;
@@ -214,7 +213,7 @@ Result<void> stop_services(const NodeFile& node, const std::vector<std::string>&
     return std::ranges::any_of(supervised.names(),
                                [&](const std::string& name) { return supervised.running(name).has_value(); });
   };
-  if (auto id = supervised.running(local::Supervised::supervisor); id && !names_left()) {
+  if (auto id = supervised.running(Supervised::supervisor); id && !names_left()) {
     os::send_signal(*id, SIGTERM);
     if (!os::wait_gone({*id}, 5s))
       return fail(Errc::timeout, fmt::format("the supervisor (process {}) did not exit", id->pid));
@@ -237,9 +236,9 @@ std::optional<os::ProcessId> find_service_process(const NodeFile& node, const st
 }
 
 Result<int64_t> service_restarts(const NodeFile& node, const std::string& name) {
-  if (!has_systemd()) return local::Supervised(node.supervised()).read_exits(name).restarts;
-  const auto output = local::run_for_output(
-      {"systemctl", "show", "--property=NRestarts", "--value", unit_name(node, {name, {}, {}})}, 5s);
+  if (!has_systemd()) return Supervised(node.supervised()).read_exits(name).restarts;
+  const auto output =
+      run_for_output({"systemctl", "show", "--property=NRestarts", "--value", unit_name(node, {name, {}, {}})}, 5s);
   if (!output) return tl::unexpected(output.error());
   if (const auto count = parse_int(trim(*output))) return *count;
   return fail(Errc::invalid, "unexpected output of systemctl: " + *output);
@@ -255,4 +254,4 @@ Result<void> remove_everything(const NodeFile& node) {
   return os::remove_tree(node.folder());
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

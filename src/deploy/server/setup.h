@@ -12,7 +12,7 @@
 #include "net/certificates.h"
 #include "os/identity.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 // The two folders of this cluster, given to its user. Root.
 Result<void> make_folders(const NodeFile& node, const os::Identity& identity);
@@ -20,12 +20,12 @@ Result<void> make_state_directories(const NodeFile& node, const os::Identity& id
 // Creates the directory if necessary, and sets its owner and mode. Root.
 Result<void> give_folder(const std::string& path, mode_t mode, const os::Identity& identity);
 
-Result<local::Secrets> ensure_secrets(const NodeFile& node);  // a data server creates missing ones
-Result<void> write_secrets(const NodeFile& node, const local::Secrets& secrets);
+Result<Secrets> ensure_secrets(const NodeFile& node);  // a data server creates missing ones
+Result<void> write_secrets(const NodeFile& node, const Secrets& secrets);
 Result<net::Authority> read_authority(const NodeFile& node);
 
 // node.json, patroni.yml, the pooler's files, the password file. `first` as in texts.h.
-Result<void> write_settings(const NodeFile& node, const local::Secrets& secrets, bool first);
+Result<void> write_settings(const NodeFile& node, const Secrets& secrets, bool first);
 Result<void> write_certificates(const NodeFile& node, const std::string& authority, const std::string& certificate,
                                 const Secret& key);
 
@@ -45,4 +45,4 @@ std::string how_to_see_logs(const NodeFile& node);
 // Both folders, after stop_services(). Root.
 Result<void> remove_everything(const NodeFile& node);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

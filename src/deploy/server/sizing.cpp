@@ -20,11 +20,10 @@ constexpr size_t kMaxSystemFile = 65536;
 
 // Under systemd, the limits of the caller's login session do not apply to the services.
 std::string service_cgroups() {
-  return node::has_systemd() ? "0::/system.slice\n1:cpu,memory:/system.slice"
-                             : os::read_prefix(kOwnCgroups, kMaxSystemFile);
+  return has_systemd() ? "0::/system.slice\n1:cpu,memory:/system.slice" : os::read_prefix(kOwnCgroups, kMaxSystemFile);
 }
 
-Resources server_resources(const node::NodeFile& node) {
+Resources server_resources(const NodeFile& node) {
   SystemFiles files;
   for (const std::string& path : resource_files(service_cgroups())) files[path] = os::read_prefix(path, kMaxSystemFile);
   Resources resources = machine_resources(files);
@@ -38,8 +37,8 @@ Resources server_resources(const node::NodeFile& node) {
 }
 
 // PostgreSQL's $libdir; empty if it is unknown. Not every installation has pg_config.
-std::string library_directory(const node::NodeFile& node) {
-  const auto reported = local::run_for_output({node.bin_dir + "/pg_config", "--pkglibdir"}, local::kQuickProgram);
+std::string library_directory(const NodeFile& node) {
+  const auto reported = run_for_output({node.bin_dir + "/pg_config", "--pkglibdir"}, kQuickProgram);
   const std::string program = os::real_path(node.bin_dir + "/postgres");
   const std::string prefix = program.substr(0, program.rfind('/')) + "/..";
   for (const std::string& directory : {std::string(trim(reported.value_or(""))), prefix + "/lib",
@@ -58,7 +57,7 @@ bool library_exists(const std::string& name, const std::string& search_path, con
   });
 }
 
-Outcome<void> check_preloaded_libraries(const Progress& progress, const node::NodeFile& node,
+Outcome<void> check_preloaded_libraries(const Progress& progress, const NodeFile& node,
                                         const wire::JsonValue& settings) {
   std::vector<std::string> missing = library_names(settings.text(kPreloadSetting));
   if (missing.empty()) return {};
@@ -84,9 +83,9 @@ Outcome<void> check_preloaded_libraries(const Progress& progress, const node::No
 
 }  // namespace
 
-wire::JsonValue initial_tuning(const Progress& progress, const node::NodeFile& node) {
+wire::JsonValue initial_tuning(const Progress& progress, const NodeFile& node) {
   const Resources resources = server_resources(node);
-  std::vector<ProposedSetting> settings = propose_settings(resources, node::kMaxConnections);
+  std::vector<ProposedSetting> settings = propose_settings(resources, kMaxConnections);
   progress.say("sizing PostgreSQL for " + resources.describe());
   if (library_exists(kStatementsLibrary, "", library_directory(node))) {
     std::ranges::copy(propose_statement_statistics(""), std::back_inserter(settings));
@@ -98,19 +97,18 @@ wire::JsonValue initial_tuning(const Progress& progress, const node::NodeFile& n
   return tuning_patch(settings);
 }
 
-void create_statements_extension(Context& context, const node::NodeFile& node) {
+void create_statements_extension(Context& context, const NodeFile& node) {
   if (node.tuning["postgresql"]["parameters"][kPreloadSetting].is_null()) return;
   backup::Runner runner(context.loop, os::current_identity());
-  const auto created =
-      runner.ask(node::superuser_at(node, "127.0.0.1", node::kPostgresPort), kCreateStatementsExtension);
+  const auto created = runner.ask(superuser_at(node, "127.0.0.1", kPostgresPort), kCreateStatementsExtension);
   if (!created)
     context.progress.warn(
         fmt::format("could not create the extension pg_stat_statements ({}): sudo pgdba cluster config tune --apply",
                     created.error().text));
 }
 
-Outcome<std::vector<ProposedSetting>> plan_downsizing(const Progress& progress, const node::NodeFile& node,
-                                                      const node::Requirements& required) {
+Outcome<std::vector<ProposedSetting>> plan_downsizing(const Progress& progress, const NodeFile& node,
+                                                      const Requirements& required) {
   if (required.settings.is_null()) return {};
   if (auto found = check_preloaded_libraries(progress, node, required.settings); !found)
     return tl::unexpected(found.error());
@@ -126,7 +124,7 @@ Outcome<std::vector<ProposedSetting>> plan_downsizing(const Progress& progress, 
             "sudo pgdba cluster config set shared_buffers={}MB   on a server of the cluster, then rerun the command",
             (resources.memory / 4) >> 20));
   }
-  const int64_t connections = parse_int(required.settings.text("max_connections")).value_or(node::kMaxConnections);
+  const int64_t connections = parse_int(required.settings.text("max_connections")).value_or(kMaxConnections);
   std::vector<ProposedSetting> lowered;
   std::string lines;
   for (const ProposedSetting& setting : propose_settings(resources, connections)) {
@@ -142,7 +140,7 @@ Outcome<std::vector<ProposedSetting>> plan_downsizing(const Progress& progress, 
   return lowered;
 }
 
-Outcome<void> apply_downsizing(Context& context, const node::NodeFile& node, const std::string& address,
+Outcome<void> apply_downsizing(Context& context, const NodeFile& node, const std::string& address,
                                const std::vector<ProposedSetting>& lowered, BootTime deadline) {
   if (lowered.empty()) return {};
   if (auto stored =

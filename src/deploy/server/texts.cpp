@@ -8,7 +8,7 @@
 #include "deploy/config/node_files.h"
 #include "wire/json_value.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -16,17 +16,17 @@ using wire::JsonValue;
 
 constexpr std::string_view kWritten = "Written by `pgdba node`, and again when servers join or leave.";
 
-deploy::CommonConfig common_config(const NodeFile& node) {
+CommonConfig common_config(const NodeFile& node) {
   std::vector<std::string> hosts;
   for (const std::string& url : node.etcd_urls()) hosts.push_back(url.substr(url.find("://") + 3));
   return {std::string(kWritten), node.cluster, hosts, {{node.authority_certificate(), node.certificate(), node.key()}}};
 }
 
 // An adopted server keeps its higher limits and its logical WAL level.
-deploy::BootstrapConfig bootstrap_config(const NodeFile& node) {
+BootstrapConfig bootstrap_config(const NodeFile& node) {
   const auto adopted = [&](const char* name) { return node.adopted.contains(name) ? node.adopted.at(name) : ""; };
   const auto limit = [&](const char* name, int64_t min) { return std::max(min, parse_int(adopted(name)).value_or(0)); };
-  deploy::BootstrapConfig out;
+  BootstrapConfig out;
   out.delay = 0;
   out.replica_lease = true;
   out.tuning = node.tuning;
@@ -52,8 +52,8 @@ std::string agent_endpoints(const NodeFile& node) {
 
 }  // namespace
 
-std::string agent_text(const NodeFile& node, const local::Secrets& secrets, bool first) {
-  deploy::PatroniConfig config;
+std::string agent_text(const NodeFile& node, const Secrets& secrets, bool first) {
+  PatroniConfig config;
   config.name = node.self.name;
   config.rest_listen = fmt::format("0.0.0.0:{}", kRestPort);
   config.rest_address = host_port(node.self.address, kRestPort);
@@ -63,18 +63,18 @@ std::string agent_text(const NodeFile& node, const local::Secrets& secrets, bool
   config.bin_dir = node.bin_dir;
   config.socket_dir = node.in_state("run");
   config.pgpass = node.in_state("pgpass.agent");
-  config.superuser = {local::kSuperuser, secrets.superuser};
-  config.replication = {local::kReplicator, secrets.replication};
-  config.rewind = {local::kRewinder, secrets.rewind};
-  config.rest = {local::kRestUser, secrets.rest};
+  config.superuser = {kSuperuser, secrets.superuser};
+  config.replication = {kReplicator, secrets.replication};
+  config.rewind = {kRewinder, secrets.rewind};
+  config.rest = {kRestUser, secrets.rest};
   config.pg_hba = {
-      {"local", "all", "all"}, {"hostssl", "all", "all", "all"}, {"hostssl", "replication", local::kReplicator, "all"}};
+      {"local", "all", "all"}, {"hostssl", "all", "all", "all"}, {"hostssl", "replication", kReplicator, "all"}};
   if (first) config.bootstrap = bootstrap_config(node);
-  return deploy::generate_patroni_yaml(common_config(node), config);
+  return generate_patroni_yaml(common_config(node), config);
 }
 
 std::string pooler_text(const NodeFile& node) {
-  deploy::PoolerIniConfig config;
+  PoolerIniConfig config;
   config.listen_addr = "*";
   config.listen_port = kPoolerPort;
   config.auth_file = node.in_folder("userlist.txt");
@@ -82,13 +82,13 @@ std::string pooler_text(const NodeFile& node) {
   config.include = node.in_folder("pooler.local.ini");
   if (node.retry_transactions) config.transaction_recovery = "retry";
   if (node.self.role == Role::pooler) config.cluster_agents = agent_endpoints(node);
-  return deploy::generate_pooler_ini(common_config(node), config);
+  return generate_pooler_ini(common_config(node), config);
 }
 
-std::string passfile_text(const local::Secrets& secrets) {
+std::string passfile_text(const Secrets& secrets) {
   std::string out = fmt::format("# {}\n", kWritten);
   for (uint16_t port : {kPoolerPort, kPostgresPort})
-    out += fmt::format("*:{}:*:{}:{}\n", port, local::kSuperuser, local::passfile_field(secrets.superuser));
+    out += fmt::format("*:{}:*:{}:{}\n", port, kSuperuser, passfile_field(secrets.superuser));
   return out;
 }
 
@@ -212,8 +212,8 @@ WantedBy=multi-user.target
       node.folder(), node.state(), system, after, at_home ? "read-only" : "yes");
 }
 
-local::Spec supervised_spec(const NodeFile& node, const Service& service) {
-  local::Spec spec;
+Spec supervised_spec(const NodeFile& node, const Service& service) {
+  Spec spec;
   spec.name = service.name;
   spec.argv = service.argv;
   spec.folder = node.in_state("work/") + service.name;
@@ -221,4 +221,4 @@ local::Spec supervised_spec(const NodeFile& node, const Service& service) {
   return spec;
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

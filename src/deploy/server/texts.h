@@ -9,14 +9,14 @@
 #include "deploy/server/node_file.h"
 #include "deploy/supervisor/supervised.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
-inline constexpr const char* kLocale = deploy::kInitdbLocale;
+inline constexpr const char* kLocale = kInitdbLocale;
 
 // patroni.yml. `first`: this server may make the database, and waits for nobody who has one.
-std::string agent_text(const NodeFile& node, const local::Secrets& secrets, bool first);
+std::string agent_text(const NodeFile& node, const Secrets& secrets, bool first);
 std::string pooler_text(const NodeFile& node);
-std::string passfile_text(const local::Secrets& secrets);
+std::string passfile_text(const Secrets& secrets);
 
 // What a member of etcd is told when it starts for the first time. Later it knows better by itself, and only its
 // addresses and files count.
@@ -39,6 +39,6 @@ std::vector<Service> services(const NodeFile& node);  // in the order in which t
 std::string unit_name(const NodeFile& node, const Service& service);
 std::string unit_text(const NodeFile& node, const Service& service, const std::string& program,
                       const std::string& user);
-local::Spec supervised_spec(const NodeFile& node, const Service& service);
+Spec supervised_spec(const NodeFile& node, const Service& service);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

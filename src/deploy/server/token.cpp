@@ -7,7 +7,7 @@
 #include "net/certificates.h"
 #include "wire/json_value.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -123,4 +123,4 @@ Result<void> use_token(std::vector<IssuedToken>& tokens, const Secret& secret, c
   return {};
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

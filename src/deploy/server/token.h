@@ -14,7 +14,7 @@
 #include "base/time.h"
 #include "deploy/server/role.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 struct Token {
   std::string cluster;
@@ -49,4 +49,4 @@ Result<std::vector<IssuedToken>> parse_issued(std::string_view text);
 Result<void> use_token(std::vector<IssuedToken>& tokens, const Secret& secret, const std::string& name,
                        const std::string& address, WallTime now, Role role = Role::data);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -13,7 +13,7 @@
 #include "net/process.h"
 #include "os/executable.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -96,4 +96,4 @@ Result<void> spawn_detached(const Spec& spec, const os::Identity& identity) {
   return {};
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

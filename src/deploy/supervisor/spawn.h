@@ -9,7 +9,7 @@
 #include "deploy/supervisor/supervised.h"
 #include "os/identity.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 // A child of this process. It writes its own record before exec; an exec that fails is exit 127 and a line in the log.
 Result<os::ProcessId> spawn(const Supervised& files, const Spec& spec);
@@ -18,4 +18,4 @@ int open_child_pidfd(pid_t pid);  // for an own child that was not reaped yet; -
 // Not a child: handed to the init process, with the rights of `identity` for good. Its name and marker are not set.
 Result<void> spawn_detached(const Spec& spec, const os::Identity& identity);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

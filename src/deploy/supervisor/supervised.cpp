@@ -10,7 +10,7 @@
 #include "os/executable.h"
 #include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 Result<KeyValues> read_key_values(const std::string& path) {
   auto text = os::read_file(path);
@@ -125,4 +125,4 @@ Exits Supervised::read_exits(const std::string& name) const {
   return out;
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -22,7 +22,7 @@
 #include "base/time.h"
 #include "os/process.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 using KeyValues = std::vector<std::pair<std::string, std::string>>;
 Result<KeyValues> read_key_values(const std::string& path);
@@ -89,4 +89,4 @@ inline std::string node_marker(const std::string& folder) {
   return "PGDBA_NODE=" + folder;
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

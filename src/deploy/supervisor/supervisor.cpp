@@ -25,7 +25,7 @@
 #include "os/executable.h"
 #include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -376,4 +376,4 @@ Result<os::ProcessId> start_supervisor(const Supervised& supervised, const std::
   return fail(Errc::timeout, "the supervisor did not start; its log is " + log);
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

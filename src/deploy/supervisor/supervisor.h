@@ -16,7 +16,7 @@
 #include "deploy/supervisor/supervised.h"
 #include "os/identity.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 inline constexpr int64_t kMaxLogBytes = 8 * 1024 * 1024;
 
@@ -33,4 +33,4 @@ Result<os::ProcessId> start_supervisor(const Supervised& supervised, const std::
 Result<void> rotate_log(const std::string& path, int64_t limit);
 int64_t next_backoff_ms(int64_t last_ms, Duration lived);
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

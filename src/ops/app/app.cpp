@@ -145,7 +145,7 @@ Result<void> AppCommand::create_objects(const AppLogin& login) {
 }
 
 Result<void> AppCommand::set_password(AppLogin& login) {
-  auto password = local::generate_secret();
+  auto password = deploy::generate_secret();
   if (!password) return tl::unexpected(password.error());
   login.password = std::move(*password);
   const auto verifier = net::scram_verifier(login.password, login.role);

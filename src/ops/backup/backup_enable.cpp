@@ -37,7 +37,7 @@ Outcome<void> make_keys(const BackupOptions& options, Setup& setup) {
                    "another --repo, after pgdba backup disable");
   if (options.encrypt == false) keys.cipher = {};
   setup.new_key = is_new && keys.cipher.empty() && options.encrypt.value_or(setup.repository.plan.in_s3());
-  auto cipher = setup.new_key ? local::generate_secret() : keys.cipher;
+  auto cipher = setup.new_key ? deploy::generate_secret() : keys.cipher;
   auto authority = net::make_authority("backups");
   if (!cipher || !authority) return tl::unexpected(as_failure(cipher ? authority.error() : cipher.error()));
   keys.cipher = std::move(*cipher);

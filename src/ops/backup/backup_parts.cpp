@@ -42,7 +42,7 @@ Outcome<wire::JsonValue> call_jobs(const BackupSite& site, const MemberSight& me
 
 // From the password file on this machine, if there is one.
 Secret stored_superuser_password(const Deployment& deployment) {
-  const std::string user = fmt::format(":*:{}:", local::kSuperuser);
+  const std::string user = fmt::format(":*:{}:", deploy::kSuperuser);
   for (const std::string& line : split(os::read_file(deployment.files().passfile).value_or(""), '\n')) {
     const size_t at = line.find(user);
     if (at == std::string::npos) continue;

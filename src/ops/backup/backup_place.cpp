@@ -25,8 +25,8 @@ std::string first_of(std::initializer_list<std::string> values) {
 std::string variable(const Deployment* deployment, const char* name) {
   if (const char* value = std::getenv(name)) return value;
   if (deployment == nullptr) return {};
-  const auto values = local::read_key_values(deployment->backup_environment().env_file);
-  const std::string value(trim(values ? local::value_of(*values, name) : ""));
+  const auto values = deploy::read_key_values(deployment->backup_environment().env_file);
+  const std::string value(trim(values ? deploy::value_of(*values, name) : ""));
   const bool quoted =
       value.size() >= 2 && value.front() == value.back() && (value.front() == '"' || value.front() == '\'');
   return quoted ? value.substr(1, value.size() - 2) : value;
@@ -43,7 +43,7 @@ Outcome<std::string> tidy_place(std::string repo, const Deployment* deployment) 
   auto resolved = deployment != nullptr ? deployment->resolve_repository(repo) : os::real_path(repo);
   if (!resolved) return resolved;
   repo = *resolved;
-  if (auto problem = local::problem_with_root(repo))
+  if (auto problem = deploy::problem_with_root(repo))
     return give_up(Exit::refused, fmt::format("{} {}", repo, *problem), "another --repo DIR");
   return repo;
 }

@@ -50,7 +50,7 @@ class PasswordRotator {
 
 Result<void> PasswordRotator::wait_for(Duration timeout, const std::function<Result<void>()>& check) {
   for (Wait wait(action_.context.loop.after(timeout), 200ms);;) {
-    if (auto same = local::expect_rotation_step(directory_, stored_step_); !same) return same;
+    if (auto same = deploy::expect_rotation_step(directory_, stored_step_); !same) return same;
     auto done = checks_.refresh().and_then(check);
     if (done || !wait.more(action_.progress(), done.error().text, 10s)) return done;
   }
@@ -107,7 +107,7 @@ Outcome<void> PasswordRotator::add_change(const wire::ManagedSecret& secret, con
                      "pgdba cluster set-password " + role + action_.target.flag());
     if (!stored.empty()) rotation_.retired.push_back(net::sha256_hex(stored));
   }
-  const auto fresh = local::generate_secret();
+  const auto fresh = deploy::generate_secret();
   const auto verifier = fresh.and_then([&](const Secret& value) { return net::scram_verifier(value, role); });
   if (!verifier) return tl::unexpected(as_failure(verifier.error(), command_));
   rotation_.changes[std::string(secret.name)] = {role, password, *fresh, Secret(*verifier)};
@@ -115,8 +115,8 @@ Outcome<void> PasswordRotator::add_change(const wire::ManagedSecret& secret, con
 }
 
 Outcome<void> PasswordRotator::plan() {
-  auto passwords = local::read_passwords(directory_);
-  const auto id = local::generate_secret();
+  auto passwords = deploy::read_passwords(directory_);
+  const auto id = deploy::generate_secret();
   if (!passwords || !id) return tl::unexpected(as_failure(id ? passwords.error() : id.error(), command_));
   if (auto ready = check_cluster((*passwords)["rest"]); !ready) return ready;
   for (const auto& secret : wire::kManagedSecrets) {
@@ -165,7 +165,7 @@ Outcome<RotatedPasswords> PasswordRotator::run() {
   if (action_.before.pause)
     return give_up(Exit::refused, "the cluster is paused", "pgdba cluster resume" + action_.target.flag());
   if (auto allowed = refuse_during_upgrade(action_.before); !allowed) return tl::unexpected(allowed.error());
-  const auto stored = local::read_rotation(directory_);
+  const auto stored = deploy::read_rotation(directory_);
   if (!stored) return tl::unexpected(as_failure(stored.error(), "repair or remove that file, then: " + command_));
   rotation_ = *stored;
   stored_step_ = rotation_.step();

@@ -26,7 +26,7 @@ void add_superuser_clients(const net::Rows& sessions, std::set<std::string>& cli
   for (size_t i = 0; i < sessions.size(); ++i) {
     if (sessions.text(i, "database") == "pgbouncer") continue;  // includes this command
     const std::string_view name = sessions.text(i, "application_name").value_or("");
-    if (sessions.text(i, "user") != local::kSuperuser || name.starts_with("pgdba") || name.starts_with("pgBackRest"))
+    if (sessions.text(i, "user") != deploy::kSuperuser || name.starts_with("pgdba") || name.starts_with("pgBackRest"))
       continue;
     clients.insert(fmt::format("{} in database {}", name.empty() ? "an unnamed client" : name,
                                sessions.text(i, "database").value_or("")));
@@ -62,7 +62,7 @@ std::vector<std::string> RotationChecks::unavailable() const {
 }
 
 Result<std::string> RotationChecks::agent_step(const MemberSight& member, const Secret& rest_password) {
-  Rest rest(action_.context.loop, {local::kRestUser, rest_password}, action_.target.tls);
+  Rest rest(action_.context.loop, {deploy::kRestUser, rest_password}, action_.target.tls);
   auto response = rest.call({.url = member.endpoint + wire::kRotationPath, .method = "POST", .body = "{}"}, 3s);
   if (!response) return fail(Errc::unavailable, member.name + ": " + response.error().text);
   if (response->status == 401) return fail(Errc::denied, member.name + " rejects the password of the REST API");
@@ -98,7 +98,7 @@ net::PgTarget RotationChecks::connection(const MemberSight& member) const {
 Result<void> RotationChecks::check_login(net::PgTarget target, const wire::PasswordChange& change,
                                          const std::string& where) {
   target.user = change.role;
-  target.replication = change.role == local::kReplicator;
+  target.replication = change.role == deploy::kReplicator;
   target.password = change.after;
   if (auto login = client::log_in(action_.context.loop, target, 3s); !login)
     return fail(Errc::unavailable,
@@ -155,7 +155,7 @@ std::vector<std::string> RotationChecks::external_replication_clients() {
   for (const MemberSight& member : status_.members) {
     if (!member.status) continue;
     const auto rows = query(member, "SELECT application_name FROM pg_catalog.pg_stat_replication WHERE usename = " +
-                                        net::quote_literal(local::kReplicator));
+                                        net::quote_literal(deploy::kReplicator));
     for (size_t i = 0; rows && i < rows->size(); ++i) {
       const std::string name(rows->text(i, "application_name").value_or(""));
       if (status_.find(name) == nullptr && !name.starts_with("pgdba")) names.push_back(name);

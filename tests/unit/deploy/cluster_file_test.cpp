@@ -11,7 +11,7 @@
 #include "deploy/config/node_files.h"
 #include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 namespace {
 
 class Folder {
@@ -157,4 +157,4 @@ TEST(Supervised, a_spec_survives_the_file) {
 }
 
 }  // namespace
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

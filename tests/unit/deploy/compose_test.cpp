@@ -10,7 +10,7 @@
 #include "deploy/common/secrets.h"
 #include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 namespace {
 
 // As `docker compose config --format json` of Compose 2.26 prints it, without what is not read.
@@ -239,4 +239,4 @@ TEST(Docker, what_it_says_is_kept_and_understood) {
 }
 
 }  // namespace
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

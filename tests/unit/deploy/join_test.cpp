@@ -8,7 +8,7 @@
 #include "deploy/server/token.h"
 #include "net/certificates.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 namespace {
 
 const WallTime kNow{std::chrono::seconds(1'800'000'000)};
@@ -120,4 +120,4 @@ TEST(EtcdMembers, VotersAreOdd) {
 }
 
 }  // namespace
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -8,7 +8,7 @@
 #include "deploy/process/machine.h"
 #include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 namespace {
 
 TEST(TimeOfLine, every_format_that_our_processes_write) {
@@ -83,4 +83,4 @@ TEST_F(LogReaderTest, begins_with_the_last_lines_of_each) {
 }
 
 }  // namespace
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

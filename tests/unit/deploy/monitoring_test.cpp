@@ -7,7 +7,7 @@
 #include "deploy/config/pooler_files.h"
 #include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 namespace {
 
 // A cluster that is monitored, with programs that need not exist.
@@ -53,4 +53,4 @@ TEST(Monitoring, the_pooler_answers_only_where_it_is_asked) {
 }
 
 }  // namespace
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -14,7 +14,7 @@
 #include "os/files.h"
 #include "unit/golden.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -129,4 +129,4 @@ TEST(PoolerFiles, it_is_one_of_the_processes_with_private_files) {
   std::filesystem::remove_all(root);
 }
 
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -7,7 +7,7 @@
 #include "deploy/compose/docker.h"
 #include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 namespace {
 
 // A program that hung kept `pgdba up` waiting for ever.
@@ -66,4 +66,4 @@ TEST_F(ScriptAsDocker, may_be_missing_or_hang) {
 }
 
 }  // namespace
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -46,7 +46,7 @@ TEST_F(ThreeKinds, each_kind_comes_back_as_it_was_put) {
 }
 
 TEST_F(ThreeKinds, cluster_in_containers_is_reached_by_its_published_ports_and_its_own_credentials) {
-  local::ComposeProject project;
+  ComposeProject project;
   project.folder = "/opt/compose";
   project.name = "pgdba";
   project.scope = "elsewhere";
@@ -56,8 +56,8 @@ TEST_F(ThreeKinds, cluster_in_containers_is_reached_by_its_published_ports_and_i
   project.pooler_port = 16432;
   project.rest_user = "operator";
   project.rest_password = Secret("Secret123456");
-  auto cluster = local::cluster_of(project, "mine", folder_ + "/state", WallTime{});
-  ASSERT_TRUE(local::write_compose_state(cluster, project));
+  auto cluster = cluster_of(project, "mine", folder_ + "/state", WallTime{});
+  ASSERT_TRUE(write_compose_state(cluster, project));
   const Target target = ComposeDeployment(cluster, os::current_identity()).target();
   EXPECT_EQ(target.scope, "elsewhere");
   EXPECT_EQ(target.endpoints(), (std::vector<std::string>{"http://127.0.0.1:18008", "http://127.0.0.1:18009"}));

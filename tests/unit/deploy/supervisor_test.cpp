@@ -14,7 +14,7 @@
 
 #include "os/files.h"
 
-namespace pgdba::local {
+namespace pgdba::deploy {
 namespace {
 
 bool eventually(const std::function<bool()>& holds, Duration patience = 10s) {
@@ -195,4 +195,4 @@ TEST(RotateLog, keeps_the_newest_and_lets_the_writer_go_on) {
 }
 
 }  // namespace
-}  // namespace pgdba::local
+}  // namespace pgdba::deploy

@@ -5,7 +5,7 @@
 #include "deploy/server/join.h"
 #include "unit/golden.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 namespace {
 
 NodeFile three_servers() {
@@ -21,7 +21,7 @@ NodeFile three_servers() {
   return out;
 }
 
-local::Secrets secrets() {
+Secrets secrets() {
   return {Secret("super"), Secret("replication"), Secret("rewind"), Secret("rest"), Secret("pooler")};
 }
 
@@ -76,4 +76,4 @@ TEST(NodeTexts, AFileOfALaterFormatIsLeftAlone) {
 }
 
 }  // namespace
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

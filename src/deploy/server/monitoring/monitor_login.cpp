@@ -11,21 +11,20 @@
 #include "os/files.h"
 #include "wire/stored_password.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
 Task<Result<net::Rows>> read_monitor_login(net::Loop& loop, NodeFile node, std::string address) {
   const BootTime deadline = loop.after(5s);
   net::PgConnection db(loop);
-  const auto open =
-      co_await db.connect(deploy::with_admin_settings(superuser_at(node, address, kPostgresPort)), deadline);
+  const auto open = co_await db.connect(with_admin_settings(superuser_at(node, address, kPostgresPort)), deadline);
   if (!open) co_return tl::unexpected(open.error());
   const std::string sql = fmt::format(
       "SELECT {} AS address, NOT pg_is_in_recovery() AS is_primary, pg_read_file({}, 0, 4096, true) AS password,"
       " current_setting('pgdba.ha_config', true) LIKE '% upstream=remote %' AS is_standby_leader,"
       " (SELECT rolpassword FROM pg_authid WHERE rolname = '{}') AS verifier",
-      net::quote_literal(address), net::quote_literal(monitor_password_file(node)), local::kMonitorUser);
+      net::quote_literal(address), net::quote_literal(monitor_password_file(node)), kMonitorUser);
   co_return co_await db.query(sql, {}, deadline);
 }
 
@@ -59,13 +58,13 @@ Task<Result<MonitorLogin>> find_monitor_login(net::Loop& loop, NodeFile node) {
   if (out.primary.empty()) co_return fail(Errc::unavailable, "could not connect to the primary" + problem);
   out.has_password = !verifier.empty();
   for (const Secret& password : candidates) {
-    if (!out.password && !password.empty() && wire::password_matches(verifier, local::kMonitorUser, password))
+    if (!out.password && !password.empty() && wire::password_matches(verifier, kMonitorUser, password))
       out.password = password;
   }
   if (out.standby && !out.password) {
     co_return fail(Errc::denied, fmt::format("a standby cluster cannot set the password of role {}: enable monitoring "
                                              "on the primary site, then copy its file secrets/monitor to {}",
-                                             local::kMonitorUser, monitor_password_file(node)));
+                                             kMonitorUser, monitor_password_file(node)));
   }
   co_return out;
 }
@@ -76,22 +75,22 @@ Result<void> store_monitor_password(const NodeFile& node, const Secret& password
 }
 
 Result<void> ensure_monitor_login(net::Loop& loop, const NodeFile& node, const MonitorLogin& login) {
-  const auto password = login.password ? Result<Secret>(*login.password) : local::generate_secret();
+  const auto password = login.password ? Result<Secret>(*login.password) : generate_secret();
   if (!password) return tl::unexpected(password.error());
   if (login.standby) return store_monitor_password(node, *password);
   std::string sql = fmt::format(
       "DO $$BEGIN IF to_regrole('{0}') IS NULL THEN CREATE ROLE {0}; END IF; END$$;"
       "GRANT pg_monitor TO {0}; GRANT CONNECT ON DATABASE postgres TO {0}; ALTER ROLE {0} LOGIN",
-      local::kMonitorUser);
+      kMonitorUser);
   if (!login.password) {
-    const auto verifier = net::scram_verifier(*password, local::kMonitorUser);
+    const auto verifier = net::scram_verifier(*password, kMonitorUser);
     if (!verifier) return tl::unexpected(verifier.error());
     sql += " PASSWORD " + net::quote_literal(*verifier);
   }
-  deploy::AdminSession session(loop, 30s);
+  AdminSession session(loop, 30s);
   return session.connect(superuser_at(node, login.primary, kPostgresPort))
       .and_then([&] { return store_monitor_password(node, *password); })
       .and_then([&] { return session.execute(sql); });
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

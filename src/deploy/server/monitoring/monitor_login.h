@@ -8,7 +8,7 @@
 #include "deploy/server/node_file.h"
 #include "net/loop.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 struct MonitorLogin {
   std::string primary;             // its address
@@ -24,4 +24,4 @@ Result<void> store_monitor_password(const NodeFile& node, const Secret& password
 // Creates the role if necessary, and sets a new password unless `login` has one. Blocks.
 Result<void> ensure_monitor_login(net::Loop& loop, const NodeFile& node, const MonitorLogin& login);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -15,27 +15,27 @@ namespace pgdba::deploy {
 
 namespace {
 
-std::vector<ScrapeTarget> scrape_targets(const node::NodeFile& node) {
-  std::vector<node::Server> hosts = node.servers;
+std::vector<ScrapeTarget> scrape_targets(const NodeFile& node) {
+  std::vector<Server> hosts = node.servers;
   hosts.insert(hosts.end(), node.poolers.begin(), node.poolers.end());
   std::vector<ScrapeTarget> out;
-  for (const node::Server& host : hosts) {
+  for (const Server& host : hosts) {
     const auto add = [&](const char* job, uint16_t port) {
-      out.push_back({job, host.name, node::host_port(host.address, port)});
+      out.push_back({job, host.name, host_port(host.address, port)});
     };
-    if (host.has_data()) add("pgdba", node::kRestPort);
-    if (host.has_data()) add("postgres", node::kPostgresMetricsPort);
-    if (host.role != node::Role::witness) add("pooler", node::kPoolerMetricsPort);
-    if (host.etcd) add("etcd", node::kEtcdMetricsPort);
+    if (host.has_data()) add("pgdba", kRestPort);
+    if (host.has_data()) add("postgres", kPostgresMetricsPort);
+    if (host.role != Role::witness) add("pooler", kPoolerMetricsPort);
+    if (host.etcd) add("etcd", kEtcdMetricsPort);
   }
   return out;
 }
 
 // The shipped prometheus.yml, with this cluster's targets in place of the target files.
-ScrapeConfig make_scrape_config(const node::NodeFile& node) {
+ScrapeConfig make_scrape_config(const NodeFile& node) {
   ScrapeConfig out{{}, node.authority_certificate(), node.in_folder("alert-rules.yml"), scrape_targets(node)};
   out.yaml = fmt::format("# Prometheus configuration for the cluster {}.\n{}", node.cluster,
-                         local::kPrometheusYaml.substr(local::kPrometheusYaml.find("global:")));
+                         kPrometheusYaml.substr(kPrometheusYaml.find("global:")));
   const auto replace = [&](const std::string& from, const std::string& to) {
     out.yaml.replace(out.yaml.find(from), from.size(), to);
   };
@@ -70,14 +70,14 @@ std::string scrape_problem(const ScrapeTarget& target, const Result<net::Respons
   if (closed) return "connection refused; a service is stopped, or the keeper runs an older version";
   if (!response) return error;
   if (response->status != 200) return client::message_of(*response);
-  if (target.job == "postgres" && !node::exporter_is_connected(response->body))
+  if (target.job == "postgres" && !exporter_is_connected(response->body))
     return "the exporter cannot connect to PostgreSQL";
   if (target.job == "pooler" && response->body.find("pgdba_pooler_") == std::string::npos)
     return "another program uses the port";
   return {};
 }
 
-Done wait_for_scrape_targets(Context& context, const node::NodeFile& node, bool enabled, BootTime deadline) {
+Done wait_for_scrape_targets(Context& context, const NodeFile& node, bool enabled, BootTime deadline) {
   std::vector<ScrapeTarget> pending = scrape_targets(node);
   if (!enabled) std::erase_if(pending, [](const ScrapeTarget& target) { return target.job == "pgdba"; });
   Rest rest(context.loop, {}, node_target(node).tls);
@@ -107,25 +107,24 @@ Done wait_for_scrape_targets(Context& context, const node::NodeFile& node, bool 
   }
 }
 
-Outcome<node::NodeFile> find_monitored_node(const NodeOptions& options) {
-  if (!node::clusters_here().empty()) return find_node(options);
+Outcome<NodeFile> find_monitored_node(const NodeOptions& options) {
+  if (!clusters_here().empty()) return find_node(options);
   return give_up(Exit::refused, "this machine is not a server of a multi-server cluster",
                  "the same command on a data server; for a single-machine cluster: pgdba up --monitoring   or   docker "
                  "compose --profile monitoring up -d");
 }
 
 // Refuses to replace a password without confirmation, because another exporter may use it.
-Outcome<void> prepare_monitor_role(Context& context, const node::NodeFile& node) {
+Outcome<void> prepare_monitor_role(Context& context, const NodeFile& node) {
   const auto failure = [&](const Error& error) {
     return as_failure(error, "sudo pgdba status --name " + node.cluster);
   };
   net::forget_libpq_environment();
-  const auto login =
-      net::run_blocking(context.loop, node::find_monitor_login(context.loop, node), context.loop.after(10s));
+  const auto login = net::run_blocking(context.loop, find_monitor_login(context.loop, node), context.loop.after(10s));
   if (!login) return tl::unexpected(failure(login.error()));
   if (login->has_password && !login->password) {
     const std::string text =
-        fmt::format("role {} has a password that no reachable server stores; it will be replaced", local::kMonitorUser);
+        fmt::format("role {} has a password that no reachable server stores; it will be replaced", kMonitorUser);
     if (context.progress.dry_run()) {
       context.progress.warn(text);
     } else if (auto confirmed = context.progress.confirm(fmt::format("The {}. Continue?", text)); !confirmed) {
@@ -133,7 +132,7 @@ Outcome<void> prepare_monitor_role(Context& context, const node::NodeFile& node)
     }
   }
   if (context.progress.dry_run()) return {};
-  return node::ensure_monitor_login(context.loop, node, *login).map_error(failure);
+  return ensure_monitor_login(context.loop, node, *login).map_error(failure);
 }
 
 }  // namespace
@@ -145,7 +144,7 @@ std::string ScrapeTarget::url() const {
 Outcome<ScrapeConfig> scrape_config(const NodeOptions& options) {
   const auto node = find_monitored_node(options);
   if (!node) return tl::unexpected(node.error());
-  if (!node::monitoring_enabled(*node))
+  if (!monitoring_enabled(*node))
     return give_up(Exit::failed, "monitoring is not enabled",
                    "sudo pgdba node monitoring enable --cluster " + node->cluster);
   return make_scrape_config(*node);
@@ -167,9 +166,8 @@ Done set_monitoring(Context& context, const NodeOptions& options, bool enabled, 
   if (auto ready = enabled ? prepare_monitor_role(context, *node) : Outcome<void>(); !ready)
     return tl::unexpected(ready.error());
   if (context.progress.dry_run()) {
-    std::string plan =
-        enabled ? fmt::format("would set up the role {}, start the exporters and open:\n", local::kMonitorUser)
-                : "would stop the exporters and close:\n";
+    std::string plan = enabled ? fmt::format("would set up the role {}, start the exporters and open:\n", kMonitorUser)
+                               : "would stop the exporters and close:\n";
     for (const ScrapeTarget& target : scrape_targets(*node)) {
       if (target.job != "pgdba") plan += fmt::format("  {} ({} on {})\n", target.url(), target.job, target.host);
     }
@@ -177,9 +175,9 @@ Done set_monitoring(Context& context, const NodeOptions& options, bool enabled, 
     return Exit::done;
   }
   const BootTime soon = context.loop.after(10s);
-  const auto store = node::open_store(context.loop, *node);
+  const auto store = open_store(context.loop, *node);
   const auto published = store.and_then([&](const auto& etcd) {
-    return net::run_blocking(context.loop, node::publish_monitoring(*etcd, *node, enabled, soon), soon);
+    return net::run_blocking(context.loop, publish_monitoring(*etcd, *node, enabled, soon), soon);
   });
   if (!published)
     return tl::unexpected(as_failure(published.error(), "sudo pgdba node list --cluster " + node->cluster));

@@ -16,7 +16,7 @@
 #include "net/process.h"
 #include "os/files.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -92,8 +92,8 @@ class MetricsRelay {
 };
 
 Result<net::ProcessSpec> prepare_exporter(const NodeFile& node) {
-  auto program = local::find_program("prometheus-postgres-exporter");
-  if (!program) program = local::find_program("postgres_exporter");
+  auto program = find_program("prometheus-postgres-exporter");
+  if (!program) program = find_program("postgres_exporter");
   if (!program)
     return fail(Errc::not_found, "the exporter is not installed: sudo apt-get install prometheus-postgres-exporter");
   const std::string web_config = node.in_folder("exporter-web.yml");
@@ -102,13 +102,13 @@ Result<net::ProcessSpec> prepare_exporter(const NodeFile& node) {
                "--web.config.file=" + web_config, "--extend.query-path=" + node.in_folder("exporter-queries.yml"),
                "--log.level=warn"};
   // This collector of older exporters reads columns that PostgreSQL 17 has removed, and logs an error at each scrape.
-  const std::string help = node.pg_major >= 17 ? local::run_for_output({*program, "--help"}, 5s).value_or("") : "";
+  const std::string help = node.pg_major >= 17 ? run_for_output({*program, "--help"}, 5s).value_or("") : "";
   if (help.find("--collector.bgwriter") != std::string::npos) spec.argv.emplace_back("--no-collector.bgwriter");
   // Access rules always admit the role from a server's address, but not from the loopback address.
   spec.env = {
       {"DATA_SOURCE_URI", fmt::format("{}/postgres?sslmode=verify-ca&sslrootcert={}&connect_timeout=2",
                                       host_port(node.self.address, kPostgresPort), node.authority_certificate())},
-      {"DATA_SOURCE_USER", local::kMonitorUser},
+      {"DATA_SOURCE_USER", kMonitorUser},
       {"DATA_SOURCE_PASS_FILE", monitor_password_file(node)}};
   spec.clean_env = true;
   spec.output = net::ProcessSpec::Output::inherit;
@@ -220,4 +220,4 @@ Task<void> run_monitoring(net::Loop& loop, dcs::Store& store, const NodeFile& no
   }
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

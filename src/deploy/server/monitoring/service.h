@@ -9,7 +9,7 @@
 #include "deploy/server/node_file.h"
 #include "net/loop.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 // Follows the cluster's setting until it is cancelled. The caller keeps `node` up to date.
 Task<void> run_monitoring(net::Loop& loop, dcs::Store& store, const NodeFile& node);
@@ -17,4 +17,4 @@ Task<void> run_monitoring(net::Loop& loop, dcs::Store& store, const NodeFile& no
 // Whether these metrics of the exporter report a connection to PostgreSQL.
 bool exporter_is_connected(std::string_view metrics);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

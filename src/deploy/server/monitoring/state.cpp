@@ -6,7 +6,7 @@
 #include "os/files.h"
 #include "os/ports.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
@@ -57,8 +57,8 @@ bool monitoring_enabled(const NodeFile& node) {
 Result<void> store_monitoring(const NodeFile& node, bool enabled) {
   const std::string marker = node.in_folder("monitoring-enabled");
   if (!enabled) return os::remove_tree(marker);
-  return install_monitoring_file(node.in_folder("alert-rules.yml"), local::kRulesYaml)
-      .and_then([&] { return install_monitoring_file(node.in_folder("exporter-queries.yml"), local::kQueriesYaml); })
+  return install_monitoring_file(node.in_folder("alert-rules.yml"), kRulesYaml)
+      .and_then([&] { return install_monitoring_file(node.in_folder("exporter-queries.yml"), kQueriesYaml); })
       .and_then([&] { return install_monitoring_file(marker, ""); });
 }
 
@@ -82,4 +82,4 @@ std::string keep_pooler_metrics(const NodeFile& node, std::string ini) {
   return add_pooler_metrics(std::move(ini));
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

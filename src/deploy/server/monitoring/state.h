@@ -9,7 +9,7 @@
 #include "dcs/store.h"
 #include "deploy/server/node_file.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 inline constexpr uint16_t kPoolerMetricsPort = 9127;
 inline constexpr uint16_t kPostgresMetricsPort = 9187;
@@ -28,4 +28,4 @@ Result<bool> configure_pooler_metrics(const NodeFile& node);
 // Returns the generated `ini`, with the metrics listener if the current pooler.ini has it.
 std::string keep_pooler_metrics(const NodeFile& node, std::string ini);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

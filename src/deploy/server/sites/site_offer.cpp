@@ -15,14 +15,14 @@
 #include "wire/config_json.h"
 #include "wire/site_json.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 namespace {
 
 using wire::JsonValue;
 
 Task<Result<JsonValue>> call_site_agent(net::Loop& loop, const NodeFile& node, const client::Call& call) {
-  const client::Target cluster = deploy::node_target(node);
+  const client::Target cluster = node_target(node);
   client::Rest rest(loop, cluster.credentials, cluster.tls);
   const auto response = co_await rest.send(call, loop.after(5s));
   if (!response) co_return tl::unexpected(response.error());
@@ -58,7 +58,7 @@ Task<Result<std::string>> link_second_site(net::Loop& loop, const NodeFile& node
                                            model::SiteConfig site) {
   const auto authority = os::read_file(node.authority_certificate());
   if (!authority) co_return tl::unexpected(authority.error());
-  auto passwords = local::read_passwords(node.in_folder("secrets"));
+  auto passwords = read_passwords(node.in_folder("secrets"));
   if (!passwords) co_return tl::unexpected(passwords.error());
   passwords->erase("rest");
   site.state.first = true;
@@ -96,7 +96,7 @@ Task<Result<std::string>> offer_to_second_site(net::Loop& loop, const NodeFile& 
   }
   site.other = wire::site_address_of(fields["site"]);
   site.other.hosts.assign(1, request.address);
-  if (problem_with_address(request.address) || local::problem_with_name(site.other.cluster) ||
+  if (problem_with_address(request.address) || problem_with_name(site.other.cluster) ||
       !net::fingerprint(site.other.authority))
     co_return fail(Errc::invalid, "the address, name or CA certificate of the new site is invalid");
   if (auto used = consume_token(node, request, loop.wall_now()); !used) co_return tl::unexpected(used.error());
@@ -142,7 +142,7 @@ Task<Result<JsonValue>> linkable_config(net::Loop& loop, NodeFile node, std::str
     co_return fail(Errc::denied, "a standby cluster cannot have a second site; first run: sudo pgdba cluster promote");
   if (!typed->config.postgresql.use_slots)
     co_return fail(Errc::denied, "a second site needs a slot: sudo pgdba cluster config set postgresql.use_slots=true");
-  if (const auto rotation = local::read_rotation(node.in_folder("secrets")); rotation && rotation->in_progress())
+  if (const auto rotation = read_rotation(node.in_folder("secrets")); rotation && rotation->in_progress())
     co_return fail(Errc::denied, "a password rotation is unfinished: sudo pgdba cluster rotate-passwords");
   co_return config;
 }
@@ -158,4 +158,4 @@ Task<net::Response> answer_second_site(net::Loop& loop, NodeFile node, std::stri
   co_return out;
 }
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -9,7 +9,7 @@
 #include "deploy/server/node_file.h"
 #include "net/http_server.h"
 
-namespace pgdba::node {
+namespace pgdba::deploy {
 
 inline constexpr const char* kSiteOfferPath = "/site";
 
@@ -21,4 +21,4 @@ Task<net::Response> answer_second_site(net::Loop& loop, NodeFile node, std::stri
 wire::JsonValue slot_limit_patch(const wire::JsonValue& config, const std::string& directory);
 wire::JsonValue patched_config(const wire::JsonValue& config, const wire::JsonValue& patch);
 
-}  // namespace pgdba::node
+}  // namespace pgdba::deploy

@@ -15,10 +15,10 @@
 
 namespace pgdba::deploy {
 
-Result<std::string> StandbySite::request(const node::NodeFile& node, const wire::JsonValue& site) {
+Result<std::string> StandbySite::request(const NodeFile& node, const wire::JsonValue& site) {
   net::Loop& loop = context_.loop;
   const BootTime deadline = loop.after(40s);
-  const auto authority = net::run_blocking(loop, node::fetch_authority(loop, token_, deadline), deadline);
+  const auto authority = net::run_blocking(loop, fetch_authority(loop, token_, deadline), deadline);
   if (!authority) return tl::unexpected(authority.error());
   const Temporary file(*authority);
   if (!file.good()) return fail(Errc::denied, "could not write to /tmp");
@@ -26,10 +26,9 @@ Result<std::string> StandbySite::request(const node::NodeFile& node, const wire:
   options.ca_file = file.path();
   const auto tls = net::TlsContext::client(options);
   if (!tls) return tl::unexpected(tls.error());
-  const node::JoinRequest fields{token_.secret, node.self.name,           node.self.address, {},
-                                 node.pg_major, node::installed_locales()};
-  wire::JsonValue body = wire::parse_json_value(node::format_request(fields)).value_or(wire::JsonValue());
-  const client::Call call{node::https(token_.address, node::kJoinPort) + node::kSiteOfferPath, "POST",
+  const JoinRequest fields{token_.secret, node.self.name, node.self.address, {}, node.pg_major, installed_locales()};
+  wire::JsonValue body = wire::parse_json_value(format_request(fields)).value_or(wire::JsonValue());
+  const client::Call call{https(token_.address, kJoinPort) + kSiteOfferPath, "POST",
                           wire::format_json_value(body.set("site", site), JsonStyle::compact)};
   const auto response = Rest(loop, {}, *tls).call(call, deadline - loop.now());
   if (!response) return tl::unexpected(response.error());
@@ -38,9 +37,9 @@ Result<std::string> StandbySite::request(const node::NodeFile& node, const wire:
   return fail(Errc::denied, fmt::format("{} rejected the request: {}", token_.address, reason));
 }
 
-Outcome<void> StandbySite::check(const node::NodeFile& node, const os::Identity& user, const NodeOptions& options) {
+Outcome<void> StandbySite::check(const NodeFile& node, const os::Identity& user, const NodeOptions& options) {
   if (os::exists(offer_file(node))) return {};
-  auto required = request(node, {}).and_then(node::parse_requirements);
+  auto required = request(node, {}).and_then(parse_requirements);
   if (!required) {
     return tl::unexpected(as_failure(
         required.error(), fmt::format("sudo pgdba node token --standby   on {} creates a new token", token_.address)));
@@ -53,7 +52,7 @@ Outcome<void> StandbySite::check(const node::NodeFile& node, const os::Identity&
       .map([&](std::vector<ProposedSetting> lowered) { lowered_ = std::move(lowered); });
 }
 
-Result<wire::JsonValue> StandbySite::fetch_offer(const node::NodeFile& node) {
+Result<wire::JsonValue> StandbySite::fetch_offer(const NodeFile& node) {
   if (os::exists(offer_file(node))) return os::read_file(offer_file(node)).and_then(wire::parse_json_value);
   const auto authority = os::read_file(node.authority_certificate());
   if (!authority) return tl::unexpected(authority.error());
@@ -61,12 +60,12 @@ Result<wire::JsonValue> StandbySite::fetch_offer(const node::NodeFile& node) {
                    .and_then(wire::parse_json_value);
   if (!offer) return offer;
   wire::JsonValue config = (*offer)["config"];
-  if (!lowered_.empty()) config = node::patched_config(config, tuning_patch(lowered_));
-  offer->set("config", node::patched_config(config, node::slot_limit_patch(config, node.state())));
+  if (!lowered_.empty()) config = patched_config(config, tuning_patch(lowered_));
+  offer->set("config", patched_config(config, slot_limit_patch(config, node.state())));
   return os::write_atomic(offer_file(node), wire::format_json_value(*offer)).map([&] { return *offer; });
 }
 
-Result<void> StandbySite::link(node::NodeFile& node) {
+Result<void> StandbySite::link(NodeFile& node) {
   const auto offer = fetch_offer(node);
   if (!offer) return tl::unexpected(offer.error());
   const auto site = wire::site_config_of((*offer)["config"]);
@@ -80,7 +79,7 @@ Result<void> StandbySite::link(node::NodeFile& node) {
   return done;
 }
 
-Outcome<void> StandbySite::wait_until_streaming(const node::NodeFile& node, Duration timeout) {
+Outcome<void> StandbySite::wait_until_streaming(const NodeFile& node, Duration timeout) {
   const Target target = node_target(node);
   Rest rest(context_.loop, target.credentials, target.tls);
   context_.progress.say("copying the data of the first site; `pgdba status` shows the progress");
@@ -105,11 +104,10 @@ Outcome<void> StandbySite::wait_until_streaming(const node::NodeFile& node, Dura
   return {};
 }
 
-Outcome<std::string> standby_site_line(Context& context, const node::NodeFile& node) {
-  const auto config =
-      net::run_blocking(context.loop, node::linkable_config(context.loop, node, ""), context.loop.after(30s));
+Outcome<std::string> standby_site_line(Context& context, const NodeFile& node) {
+  const auto config = net::run_blocking(context.loop, linkable_config(context.loop, node, ""), context.loop.after(30s));
   if (!config) return give_up(Exit::refused, config.error().text);
-  auto line = join_line(context, node, 1, node::Role::site);
+  auto line = join_line(context, node, 1, Role::site);
   if (!line) return line;
   context.progress.say("The token provides a copy of all data and the database passwords, including the superuser's.");
   context.progress.say("On the first server of the second site, within an hour:");
