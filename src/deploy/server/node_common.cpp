@@ -16,9 +16,9 @@
 #include "deploy/common/pooler_login.h"
 #include "deploy/common/programs.h"
 #include "deploy/connections.h"
-#include "deploy/server/adopt.h"
-#include "deploy/server/join.h"
+#include "deploy/server/join/join.h"
 #include "deploy/server/servers.h"
+#include "deploy/server/setup/adopt.h"
 #include "deploy/wait.h"
 #include "os/files.h"
 

@@ -7,10 +7,10 @@
 
 #include "client/target.h"
 #include "deploy/node_commands.h"
+#include "deploy/server/join/token.h"
 #include "deploy/server/node_file.h"
 #include "deploy/server/servers.h"
-#include "deploy/server/setup.h"
-#include "deploy/server/token.h"
+#include "deploy/server/setup/setup.h"
 #include "os/identity.h"
 
 namespace pgdba::deploy {

@@ -7,7 +7,7 @@
 #include "base/text.h"
 #include "deploy/common/programs.h"
 #include "deploy/server/server_deployment.h"
-#include "deploy/server/setup.h"
+#include "deploy/server/setup/setup.h"
 #include "deploy/wait.h"
 #include "os/clock.h"
 

@@ -5,7 +5,7 @@
 
 #include <algorithm>
 
-#include "deploy/server/etcd_check.h"
+#include "deploy/server/etcd/etcd_check.h"
 #include "deploy/server/node_common.h"
 #include "deploy/server/node_copy.h"
 #include "os/files.h"

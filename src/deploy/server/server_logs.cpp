@@ -10,7 +10,7 @@
 #include "base/text.h"
 #include "deploy/common/programs.h"
 #include "deploy/server/server_deployment.h"
-#include "deploy/server/setup.h"
+#include "deploy/server/setup/setup.h"
 #include "net/process.h"
 #include "os/clock.h"
 #include "os/spawn.h"

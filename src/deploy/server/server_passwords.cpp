@@ -1,6 +1,6 @@
 // Password rotation on servers. The command talks only to the local keeper, from which the other hosts fetch the state.
 #include "deploy/password_hosts.h"
-#include "deploy/server/password_sync.h"
+#include "deploy/server/keeper/password_sync.h"
 #include "deploy/server/server_deployment.h"
 #include "deploy/server/servers.h"
 #include "net/port.h"

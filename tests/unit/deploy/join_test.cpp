@@ -1,11 +1,11 @@
-#include "deploy/server/join.h"
+#include "deploy/server/join/join.h"
 
 #include <gtest/gtest.h>
 
 #include <thread>
 
-#include "deploy/server/etcd_members.h"
-#include "deploy/server/token.h"
+#include "deploy/server/etcd/etcd_members.h"
+#include "deploy/server/join/token.h"
 #include "net/certificates.h"
 
 namespace pgdba::deploy {

@@ -1,8 +1,8 @@
-#include "deploy/server/texts.h"
+#include "deploy/server/setup/texts.h"
 
 #include <gtest/gtest.h>
 
-#include "deploy/server/join.h"
+#include "deploy/server/join/join.h"
 #include "unit/golden.h"
 
 namespace pgdba::deploy {

@@ -9,7 +9,7 @@
 #include "deploy/config/monitoring.h"
 #include "deploy/server/monitoring/monitor_login.h"
 #include "deploy/server/monitoring/state.h"
-#include "deploy/server/setup.h"
+#include "deploy/server/setup/setup.h"
 #include "net/http_client.h"
 #include "net/http_server.h"
 #include "net/log.h"

@@ -5,11 +5,11 @@
 #include <thread>
 
 #include "client/observe.h"
-#include "deploy/server/join_checks.h"
-#include "deploy/server/locales.h"
+#include "deploy/server/join/join_checks.h"
+#include "deploy/server/join/locales.h"
+#include "deploy/server/join/temporary_file.h"
+#include "deploy/server/setup/sizing.h"
 #include "deploy/server/sites/site_offer.h"
-#include "deploy/server/sizing.h"
-#include "deploy/server/temporary_file.h"
 #include "wire/password_rotation.h"
 #include "wire/site_json.h"
 

@@ -2,8 +2,8 @@
 #pragma once
 
 #include "deploy/config/tuning.h"
+#include "deploy/server/join/token.h"
 #include "deploy/server/node_common.h"
-#include "deploy/server/token.h"
 
 namespace pgdba::deploy {
 

@@ -1,0 +1,149 @@
+// `pgdba node set-address`: adopts a new address of this server and keeps its data.
+//
+// An etcd member connects to its peers itself, so it counts toward the quorum before they know its new address. Every
+// step can be repeated; previous_address_file() exists until the cluster has recorded the change.
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "base/text.h"
+#include "deploy/server/etcd/etcd_files.h"
+#include "deploy/server/etcd/membership.h"
+#include "deploy/server/keeper/renewal.h"
+#include "deploy/server/node_common.h"
+#include "deploy/server/node_copy.h"
+
+namespace pgdba::deploy {
+
+namespace {
+
+constexpr const char* kNotOnCopy = "If this machine is a copy, it will replace the original. Continue?";
+
+struct AddressChange {
+  NodeFile node;                       // with the new address
+  std::vector<std::string> addresses;  // under which the cluster may list this server, including interrupted attempts
+};
+
+Outcome<void> check_address_change(const AddressChange& change, const Membership& cluster) {
+  const Server& self = change.node.self;
+  bool listed = false;
+  for (const Server& server : cluster.servers) {
+    if (server.name == self.name) {
+      listed = std::ranges::count(change.addresses, server.address) > 0;
+    } else if (server.address == self.address) {
+      return give_up(Exit::refused, fmt::format("{} is the address of {}", self.address, server.name),
+                     "sudo pgdba node list --cluster " + change.node.cluster);
+    }
+  }
+  if (!listed) return removed_from_cluster(change.node);
+  return {};
+}
+
+Result<void> publish_address(net::Loop& loop, const AddressChange& change) {
+  const NodeFile& node = change.node;
+  const auto cluster = query_membership(loop, node);
+  if (!cluster) return tl::unexpected(cluster.error());
+  if (auto good = check_address_change(change, *cluster); !good) return fail(Errc::denied, good.error().text);
+  const BootTime deadline = loop.after(10s);
+  EtcdMembers etcd(loop, node, cluster->source);
+  Server previous = node.self;
+  for (const std::string& address : change.addresses) {
+    previous.address = address;
+    const EtcdMember* member = cluster->member_of(previous);
+    if (member == nullptr || (!member->name.empty() && member->name != node.self.name)) continue;
+    auto done = net::run_blocking(loop, etcd.update(member->id, etcd_peer_url(node.self), deadline), deadline);
+    if (!done) return done;
+  }
+  auto store = open_store(loop, node);
+  if (!store) return tl::unexpected(store.error());
+  return net::run_blocking(loop, put_server(**store, node.cluster, node.self, deadline), deadline);
+}
+
+Result<void> write_address_files(net::Loop& loop, const NodeFile& node) {
+  const auto key = os::read_file(node.certificate()).and_then(net::public_key_of);
+  if (!key) return tl::unexpected(key.error());
+  const auto certificate = net::run_blocking(loop, new_certificate(loop, node, *key), loop.after(20s));
+  if (!certificate) return tl::unexpected(certificate.error());
+  if (auto done = os::write_atomic(node.certificate(), *certificate, 0644); !done) return done;
+  if (auto done = node.self.etcd ? write_etcd_urls(node) : Result<void>(); !done) return done;
+  return ensure_secrets(node).and_then([&](const Secrets& secrets) { return write_settings(node, secrets, false); });
+}
+
+Outcome<void> apply_address(Context& context, const AddressChange& change, const os::Identity& owner,
+                            BootTime deadline) {
+  const NodeFile& node = change.node;
+  const auto failure = [&](const Error& error) { return as_failure(error, how_to_see_logs(node)); };
+  const auto publish = [&] {
+    return wait_until(node, deadline, "etcd to record the new address",
+                      [&] { return publish_address(context.loop, change); });
+  };
+  {
+    const os::ActAs act(owner);
+    auto done = os::write_atomic(previous_address_file(node), join(change.addresses, " ")).map_error(failure);
+    // Another server signs a certificate only for the address in the server list.
+    if (done && !node.self.authority) done = publish();
+    if (!done) return done;
+    done = wait_until(node, deadline, "the new certificate and configuration",
+                      [&] { return write_address_files(context.loop, node); });
+    if (!done) return done;
+  }
+  if (node.self.etcd) {
+    if (auto done = start_services(node, {"etcd"}, owner); !done) return done.map_error(failure);
+  }
+  if (auto done = publish(); !done) return done;
+  return os::remove_tree(previous_address_file(node)).map_error(failure);
+}
+
+}  // namespace
+
+Done node_set_address(Context& context, const NodeOptions& options) {
+  if (auto root = need_root("set-address"); !root) return tl::unexpected(root.error());
+  const auto node = find_node(options);
+  if (!node) return tl::unexpected(node.error());
+  if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
+  if (node->self.role == Role::pooler)
+    return give_up(Exit::refused, "a pooler host has to join again to change its address",
+                   fmt::format("sudo pgdba node replace {0} --cluster {1}   (on a data server; then here: sudo pgdba "
+                               "node reset --cluster {1})",
+                               node->self.name, node->cluster));
+  const auto address = choose_address(options.address);
+  if (!address) return tl::unexpected(address.error());
+  const bool unchanged = *address == node->self.address && !os::exists(previous_address_file(*node));
+  if (unchanged) {
+    context.progress.say(fmt::format("{} already has the address {}", node->self.name, *address));
+    return context.progress.dry_run() ? Exit::done : node_start(context, options);
+  }
+  AddressChange change{*node, split(os::read_prefix(previous_address_file(*node), 4096), ' ')};
+  change.addresses.push_back(node->self.address);
+  const auto cluster = query_membership(context.loop, *node);
+  if (!cluster && !node->self.authority)
+    return tl::unexpected(as_failure(cluster.error(), "sudo pgdba node list --cluster " + node->cluster));
+  const Membership known = cluster.value_or(Membership{{}, node->servers, {}});
+  change.node.self.address = *address;
+  if (auto good = check_address_change(change, known); !good) return tl::unexpected(good.error());
+  change.addresses.push_back(*address);
+  change.node.servers = known.servers;
+  std::ranges::find(change.node.servers, node->self.name, &Server::name)->address = *address;
+
+  const std::string plan = fmt::format("change the address of {} from {} to {} and restart its services",
+                                       node->self.name, change.addresses.front(), *address);
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would {}\n", plan));
+    return Exit::done;
+  }
+  if (auto sure = context.progress.confirm(fmt::format("This will {}. {}", plan, kNotOnCopy)); !sure)
+    return tl::unexpected(sure.error());
+  if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
+  const auto owner = prepare_server(context, *node);
+  if (!owner) return tl::unexpected(owner.error());
+  if (auto done = stop_services(*node, kAllServices, *owner, 60s); !done)
+    return tl::unexpected(as_failure(done.error(), how_to_see_logs(*node)));
+  if (auto own = refuse_registered_copy(context, *node, from_seconds(options.timeout_s)); !own)
+    return tl::unexpected(own.error());
+  const BootTime deadline = context.loop.after(from_seconds(options.timeout_s));
+  if (auto done = apply_address(context, change, *owner, deadline); !done) return tl::unexpected(done.error());
+  context.progress.phase(fmt::format("{} has the address {}", node->self.name, *address));
+  return start_and_verify(context, change.node, *owner, deadline);
+}
+
+}  // namespace pgdba::deploy

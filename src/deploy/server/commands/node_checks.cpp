@@ -1,0 +1,175 @@
+// What has to hold on a server before `pgdba node create` and `join` change anything, and what they warn about.
+#include <arpa/inet.h>
+#include <fmt/format.h>
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <sys/statvfs.h>
+#include <sys/timex.h>
+
+#include <algorithm>
+
+#include "base/human.h"
+#include "base/text.h"
+#include "dcs/health.h"
+#include "deploy/common/programs.h"
+#include "deploy/server/join/join_checks.h"
+#include "deploy/server/join/locales.h"
+#include "deploy/server/node_common.h"
+#include "deploy/server/setup/adopt.h"
+#include "os/files.h"
+#include "os/ports.h"
+
+namespace pgdba::deploy {
+
+namespace {
+
+constexpr uint64_t kLeastDisk = 1024ull * 1024 * 1024;
+
+std::vector<uint16_t> ports_of_role(Role role) {
+  if (role == Role::pooler) return {kPoolerPort};
+  if (role == Role::witness) return {kEtcdPort, kEtcdPeerPort, kJoinPort};
+  return {kPostgresPort, kRestPort, kPoolerPort, kEtcdPort, kEtcdPeerPort, kJoinPort};
+}
+
+bool can_listen(const std::string& address, uint16_t port) {
+  const os::Fd fd(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  const int on = 1;
+  sockaddr_in where{};
+  where.sin_family = AF_INET;
+  where.sin_port = htons(port);
+  ::inet_pton(AF_INET, address.c_str(), &where.sin_addr);
+  return fd && ::setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 &&
+         ::bind(fd.get(), reinterpret_cast<const sockaddr*>(&where), sizeof where) == 0;
+}
+
+std::string said_by(const std::vector<std::string>& command) {
+  auto output = run_for_output(command, kQuickProgram);
+  return output ? *output : "";
+}
+
+// They came with 3.4. A version that cannot be read is no reason to refuse.
+bool lacks_learners(const std::string& version) {
+  const auto parts = split(version, '.');
+  return parts.size() >= 2 && std::pair(parse_int(parts[0]).value_or(3), parse_int(parts[1]).value_or(4)) <
+                                  std::pair<int64_t, int64_t>(3, 4);
+}
+
+// By a program, since the C library's own look-up has no deadline.
+std::vector<std::string> addresses_of_name(const std::string& name) {
+  std::vector<std::string> out;
+  for (const std::string& line : split(run_for_output({"getent", "ahostsv4", name}, 2s).value_or(""), '\n')) {
+    if (line.find("STREAM") != std::string::npos) out.push_back(line.substr(0, line.find(' ')));
+  }
+  return out;
+}
+
+// The servers call each other by address. The name is in the certificate, for applications and people.
+std::optional<std::string> name_hint(const Server& self) {
+  const auto found = addresses_of_name(self.name);
+  if (std::ranges::any_of(found, [](const std::string& address) { return can_listen(address, 0); }))
+    return std::nullopt;
+  return fmt::format("the name {0} {1}: clients must use {2} until DNS or /etc/hosts contains \"{2} {0}\"", self.name,
+                     found.empty() ? "does not resolve" : "resolves to another machine, " + join(found, ", "),
+                     self.address);
+}
+
+// The rules are the operator's; we only say what they have to let through.
+std::optional<std::string> firewall_hint(Role role) {
+  if (role == Role::pooler) return std::nullopt;
+  std::vector<std::string> ports;
+  for (uint16_t port : ports_of_role(role)) ports.push_back(std::to_string(port));
+  if (said_by({"ufw", "status"}).find("Status: active") != std::string::npos)
+    return fmt::format(
+        "ufw is active. For each of the other servers: sudo ufw allow proto tcp from ADDRESS to any port {}",
+        join(ports, ","));
+  if (said_by({"firewall-cmd", "--state"}).starts_with("running"))
+    return fmt::format(
+        "firewalld is active. For the other servers: sudo firewall-cmd --add-port={{{}}}/tcp, and again with "
+        "--permanent",
+        join(ports, ","));
+  for (const std::string& line : split(said_by({"nft", "list", "ruleset"}), '\n')) {
+    if (line.find("hook input") != std::string::npos && line.find("policy drop") != std::string::npos)
+      return fmt::format("nftables drops incoming traffic by default: TCP ports {} must be open to the other servers",
+                         join(ports, ", "));
+  }
+  return std::nullopt;
+}
+
+void check_protected_paths(const NodeFile& node, std::vector<std::string>& problems) {
+  const auto check = [&](const std::string& path, const char* destination) {
+    if (!path.empty() && in_protected_home(path))
+      problems.push_back(
+          fmt::format("{} is in a home directory, which systemd hides from the services (ProtectHome): move it to {}",
+                      path, destination));
+  };
+  check(os::real_path("/proc/self/exe"), "/usr/local/bin");
+  check(node.etcd_program, "/usr/local/bin");
+  check(node.state(), "/srv");
+  if (node.data_in_home()) return;
+  check(node.bin_dir, "/opt");
+  check(node.data_dir, "/srv");
+}
+
+}  // namespace
+
+bool in_protected_home(const std::string& path) {
+  const auto in_home = [](const std::string& name) {
+    return name.starts_with("/home/") || name.starts_with("/root/") || name.starts_with("/run/user/");
+  };
+  return has_systemd() && (in_home(path + "/") || in_home(os::real_path(path) + "/"));
+}
+
+Outcome<void> check_server(const NodeFile& node) {
+  std::vector<std::string> problems;
+  if (os::exists(node.in_folder("node.json"))) {
+    return give_up(Exit::refused, fmt::format("this server already belongs to cluster {}", node.cluster),
+                   fmt::format("pgdba status --name {0}   or, if it was removed: sudo pgdba node reset --cluster {0}",
+                               node.cluster));
+  }
+  for (const std::string& folder : {node.folder(), node.state()}) {
+    if (!os::list_folder(folder).empty()) problems.push_back(folder + " contains unrelated files");
+  }
+  if (auto problem = node.data_dir.empty() ? std::nullopt : problem_with_data(node.data_dir))
+    problems.push_back(*problem);
+  check_protected_paths(node, problems);
+  for (uint16_t port : ports_of_role(node.self.role)) {
+    if (can_listen(node.self.address, port) && can_listen("127.0.0.1", port)) continue;
+    std::string text = os::describe_holder(os::find_holder(port));
+    if (port == kPostgresPort) text += " (Debian's own server: sudo systemctl disable --now postgresql)";
+    if (port == kEtcdPort) text += " (Debian's own etcd: sudo systemctl disable --now etcd)";
+    problems.push_back(std::move(text));
+  }
+  if (auto good = check_locales({kLocale}, installed_locales()); !good && node.data_dir.empty() && node.self.has_data())
+    problems.push_back(good.error().text);
+  // Without it PostgreSQL before 15 collects no statistics, and so never vacuums.
+  if (run_for_output({"getent", "hosts", "localhost"}, 10s).value_or("").empty())
+    problems.emplace_back("the name localhost does not resolve (/etc/hosts needs \"127.0.0.1 localhost\")");
+  if (const std::string version = version_of_etcd(node); lacks_learners(version))
+    problems.push_back(fmt::format("{} is etcd {}, and 3.4 or later is needed", node.etcd_program, version));
+  struct statvfs disk {};
+  if (node.self.role != Role::pooler && ::statvfs("/var/lib", &disk) == 0 && disk.f_bavail * disk.f_frsize < kLeastDisk)
+    problems.push_back(fmt::format("/var/lib has only {} left", human_bytes(disk.f_bavail * disk.f_frsize)));
+  if (problems.empty()) return {};
+  return give_up(Exit::refused, join(problems, "; ") + ". Nothing was changed",
+                 "fix these problems, then rerun the command");
+}
+
+void warn_about_server(const Context& context, const NodeFile& node) {
+  const std::string version = version_of_etcd(node);
+  if (!version.empty() && dcs::ends_renewed_leases(version)) {
+    context.progress.warn(
+        fmt::format("etcd {} can revoke a healthy primary's leader lock after the etcd leader stalls; 3.4.31, "
+                    "3.5.13 and later "
+                    "are not affected",
+                    version));
+  }
+  if (auto hint = name_hint(node.self)) context.progress.warn(*hint);
+  timex kernel{};
+  if (::adjtimex(&kernel) == TIME_ERROR)
+    context.progress.warn(
+        "the clock of this server is not synchronized; certificate and token expiry depend on it: sudo apt-get install "
+        "chrony");
+  if (auto hint = firewall_hint(node.self.role)) context.progress.warn(*hint);
+}
+
+}  // namespace pgdba::deploy

@@ -1,0 +1,257 @@
+// `pgdba node join TOKEN`: this server becomes one of the cluster that made the token. Nothing is changed here before
+// that cluster has proved who it is and has let this server in.
+#include <fmt/format.h>
+#include <pwd.h>
+#include <unistd.h>
+
+#include <cstdlib>
+#include <iostream>
+
+#include "base/human.h"
+#include "client/observe.h"
+#include "deploy/clusters.h"
+#include "deploy/common/programs.h"
+#include "deploy/server/etcd/etcd_members.h"
+#include "deploy/server/join/join.h"
+#include "deploy/server/join/join_checks.h"
+#include "deploy/server/join/locales.h"
+#include "deploy/server/join/temporary_file.h"
+#include "deploy/server/node_common.h"
+#include "deploy/server/setup/sizing.h"
+#include "os/files.h"
+
+namespace pgdba::deploy {
+
+namespace {
+
+struct Admitted {
+  std::string authority;
+  Secret key;
+  Admission admission;
+};
+
+tl::unexpected<Failure> join_failure(const Token& token, const NodeFile& node, const Error& error) {
+  const std::string flag = node.self.has_data() ? "" : fmt::format(" --role {}", role_name(node.self.role));
+  return tl::unexpected(
+      as_failure(error, fmt::format("sudo pgdba node token{}   on {} creates a new token", flag, token.address)));
+}
+
+Result<Requirements> query_requirements(net::Loop& loop, const Token& token, const NodeFile& node) {
+  const BootTime deadline = loop.after(25s);
+  const auto authority = net::run_blocking(loop, fetch_authority(loop, token, deadline), deadline);
+  if (!authority) return tl::unexpected(authority.error());
+  const Temporary file(*authority);
+  if (!file.good()) return fail(Errc::denied, "could not write to /tmp");
+  if (!node.self.has_data()) {
+    const auto supported = net::run_blocking(loop, check_role_support(loop, token.address, file.path()), deadline);
+    if (!supported) return tl::unexpected(supported.error());
+  }
+  const JoinRequest request{token.secret,  node.self.name,      node.self.address, {},
+                            node.pg_major, installed_locales(), node.self.role};
+  return net::run_blocking(loop, fetch_requirements(loop, token, file.path(), request, deadline), deadline);
+}
+
+// Returns the settings that must be lowered for this server.
+Outcome<std::vector<ProposedSetting>> compare_with_cluster(Context& context, const NodeOptions& options,
+                                                           const Token& token, const NodeFile& node,
+                                                           const os::Identity& user) {
+  if (auto good = check_source_address(context, node, token.address); !good) return tl::unexpected(good.error());
+  const auto required = query_requirements(context.loop, token, node);
+  if (required) {
+    return check_requirements(context, node, user, *required, options.allow_collation_mismatch).and_then([&] {
+      return plan_downsizing(context.progress, node, *required);
+    });
+  }
+  if (!context.progress.dry_run() || required.error().code == Errc::denied)
+    return join_failure(token, node, required.error());
+  context.progress.warn("could not check versions, locales and routes: " + required.error().text);
+  return {};
+}
+
+Outcome<Admitted> ask(Context& context, const Token& token, const NodeFile& node) {
+  const BootTime deadline = context.loop.after(25s);
+  auto authority = net::run_blocking(context.loop, fetch_authority(context.loop, token, deadline), deadline);
+  if (!authority) return join_failure(token, node, authority.error());
+  const Temporary file(*authority);
+  auto pair = net::make_key_pair();
+  if (!file.good() || !pair) return give_up(Exit::failed, "could not write to /tmp or generate a key");
+  JoinRequest request{token.secret,  node.self.name,      node.self.address, pair->public_key,
+                      node.pg_major, installed_locales(), node.self.role};
+  auto admission = net::run_blocking(
+      context.loop, ask_to_join(context.loop, token, file.path(), std::move(request), deadline), deadline);
+  if (!admission) return join_failure(token, node, admission.error());
+  return Admitted{std::move(*authority), std::move(pair->private_key), std::move(*admission)};
+}
+
+Result<void> write_files(const NodeFile& node, const Admitted& admitted) {
+  if (auto done = mark_half_made(node, true); !done) return done;
+  if (auto done = write_certificates(node, admitted.authority, admitted.admission.certificate, admitted.key); !done)
+    return done;
+  if (!admitted.admission.authority_key.empty()) {
+    if (auto done = os::write_atomic(node.authority_key(), admitted.admission.authority_key.reveal()); !done)
+      return done;
+  }
+  if (auto done = write_secrets(node, admitted.admission.secrets); !done) return done;
+  return write_settings(node, admitted.admission.secrets, false);
+}
+
+// One step at a time, each seen before the next: who else joins at this moment finds its own turn.
+class EtcdEntry {
+ public:
+  EtcdEntry(Context& context, const NodeFile& node, const os::Identity& identity)
+      : context_(context), node_(node), identity_(identity), members_(context.loop, node) {}
+
+  // True: this member is there and has the place that it should have now.
+  Result<bool> advance() {
+    const BootTime deadline = context_.loop.after(6s);
+    auto members = net::run_blocking(context_.loop, members_.list(deadline), deadline);
+    if (!members) return tl::unexpected(members.error());
+    const std::string me = https(node_.self.address, kEtcdPeerPort);
+    const EtcdStep step = next_step(*members, me);
+    if (step.kind == EtcdStep::Kind::add_me) {
+      members = net::run_blocking(context_.loop, members_.add_learner(me, deadline), deadline);
+      if (!members) return tl::unexpected(members.error());
+    } else if (step.kind == EtcdStep::Kind::promote_other) {
+      return ended(net::run_blocking(context_.loop, members_.promote(step.member, deadline), deadline));
+    }
+    if (!started_) {
+      const os::ActAs act(identity_);
+      if (auto done = os::write_atomic(node_.etcd_yaml(), etcd_text(node_, {initial_cluster(*members, node_), true}));
+          !done)
+        return ended(done);
+    }
+    if (!started_) {
+      if (auto done = start_services(node_, {"etcd"}, identity_); !done) return ended(done);
+      started_ = true;
+    }
+    if (step.kind == EtcdStep::Kind::promote_me)
+      return ended(net::run_blocking(context_.loop, members_.promote(step.member, deadline), deadline));
+    return step.kind == EtcdStep::Kind::done;
+  }
+
+ private:
+  static Result<bool> ended(const Result<void>& step) {
+    return step ? Result<bool>(false) : tl::unexpected(step.error());
+  }
+
+  Context& context_;
+  const NodeFile& node_;
+  const os::Identity& identity_;
+  EtcdMembers members_;
+  bool started_ = false;
+};
+
+Outcome<void> wait_counted_on(Context& context, const NodeFile& node, BootTime deadline) {
+  const Target target = node_target(node);
+  Rest rest(context.loop, target.credentials, target.tls);
+  return wait_until(node, deadline, "this server to follow the primary", [&]() -> Result<void> {
+    const Sight sight = client::observe(rest, target, 1s);
+    const MemberSight* self = sight.find(node.self.name);
+    const bool standby = sight.standby_cluster();
+    if (self != nullptr && (self->in_sync() || sight.leader == self->name || (standby && self->state == "streaming"))) {
+      context.progress.phase(standby ? "PostgreSQL is a member of the standby cluster"
+                                     : "PostgreSQL follows the primary as a synchronous standby");
+      return {};
+    }
+    return fail(Errc::unavailable,
+                self == nullptr ? "its agent has not registered yet" : fmt::format("it is {}", self->state));
+  });
+}
+
+Done verify_joined(Context& context, const NodeFile& node, const os::Identity& owner, BootTime deadline) {
+  if (!node.self.has_data()) return verify_services(context, node, owner, deadline);
+  const os::ActAs act(owner);
+  if (auto follows = wait_counted_on(context, node, deadline); !follows) return tl::unexpected(follows.error());
+  const auto served = wait_write(context, node, deadline, "a write through this server's pooler was acknowledged");
+  if (!served) return tl::unexpected(served.error());
+  return Exit::done;
+}
+
+// The services run as `postgres`. Without PostgreSQL, no package has created that account.
+Result<os::Identity> create_service_user(const NodeFile& node) {
+  auto created = run_for_output(
+      {"/usr/sbin/useradd", "--system", "--user-group", "--home-dir", "/var/lib/postgresql", "postgres"});
+  if (!created) return tl::unexpected(std::move(created.error()).context("could not create the user postgres"));
+  return os::choose_identity(node.state());
+}
+
+}  // namespace
+
+Outcome<Token> read_token(const Context& context, const std::string& text) {
+  std::string line = text;
+  if (text == "-") std::getline(std::cin, line);  // not for everybody to see in the list of processes
+  auto token = parse_token(line);
+  if (!token)
+    return give_up(Exit::usage, token.error().text,
+                   "sudo pgdba node token   on a server of the cluster creates a new token");
+  // Else the server that made it decides, by its own clock, and has the attempt in its log.
+  if (context.progress.dry_run() && context.loop.wall_now() >= token->ends)
+    return give_up(Exit::refused, fmt::format("the token expired at {}", format_utc(token->ends)),
+                   fmt::format("sudo pgdba node token   on {}", token->address));
+  if (auto problem = problem_with_name(token->cluster)) return give_up(Exit::usage, "the token's cluster " + *problem);
+  return *token;
+}
+
+Done node_join(Context& context, const NodeOptions& options) {
+  if (auto root = need_root("join TOKEN"); !root) return tl::unexpected(root.error());
+  auto token = read_token(context, options.token);
+  if (!token) return tl::unexpected(token.error());
+  select_cluster(context, token->cluster);
+  auto node = plan_node(options, token->cluster);
+  if (!node) return tl::unexpected(node.error());
+  if (!half_made(*node)) {
+    if (auto good = check_server(*node); !good) return tl::unexpected(good.error());
+    warn_about_server(context, *node);
+  }
+  const bool needs_user = !node->self.has_data() && ::getpwnam("postgres") == nullptr;
+  auto identity = needs_user ? Result<os::Identity>(os::current_identity()) : os::choose_identity(node->state());
+  if (!identity) return tl::unexpected(as_failure(identity.error()));
+  const auto lowered = compare_with_cluster(context, options, *token, *node, *identity);
+  if (!lowered) return tl::unexpected(lowered.error());
+  if (context.progress.dry_run()) {
+    context.progress.plan(fmt::format("would join cluster {} at {} as {} with the address {}\n", token->cluster,
+                                      token->address, node->self.name, node->self.address));
+    return Exit::done;
+  }
+  const auto patience = from_seconds(options.timeout_s);
+  const BootTime deadline = context.loop.after(patience);
+  auto admitted = ask(context, *token, *node);
+  if (!admitted) return tl::unexpected(admitted.error());
+  const auto apart = std::chrono::abs(context.loop.wall_now() - admitted->admission.now);
+  if (apart > 5s)
+    context.progress.warn(fmt::format("the clocks of {} and this server differ by {}: install chrony on both",
+                                      token->address, human_seconds(std::chrono::duration<double>(apart).count())));
+  node->self = admitted->admission.self;
+  node->servers = admitted->admission.servers;
+  node->retry_transactions = admitted->admission.retry_transactions;
+  context.progress.phase(fmt::format("{} accepted the join request of {}", token->address, node->self.name));
+
+  if (needs_user) identity = create_service_user(*node);
+  if (!identity) return tl::unexpected(as_failure(identity.error()));
+  if (auto made = make_folders(*node, *identity); !made) return tl::unexpected(as_failure(made.error()));
+  {
+    const os::ActAs act(*identity);
+    if (auto done = write_files(*node, *admitted); !done) return tl::unexpected(as_failure(done.error()));
+    if (auto done = apply_downsizing(context, *node, token->address, *lowered, deadline); !done)
+      return tl::unexpected(done.error());
+  }
+  if (auto done = start_services(*node, {"agent", "pooler", "keeper"}, *identity); !done)
+    return tl::unexpected(as_failure(done.error()));
+  if (node->self.etcd) {
+    EtcdEntry entry(context, *node, *identity);
+    auto in = wait_until(*node, deadline, "etcd to add this server", [&]() -> Result<void> {
+      auto there = entry.advance();
+      if (!there) return tl::unexpected(there.error());
+      return *there ? Result<void>{} : fail(Errc::unavailable, "the membership change is still in progress");
+    });
+    if (!in) return tl::unexpected(in.error());
+    context.progress.phase("this server is an etcd member");
+  }
+  if (auto verified = verify_joined(context, *node, *identity, deadline); !verified) return verified;
+  const os::ActAs act(*identity);
+  if (auto done = mark_half_made(*node, false); !done) return tl::unexpected(as_failure(done.error()));
+  print_connection(context, *node);
+  return Exit::done;
+}
+
+}  // namespace pgdba::deploy

@@ -1,0 +1,279 @@
+// `pgdba node leave`: a server goes, and the others keep a quorum of etcd. This one while it lives, or another one that
+// is gone. `pgdba node replace`: the same for a dead one, and the line for the machine that takes its place.
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "client/observe.h"
+#include "deploy/server/etcd/etcd_members.h"
+#include "deploy/server/node_common.h"
+#include "deploy/server/node_copy.h"
+#include "deploy/server/servers.h"
+#include "wire/cluster_json.h"
+#include "wire/keys.h"
+
+namespace pgdba::deploy {
+
+namespace {
+
+struct Places {
+  std::optional<uint64_t> leaving;    // its member of etcd; none: it has none
+  std::optional<uint64_t> successor;  // a learner that gets its vote
+  size_t voters = 0;                  // that are left, the successor among them
+};
+
+template <class T>
+Outcome<T> ask(Context& context, Task<Result<T>> task, std::string_view what) {
+  auto answer = net::run_blocking(context.loop, std::move(task), context.loop.after(10s));
+  if (answer) return std::move(*answer);
+  return tl::unexpected(
+      as_failure(std::move(answer.error()).context(what),
+                 "pgdba node list   or, if most servers are permanently lost: sudo pgdba node recover"));
+}
+
+bool at(const EtcdMember& member, const Server& server) {
+  return std::ranges::find(member.peer_urls, https(server.address, kEtcdPeerPort)) != member.peer_urls.end();
+}
+
+bool answers(Context& context, EtcdMembers& etcd, const NodeFile& node, const EtcdMember& member) {
+  const auto server = std::ranges::find_if(node.servers, [&](const Server& other) { return at(member, other); });
+  if (server == node.servers.end()) return false;
+  const BootTime deadline = context.loop.after(3s);
+  bool healthy = false;
+  const auto look = [](EtcdMembers& members_of, std::string address, BootTime until, bool& result) -> Task<void> {
+    result = co_await members_of.healthy(std::move(address), until);
+  };
+  context.loop.run_blocking(look(etcd, server->address, deadline, healthy), deadline);
+  return healthy;
+}
+
+// Those that stay must have a majority among themselves, and all of them together one for the change itself. A learner
+// that answers takes the place of a voter.
+Outcome<Places> check_quorum(Context& context, EtcdMembers& etcd, const NodeFile& node, const Server& leaving) {
+  auto members = ask(context, etcd.list(context.loop.after(6s)), "etcd");
+  if (!members) return tl::unexpected(members.error());
+  Places out;
+  bool votes = false;
+  size_t alive = 0;
+  std::optional<uint64_t> learner;
+  for (const EtcdMember& member : *members) {
+    if (at(member, leaving)) {
+      out.leaving = member.id;
+      votes = !member.learner;
+      continue;
+    }
+    const bool there = answers(context, etcd, node, member);
+    if (!member.learner) ++out.voters;
+    if (!member.learner && there) ++alive;
+    if (member.learner && there) learner = member.id;
+  }
+  if (!votes) return out;
+  if (learner) {
+    out.successor = learner;
+    ++out.voters;
+    ++alive;
+  }
+  const size_t needed = out.voters / 2 + 1;
+  if (alive < needed) {
+    return give_up(
+        Exit::refused,
+        fmt::format("without {} etcd would have {} voting member{}, of which {} respond{}; a quorum requires {}",
+                    leaving.name, out.voters, out.voters == 1 ? "" : "s", alive, alive == 1 ? "s" : "", needed),
+        "first start the other servers or add a new one: pgdba node list");
+  }
+  if (out.voters == 2) {
+    context.progress.warn(
+        "etcd will have two voting members and need both: from then on the loss of either server stops writes, until "
+        "another one joins "
+        "(sudo pgdba node token)");
+  }
+  return out;
+}
+
+// Its place in etcd first: the same command again then still finds the server on the list.
+Outcome<void> forget(Context& context, EtcdMembers& etcd, dcs::Store& store, const NodeFile& node,
+                     const Server& leaving, const Places& places) {
+  const auto soon = [&] { return context.loop.after(6s); };
+  if (places.successor) {
+    auto votes = wait_until(node, context.loop.after(30s), "etcd to promote another server to voting member", [&] {
+      return net::run_blocking(context.loop, etcd.promote(*places.successor, soon()), soon());
+    });
+    if (!votes) return votes;
+  }
+  if (places.leaving) {
+    // For some seconds after members have lost or found each other etcd changes nothing.
+    auto gone = wait_until(node, context.loop.after(30s), "etcd to remove the member", [&] {
+      return net::run_blocking(context.loop, etcd.remove(*places.leaving, soon()), soon());
+    });
+    if (!gone) return gone;
+  }
+  // The member that was just removed may be the one that is asked, or have led the others.
+  return wait_until(node, context.loop.after(30s), "etcd to update the server list", [&] {
+    return net::run_blocking(context.loop, remove_server(store, node.cluster, leaving.name, soon()), soon());
+  });
+}
+
+bool only_looks(const Context& context, const Server& leaving, const NodeFile& node) {
+  if (!context.progress.dry_run()) return false;
+  context.progress.plan(fmt::format("would remove {} at {} from {}\n", leaving.name, leaving.address, node.cluster));
+  return true;
+}
+
+Outcome<void> leave_here(Context& context, const NodeFile& node, const os::Identity& identity, const Server& self,
+                         Duration patience) {
+  EtcdMembers etcd(context.loop, node);
+  auto store = open_store(context.loop, node);
+  if (!store) return tl::unexpected(as_failure(store.error()));
+  auto places = check_quorum(context, etcd, node, self);
+  if (!places) return tl::unexpected(places.error());
+  if (only_looks(context, self, node)) return {};
+  const std::string data =
+      node.data_dir.empty() ? fmt::format("in {} will be deleted", node.state()) : "will be kept in " + node.data_dir;
+  if (auto sure =
+          context.progress.confirm(fmt::format("{} will leave {}, and its {} {}. Continue?", self.name, node.cluster,
+                                               self.has_data() ? "copy of the data" : "etcd data", data));
+      !sure)
+    return sure;
+  // The agent hands over before it ends, for which it needs etcd.
+  if (auto done = stop_services(node, {"agent", "pooler", "keeper"}, identity, patience); !done)
+    return tl::unexpected(as_failure(done.error()));
+  if (auto own = refuse_registered_copy(context, node, patience); !own) return own;
+  if (self.has_data()) context.progress.phase("PostgreSQL is stopped; another server is the leader");
+  if (auto done = forget(context, etcd, **store, node, self, *places); !done) return done;
+  if (auto done = stop_services(node, {"etcd"}, identity, 20s); !done) return tl::unexpected(as_failure(done.error()));
+  if (auto done = remove_everything(node); !done) return tl::unexpected(as_failure(done.error()));
+  context.progress.phase(fmt::format("{} has left {}", self.name, node.cluster));
+  return {};
+}
+
+// Empty if the key does not exist.
+Result<std::string> read_cluster_key(net::Loop& loop, dcs::Store& store, const NodeFile& node, std::string_view name) {
+  const std::string key = wire::key_prefix("service", node.cluster).append(name);
+  const BootTime deadline = loop.after(3s);
+  const auto range = net::run_blocking(loop, store.range_prefix(key, dcs::Read::linearizable, deadline), deadline);
+  if (!range) return tl::unexpected(range.error());
+  const auto entry = std::ranges::find(range->kvs, key, &dcs::KeyValue::key);
+  return entry == range->kvs.end() ? std::string() : entry->value;
+}
+
+// A server with a new address does not respond at the recorded one, but still renews its member key and replicates.
+Outcome<void> wait_unregistered(Context& context, dcs::Store& store, const NodeFile& node, const Server& server,
+                                Duration timeout) {
+  bool registered = false;
+  auto done = wait_until(node, context.loop.after(timeout), "etcd", [&]() -> Result<void> {
+    const auto value = read_cluster_key(context.loop, store, node, wire::keys::member(server.name));
+    if (!value) return tl::unexpected(value.error());
+    if (value->empty()) return {};
+    if (!std::exchange(registered, true))
+      context.progress.say(fmt::format("waiting for the lease of {} to expire", server.name));
+    return fail(Errc::unavailable, "the member key exists");
+  });
+  if (done || !registered) return done;
+  return give_up(
+      Exit::refused,
+      fmt::format("{} does not respond at {}, but is still registered in etcd; nothing was changed", server.name,
+                  server.address),
+      fmt::format("sudo pgdba node stop --cluster {0}   (on {1}; if its address has changed: sudo pgdba node "
+                  "set-address --cluster {0})",
+                  node.cluster, server.name));
+}
+
+// Only the leader changes the synchronous set. In strict mode, it keeps the last standby.
+void report_sync_set(Context& context, dcs::Store& store, const NodeFile& node, const Server& server) {
+  const auto left = wait_until(node, context.loop.after(20s), "the leader", [&]() -> Result<void> {
+    const auto sync = read_cluster_key(context.loop, store, node, wire::keys::sync).and_then(wire::parse_sync);
+    if (sync && sync->leader != server.name && !sync->standbys.contains(server.name)) return {};
+    return fail(Errc::unavailable, "the synchronous set has not changed");
+  });
+  if (left) {
+    context.progress.phase(server.name + " is not in the synchronous set");
+  } else {
+    context.progress.warn(
+        fmt::format("{} has not left the synchronous set yet: sudo pgdba status --name {}", server.name, node.cluster));
+  }
+}
+
+Outcome<void> forget_dead(Context& context, const NodeFile& node, const Server& dead, Duration timeout) {
+  const Target target = node_target(node);
+  Rest rest(context.loop, target.credentials, target.tls);
+  const std::string probe =
+      dead.has_data() ? https(dead.address, kRestPort) + "/liveness" : https(dead.address, kJoinPort) + "/roles";
+  if (rest.call({.url = probe}, 2s)) {
+    return give_up(Exit::refused, fmt::format("{} is still running and would continue outside the cluster", dead.name),
+                   fmt::format("sudo pgdba node leave   on {}", dead.name));
+  }
+  EtcdMembers etcd(context.loop, node);
+  auto store = open_store(context.loop, node);
+  if (!store) return tl::unexpected(as_failure(store.error()));
+  auto places = check_quorum(context, etcd, node, dead);
+  if (!places) return tl::unexpected(places.error());
+  if (only_looks(context, dead, node)) return {};
+  if (auto sure = context.progress.confirm(
+          fmt::format("Remove {} permanently? If it returns, it will have to join again.", dead.name));
+      !sure)
+    return sure;
+  if (auto done = wait_unregistered(context, **store, node, dead, timeout); !done) return done;
+  if (auto done = forget(context, etcd, **store, node, dead, *places); !done) return done;
+  context.progress.phase(fmt::format("{} was removed from {}", dead.name, node.cluster));
+  if (dead.has_data()) report_sync_set(context, **store, node, dead);
+  return {};
+}
+
+}  // namespace
+
+Done node_leave(Context& context, const NodeOptions& options) {
+  if (auto root = need_root("leave"); !root) return tl::unexpected(root.error());
+  auto node = find_node(options);
+  if (!node) return tl::unexpected(node.error());
+  if (auto own = refuse_copy(context.loop, *node); !own) return tl::unexpected(own.error());
+  auto identity = os::choose_identity(node->state());
+  auto store = open_store(context.loop, *node);
+  if (!identity) return tl::unexpected(as_failure(identity.error()));
+  if (node->self.role == Role::pooler) return leave_as_pooler_host(context, *node, *identity, options);
+  if (!store) return tl::unexpected(as_failure(store.error()));
+  auto servers = ask(context, read_servers(**store, node->cluster, context.loop.after(6s)), "etcd");
+  if (!servers) return tl::unexpected(servers.error());
+  node->servers = std::move(*servers);
+  const std::string name = options.server.empty() ? node->self.name : options.server;
+  const auto leaving = std::ranges::find(node->servers, name, &Server::name);
+  // The replacement of this server can have the same name.
+  if (name == node->self.name && leaving != node->servers.end() && leaving->address != node->self.address)
+    return removed_from_cluster(*node);
+  if (leaving == node->servers.end() &&
+      std::ranges::count(newest_pooler_hosts(context, *node), name, &Server::name) > 0)
+    return remove_pooler_host(context, **store, *node, name);
+  if (leaving == node->servers.end())
+    return give_up(
+        Exit::usage, fmt::format("{} has no server named {}", node->cluster, name),
+        (name == node->self.name ? "sudo pgdba node reset --cluster " : "pgdba node list --cluster ") + node->cluster);
+  if (leaving->has_data() && std::ranges::count_if(node->servers, &Server::has_data) == 1)
+    return give_up(Exit::refused,
+                   fmt::format("{} is the last server of {} and holds the only copy of the data", name, node->cluster),
+                   "pgdba node --help");
+  const Server server = *leaving;
+  const auto patience = from_seconds(options.timeout_s);
+  auto done = name == node->self.name ? leave_here(context, *node, *identity, server, patience)
+                                      : forget_dead(context, *node, server, patience);
+  if (!done) return tl::unexpected(done.error());
+  return Exit::done;
+}
+
+Outcome<std::string> node_replace(Context& context, const NodeOptions& options) {
+  NodeOptions replacement = options;
+  if (const auto node = find_node(options)) {
+    if (!node->self.has_data())
+      return give_up(Exit::refused, "this host cannot issue tokens; nothing was changed",
+                     "the same command on a data server");
+    for (const auto& hosts :
+         {node->servers, node->poolers, newest_servers(context, *node), newest_pooler_hosts(context, *node)}) {
+      const auto host = std::ranges::find(hosts, options.server, &Server::name);
+      if (host != hosts.end()) replacement.role = role_name(host->role);
+    }
+  }
+  auto gone = node_leave(context, options);
+  if (!gone) return tl::unexpected(gone.error());
+  if (context.progress.dry_run()) return std::string();
+  return node_token(context, replacement);
+}
+
+}  // namespace pgdba::deploy

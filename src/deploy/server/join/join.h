@@ -1,0 +1,88 @@
+// What a joining server and the keeper of another one say to each other, over TLS whose authority the token names.
+//
+//   GET  /authority   the authority's certificate, which the new server compares with the token's fingerprint
+//   POST /requirements  a JoinRequest without a key; 200 with Requirements, or a refusal. 404 from an older keeper
+//   POST /join        a JoinRequest; 200 with an Admission, or a refusal with its reason
+//   POST /renew       a JoinRequest without a secret, by a server that shows its certificate; 200 with a new one for
+//   its key
+//   GET  /roles       200 if the keeper supports witnesses and pooler hosts
+//   POST /pooler/…    see pooler_hosts.h
+//   POST /site        see sites/site_offer.h
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "deploy/common/secrets.h"
+#include "deploy/server/join/collations.h"
+#include "deploy/server/join/token.h"
+#include "deploy/server/node_file.h"
+#include "net/certificates.h"
+#include "net/loop.h"
+
+namespace pgdba::deploy {
+
+struct JoinRequest {
+  Secret secret;  // the token's
+  std::string name;
+  std::string address;
+  std::string public_key;
+  int pg_major = 0;
+  std::vector<std::string> locales = {};  // that it has; empty: not known
+  Role role = Role::data;
+  bool operator==(const JoinRequest&) const = default;
+};
+
+// What a server compares itself with before it joins.
+struct Requirements {
+  std::vector<std::string> addresses;  // of the other servers
+  std::string etcd_version;            // major.minor; empty: unknown, or the server will not run etcd
+  std::vector<Collation> collations;
+  std::vector<std::string> unchecked;  // "subject: reason"
+  wire::JsonValue settings = {};       // those that decide whether PostgreSQL can start; null: unknown
+  wire::JsonValue computed = {};       // the parameters that pgdba sized and may lower
+};
+
+struct Admission {
+  Server self;
+  std::vector<Server> servers;
+  std::string certificate;
+  Secret authority_key;  // empty: enough others have it
+  Secrets secrets;
+  WallTime now{};  // of the server that answers
+  bool retry_transactions = false;
+};
+
+std::string format_request(const JoinRequest& request);
+Result<JoinRequest> parse_request(std::string_view text);
+std::string format_requirements(const Requirements& requirements);
+Result<Requirements> parse_requirements(std::string_view text);
+std::string format_admission(const Admission& admission);
+Result<Admission> parse_admission(std::string_view text);
+
+Result<void> check_major_version(const NodeFile& node, const JoinRequest& request);
+
+// Both end up in certificates and files. nullopt: good; else what is wrong.
+std::optional<std::string> problem_with_server_name(std::string_view name);
+std::optional<std::string> problem_with_address(const std::string& address);
+
+// The authority's certificate, once it is proved to be the token's. denied: it is another one.
+Task<Result<std::string>> fetch_authority(net::Loop& loop, Token token, BootTime deadline);
+// `ca_file` holds that certificate. denied: refused, with the reason.
+Task<Result<Admission>> ask_to_join(net::Loop& loop, Token token, std::string ca_file, JoinRequest request,
+                                    BootTime deadline);
+Task<Result<Requirements>> fetch_requirements(net::Loop& loop, Token token, std::string ca_file, JoinRequest request,
+                                              BootTime deadline);
+
+// Fails unless the keeper at `address` responds and supports witnesses and pooler hosts.
+Task<Result<void>> check_role_support(net::Loop& loop, std::string address, std::string ca_file);
+// A request without a client certificate. denied: the keeper refused it.
+Task<Result<wire::JsonValue>> post_to_keeper(net::Loop& loop, std::string address, std::string ca_file,
+                                             const char* path, const JoinRequest& request);
+
+// A new certificate for the key of this server, by one that has the authority's key. The present one must still be
+// good.
+Task<Result<std::string>> ask_to_renew(net::Loop& loop, NodeFile node, std::string address, std::string public_key,
+                                       BootTime deadline);
+
+}  // namespace pgdba::deploy

@@ -1,0 +1,128 @@
+#include "deploy/server/join/join_checks.h"
+
+#include <arpa/inet.h>
+#include <fmt/format.h>
+#include <netinet/in.h>
+#include <sys/socket.h>
+
+#include "base/text.h"
+#include "deploy/common/programs.h"
+#include "os/files.h"
+
+namespace pgdba::deploy {
+
+namespace {
+
+// Connecting a UDP socket selects the route and sends nothing.
+Result<std::string> source_address_for(const std::string& destination) {
+  sockaddr_in address{};
+  address.sin_family = AF_INET;
+  address.sin_port = htons(kEtcdPeerPort);
+  if (::inet_pton(AF_INET, destination.c_str(), &address.sin_addr) != 1)
+    return fail(Errc::invalid, destination + ": not an IPv4 address");
+  const os::Fd fd(::socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0));
+  auto* generic = reinterpret_cast<sockaddr*>(&address);
+  socklen_t size = sizeof address;
+  if (!fd || ::connect(fd.get(), generic, size) != 0 || ::getsockname(fd.get(), generic, &size) != 0)
+    return os::fail_errno(Errc::unavailable, destination);
+  char text[INET_ADDRSTRLEN] = {};
+  ::inet_ntop(AF_INET, &address.sin_addr, text, sizeof text);
+  return std::string(text);
+}
+
+std::optional<std::pair<int64_t, int64_t>> major_and_minor(const std::string& version) {
+  const auto parts = split(version, '.');
+  if (parts.size() < 2) return std::nullopt;
+  const auto first = parse_int(parts[0]), second = parse_int(parts[1]);
+  return first && second ? std::optional(std::pair(*first, *second)) : std::nullopt;
+}
+
+// etcd supports members of the cluster version and, for a rolling upgrade, of the next minor version.
+Outcome<void> compare_etcd_version(const Progress& progress, const NodeFile& node, const std::string& required) {
+  const auto cluster = major_and_minor(required);
+  if (!cluster) return {};
+  const std::string version = version_of_etcd(node);
+  const auto own = major_and_minor(version);
+  if (!own) progress.warn(fmt::format("could not check the etcd version: {} did not report it", node.etcd_program));
+  if (!own || own == cluster) return {};
+  const std::string text =
+      fmt::format("{} is etcd {}, but cluster {} runs etcd {}", node.etcd_program, version, node.cluster, required);
+  if (*own != std::pair(cluster->first, cluster->second + 1))
+    return give_up(Exit::refused, text + ". Nothing was changed",
+                   fmt::format("install etcd {} on this server, then rerun the command", required));
+  progress.warn(text + ": upgrade etcd on the other servers too");
+  return {};
+}
+
+std::vector<std::string> collation_mismatches(const Progress& progress, const NodeFile& node, const os::Identity& user,
+                                              const std::vector<Collation>& used) {
+  std::vector<std::string> out, icu_locales;
+  const auto add = [&](const Collation& collation, const std::string& own) {
+    out.push_back(fmt::format("{} collation {} has version {} in cluster {}, but {} on this server",
+                              collation.icu ? "ICU" : "libc", collation.locale, collation.version, node.cluster,
+                              own.empty() ? "is not supported" : own));
+  };
+  for (const Collation& collation : used) {
+    if (collation.icu) {
+      icu_locales.push_back(collation.locale);
+    } else if (!same_libc_order(collation, libc_version())) {
+      add(collation, libc_version());
+    }
+  }
+  if (icu_locales.empty()) return out;
+  const auto versions = icu_versions(node.bin_dir, icu_locales, user);
+  if (!versions) {
+    progress.warn("could not check ICU collation versions: " + versions.error().text);
+    return out;
+  }
+  auto own = versions->begin();
+  for (const Collation& collation : used) {
+    if (!collation.icu) continue;
+    if (*own != collation.version) add(collation, *own);
+    ++own;
+  }
+  return out;
+}
+
+}  // namespace
+
+std::string version_of_etcd(const NodeFile& node) {
+  if (node.etcd_program.empty()) return "";
+  const std::string text = run_for_output({node.etcd_program, "--version"}, kQuickProgram).value_or("");
+  constexpr std::string_view kBefore = "Version: ";  // "etcd Version: 3.4.23\n…"
+  const size_t at = text.find(kBefore);
+  return at == std::string::npos ? "" : text.substr(at + kBefore.size(), text.find('\n', at) - at - kBefore.size());
+}
+
+Outcome<void> check_source_address(const Context& context, const NodeFile& node, const std::string& destination) {
+  const auto source = source_address_for(destination);
+  if (!source) context.progress.warn("could not check the route to " + source.error().text);
+  if (!source || *source == node.self.address) return {};
+  return give_up(
+      Exit::refused,
+      fmt::format("the route to {} has the source address {}, not {}, so the other servers would reject "
+                  "this server's {} connections. Nothing was changed",
+                  destination, *source, node.self.address, node.self.role == Role::pooler ? "pooler" : "etcd"),
+      fmt::format("the same command with --address {}   or change the route shown by: ip route get {}", *source,
+                  destination));
+}
+
+Outcome<void> check_requirements(const Context& context, const NodeFile& node, const os::Identity& user,
+                                 const Requirements& required, bool allow_collation_mismatch) {
+  for (const std::string& text : required.unchecked) context.progress.warn("could not check " + text);
+  for (const std::string& address : required.addresses) {
+    if (auto good = check_source_address(context, node, address); !good) return good;
+  }
+  if (auto good = compare_etcd_version(context.progress, node, required.etcd_version); !good) return good;
+  const auto mismatches = collation_mismatches(context.progress, node, user, required.collations);
+  if (mismatches.empty()) return {};
+  const std::string text = join(mismatches, "; ") + ": text indexes can return wrong results on this server";
+  if (!allow_collation_mismatch)
+    return give_up(Exit::refused, text + ". Nothing was changed",
+                   "install the operating system release and PostgreSQL build of the other servers   or, if you will "
+                   "rebuild the indexes: the same command with --allow-collation-mismatch");
+  context.progress.warn(text);
+  return {};
+}
+
+}  // namespace pgdba::deploy

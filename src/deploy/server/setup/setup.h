@@ -1,0 +1,48 @@
+// Writes a server's files and runs its services. Call it as the cluster's user (os/identity.h) but for what says
+// root. Everything may be repeated.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "base/secret.h"
+#include "deploy/common/secrets.h"
+#include "deploy/server/node_file.h"
+#include "deploy/server/setup/texts.h"
+#include "net/certificates.h"
+#include "os/identity.h"
+
+namespace pgdba::deploy {
+
+// The two folders of this cluster, given to its user. Root.
+Result<void> make_folders(const NodeFile& node, const os::Identity& identity);
+Result<void> make_state_directories(const NodeFile& node, const os::Identity& identity);
+// Creates the directory if necessary, and sets its owner and mode. Root.
+Result<void> give_folder(const std::string& path, mode_t mode, const os::Identity& identity);
+
+Result<Secrets> ensure_secrets(const NodeFile& node);  // a data server creates missing ones
+Result<void> write_secrets(const NodeFile& node, const Secrets& secrets);
+Result<net::Authority> read_authority(const NodeFile& node);
+
+// node.json, patroni.yml, the pooler's files, the password file. `first` as in texts.h.
+Result<void> write_settings(const NodeFile& node, const Secrets& secrets, bool first);
+Result<void> write_certificates(const NodeFile& node, const std::string& authority, const std::string& certificate,
+                                const Secret& key);
+
+inline const std::vector<std::string> kAllServices = {"etcd", "agent", "pooler", "keeper"};
+
+bool has_systemd();
+// By systemd's units where it runs, else by a supervisor of our own. Root; `names` as in texts.h.
+Result<void> start_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity);
+// The last first, each for good. With all of them the supervisor ends, too.
+Result<void> stop_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity,
+                           Duration patience);
+std::optional<os::ProcessId> find_service_process(const NodeFile& node, const std::string& name);
+// The number of automatic restarts. It does not increase while the service is stopped.
+Result<int64_t> service_restarts(const NodeFile& node, const std::string& name);
+std::string how_to_see_logs(const NodeFile& node);
+
+// Both folders, after stop_services(). Root.
+Result<void> remove_everything(const NodeFile& node);
+
+}  // namespace pgdba::deploy
