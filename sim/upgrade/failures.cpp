@@ -63,7 +63,7 @@ void Cluster::damage_kept_member() {
   }
 }
 
-// Only when the cluster claims redundancy. A rollback depends on one disk from the moment its commit is sent.
+// Only when the cluster claims redundancy. A rollback depends on one disk as soon as its commit is sent.
 void Cluster::lose_disk(Member& member) {
   const std::string kept = etcd_->record ? etcd_->record->kept : "";
   const auto can_continue = [&](const Member& other) {

@@ -1,4 +1,4 @@
-// What the REST API and the page may ask of the agent (rest::Node).
+// The agent's interface to the REST API and the web page (rest::Node).
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -15,7 +15,7 @@ namespace pgdba::agent {
 
 namespace {
 
-constexpr Duration kNow = 20ms;         // whoever asks for a reading of now, however often, costs one in so long
+constexpr Duration kNow = 20ms;         // minimum interval between polls that requests trigger
 constexpr Duration kOwnWriteSeen = 1s;  // the longest that a write of the REST API waits for the watch to show it
 
 }  // namespace
@@ -136,7 +136,7 @@ Task<Result<dcs::TxnResult>> Agent::write(dcs::Txn txn, BootTime deadline) {
   auto answer = co_await store_.txn(std::move(txn), deadline);
   if (!answer) co_return answer;
   watch_.wrote(sent, answer->header.revision);
-  // Whoever asks this member next reads what was written: the watch brings it in milliseconds.
+  // Waits until the watch delivers the write, so that the next request to this member sees it.
   const BootTime limit = std::min(deadline, loop_.after(kOwnWriteSeen));
   const auto seen = [&] { return watch_.view() != nullptr && watch_.view()->revision >= answer->header.revision; };
   while (answer->succeeded && !seen() && loop_.now() < limit) co_await changed_.wait_until(limit);

@@ -1,5 +1,4 @@
-// Starts this member's backup jobs (backup/job.h) as processes of their own, and keeps what they say. They end with the
-// agent.
+// Runs this member's backup jobs (backup/job.h) as child processes and stores their output. They exit with the agent.
 #pragma once
 
 #include <map>

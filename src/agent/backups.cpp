@@ -28,7 +28,7 @@ constexpr int kSurveyShare = 50;  // a large repository is listed for one part i
 constexpr Duration kSoon = 10s;
 constexpr Duration kBackupAgain = 10min;
 constexpr Duration kUnfed = 5s;         // longer than any change of leader keeps a standby from streaming
-constexpr Duration kResultKept = 1min;  // for whoever asked
+constexpr Duration kResultKept = 1min;  // for the caller to fetch
 constexpr Duration kStuck = 10s;        // for one WAL file
 constexpr Duration kListen = 400ms;
 constexpr long kMostJobs = 16;
@@ -149,8 +149,8 @@ Task<void> Backups::lead() {
   auto figures = co_await tend(leading_.survey, "survey", true, kSoon);
   if (!plan_) co_return;
   if (figures) {
-    // A gap after a failover closes by itself (pg/archive/archive_gap.h). One that a second look still finds needs a
-    // new backup.
+    // A gap after a failover is filled automatically (pg/archive/archive_gap.h). One that remains at the second check
+    // requires a new backup.
     const std::string missing = figures->text("missing");
     if (!missing.empty() && missing == leading_.figures.text("missing")) figures->set("lasting_gap", true);
     if ((*figures)["newest_backup"] != leading_.figures["newest_backup"]) leading_.backup.problem.clear();

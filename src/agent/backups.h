@@ -1,8 +1,8 @@
 // This member's part in the cluster's backups (wire/backup_plan.h): it keeps pgBackRest's settings current, and runs
 // the jobs that `pgdba backup` asks for over REST. The leader also keeps the schedule and watches the repository.
 //
-// Invariant: only jobs touch the repository, and only one member makes a backup: it ends when that member stops
-// leading. Without a plan nothing runs.
+// Invariant: only jobs access the repository, and only the leader takes a backup, which is canceled if it loses the
+// lock. Without a plan, nothing runs.
 #pragma once
 
 #include <map>
@@ -24,8 +24,8 @@ class Backups {
   void take(const model::ClusterView& view, const dcs::KeyValue& replacement);
   Task<void> run();  // until cancelled
 
-  // POST kBackupJobs starts one, GET kBackupJobs/ID waits a moment for its end. Both are for those who may change the
-  // configuration. A job learns whether the caller has authenticated, and its ID cannot be guessed
+  // POST kBackupJobs starts a job, and GET kBackupJobs/ID waits briefly for it to finish. Both require permission to
+  // change the configuration. A job is informed whether the caller has authenticated, and its ID cannot be guessed
   // (backup/key_access.h).
   static bool takes(const net::Request& request) { return request.target.starts_with(wire::kBackupJobs); }
   Task<net::Response> answer(const net::Request& request, const net::PeerAddress& peer);
@@ -86,7 +86,7 @@ class Backups {
   };
   std::map<std::string, Asked> asked_;
   struct Behind {
-    BootTime fed_at{};  // when PostgreSQL last streamed, or had nobody to stream from
+    BootTime fed_at{};  // when PostgreSQL last streamed, or had no upstream server
     std::optional<bool> marked;
   } behind_;
 };

@@ -1,4 +1,4 @@
-// The record of the cluster on this member's disk, beside the data directory (ha/recover.cpp says what it is for).
+// The cluster record on this member's disk, beside the data directory. ha/recover.cpp describes its purpose.
 #pragma once
 
 #include <optional>
@@ -11,7 +11,8 @@
 
 namespace pgdba::agent {
 
-// Blocking, both. nullopt: there is none yet. Errc::conflict: a newer pgdba has written it, and nothing may be touched.
+// Both functions block. nullopt: there is no record yet. Errc::conflict: a newer pgdba wrote it, and nothing may be
+// modified.
 Result<std::optional<model::ClusterRecord>> read_cluster_record(const pg::Layout& layout);
 Result<void> write_cluster_record(const pg::Layout& layout, const model::ClusterRecord& record);
 

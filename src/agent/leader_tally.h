@@ -1,8 +1,7 @@
-// What the metrics remember of changes of the primary: how many there were, by cause, and how long none took writes.
-// Pure.
+// Counts changes of the primary by cause, and the time without a writable primary, for the metrics. No I/O.
 //
-// A time without writes begins with the last sign of life of the primary that went, not with the moment at which that
-// was noticed. Time as a standby cluster is not an outage.
+// An outage begins when the old primary was last known to be alive, not when its failure was detected. Time as a
+// standby cluster is not an outage.
 #pragma once
 
 #include <cstdint>
@@ -16,7 +15,8 @@ namespace pgdba::agent {
 
 class LeaderTally {
  public:
-  // `cluster`: nullptr until it was read. `fresh`: younger than ttl; what is older proves no primary.
+  // `cluster`: nullptr until it has been read. `fresh`: younger than ttl; an older view does not prove that a primary
+  // exists.
   void note(const model::ClusterView* cluster, bool fresh, BootTime now);
 
   [[nodiscard]] bool writable() const { return writable_; }
@@ -32,7 +32,7 @@ class LeaderTally {
   BootTime alive_at_{};  // when the leader's last beat came
   int64_t beat_ = 0;
   model::Term term_ = 0;
-  // Each that there can be has a value from the start: who looks at a counter's growth must have seen it at 0.
+  // Every cause starts at 0, because a counter's first increase is visible only if its initial value was scraped.
   std::map<std::string, uint64_t> changes_ = {{"failover", 0}, {"switchover", 0}, {"handover", 0}, {"return", 0},
                                               {"recovery", 0}, {"standby", 0},    {"promotion", 0}};
 };

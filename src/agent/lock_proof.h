@@ -1,11 +1,10 @@
-// The proof that the leader lock is ours (L1), against an etcd that may be full.
+// Confirms that this member holds the leader lock (L1), even if etcd is full.
 //
-// It compares MOD and LEASE of `leader` and puts pgdba/beat, by which frozen voters and a replaced etcd are judged.
-// While the alarm NOSPACE is raised, and only then, etcd refuses that put and goes on with keepalives and deletions; a
-// primary that stopped for it would be an outage that nobody could end, since nobody can be elected either. Then the
-// same compares go with the deletion of a key that never exists, which passes through consensus as well and makes no
-// revision. etcd before 3.4.20 and 3.5.7 may refuse that, too: then a linearizable reading of `leader` is compared
-// here.
+// The transaction compares MOD and LEASE of `leader` and puts pgdba/beat, which is used to detect frozen voters and a
+// replaced etcd. While the NOSPACE alarm is raised, and only then, etcd rejects that put but still accepts keepalives
+// and deletions. Stopping the primary would cause a permanent outage, because no election is possible either. The same
+// comparisons are then sent with the deletion of a nonexistent key, which also passes through consensus and creates no
+// revision. etcd before 3.4.20 and 3.5.7 may reject that too; then a linearizable read of `leader` is compared here.
 #pragma once
 
 #include <string>

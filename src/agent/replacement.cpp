@@ -60,7 +60,7 @@ Task<Result<void>> delete_old_cluster(const Replacing& at, const KeysByName& key
   co_return Result<void>();
 }
 
-// An error says what the member waits for.
+// An error describes what the member is waiting for.
 Task<Result<void>> try_to_leave(const Replacing& at) {
   auto range = co_await at.store.range_prefix(at.prefix, dcs::Read::linearizable, at.loop.after(kEtcdAnswer));
   if (!range) co_return tl::unexpected(range.error());
@@ -120,7 +120,8 @@ Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout,
   auto config = wire::patch_config(cluster->config_json, wire::format_json_value(wanted["patch"], JsonStyle::compact));
   if (!config) co_return tl::unexpected(config.error());
   std::set<std::string> pending = names_in(wanted["members"]);
-  pending.merge(names_in(order_in(before.value)["pending"]));  // who was away at the last restore has older data still
+  pending.merge(
+      names_in(order_in(before.value)["pending"]));  // a member that missed the last restore has even older data
   pending.insert(node.settings().name);
   if (const auto record = read_cluster_record(layout); record && *record)
     pending.insert((*record)->members.begin(), (*record)->members.end());
@@ -146,7 +147,7 @@ Task<Result<void>> order_replacement(rest::Node& node, const pg::Layout& layout,
 }
 
 Task<void> follow_replacement(const Replacing& replacing, const bool& stopping) {
-  // A pause has come in between and left PostgreSQL running. The next core looks after it until the cluster is resumed.
+  // A pause began in the meantime and left PostgreSQL running. The next core manages it until the cluster is resumed.
   if (pg::living_postmaster(replacing.layout)) co_return co_await replacing.loop.sleep_for(1s);
   std::string told;
   while (!stopping) {

@@ -1,15 +1,13 @@
 // A restore in place: all members give up their data for what one of them has staged (backup/job.h).
 //
-// The order is one key of etcd: {"id", "source", "pending": [members], "config"}. Once it is written the agents need
-// nobody else. Invariant: the core of a pending member does nothing but shut down, or in a pause wait. A member leaves
-// that list only with its old data kept aside, so old and restored data never meet, though both have the same system
-// identifier:
+// The order is one etcd key: {"id", "source", "pending": [members], "config"}. Once it is written, the agents complete
+// it on their own. Invariant: the core of a pending member only shuts down, or waits during a pause. A member leaves
+// that list only after setting its old data aside, so old and restored data never mix, although both have the same
+// system identifier:
 //
-//   the source   when no member and no leader has a lease any more, and it has deleted the old cluster's keys. Its data
-//   then begins a
-//                new cluster as any stopped server does (ha/newcomer.cpp).
-//   the others   when that cluster exists, so that none runs initdb. A member that is away stays pending until it comes
-//   back.
+// - The source leaves when all member and leader leases have expired and it has deleted the old cluster's keys. Its
+//   data then bootstraps a new cluster, like any adopted server (ha/newcomer.cpp).
+// - The others leave when that cluster exists, so that none runs initdb. A member that is down stays pending.
 #pragma once
 
 #include <string>
@@ -37,7 +35,7 @@ struct Replacing {
   std::string prefix, member;
   pg::Layout layout;
 };
-// After the core has ended, until this member is not pending any more. Then the agent begins anew.
+// Runs after the core has stopped, until this member is no longer pending. Then the agent starts again.
 Task<void> follow_replacement(const Replacing& replacing, const bool& stopping);
 
 }  // namespace pgdba::agent

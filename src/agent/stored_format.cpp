@@ -16,7 +16,7 @@ namespace {
 
 constexpr std::string_view kFormatLog = "agent";
 constexpr std::string_view kKey = "pgdba/format";
-constexpr std::string_view kFile = "format";              // of the state folder
+constexpr std::string_view kFile = "format";              // in the state directory
 constexpr std::string_view kFileInData = "pgdba.format";  // travels with clones and backups
 
 Result<void> check_file(const std::string& path) {
@@ -47,16 +47,15 @@ Task<Result<void>> settle_etcd_format(net::Loop& loop, dcs::Store& store, std::s
       for (const dcs::KeyValue& found : range->kvs) {
         if (found.key == key) co_return check_format_text("etcd's " + key, found.value);
       }
-      // Nobody waits for this: without the key the format is 1, and an etcd that takes no writes must not hold up a
-      // start.
+      // Not awaited: without the key the format is 1, and an etcd that rejects writes must not delay the start.
       dcs::Txn txn;
       txn.compares.push_back(dcs::Compare::absent(key));
       txn.then_ops.push_back(dcs::Op::put(key, fmt::format("{}", kFormat)));
       (void)co_await store.txn(std::move(txn), deadline);
       break;
     }
-    // A member without a quorum has told its cluster's id, and then etcd was restored. Nothing was read from the old
-    // one.
+    // A member without a quorum reported its cluster ID, and then etcd was restored. Nothing was read from the old
+    // cluster.
     if (const uint64_t other = store.foreign_cluster(); range.error().code == Errc::conflict && other != 0) {
       log::info(kFormatLog, "etcd was wiped or restored: the cluster ID changed cluster_id={:x}", other);
       store.accept_cluster(other);
@@ -65,7 +64,7 @@ Task<Result<void>> settle_etcd_format(net::Loop& loop, dcs::Store& store, std::s
     if (range.error().text != told || loop.now() > told_at + 5s) {
       told = range.error().text;
       told_at = loop.now();
-      const bool refused = range.error().code == Errc::denied;  // time does not mend it
+      const bool refused = range.error().code == Errc::denied;  // retrying does not help
       log::at(refused ? log::Level::error : log::Level::info, kFormatLog, "waiting for etcd: {}", told);
     }
     co_await loop.sleep_for(200ms);

@@ -1,5 +1,5 @@
-// Is what this member finds of a format that it knows? (base/format.h.) Asked before anything is written, and then
-// noted where no number stands yet.
+// Checks that the stored data has a supported format (base/format.h) before anything is written, and records the format
+// where it is missing.
 #pragma once
 
 #include <string>
@@ -11,13 +11,14 @@
 
 namespace pgdba::agent {
 
-// Beside the data directory and in it: a copy of the data may come without the folder beside it. Creates nothing.
+// Checks both the data directory and the state directory, because a copy of the data may lack the latter. Creates
+// nothing.
 Result<void> check_data_format(const pg::Layout& layout);
-// After pg::prepare(). A disk that takes no file is no reason not to start: the number is 1 without one.
+// Call after pg::prepare(). A failed write does not prevent the start: without the file, the format is 1.
 void note_data_format(const pg::Layout& layout);
 
-// Asks until etcd answers or `stopping` is set, and logs why it waits. An error: the keys below `prefix` are of a
-// format that we do not know.
+// Retries until etcd responds or `stopping` is set, and logs the reason. Fails if the keys below `prefix` have an
+// unsupported format.
 Task<Result<void>> settle_etcd_format(net::Loop& loop, dcs::Store& store, std::string prefix, const bool& stopping);
 
 }  // namespace pgdba::agent

@@ -1,4 +1,4 @@
-// What can only be asked blocking and changes slowly: how full the disks are, and when the last backup was made.
+// Values that change slowly and require blocking calls: disk usage and the time of the last backup.
 #pragma once
 
 #include <cstdint>
@@ -17,7 +17,7 @@ struct Surroundings {
     uint64_t free = 0, size = 0;
   };
   std::vector<Disk> disks;  // each once; the data's first
-  // When somebody has last touched `last_backup` beside the data directory, for backups that pgdba does not make.
+  // The modification time of `last_backup` beside the data directory, for backups taken with other tools.
   std::optional<WallTime> backup;
 };
 

@@ -18,7 +18,7 @@ Result<Stanza> ask_stanza(Runner& runner, const Repository& repository) {
   const auto said = ask_pgbackrest(runner, repository, {"--output=json", "info"});
   if (!said) return tl::unexpected(said.error());
   const std::string place = fmt::format("{} in {}", repository.plan.stanza, repository.plan.repo);
-  // With another key pgBackRest finds noise, and may quote it, which is no JSON.
+  // With the wrong key, pgBackRest decrypts garbage and may quote it, which is not valid JSON.
   if (said->find("CryptoError") != std::string::npos || said->find("FormatError") != std::string::npos) {
     return fail(Errc::denied, fmt::format("could not read {} {}: set PGDBA_BACKUP_KEY to its encryption key", place,
                                           repository.keys.cipher.empty() ? "without a key" : "with this key"));

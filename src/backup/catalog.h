@@ -1,4 +1,4 @@
-// What a repository has of one cluster, as pgBackRest tells it and as a member passes it on.
+// A repository's contents for one cluster, as pgBackRest reports them and as a member forwards them.
 #pragma once
 
 #include <optional>
@@ -26,9 +26,9 @@ struct Catalog {
   [[nodiscard]] WalRoute route(const Backup& backup) const;
 };
 
-// Of the plan's stanza. Without one: of the cluster named `cluster`, or of the only one; and of several that had this
-// name one after the other, of the one with the newest WAL. denied: there is none, or no single one.
-// `primary_timeline`: see drop_foreign_timelines().
+// Uses the plan's stanza. Without one, uses the cluster named `cluster` or the only cluster; if several clusters have
+// had this name, the one with the newest WAL. denied: there is no match, or no unique one. `primary_timeline`: see
+// drop_foreign_timelines().
 Result<Catalog> ask_catalog(Runner& runner, Repository repository, const std::string& cluster = {},
                             uint32_t primary_timeline = 0);
 Result<std::vector<std::string>> list_repository(Runner& runner, Repository repository, const std::string& folder);

@@ -45,7 +45,7 @@ Result<std::vector<Stanza>> parse_info(std::string_view json) {
     stanza.name = json_of_one.text("name");
     const int64_t code = json_of_one["status"].integer("code", kOk);
     if (code != kOk && code != kNoBackups) stanza.problem = json_of_one["status"].text("message");
-    // Of a repository that cannot be read the stanza only says "other".
+    // If a repository is unreadable, the stanza's status is only "other".
     if (const auto* repositories = json_of_one["repo"].as_list();
         !stanza.problem.empty() && repositories != nullptr && !repositories->empty())
       stanza.problem = repositories->front()["status"].text("message", stanza.problem);

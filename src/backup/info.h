@@ -1,4 +1,4 @@
-// What `pgbackrest info --output=json` says. Its keys are stable; unknown ones are left alone.
+// The output of `pgbackrest info --output=json`. Its keys are stable; unknown keys are ignored.
 #pragma once
 
 #include <cstdint>
@@ -16,18 +16,18 @@ struct Backup {
   std::string label;                // "20261224-155903F"
   std::string type;                 // full, diff, incr
   WallTime start{}, stop{};         // whole seconds
-  std::string wal_start, wal_stop;  // the first and the last WAL file without which it is of no use
+  std::string wal_start, wal_stop;  // the first and last WAL file that the backup requires
   uint64_t lsn_stop = 0;
   uint64_t size = 0;       // of the database
-  uint64_t stored = 0;     // what it added to the repository
-  bool damaged = false;    // pages with a wrong checksum were found while it was made
+  uint64_t stored = 0;     // bytes added to the repository
+  bool damaged = false;    // the backup found pages with an invalid checksum
   bool abandoned = false;  // taken on a part of a timeline that a failover discarded; set by ask_catalog()
 };
 
 struct Stanza {
   std::string name;
   std::string postgres;         // "15"
-  std::string archive_id;       // "15-1": the folder of its WAL
+  std::string archive_id;       // "15-1": the directory of its WAL
   std::vector<Backup> backups;  // the oldest first
   std::string problem;          // why it cannot be used; empty: it can
 };

@@ -42,7 +42,7 @@ Answer keys_job(Job& job) {
   });
 }
 
-// A job that was killed leaves its folder, perhaps with a whole database in it.
+// A killed job leaves its directory behind, which may contain a whole database.
 void remove_orphans(const pg::Layout& layout) {
   constexpr std::string_view kPrefix = "backup.job.";
   for (const std::string& name : os::list_folder(layout.state_dir)) {

@@ -1,9 +1,8 @@
-// One piece of backup work on one member: the process `pgdba backup-job`, which the member's agent starts
-// (agent/backups.h). It may block for hours on a repository without costing the agent a moment.
+// One backup task on one member: the process `pgdba backup-job`, which the member's agent starts (agent/backups.h). It
+// can block on a repository for hours without delaying the agent.
 //
-// Its order comes as JSON in the variable PGDBA_BACKUP_JOB. It prints lines of JSON: {"say": …} as it goes on, and at
-// last
-// {"result": …} or {"error": …, "refused": …}. Errc::denied is a refusal: nothing was changed. Any job may be killed
+// The request is JSON in the variable PGDBA_BACKUP_JOB. The job prints JSON lines: {"say": …} for progress, and finally
+// {"result": …} or {"error": …, "refused": …}. Errc::denied is a refusal: nothing was changed. Any job can be killed
 // and repeated.
 #pragma once
 
@@ -21,8 +20,8 @@ namespace pgdba::backup {
 struct Job {
   Job(net::Loop& loop, const wire::JsonValue& given);
 
-  wire::JsonValue order;   // of whoever asked; `plan` and `keys` in it stand for those of the cluster
-  wire::JsonValue member;  // what the agent knows
+  wire::JsonValue order;   // from the caller; its `plan` and `keys` override the cluster's
+  wire::JsonValue member;  // provided by the agent
   pg::Layout layout;
   Runner runner;
   ScratchFolder scratch;
@@ -31,7 +30,7 @@ struct Job {
   [[nodiscard]] pg::Login login(const char* role) const;  // superuser, replication, rewind
   [[nodiscard]] pg::HostPort socket() const;
   Result<net::Rows> ask(const pg::HostPort& server, std::string sql, Duration patience = 30s);
-  // With its settings written: into work() for the cluster's own, else into the scratch folder.
+  // Also writes its settings: to work() for the cluster's own repository, otherwise to the scratch directory.
   Result<Repository> repository();
   // One job of this name at a time.
   [[nodiscard]] Result<os::FileLock> turn(const std::string& name, Duration patience) const;
@@ -58,9 +57,10 @@ Result<Keys> find_keys(Job& job, const std::string& name);  // a member that lac
 Result<void> keep_repository(const Repository& repository);
 Answer examine_job(Job& job);    // whether this member can use the repository; changes nothing
 Answer uri_style_job(Job& job);  // detects it for an S3 repository
-Answer mark_job(Job& job);       // puts, finds or removes a file that shows whether all members see the same folder
-Answer create_job(Job& job);     // the stanza
-Answer settle_job(Job& job);     // this member keeps plan and keys, and archives by them
+Answer mark_job(
+    Job& job);  // creates, finds or removes a marker file that shows whether all members share the directory
+Answer create_job(Job& job);  // the stanza
+Answer settle_job(Job& job);  // this member keeps plan and keys, and archives by them
 
 // job_backup.cpp
 Answer backup_job(Job& job);  // of the leader
@@ -86,7 +86,7 @@ Answer drilled_job(Job& job);  // notes how it ended
 Answer clone_job(Job& job);    // the newest backup into the empty data directory
 Answer movable_job(Job& job);  // whether the data can be kept aside, with room for the restored one
 Answer stage_job(Job& job);    // a restored server beside the data, for agent/replacement.h
-Answer discard_job(Job& job);  // what was staged; with `kept`, also the data of before
+Answer discard_job(Job& job);  // removes the staged data; with `kept`, also the previous data
 
 // job_origin.cpp
 Answer origin_job(

@@ -21,7 +21,7 @@ namespace {
 constexpr Duration kArchiving = 60s;
 constexpr Duration kRequeueing = 5s;  // for the agent to undo an ALTER SYSTEM
 
-// Of a primary.
+// Valid only on a primary.
 uint32_t current_timeline(const pg::Layout& layout) {
   const auto histories = pg::read_histories(layout);
   return histories && !histories->empty() ? histories->back().timeline : 1;
@@ -60,7 +60,7 @@ bool archive_missing_histories(Job& job, const Repository& repository, const Sta
   return archived;
 }
 
-// What a lost leader had not archived comes from its agent, or within two minutes from this one
+// WAL that a failed leader had not archived is archived by its agent, or within two minutes by this one
 // (pg/archive/archive_gap.h).
 void wait_for_earlier_timelines(Job& job, const Repository& repository, const std::string& newest_segment) {
   const std::string timeline = newest_segment.substr(0, 8);

@@ -101,7 +101,7 @@ Result<void> copy_from(Job& job, const Repository& repository, const std::string
   arguments.insert(arguments.end(), leader.begin(), leader.end());
   // Compares checksums instead of timestamps, so that a damaged file is copied again if this member's differs.
   if (run.newest_damaged()) arguments.emplace_back("--delta");
-  // A clone's mark would make the backup look like a clone to the agent of whoever restores it by hand.
+  // After a manual restore, a clone marker in the backup would make the agent treat the data as a clone.
   arguments.insert(arguments.end(),
                    {"--exclude=pgdba.novote", "--no-expire-auto", "--log-level-console=detail", "backup"});
   const auto copied = pgbackrest(job.runner, repository, arguments, kLongWork, say_percent(say, "copied"));

@@ -1,4 +1,4 @@
-// Proves that the newest backup and the WAL behind it come back, in a scratch folder that is removed again.
+// Tests that the newest backup and the subsequent WAL can be restored, in a scratch directory that is then removed.
 #include <fmt/format.h>
 
 #include <algorithm>

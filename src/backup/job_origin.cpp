@@ -1,8 +1,8 @@
 // The replicas of a restored cluster come from the backup that its leader came from, so the leader copies nothing.
 //
-// Invariant: such a replica replays of the old archive only what lies before the segment in which the restored timeline
-// begins. The old cluster has written on from there, and may have a timeline of the same number by now. All that
-// follows is streamed from the leader.
+// Invariant: such a replica replays the old archive only up to the segment in which the restored timeline begins. The
+// old cluster continued writing from there, and may by now have a timeline with the same number. All later WAL is
+// streamed from the leader.
 #include <fmt/format.h>
 
 #include <cstdlib>
@@ -72,7 +72,7 @@ std::vector<uint32_t> timelines_without_history(const RestoredLeader& leader) {
   return out;
 }
 
-// Until it has the new cluster's passwords and settings, without which its agent could not look after it.
+// Replays until the replica has the new cluster's passwords and settings, which its agent needs to manage it.
 Result<void> catch_up(Job& job, const Repository& repository, const RestoredLeader& leader,
                       const std::string& data_dir) {
   const pg::Login replication = job.login("replication");

@@ -1,4 +1,4 @@
-// Jobs that bring a backup onto a member for good: as a new replica, or to take the place of the cluster's data.
+// Jobs that restore a backup onto a member permanently: as a new replica, or to replace the cluster's data.
 #include <fmt/format.h>
 
 #include "backup/job.h"

@@ -18,7 +18,7 @@ bool is_word(const std::string& text) {
   return !text.empty() && text.find_first_not_of("0123456789abcdef") == std::string::npos;
 }
 
-// A folder that pgBackRest may have: empty, its own, or still to be made.
+// pgBackRest can use a directory that is empty, missing or already a repository.
 Result<void> check_folder(const Job& job, const std::string& folder) {
   const auto refuse = [&](const std::string& why) { return fail(Errc::denied, fmt::format("{} {}", folder, why)); };
   for (const std::string& own : {job.layout.data_dir, job.layout.state_dir}) {

@@ -1,4 +1,4 @@
-// Who receives a repository's keys over the REST API.
+// Controls access to a repository's keys over the REST API.
 //
 // A caller that has authenticated to the API receives them. Where the API requires neither a password nor a client
 // certificate, the caller must prove that it has the superuser's password, as every member does. The password itself is

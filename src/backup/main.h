@@ -1,4 +1,4 @@
-// `pgdba backup-job`, which only an agent starts; job.h says what it does.
+// `pgdba backup-job`, which only an agent starts. See job.h.
 #pragma once
 
 namespace pgdba::backup {

@@ -16,7 +16,7 @@ Result<Moment> parse_moment(std::string_view text, WallTime now) {
   if (iequals(text, "latest")) return out;
   if (constexpr std::string_view kPrefix = "name:"; text.starts_with(kPrefix) && text.size() > kPrefix.size())
     return Moment{Moment::Kind::name, {}, {}, std::string(text.substr(kPrefix.size()))};
-  // "20261224-155903F", perhaps with "_20261225-020004I" behind it
+  // "20261224-155903F", optionally followed by "_20261225-020004I"
   if (text.size() >= 16 && text[8] == '-' && text[15] == 'F' &&
       text.find_first_not_of("0123456789-_FDI") == std::string_view::npos)
     return Moment{Moment::Kind::backup, {}, {}, std::string(text)};

@@ -1,4 +1,4 @@
-// The point to which somebody wants a cluster back, as people type it.
+// The recovery target as the user specifies it.
 #pragma once
 
 #include <string>
@@ -25,7 +25,7 @@ Result<Moment> parse_moment(std::string_view text, WallTime now);
 
 // "2026-12-18 15:04:05 +0100" in the caller's zone.
 std::string format_here(WallTime time);
-// The same with the time in UTC behind it where that is another one: what was typed is said back in both.
+// Also shows the time in UTC if that differs from local time.
 std::string describe(const Moment& moment);
 
 wire::JsonValue json_of(const Moment& moment);

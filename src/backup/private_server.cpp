@@ -37,7 +37,7 @@ Task<Result<net::ExitStatus>> wait_for(net::Process& process, BootTime deadline)
   co_return co_await process.wait(deadline);
 }
 
-// The lines of PostgreSQL that say why it gave up, without those of the restore_command.
+// PostgreSQL's log lines that explain why it exited, excluding the output of restore_command.
 std::string fatal_lines(const std::string& log) {
   std::string out;
   for (const std::string& line : split(log, '\n')) {
@@ -78,7 +78,7 @@ std::vector<std::string> PrivateServer::command(const Settings& more) const {
       {"listen_addresses", ""},
       {"unix_socket_directories", socket_dir_},
       {"port", std::to_string(kPort)},
-      {"hot_standby", "off"},  // nobody reads before its end, and so its settings may be smaller than its primary's
+      {"hot_standby", "off"},  // no client connects during recovery, so its settings can be lower than the primary's
       {"archive_mode", "off"},
       {"recovery_target_action", "promote"},
       {"primary_conninfo", ""},
@@ -181,7 +181,7 @@ Result<void> PrivateServer::replay(Settings settings, const std::function<bool()
     const auto ended = net::run_blocking(loop, wait_for(*process_, loop.after(200ms)), loop.after(2s));
     const std::string& log = process_->output();
     if (ended && ended->success() && log.find("shutdown at recovery target") != std::string::npos) return {};
-    // A walreceiver that fails is started again without end. One that is told to end has done its work.
+    // A failed WAL receiver is restarted indefinitely. One that is terminated on request has finished its work.
     const std::string fatal = fatal_lines(log);
     const bool failed =
         log.find("FATAL: ") != std::string::npos && fatal.find("administrator command") == std::string::npos;
@@ -233,7 +233,7 @@ Result<void> PrivateServer::stop() {
   auto ended = net::run_blocking(runner_.loop(), wait_for(*process_, deadline), deadline + 1s);
   const std::string log = process_->output();
   {
-    const os::ActAsCaller caller;  // what does not end is killed
+    const os::ActAsCaller caller;  // a process that does not exit is killed
     process_.reset();
   }
   if (!ended) return tl::unexpected(std::move(ended.error()).context("while stopping PostgreSQL"));

@@ -1,6 +1,6 @@
-// PostgreSQL on a restored data directory, for us alone: it finishes the recovery, answers questions, and is gone with
-// this object. It listens on no address, its socket lies in a private folder, and it archives nothing. It syncs nothing
-// either: who keeps the data does that once, at the end.
+// A temporary PostgreSQL server on a restored data directory. It completes recovery, runs queries, and is stopped by
+// the destructor. It listens only on a socket in a private directory, and archives nothing. It also does not fsync: a
+// caller that keeps the data does that once, at the end.
 //
 // It runs with the settings in the backup's pg_control, and preloads the backup's libraries without starting their
 // background workers, which could act on the outside world. If it cannot start with the libraries, it starts without.
@@ -22,7 +22,7 @@ namespace pgdba::backup {
 
 class PrivateServer {
  public:
-  // `socket_dir`: short enough for a socket; made, and removed at the end.
+  // `socket_dir` must be short enough for a socket path. It is created here and removed by the destructor.
   PrivateServer(Runner& runner, std::string bin_dir, std::string data_dir, std::string socket_dir,
                 std::string superuser);
   ~PrivateServer();
@@ -32,8 +32,8 @@ class PrivateServer {
   // Before start(): libraries that the cluster may have added since the backup.
   void also_preload(std::string libraries) { more_libraries_ = std::move(libraries); }
 
-  // Until it has recovered to its target and takes connections; invalid with what PostgreSQL said if it does not get
-  // there.
+  // Waits until the server has reached its recovery target and accepts connections. invalid: it did not; the error
+  // contains PostgreSQL's message.
   Result<void> start(Duration patience);
   // In place of start(): as a standby with these settings, which ends by itself at their recovery target. It does not
   // wait for a primary, and it fails as soon as `stalled` returns true.
@@ -42,7 +42,7 @@ class PrivateServer {
   Result<net::Rows> ask(const std::string& sql, Duration patience = 30s);
   Result<void> stop();  // as a shutdown that leaves nothing to recover
 
-  // What the recovery said was the last transaction that it replayed; nullopt: there was none.
+  // The time of the last replayed transaction according to the log; nullopt if there was none.
   [[nodiscard]] std::optional<WallTime> last_transaction() const;
   // Why the libraries were left out; empty if they were not.
   [[nodiscard]] const std::string& preload_error() const { return preload_error_; }

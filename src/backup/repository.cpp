@@ -27,7 +27,7 @@ std::string s3_uri_style(const wire::BackupPlan& plan, const std::string& bucket
   return plan.endpoint.empty() && bucket.find('.') == std::string::npos ? "host" : "path";
 }
 
-// BUCKET.ENDPOINT is no host name for these.
+// BUCKET.ENDPOINT is not a valid host name for these endpoints.
 bool is_address_endpoint(const std::string& endpoint) {
   const std::string host = endpoint.substr(0, endpoint.find(':'));
   in_addr address{};
@@ -144,7 +144,7 @@ Result<void> detect_uri_style(Runner& runner, Repository& repository) {
 }
 
 std::string restore_command(const std::string& stanza) {
-  // PostgreSQL ends when this command is not found, so each failure becomes "the archive does not have it".
+  // PostgreSQL exits if this command is not found, so every failure is reported as a file missing from the archive.
   return fmt::format(
       R"(case "%p" in pg_wal/*) test -e "$PWD.pgdba/backup/behind";; esac && {} archive-get %f "%p" || exit 1)",
       wire::pgbackrest_command(stanza));

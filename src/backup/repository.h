@@ -14,7 +14,7 @@
 
 namespace pgdba::backup {
 
-// What must not stand in the dynamic configuration. It is never an argument of a process.
+// The secrets, which must not be stored in the dynamic configuration or passed on a command line.
 struct Keys {
   Secret s3_key, s3_secret;
   std::string store_ca;  // PEM; empty: the system's
@@ -29,13 +29,12 @@ Keys keys_of(const wire::JsonValue& json);
 struct Repository {
   wire::BackupPlan plan;
   Keys keys;
-  std::string work;  // a private folder for settings and locks
+  std::string work;  // a private directory for settings and locks
   [[nodiscard]] std::string settings_file() const { return work + "/pgbackrest.conf"; }
   [[nodiscard]] std::string passfile() const { return work + "/pgpass"; }
 };
 
-// A member's `work` folder keeps every file of keys that it ever had, since old backups may need it, and a copy of the
-// plan.
+// A member's `work` directory keeps a copy of the plan and all previous key files, because old backups may need them.
 inline std::string keys_file(const std::string& work, const std::string& name) {
   return work + "/keys." + name;
 }
@@ -52,8 +51,9 @@ Result<void> detect_uri_style(Runner& runner, Repository& repository);
 
 // They hold on every member: PostgreSQL and the agents call them in the data directory.
 using wire::archive_command;
-// PostgreSQL asks the archive before each new upstream and waits for the answer, so a silent repository would hold up
-// failovers. It gets an answer only while its agent says that it is behind (agent/backups.h).
+// PostgreSQL runs this command before each connection to a new upstream server, so an unresponsive repository would
+// delay failovers. The command therefore accesses the repository only while the agent reports that the server is behind
+// (agent/backups.h).
 std::string restore_command(const std::string& stanza);
 using wire::is_our_command;
 
@@ -69,7 +69,7 @@ Result<std::string> ask_pgbackrest(Runner& runner, const Repository& repository,
 // Makes the stanza for this data. One that exists must be of this data.
 Result<void> create_stanza(Runner& runner, const Repository& repository, const std::string& data_dir);
 
-// Is gone with this object, and so is what an earlier one left.
+// A temporary directory. The destructor removes it; the constructor removes any leftover at the same path.
 struct ScratchFolder {
   explicit ScratchFolder(std::string folder);
   ~ScratchFolder();

@@ -1,8 +1,8 @@
 // The number of the format in which pgdba keeps things, on disk and in etcd. The one place that owns it.
 //
-// It stands in cluster.json and clusters.json ("schema_version"), beside each data directory (DATA.pgdba/format) and in
-// etcd (pgdba/format); where there is none, it is 1. What has a greater number was written by a newer pgdba: whoever
-// reads it refuses before touching anything, since to go on would lose what it cannot see.
+// The format number is stored in cluster.json and clusters.json ("schema_version"), beside each data directory
+// (DATA.pgdba/format) and in etcd (pgdba/format); the default is 1. A higher number means that a newer pgdba wrote the
+// data. A reader then fails before modifying anything, because it would lose fields that it does not know.
 //
 // A change is a new format when a program that knows only the number before would misread what is stored, or drop
 // something that counts when it writes it back. Then raise kFormat, read every older format too, and raise what is

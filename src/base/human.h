@@ -1,4 +1,4 @@
-// Amounts as a person reads them.
+// Human-readable quantities.
 #pragma once
 
 #include <cstdint>

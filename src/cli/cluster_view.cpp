@@ -8,7 +8,7 @@ namespace pgdba::cli {
 
 namespace {
 
-// Nobody leads yet: the plan, and who has which data.
+// There is no leader yet: shows the plan and each member's data.
 void show_plan(const Terminal& terminal, const std::string& plan, const ops::Holder& leader,
                const wire::JsonValue& told) {
   if (!terminal.structured()) return terminal.data(plan + "\n");
@@ -89,8 +89,7 @@ Done config_show(CommandContext& context, const ops::ConfigOptions& options) {
   if (!text) return tl::unexpected(text.error());
   auto value = wire::parse_json_value(*text);
   if (!value) return give_up(Exit::failed, value.error().text);
-  // People read the settings themselves, as YAML that `config set --file` takes; scripts get the envelope of all
-  // commands.
+  // Text output is the settings as YAML, which `config set --file` accepts. JSON output has the usual envelope.
   const Terminal& terminal = context.terminal;
   switch (terminal.options().format) {
     case Format::table: terminal.data(wire::format_yaml_value(*value)); break;

@@ -48,7 +48,7 @@ void add_enable(CLI::App& group, Parsed& parsed) {
   add_place(*enable, options->place,
             "Directory shared by all members, or S3 bucket (default in containers: their volume)",
             "Adopt an existing pgBackRest stanza of this cluster");
-  // Bound to the optional itself, a flag that nobody gives would count as "no".
+  // If the flag were bound directly to the optional, its absence would be stored as false.
   enable->add_flag_function(
       "--encrypt,!--no-encrypt", [options](int64_t given) { options->encrypt = given > 0; },
       "Encrypt backups and WAL (default: yes for a bucket, no for a directory)");

@@ -47,7 +47,7 @@ std::string option_patterns(const ManualCommand& command, Chosen chosen) {
   return join(out, "|");
 }
 
-// What may stand at the cursor, each with a description.
+// The completions at the cursor, each with a description.
 std::vector<std::pair<std::string, std::string>> offered(const ManualCommand& command,
                                                          const std::vector<ManualCommand>& all) {
   std::vector<std::pair<std::string, std::string>> out;

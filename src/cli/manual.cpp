@@ -141,7 +141,7 @@ std::vector<ManualCommand> describe(const CLI::App& app) {
 void add_manual(CLI::App& app, Parsed& parsed) {
   auto folder = std::make_shared<std::string>();
   CLI::App* command = app.add_subcommand("manual", "Write man pages and shell completions to a directory");
-  command->group("");  // for packages, not for people
+  command->group("");  // for packaging only
   command->add_option("directory", *folder, "Output directory")->type_name("DIR")->required();
   command->callback([folder, &app, &parsed] {
     parsed.run = [folder, &app](CommandContext& context) { return write_manual(context, app, *folder); };

@@ -1,6 +1,5 @@
-// The command line, described for others: man pages, and completion for bash, zsh and fish. All of it is made from the
-// parser's own commands, and from what `agent` and `pooler` say of themselves. tools/package calls it by the hidden
-// command `pgdba manual DIR`.
+// Generates the man pages and the completions for bash, zsh and fish from the parser's commands and from the help texts
+// of `agent` and `pooler`. tools/package calls it through the hidden command `pgdba manual DIR`.
 #pragma once
 
 #include <string>
@@ -21,7 +20,7 @@ struct ManualOption {
 struct ManualCommand {
   std::string path;  // "pgdba cluster status"
   std::string about;
-  std::string notes;  // examples and what else --help ends with
+  std::string notes;  // examples and other text at the end of --help
   std::string help;   // of programs with a parser of their own: all that --help prints
   std::vector<ManualOption> options;
   std::vector<std::string> commands;  // names of those below it

@@ -44,7 +44,7 @@ std::string synopsis(const ManualCommand& command) {
   return out;
 }
 
-// "Examples:" becomes a heading, what is indented below it stays as typed, the rest flows.
+// "Examples:" becomes a heading, indented lines stay verbatim, and the rest is filled.
 std::string man_notes(const std::string& text) {
   std::string out;
   bool typed = false;

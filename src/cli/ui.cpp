@@ -12,7 +12,7 @@ namespace pgdba::cli {
 
 namespace {
 
-// A replica's page stays when the leader fails, which is what people want to watch.
+// Prefers a replica, whose page remains available during a failover.
 std::string member_to_watch(const Sight& sight) {
   auto streams = std::ranges::find_if(
       sight.members, [](const MemberSight& member) { return member.status && member.state == "streaming"; });

@@ -50,7 +50,7 @@ std::string from_utf16(std::string_view bytes, bool big) {
 }
 
 struct Character {
-  uint32_t code = 0;  // of a byte that is no UTF-8: the byte, which is Latin-1 then
+  uint32_t code = 0;  // for invalid UTF-8: the byte, interpreted as Latin-1
   size_t size = 1;
 };
 
@@ -66,7 +66,7 @@ Character read_character(std::string_view text) {
   return {code, size};
 }
 
-// Blanks of every width, and marks that nobody sees.
+// Spaces of any width, and invisible characters.
 bool looks_blank(uint32_t code) {
   return code == 0xA0 || (code >= 0x2000 && code <= 0x200B) || code == 0x202F || code == 0x205F || code == 0x3000 ||
          code == kByteOrderMark;

@@ -1,8 +1,7 @@
 // Every setting that Patroni 4.1 has, and what becomes of it here.
 //
-// One table for all who speak of it: the warnings of `agent FILE` and `cluster config set`, and
-// docs/patroni-settings.md. A key that is read somewhere must be in it, and one that is in it as working must be read:
-// tests/unit/conf asks for both.
+// This table is the source for the warnings of `agent FILE` and `cluster config set`, and for docs/patroni-settings.md.
+// Every key that is read must be listed, and every key listed as supported must be read; tests/unit/conf checks both.
 #pragma once
 
 #include <span>
@@ -14,7 +13,7 @@ namespace pgdba::conf {
 struct PatroniKey {
   enum class Place { file, cluster, both };    // patroni.yml, the dynamic configuration
   enum class Effect { works, none, refused };  // none: accepted without effect
-  std::string_view path;                       // "postgresql.callbacks"; what is below it belongs to it
+  std::string_view path;                       // "postgresql.callbacks"; includes the keys below it
   Place place;
   Effect effect;
   std::string_view note;
@@ -28,8 +27,8 @@ std::span<const PatroniKey> patroni_keys();
 // Why setting this path of the dynamic configuration changes nothing anywhere, with what was meant if it is a slip of
 // the keyboard; empty: it is one that Patroni or pgdba has. "postgresql.parameters.max_conections"
 std::string dynamic_key_slip(std::string_view path);
-// Why giving it this value (JSON) changes nothing for members that run pgdba; empty: it does, or switches off what is
-// off.
+// Why this value (JSON) has no effect on members that run pgdba. Empty if it has one, or disables an unsupported
+// feature.
 std::string dynamic_key_without_effect(std::string_view path, std::string_view value);
 // Why a value (JSON) that is stored in the dynamic configuration has no effect; empty: it has one, or it is a parameter
 // that PostgreSQL or effective_parameters() reports. A member that runs Patroni uses the keys that pgdba ignores.

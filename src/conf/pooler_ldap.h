@@ -1,8 +1,8 @@
-// Which LDAP server says whether a password is right, and as whom it is asked: the options of an `ldap` line of the HBA
-// file, and of auth_ldap_options. Names and meaning are those of PostgreSQL's pg_hba.conf.
+// The LDAP server that verifies passwords, and how to bind to it: the options of an `ldap` line in the HBA file, and of
+// auth_ldap_options. Names and meanings are those of PostgreSQL's pg_hba.conf.
 //
-// Either the user's name in LDAP is made of a prefix and a suffix, or it is searched for below a base. Invariant: what
-// parses has a server and exactly one of the two.
+// The user's LDAP name is either built from a prefix and a suffix, or searched for below a base. Invariant: parsed
+// options have a server and exactly one of the two modes.
 #pragma once
 
 #include <cstdint>
@@ -28,7 +28,7 @@ struct LdapOptions {
   std::string prefix, suffix;
   bool search = false;
   std::string base;
-  std::string bind_name;  // who searches; empty: nobody in particular
+  std::string bind_name;  // the user for the search; empty: anonymous
   Secret bind_password;
   std::string attribute = "uid";
   std::string filter;  // instead of the attribute; "$username" in it is the user
@@ -41,7 +41,7 @@ Result<LdapOptions> parse_ldap_options(std::string_view text);
 
 // "ldap://a:389 ldap://b:389"
 std::string ldap_uris(const LdapOptions& options);
-// What finds this user. Refused where a character of the name means something in a filter.
+// The search filter for this user. Fails if the name contains a character that is special in filters.
 Result<std::string> ldap_filter(const LdapOptions& options, std::string_view user);
 
 }  // namespace pgdba::conf

@@ -37,7 +37,7 @@ bool ends_renewed_leases(std::string_view version) {
   std::array<int, 3> parts{};  // "3.5.13-rc.0" is 3.5.13
   for (int& part : parts) {
     const auto [end, error] = std::from_chars(version.data(), version.data() + version.size(), part);
-    if (error != std::errc()) return false;  // unknown is no reason to complain
+    if (error != std::errc()) return false;  // an unknown version is not reported
     version.remove_prefix(static_cast<size_t>(end - version.data()));
     if (version.starts_with('.')) version.remove_prefix(1);
   }

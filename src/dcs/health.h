@@ -1,4 +1,4 @@
-// How etcd is, in the words of an operator: what its members say about themselves, judged. No I/O.
+// Evaluates the status that etcd's members report, and describes it for the operator. No I/O.
 #pragma once
 
 #include <cstdint>
@@ -19,7 +19,7 @@ struct MemberReport {
   bool no_space = false;  // the alarm NOSPACE is raised
 };
 
-// One member as it is now. Unknown is nullopt: nobody here knows an address of it.
+// The current state of one member. Values are nullopt if no address of the member is known.
 struct MemberHealth {
   std::string name;
   std::optional<bool> answers;  // and sees a leader
@@ -28,12 +28,12 @@ struct MemberHealth {
 };
 
 struct Findings {
-  std::vector<std::string> problems;  // what does not work now, and the next command
-  std::vector<std::string> notes;     // what will not one day
+  std::vector<std::string> problems;  // current failures, each with the next command
+  std::vector<std::string> notes;     // potential future failures
   bool operator==(const Findings&) const = default;
 };
 
-// A leader of etcd that was stalled ends leases which its successor has renewed; mended in 3.4.31 and 3.5.13.
+// A stalled etcd leader revokes leases that its successor has renewed; fixed in 3.4.31 and 3.5.13.
 bool ends_renewed_leases(std::string_view version);
 
 Findings judge(const std::vector<MemberReport>& members);

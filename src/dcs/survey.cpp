@@ -152,7 +152,7 @@ class Survey {
     co_return false;
   }
 
-  // Whether a member of our cluster answers there; notes what it says.
+  // Whether a member of this cluster responds at the URL. Records its status.
   Task<bool> ask(net::Url url, uint64_t wanted = 0) {
     auto body = co_await fetch(calls_, url, "POST", "/v3/maintenance/status");
     if (!body) co_return false;
@@ -235,7 +235,7 @@ Task<void> survey(Self calls) {
         log::warning("dcs", "could not discover etcd: {}", problem);
     }
     if (calls->endpoints.size() > 0) complete = co_await survey.round();
-    // A full etcd is looked at more often: somebody is making room, and waits for the word that it helped.
+    // A full etcd is polled more often, so that an operator who frees space sees the result soon.
     co_await calls->loop.sleep_for(complete && calls->findings.problems.empty() ? kEvery : kSoon);
   }
 }

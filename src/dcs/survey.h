@@ -1,9 +1,9 @@
-// Asks etcd now and then who its members are, so that one configured address is no single point of failure, and how
-// they are.
+// Periodically queries etcd's members and their health, so that one configured address is not a single point of
+// failure.
 //
-// An address counts only after it has answered as a member of our cluster, without having heard a password: what a
-// member advertises may be somebody else here, or nobody (http://localhost:2379). Members that are known already, under
-// whatever address, are not added again: a frozen one would be waited for twice.
+// An address is used only after it has responded as a member of this cluster to a request without a password: from
+// here, an advertised address may lead to another service or to nothing (http://localhost:2379). A member that is
+// already known under any address is not added again, because a frozen member would then cause two timeouts.
 #pragma once
 
 #include <memory>

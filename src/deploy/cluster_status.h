@@ -23,7 +23,7 @@ struct EtcdSight {
   std::optional<int64_t> restarts;
 };
 
-// Beside Sight: only of managed clusters. From the process table, or from Docker.
+// Supplements Sight for managed clusters, from the process table or from Docker.
 struct MachineSight {
   struct Part {
     std::string name;

@@ -15,7 +15,7 @@ using Variables = std::vector<std::pair<std::string, std::string>>;
 struct Door {
   std::string member;
   net::PgTarget target;
-  std::string psql;    // the same for a person to type, up to the options
+  std::string psql;    // the equivalent psql command, without further options
   std::string closed;  // why it need not be tried; empty: try
 };
 
@@ -25,7 +25,7 @@ struct Url {
   std::string jdbc;
 };
 
-struct Urls : Url {       // of the nodes, all of them in one
+struct Urls : Url {       // lists all nodes in one URL
   Url pooler;             // empty: external
   std::string pooler_ro;  // libpq's, of a replica
 

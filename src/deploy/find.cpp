@@ -63,7 +63,7 @@ Opened with_tls(Opened opened, const std::string& cacert) {
 Opened by_name(const Context& context, const std::vector<Registered>& known, const std::string& name) {
   auto found = std::ranges::find(known, name, &Registered::name);
   if (found != known.end()) return found->managed ? open_local(*found) : open_external(context, *found);
-  // The registry may have been lost, or belong to another HOME: the folder says that the cluster exists.
+  // The registry may be lost or belong to another HOME, so the cluster's directory decides whether it exists.
   std::string root = default_root(name);
   if (!problem_with_name(name) && os::exists(cluster_file_path(root))) {
     Registered entry;

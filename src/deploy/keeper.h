@@ -1,6 +1,6 @@
-// `pgdba keeper CLUSTER`: the process on each server that has duties when nobody types a command. It lets servers join
-// that show a token (where it has the authority's key), renews certificates (renewal.h), and keeps the addresses in
-// this server's files up to date, so that everything finds an etcd after a reboot, whoever has left since.
+// `pgdba keeper CLUSTER`: the background service on each server. It admits servers that present a token (if it has the
+// authority's key), renews certificates (renewal.h), and keeps the addresses in this server's files current, so that
+// all services can reach etcd after a reboot even if servers have left.
 #pragma once
 
 #include <string>

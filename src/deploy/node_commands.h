@@ -18,9 +18,9 @@ struct NodeOptions {
   std::string name;     // of this server; empty: its host name
   std::string address;  // that the others reach; empty: found out
   std::string pg_bin_dir;
-  std::string data_dir;  // create: of a PostgreSQL that is there; empty: a new one is made
+  std::string data_dir;  // create: the data directory to adopt; empty: run initdb
   std::string token;     // join; create: of the first site
-  std::string server;    // leave, replace: another one, which is gone
+  std::string server;    // leave, replace: another server, which has failed
   int servers = 1;       // token: so many may join with it
   double timeout_s = 90;
   bool allow_collation_mismatch = false;  // join

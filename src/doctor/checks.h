@@ -13,7 +13,7 @@ namespace pgdba::doctor {
 
 enum class Urgency {
   now,     // does not work, or data is at risk
-  soon,    // will not, unless somebody does something
+  soon,    // will fail unless the operator acts
   advice,  // would be better otherwise; no reason to call the cluster ill
 };
 std::string_view to_string(Urgency urgency);
@@ -31,8 +31,8 @@ enum class InStatus {
   shown,  // the status contains the fact already: as a problem, a warning, a column or in its first line
 };
 
-// `says` and `mend` name columns of the row: {slot_name}, {held:bytes}, {age:time}, {datname:shell} quoted for a shell,
-// {member}.
+// `says` and `fix` refer to columns of the row: {slot_name}, {held:bytes}, {age:time}, {datname:shell} (quoted for a
+// shell), {member}.
 struct Check {
   std::string_view name;
   From from = From::known;
@@ -41,7 +41,7 @@ struct Check {
   std::string_view says;
   std::string_view mend;
   std::string_view subject =
-      {};  // the column that names the thing. A member's own warning with that name in it says the same again
+      {};  // the column that names the object. A member's own warning with that name in it is a duplicate
   InStatus in_status = InStatus::by_urgency;
 };
 
@@ -60,7 +60,7 @@ std::span<const Check> storage_checks();
 std::span<const Check> database_checks();
 std::span<const Check> workload_checks();
 std::span<const Check> machine_checks();
-std::vector<Check> all_checks();  // in the order in which findings of one urgency are told
+std::vector<Check> all_checks();  // in the order in which findings of equal urgency are reported
 
 std::vector<Finding> judge(const Facts& facts);
 

@@ -1,4 +1,4 @@
-// Members, who confirms writes, and what waits for a person.
+// Checks of members, synchronous replication, and states that need the operator.
 #include <array>
 
 #include "doctor/checks.h"

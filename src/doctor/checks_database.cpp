@@ -1,4 +1,4 @@
-// What grows inside of the database until it stands still.
+// Checks of resources inside the database whose exhaustion stops it.
 #include <array>
 
 #include "doctor/checks.h"

@@ -1,4 +1,4 @@
-// What fills a disk, and what damages or loses what is on it.
+// Checks of disk usage, and of data corruption and loss.
 #include <array>
 
 #include "doctor/checks.h"

@@ -1,5 +1,5 @@
-// What is known about a cluster: tables of rows, each row named texts as PostgreSQL prints them. A table is what a
-// query has answered, or what the command line knows anyway (the names in tables.h).
+// The known facts about a cluster: tables whose rows contain named values in PostgreSQL's text format. A table is a
+// query result, or data that the command line already has (see tables.h).
 #pragma once
 
 #include <map>
@@ -23,7 +23,7 @@ class Fact {
   [[nodiscard]] const std::string* find(std::string_view name) const;  // null: not known
   [[nodiscard]] std::string text(std::string_view name) const;         // empty: not known
   [[nodiscard]] std::optional<double> number(std::string_view name) const;
-  // For a condition: what is not known is no reason to complain.
+  // For conditions: an unknown value does not cause a finding.
   [[nodiscard]] bool above(std::string_view name, double limit) const { return number(name).value_or(limit) > limit; }
   [[nodiscard]] bool below(std::string_view name, double limit) const { return number(name).value_or(limit) < limit; }
   [[nodiscard]] bool is(std::string_view name, std::string_view value) const { return text(name) == value; }

@@ -88,7 +88,7 @@ void add_line(std::string_view text, size_t begin, std::vector<Span>& out) {
   if (comma != std::string_view::npos) out.push_back({value.begin, comma});
 }
 
-// Where to go on reading: behind brackets nothing of what is in them needs to be looked at again.
+// Returns the position at which to continue. Text within brackets does not need to be scanned again.
 size_t add_value(std::string_view text, size_t key, size_t begin, bool to_end_of_line, std::vector<Span>& out) {
   if (begin >= text.size() || text[begin] == '\n' || text[begin] == '\r' || text[begin] == '|' || text[begin] == '>') {
     const size_t end = end_of_block(text, key);
@@ -121,8 +121,7 @@ size_t add_value(std::string_view text, size_t key, size_t begin, bool to_end_of
   return begin;
 }
 
-// PASSWORD 'x', PASSWORD E'x', PASSWORD $$x$$, --password x; also "password x", which may be a mistake of whoever typed
-// it.
+// PASSWORD 'x', PASSWORD E'x', PASSWORD $$x$$, --password x; also "password x", which may be a typing error.
 void add_next_word(std::string_view text, size_t begin, std::vector<Span>& out) {
   const size_t quote = text.substr(begin, 3).find_first_of("'$");
   if (quote != std::string_view::npos) {

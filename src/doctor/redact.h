@@ -1,9 +1,9 @@
-// Takes secrets out of settings and logs before somebody sends them away.
+// Removes secrets from settings and logs before they are shared.
 //
-// Two nets. What stands where secrets stand goes, known or not: after "password", "token" … in YAML, INI, conninfo,
-// SQL, JSON and command lines, in URLs, as verifiers and private keys; in logs also every value of a statement. And
-// what was found so in one text, or told by know(), goes wherever else it stands. It rather takes too much. Shorter
-// secrets than kShortest are found by their place only.
+// There are two methods. First, any value in a position where secrets occur is removed: after "password", "token" … in
+// YAML, INI, conninfo, SQL, JSON and command lines, in URLs, verifiers and private keys; in logs also every literal of
+// a statement. Second, a value found that way or passed to know() is removed wherever else it occurs. When in doubt,
+// too much is removed. Secrets shorter than kShortest are found only by position.
 #pragma once
 
 #include <string>

@@ -1,4 +1,4 @@
-// Logs of PostgreSQL: what a statement's author has typed, or an application has sent, is nobody else's business.
+// Redacts PostgreSQL's logs: the values in statements and their parameters are confidential.
 #include <algorithm>
 #include <array>
 

@@ -20,7 +20,7 @@ bool ends_with(const char* text, size_t length, const char* end) {
   return length >= size && std::memcmp(text + length - size, end, size) == 0;
 }
 
-// A person's shell may stand in the data directory as well: only the program postgres counts.
+// A user's shell may also run in the data directory, so only the program postgres counts.
 bool is_postgres_in(const struct stat& folder, pid_t pid) {
   char path[48];
   char program[4096];

@@ -1,5 +1,5 @@
-// What a member finds on its node and pgdba has not made: a server of before, or a restored backup. pg/ finds it,
-// ha/newcomer.cpp decides what becomes of it.
+// Data on a member's node that pgdba did not create: an existing server or a restored backup. pg/ detects it, and
+// ha/newcomer.cpp decides how to handle it.
 #pragma once
 
 #include <cstdint>
@@ -8,19 +8,17 @@
 namespace pgdba::model {
 
 struct Newcomer {
-  // The data is there and no cluster has left a record in it, or it is a backup that nobody has started yet.
+  // The data has no cluster record, or is a backup that has not been started yet.
   bool unclaimed = false;
-  // Of unclaimed data: it was left as somebody's standby, whose primary may live.
+  // For unclaimed data: it was a standby, whose primary may still be running.
   bool standby = false;
-  // Of unclaimed data: a backup that a person has copied here, and that may hold the record of the cluster that it was
-  // taken of.
+  // For unclaimed data: a manually restored backup, which may contain the record of its original cluster.
   bool restored = false;
-  // Of stopped unclaimed data: a backup or point-in-time recovery that PostgreSQL has yet to finish.
+  // For stopped unclaimed data: PostgreSQL has yet to finish a restore or point-in-time recovery.
   bool to_recover = false;
-  // A person wants PostgreSQL to recover what is here, up to a target perhaps: recovery.signal lies in a stopped data
-  // directory.
+  // The operator has requested recovery, possibly to a target: a stopped data directory contains recovery.signal.
   bool recovery_asked = false;
-  // The running postmaster was started by somebody else and runs on files of its own.
+  // The running postmaster was started by another program and uses its own configuration files.
   bool started_elsewhere = false;
   uint16_t port = 0;  // of that server
   // Why that server cannot be this member as it is, and what to do.

@@ -10,7 +10,7 @@
 
 namespace pgdba::model {
 
-// What a slot is, beside its name.
+// A slot's properties other than its name.
 struct SlotKind {
   bool logical = false;
   std::string database;  // these are a logical slot's
@@ -25,10 +25,10 @@ struct Slot {
   SlotKind kind;
   bool active = false;
   bool temporary = false;
-  bool lost = false;        // WAL that it needs is gone, or it was invalidated: nobody can read on from it
+  bool lost = false;        // invalidated, or its required WAL was removed
   bool synced = false;      // PostgreSQL's own copy of a slot of the primary
   bool holds_rows = false;  // vacuum waits for it (xmin or catalog_xmin)
-  bool made = false;        // by pgdba, as the record beside the data directory says
+  bool made = false;        // created by pgdba, according to the record beside the data directory
   Lsn restart;              // WAL is kept from here on; 0: none
   Lsn confirmed;            // logical: what its reader has confirmed
   // From where on its reader wants to go on.
@@ -36,7 +36,7 @@ struct Slot {
   bool operator==(const Slot&) const = default;
 };
 
-// An entry of `ignore_slots`: a slot that has all that is given here is nobody's business.
+// An entry of `ignore_slots`: a slot that matches all given fields is ignored.
 struct SlotFilter {
   std::optional<std::string> name, type, database, plugin;
   [[nodiscard]] bool matches(const Slot& slot) const {

@@ -1,6 +1,6 @@
 // The cluster's own certificate authority. Everything is PEM text; nothing here reads or writes a file.
 //
-// Private keys are made where they are used: a joining server sends its public key and gets a certificate back.
+// Private keys are generated where they are used: a joining server sends its public key and receives a certificate.
 #pragma once
 
 #include <string>
@@ -30,21 +30,19 @@ enum class CertificateUse { server_and_client, server_only };
 Result<KeyPair> make_key_pair();
 Result<Authority> make_authority(const std::string& cluster);
 bool contains_authority(std::string_view bundle, const std::string& cluster);  // one from make_authority(), by its name
-// With the name, the address, localhost and 127.0.0.1 as its names. It ends with the
-// authority at the latest.
+// Valid for the name, the address, localhost and 127.0.0.1. It expires no later than the authority.
 Result<std::string> sign_server(const Authority& authority, const std::string& public_key, const std::string& name,
                                 const std::string& address, int days = kServerDays,
                                 CertificateUse use = CertificateUse::server_and_client);
 
-// The key that a certificate is for, and that its successor is for, too: a server renews its certificate, not its key,
-// so that no moment has a key beside the certificate of another one.
+// The certificate's public key. Renewal keeps the key, so the key file and the certificate file always match.
 Result<std::string> public_key_of(std::string_view certificate);
 // A third of its life or less is left.
 bool is_due(std::string_view certificate, WallTime now);
 
 // The same key and name for ten years from now: what it has signed stays good.
 Result<Authority> renew_authority(const Authority& authority);
-// `fresh` is the same authority, by its own signature, and ends later.
+// Whether `fresh` is a self-signed certificate of the same authority that expires later.
 bool succeeds(std::string_view fresh, std::string_view certificate);
 
 Result<std::string> fingerprint(std::string_view certificate);  // SHA-256 of its DER form, 64 hexadecimal digits

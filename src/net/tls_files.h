@@ -1,5 +1,4 @@
-// Certificates that are renewed under running programs: who shows or checks them takes the new files for the next
-// connection.
+// Reloads renewed certificates in running programs: the next connection uses the new files.
 #pragma once
 
 #include <memory>
@@ -20,7 +19,7 @@ namespace pgdba::net {
 class TlsFiles {
  public:
   explicit TlsFiles(std::vector<std::string> paths) : paths_(std::move(paths)), read_(look()) {}
-  // The answer is yes until read() says that they were loaded: a key may follow its certificate a moment later.
+  // Stays true until read() is called after a successful load, because the key may be written after its certificate.
   [[nodiscard]] bool changed() const { return look() != read_; }
   void read() { read_ = look(); }
 
@@ -43,7 +42,7 @@ class TlsClient {
   std::shared_ptr<TlsContext> context_;
 };
 
-// When the own certificate ends, and the first of those that others are checked with; none: there is no such.
+// The expiry of the context's own certificate and the earliest expiry of its CA certificates; nullopt if there is none.
 struct TlsEnds {
   std::optional<WallTime> certificate, authority;
 };

@@ -7,12 +7,12 @@
 
 namespace pgdba::ops {
 
-// Why a switchover or failover would be unsafe, with numbers. A member that has just come back streams a moment before
-// the leader counts on it: that is worth a wait, not a refusal.
+// Fails with the figures if a switchover or failover would be unsafe. A member that has just rejoined streams shortly
+// before it becomes synchronous, so that case waits instead.
 Outcome<void> check_safe_soon(ClusterAction& action, const MoveOptions& options);
 
-// Orders a switchover or failover and waits until another member leads and the old leader follows; returns who leads.
-// Whether it is safe has been looked at, and whoever has to has been asked.
+// Requests a switchover or failover, waits until there is a new leader and the old one follows it, and returns the new
+// leader. The caller has checked safety and obtained any confirmation.
 Outcome<std::string> carry_out_move(ClusterAction& action, const MoveOptions& options);
 
 }  // namespace pgdba::ops

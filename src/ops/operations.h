@@ -68,7 +68,7 @@ Done config_set(Context& context, const ConfigOptions& options);
 
 struct ReportOptions {
   deploy::TargetOptions target;
-  std::string file;  // empty: a name with the cluster and the time, in this folder
+  std::string file;  // empty: named after the cluster and the time, in the current directory
   std::optional<double> timeout_s;
 };
 

@@ -1,6 +1,6 @@
-// The members have told in etcd how far their data goes (GET /recovery). A person sees that, and who is missing, before
-// anything is asked; the order goes to the member that is to lead, which takes the lock when no former leader can be
-// alive.
+// The members have reported their WAL positions in etcd (GET /recovery). The operator sees these and the missing
+// members before confirming. The request goes to the chosen member, which takes the lock once no former leader can be
+// running.
 #include "ops/recover.h"
 
 #include <fmt/format.h>
@@ -57,7 +57,7 @@ Done nothing_to_recover(const ClusterAction& action, const std::string& leader, 
 
 std::string why_nobody_leads(Rest& rest, const Target& target, const Sight& sight, Duration patience) {
   const std::string endpoint = client::best_endpoint(sight);
-  // In a pause nobody is meant to lead by itself, and what members know of an etcd that is away is of the past.
+  // No automatic election is expected during a pause, and the members' view is outdated while etcd is unreachable.
   const bool etcd_away = sight.dcs_last_seen && rest.loop().wall_now() - *sight.dcs_last_seen > 30s;
   if (sight.leader || sight.pause || etcd_away || endpoint.empty()) return {};
   auto answer = rest.call({.url = endpoint + "/recovery"}, patience);

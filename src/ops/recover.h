@@ -1,4 +1,4 @@
-// `pgdba cluster recover`: somebody leads again where no member can know who may.
+// `pgdba cluster recover`: chooses a leader when the members cannot determine a safe candidate.
 #pragma once
 
 #include <string>
@@ -12,7 +12,7 @@ namespace pgdba::ops {
 
 struct RecoverOptions {
   deploy::TargetOptions target;
-  std::string leader;  // empty: who has the newest data of those that told
+  std::string leader;  // empty: the reporting member with the newest data
   double timeout_s = 120;
 };
 // The steps of the command. The operator sees the WAL positions and confirms before let_lead().
@@ -23,7 +23,8 @@ Done nothing_to_recover(const ClusterAction& action, const std::string& leader, 
 std::string missing_members_warning(const wire::JsonValue& recovery);
 Outcome<Sight> let_lead(ClusterAction& action, const Holder& leader, double timeout_s);
 
-// For `status`, where nobody leads: why no member does by itself, and what to run. Empty: one will, or it is not known.
+// For `status` without a leader: why there is no automatic election, and what to run. Empty if one is expected or the
+// reason is unknown.
 std::string why_nobody_leads(Rest& rest, const Target& target, const Sight& sight, Duration patience);
 
 }  // namespace pgdba::ops

@@ -138,12 +138,12 @@ std::string why_none_leads(const wire::JsonValue& recovery, const std::string& f
   if (recovery["members"].is_null() || !recovery["leader"].is_null()) return {};
   const std::string look = fmt::format("pgdba cluster recover{} --dry-run", flag);
   if (recovery.boolean("cluster_known", true)) {
-    // An election looks the same from here, and takes seconds.
+    // This may also be an election in progress, which takes seconds.
     return fmt::format(
         "if no leader is elected soon, automatic election is impossible: {} shows each member's WAL position", look);
   }
   const std::vector<Holder> holders = read_holders(recovery);
-  if (std::ranges::none_of(holders, &Holder::told)) {  // a new cluster is being made
+  if (std::ranges::none_of(holders, &Holder::told)) {  // a new cluster is being created
     const bool standby = recovery.boolean("standby_cluster", false);
     return standby ? "no member has been cloned from the source in standby_cluster yet" : "";
   }

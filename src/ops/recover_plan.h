@@ -1,4 +1,4 @@
-// Who has which data while nobody leads, as GET /recovery tells it: who could lead, and what that may cost. Pure.
+// Interprets GET /recovery while there is no leader: the candidates, and the possible data loss with each. No I/O.
 #pragma once
 
 #include <optional>
@@ -14,7 +14,7 @@ namespace pgdba::ops {
 struct Holder {
   std::string name;
   std::string system_id;  // of its database; empty: not known
-  bool told = false;      // it has said in etcd, which knows no cluster, that it has data
+  bool told = false;      // it has reported its data in etcd, which has no cluster
   bool recorded = true;   // and has a record of the cluster that this data is of
   bool running = false;
   bool may_lead = true;
@@ -33,10 +33,12 @@ bool one_database(const std::vector<Holder>& holders);  // no two system identif
 Outcome<const Holder*> choose_leader(const std::vector<Holder>& holders, const std::string& wanted,
                                      const std::string& flag);
 
-// What may be lost when this one leads, in sentences that begin with a space; empty: nothing that is known.
+// Describes the possible data loss if this member is promoted, in sentences that begin with a space. Empty if none is
+// known.
 std::string possible_cost(const std::vector<Holder>& holders, const Holder& leader);
 
-// Why no member leads by itself, and what to run; empty: somebody leads or soon will, or there is no data yet.
+// Why there is no automatic election, and what to run. Empty if there is or soon will be a leader, or no data exists
+// yet.
 std::string why_none_leads(const wire::JsonValue& recovery, const std::string& flag);
 
 }  // namespace pgdba::ops

@@ -21,7 +21,7 @@ bool lowers(const std::pair<const std::string, model::ValueChange>& change) {
   return old_value && new_value && *new_value < *old_value;
 }
 
-// Patroni before 4.0 does not say what waits: then it may be a lowered one, a raised one or both.
+// Patroni before 4.0 does not report which settings are pending, so any may have been lowered or raised.
 bool lowers_some(const MemberSight& member) {
   if (!member.status) return false;
   const auto& reasons = member.status->pending_restart_reason;

@@ -1,11 +1,12 @@
 // In which order members restart, so that none stays down and writes wait as briefly as can be. Pure.
 //
-// Replicas come first and the leader last, so at most one node is away at a time. What waits for a restart (--pending)
-// asks for more:
-//   nothing lowered   the replicas have the new values, so one of them takes over, which costs writes less than a
-//   restart one of the five settings lowered that no standby may have smaller than its primary
-//                     a standby keeps the greater value until its primary has restarted: the leader restarts in place,
-//                     and those standbys after it
+// Replicas restart first and the leader last, so at most one node is down at a time. With --pending, the order depends
+// on the five settings that must not be lower on a standby than on its primary:
+// - If none is lowered, the replicas have the new values and one takes over, which interrupts writes less than a
+//   restart.
+// - Otherwise a standby keeps the higher value until its primary has restarted. The leader restarts in place, followed
+//   by
+//   those standbys.
 #pragma once
 
 #include <string>
@@ -25,8 +26,8 @@ struct RestartPlan {
 };
 RestartPlan plan_restart(const Sight& before, const std::vector<std::string>& names, bool pending);
 
-// Those of `names` that have still to restart, whoever leads now first. With `pending` a member that waits for nothing
-// any more is left out, since it would refuse; one that does not say stays in.
+// The members of `names` that still need a restart, the current leader first. With `pending`, a member without a
+// pending restart is omitted, since it would refuse; one that does not report this is kept.
 std::vector<std::string> left_to_restart(const Sight& now, std::vector<std::string> names, bool pending);
 
 }  // namespace pgdba::ops

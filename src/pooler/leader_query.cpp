@@ -18,7 +18,7 @@ pool::Micros in_micros(Duration duration) {
 
 // Zero: the agent does not confirm that it leads in this term.
 Result<Duration> confirmed_for(const net::Response& answer, const LeaderQuery::Target& target) {
-  // Patroni reports only that it leads at this moment.
+  // Patroni reports only that it is currently the leader.
   if (target.patroni) return answer.status == 200 ? target.ttl / 10 : Duration{};
   const auto status = wire::parse_status_answer(answer.body);
   if (!status) return tl::unexpected(status.error());

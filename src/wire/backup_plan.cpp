@@ -42,7 +42,7 @@ JsonValue json_of(const BackupPlan& plan) {
 
 bool backup_is_due(const BackupPlan& plan, std::optional<WallTime> newest, WallTime now) {
   if (!plan.enabled || plan.every == 0s) return false;
-  // The command that made the plan takes the first backup, unless somebody has killed it.
+  // The command that created the plan takes the first backup, unless it was killed.
   if (!newest) return now >= plan.since + 10min;
   const WallTime last_moment = now - (now.time_since_epoch() - plan.at) % plan.every;
   return std::max(*newest, plan.since) < last_moment;

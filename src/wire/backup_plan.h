@@ -1,5 +1,5 @@
-// What a cluster does about backups: the object `pgdba_backup` of its dynamic configuration. Everybody may read that,
-// so it holds no secret; it only names the file of keys that each member keeps.
+// A cluster's backup plan: the object `pgdba_backup` in its dynamic configuration. That is readable by all clients, so
+// it contains no secrets, only the name of the key file that each member stores.
 #pragma once
 
 #include <cstdint>
@@ -16,8 +16,8 @@ inline constexpr std::string_view kBackupKey = "pgdba_backup";
 inline constexpr std::string_view kBackupJobs = "/pgdba/backup/jobs";  // of the REST API
 
 struct BackupPlan {
-  bool enabled = true;   // false: nothing is archived any more, and what is there can still be restored
-  std::string repo;      // a folder, or s3://bucket/prefix
+  bool enabled = true;   // false: archiving is stopped, and existing backups can still be restored
+  std::string repo;      // a directory, or s3://bucket/prefix
   std::string endpoint;  // host[:port]; empty: Amazon's
   std::string region = "us-east-1";
   std::string uri_style;       // "host" or "path"; empty: derived from the endpoint and the bucket name
@@ -26,9 +26,9 @@ struct BackupPlan {
   std::string keys;
   int64_t keep = 4;                  // full backups
   std::chrono::seconds every = 24h;  // 0: no schedule
-  std::chrono::seconds at = 2h;      // one of the scheduled moments, after midnight UTC
+  std::chrono::seconds at = 2h;      // one of the scheduled times, after midnight UTC
   int64_t most_waiting = 0;          // bytes of unarchived WAL; 0: as the member's disk allows
-  bool clone = false;                // new replicas are made from the repository
+  bool clone = false;                // new replicas are restored from the repository
   WallTime since{};
   [[nodiscard]] bool in_s3() const { return repo.starts_with("s3://"); }
   bool operator==(const BackupPlan&) const = default;
@@ -37,8 +37,7 @@ struct BackupPlan {
 std::optional<BackupPlan> parse_backup_plan(const JsonValue& json);  // nullopt: it names no repository
 JsonValue json_of(const BackupPlan& plan);
 
-// A scheduled moment has passed since the newest backup ended. A moment that the cluster has missed is made up for
-// once.
+// Whether a scheduled time has passed since the newest backup finished. Missed times cause one backup.
 bool backup_is_due(const BackupPlan& plan, std::optional<WallTime> newest, WallTime now);
 
 inline int64_t epoch_seconds(WallTime time) {

@@ -13,7 +13,7 @@ namespace pgdba::wire {
 
 inline constexpr std::chrono::milliseconds kStalledAfter{10'000};
 inline constexpr std::chrono::milliseconds kCommitsHangAfter{5'000};
-inline constexpr std::chrono::milliseconds kSyncStandbyDue{5'000};  // a new standby needs a moment to be confirmed
+inline constexpr std::chrono::milliseconds kSyncStandbyDue{5'000};  // a new standby takes some time to be confirmed
 
 struct DataFlow {
   std::string source;  // of a standby: the server that it is configured to stream from

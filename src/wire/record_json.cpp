@@ -1,4 +1,5 @@
-// What members write down for the day on which etcd's data is lost: on their own disk, and then in etcd.
+// The records for recovery from a loss of etcd's data. Members store them on disk, and publish them in etcd after a
+// loss.
 #include "wire/record_json.h"
 
 #include <fmt/format.h>

@@ -1,7 +1,7 @@
 // The record that a member keeps of its cluster beside its data directory (model::ClusterRecord), as JSON.
 //
-// Versioned: text of a newer version is refused (Errc::invalid), whoever reads it must touch nothing then.
-// Invariant: parse(format(x)) == x.
+// Versioned: text of a newer version is rejected (Errc::invalid), and the reader must then modify nothing. Invariant:
+// parse(format(x)) == x.
 #pragma once
 
 #include <string>

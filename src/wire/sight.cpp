@@ -86,7 +86,7 @@ void judge_lag(MemberSight& sight, const MemberSight* leader, WallTime now) {
   }
 }
 
-// Patroni before 3.1 does not say of itself that it streams; its leader does.
+// A Patroni member before 3.1 does not report that it streams; its leader does.
 void ask_leader_about(MemberSight& sight, const MemberSight* leader) {
   if (sight.state != "running" || !sight.status || !sight.status->replica || !leader || !leader->status) return;
   auto row = std::ranges::find(leader->status->replication, sight.name, &WalSender::application_name);
@@ -266,8 +266,8 @@ void judge_members(Sight& out, std::map<std::string, MemberSight>& members, cons
 
 }  // namespace
 
-// The answers of members lag behind etcd by different amounts. The word of the member that is a primary with the lock
-// counts first, then that of anybody who sees a leader, then anybody's.
+// The members' responses lag behind etcd by different amounts. Prefers the report of the primary that holds the lock,
+// then one that names a leader, then any.
 const ClusterReport* best_report(const std::vector<MemberAnswers>& answers) {
   const ClusterReport* best = nullptr;
   int best_rank = -1;
@@ -368,7 +368,7 @@ Sight compose_sight(const std::vector<AskedMember>& expected, const std::vector<
       out.dcs_last_seen = std::max(out.dcs_last_seen.value_or(seen), seen);
     }
   }
-  // Everybody who answered knows that nobody holds the lock: the name in the report is of the past.
+  // All responding members report that the lock is free, so the name in the report is outdated.
   if (out.answers > 0 && all_unlocked) out.leader.reset();
   find_supported_leader(out, members);
   drop_removed_servers(out, members, all_expected);

@@ -1,8 +1,8 @@
-// What a cluster looks like at this moment, put together from what its members answered: who leads, how far everybody
-// is, who is missing. The command line and the page that each agent serves show the same, because both have it from
-// here.
+// The current cluster status, assembled from the members' responses: the leader, the replication positions and the
+// missing members. The command line and the web page both use it, so they show the same status.
 //
-// Unknown is nullopt, never 0. What a member says about itself counts more than what another one has read in etcd.
+// An unknown value is nullopt, never 0. A member's own report takes precedence over what another member has read in
+// etcd.
 #pragma once
 
 #include <optional>
@@ -66,8 +66,8 @@ struct FlowProblem {
 struct Sight {
   std::string scope;
   std::string system_identifier;
-  std::optional<std::string> leader;  // holds the lock, as far as the members say
-  bool leader_answers = false;        // and says itself that it accepts clients, as a primary or a standby leader
+  std::optional<std::string> leader;  // holds the lock, according to the members
+  bool leader_answers = false;        // and itself reports that it accepts clients, as a primary or a standby leader
   std::optional<WallTime> leader_since;
   bool pause = false;
   std::optional<model::FailoverRequest> scheduled_switchover;
@@ -76,7 +76,7 @@ struct Sight {
   std::vector<std::string> problems;       // sentences; empty: healthy
   std::vector<FlowProblem> flow_problems;  // their texts are also in `problems`
   std::vector<std::string> warnings;       // sentences of the members' own; no reason to call the cluster unhealthy
-  std::optional<WallTime> dcs_last_seen;   // the newest that a member says
+  std::optional<WallTime> dcs_last_seen;   // the latest that any member reports
   BootTime measured_at{};                  // before the first request was sent
   int answers = 0;                         // members that answered at all
   [[nodiscard]] bool healthy() const { return leader && leader_answers && problems.empty(); }
@@ -99,7 +99,7 @@ struct MemberAnswers {
   std::string problem;  // why there is no status
 };
 
-// The report that knows best who leads; nullptr: nobody gave one.
+// The most reliable report about the leader; nullptr if no member returned one.
 const ClusterReport* best_report(const std::vector<MemberAnswers>& answers);
 
 // An answer counts for the member that names itself in it, else for the one that was asked.

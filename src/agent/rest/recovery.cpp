@@ -39,8 +39,8 @@ void write_member(JsonWriter& w, const model::ClusterView& cluster, const std::s
   w.boolean("may_lead", may_lead).end_object();
 }
 
-// The keys of members that are gone expire, and words are said only while etcd knows no cluster. Whoever led last, or
-// had to confirm its writes, may have what nobody else has, so a person has to see that it is missing.
+// The keys of failed members expire, and members report their data only while etcd has no cluster. The last leader or
+// its synchronous standby may have data that no other member has, so the operator must see that it is missing.
 std::set<std::string> all_names(const model::ClusterView& cluster) {
   std::set<std::string> names;
   for (const auto& [name, member] : cluster.members) names.insert(name);
@@ -80,7 +80,7 @@ std::string recovery_json(const model::ClusterView& cluster, const model::Dynami
 }
 
 Task<wire::RestAnswer> recover(Node& node) {
-  // As long as the lease of whoever led last may live, and then a promotion.
+  // Allows for the last leader's lease to expire, and for a promotion.
   auto answer =
       co_await node.operate(ha::Request::Kind::recover, false, node.now() + 3 * node.dynamic().timings.ttl + 30s);
   if (!answer) co_return wire::RestAnswer{503, answer.error().text, false};

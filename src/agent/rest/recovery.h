@@ -1,5 +1,5 @@
-// GET and POST /recovery: who has which data while nobody leads, and the order of a person that this member is to lead
-// with what it has (pgdba cluster recover). Ours; Patroni has nothing like it.
+// GET and POST /recovery: each member's data while there is no leader, and the operator's request to promote this
+// member with the data that it has (pgdba cluster recover). Patroni has no such endpoint.
 #pragma once
 
 #include <string>

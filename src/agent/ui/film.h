@@ -1,7 +1,7 @@
-// The last changes of leader, step by step: who noticed what, who promised, who took over, when writes went on.
+// The timeline of the latest leader changes: failure detection, promises, takeover and the resumption of writes.
 //
-// Made from what etcd shows anyway, so that every member has the whole film, whoever died in it. Bounded: kMostScenes
-// changes of at most kMostSteps steps.
+// It is derived from the contents of etcd, so every member has the whole timeline, whichever member failed. It holds at
+// most kMostScenes changes of at most kMostSteps steps.
 #pragma once
 
 #include <deque>
@@ -19,14 +19,14 @@ namespace pgdba::agent::ui {
 
 struct Step {
   enum class What {
-    suspects,     // `who` says that the leader is dead; text: the evidence
+    suspects,     // `who` suspects a leader failure; text: the evidence
     trusts,       // `who` no longer suspects a leader failure
     drains,       // a planned change: the poolers hold new transactions; text: the candidate
     stopped,      // the old primary is stopped for it; text: why
     called_off,   // text: why
     lets_go,      // the leader released the lock
-    lease_ended,  // nobody renewed it
-    promises,     // `who` confirms no more writes for the old leader; text: how far its WAL goes
+    lease_ended,  // it was not renewed
+    promises,     // `who` acknowledges no more writes of the old leader; text: its WAL position
     takes_over,   // `who` has the lock
     serves,       // its PostgreSQL accepts connections; writes resume
   };
@@ -60,7 +60,7 @@ class Film {
   [[nodiscard]] uint64_t edition() const { return edition_; }                // rises with each of them
 
   [[nodiscard]] wire::JsonValue to_json() const;
-  void load(const wire::JsonValue& json);  // what cannot be read is left out
+  void load(const wire::JsonValue& json);  // skips unreadable entries
 
  private:
   struct Seen {  // of the view before

@@ -9,7 +9,7 @@
 
 namespace pgdba::agent::ui {
 
-void load_film(const pg::Layout& layout, Film& film);  // blocking; what cannot be read is no film
+void load_film(const pg::Layout& layout, Film& film);  // blocking; ignores an unreadable file
 // On a helper thread: a disk that hangs must not hold up the lease. Nothing depends on whether it worked.
 Task<void> save_film(net::Loop& loop, std::string path, std::string text);
 std::string film_path(const pg::Layout& layout);

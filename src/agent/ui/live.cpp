@@ -14,7 +14,7 @@ constexpr Duration kEvery = 1s;
 constexpr Duration kEtcdEvery = 4s;    // asking it costs each of its members a request
 constexpr Duration kPatience = 900ms;  // with a member that is silent
 constexpr Duration kLate = 50ms;       // then the loop has better things to do
-constexpr Duration kRemembered = 1h;   // who has been away for longer has left
+constexpr Duration kRemembered = 1h;   // a member that is absent for longer is dropped
 
 }  // namespace
 
@@ -49,7 +49,7 @@ using Shared = std::shared_ptr<Live::State>;
 struct Listener {
   explicit Listener(Shared s) : state(std::move(s)) {
     ++state->listeners;
-    // Of an old picture nobody learns anything.
+    // An outdated snapshot is not sent.
     if (state->loop.now() > state->at + 2 * kEvery) seen = state->number;
   }
   ~Listener() { --state->listeners; }

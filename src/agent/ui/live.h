@@ -1,8 +1,8 @@
-// What goes to the open pages: one picture a second for all of them, made only while somebody looks.
+// Updates for the open web pages: one shared snapshot per second, created only while a page is open.
 //
-// Invariant: the lease comes first. There is no task of its own; the first listener that wants a newer picture asks the
-// other members, and waits while the loop is late. At most kMostListeners, each with one picture under way: who reads
-// slowly misses some.
+// Invariant: lease renewal has priority. There is no background task: the first listener that needs a newer snapshot
+// queries the other members, and waits while the event loop is behind. There are at most kMostListeners, each with one
+// snapshot in flight; a slow reader skips snapshots.
 #pragma once
 
 #include <map>

@@ -66,7 +66,7 @@ JsonValue backup_of(const wire::Sight& sight) {
   return told ? (*told)["pgdba"]["backup"] : JsonValue();
 }
 
-// A lock that was seen long ago says nothing about who leads now, unless that member is seen to serve.
+// An old view of the lock does not identify the current leader, unless that member is known to accept clients.
 std::optional<std::string> leader_of(const PictureInput& in) {
   return in.stale && !in.sight->leader_answers ? std::nullopt : in.sight->leader;
 }

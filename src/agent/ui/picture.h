@@ -18,15 +18,15 @@ struct PictureInput {
   const model::ClusterView* cluster = nullptr;  // nullptr: etcd was never read
   std::vector<dcs::MemberHealth> etcd;
   std::map<std::string, wire::JsonValue> transactions;  // by member, as Transactions::read() has them
-  bool stale = false;                                   // etcd is not heard: `cluster` is of the past
-  std::string member;                                   // who serves the page
+  bool stale = false;                                   // etcd is unreachable, so `cluster` is outdated
+  std::string member;                                   // the member that serves the page
   bool login = false;                                   // changes want a password
   uint64_t films = 0;                                   // another number: there is a new one
   WallTime now{};
 };
 std::string picture(const PictureInput& in);
 
-// Whom this member streams from, as the senders say; empty: nobody that answered.
+// The member's upstream server, according to the WAL senders. Empty if no responding member reports it.
 std::string upstream_of(const wire::Sight& sight, const std::string& member);
 
 }  // namespace pgdba::agent::ui

@@ -1,7 +1,7 @@
 // The routes below /ui: the page, its files, its film, its events, and the two buttons that another member has to
 // answer.
 //
-// What changes something is a POST, goes the way of the REST API, and so has its rules, refusals and texts.
+// Every change is a POST to the REST API, so the API's rules, errors and messages apply.
 #pragma once
 
 #include <optional>

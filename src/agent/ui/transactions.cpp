@@ -4,7 +4,7 @@ namespace pgdba::agent::ui {
 
 namespace {
 
-constexpr Duration kCounting = 700ms;  // less than the patience of the member that asks
+constexpr Duration kCounting = 700ms;  // less than the timeout of the requesting member
 constexpr Duration kCountServes = 500ms;
 constexpr Duration kUnusedAfter = 5s;
 

@@ -1,8 +1,8 @@
 // How many transactions this member's PostgreSQL has ended, for the page's curve.
 //
-// Not part of the agent's own reading: up to PostgreSQL 14 these numbers wait for the statistics collector, and no
-// decision may. So there is a connection for it, only while somebody asks, with at most two queries a second however
-// many do.
+// Separate from the agent's status poll: up to PostgreSQL 14 these counters wait for the statistics collector, which
+// must not delay a decision. It therefore uses its own connection, only while there are requests, and runs at most two
+// queries per second.
 #pragma once
 
 #include <functional>
@@ -27,7 +27,7 @@ class Transactions {
   net::Loop& loop_;
   Target target_;
   net::PgConnection db_;
-  BootTime next_{};  // before it nobody asks PostgreSQL; the query under way has ended by then
+  BootTime next_{};  // earliest time of the next query; the running one has finished by then
   wire::JsonValue newest_;
 };
 

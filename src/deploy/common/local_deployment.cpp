@@ -29,7 +29,7 @@ void explain_silence(Sight& sight, const MachineSight& machine) {
     if (node == machine.nodes.end() || member.status) continue;
     std::string before = member.state;
     if (!node->running()) {
-      // What others still read in etcd about it is of the past.
+      // Its key in etcd, which other members still report, is outdated.
       member.role.reset();
       member.timeline.reset();
       member.lsn.reset();

@@ -10,7 +10,7 @@ namespace pgdba::deploy {
 
 namespace {
 
-// Docker's words for states in ours. What it says of itself over REST tells more than a node's health check.
+// Translates Docker's container state. For a node, its REST status is more informative than its health check.
 std::string state_of(const Container* container, bool node = false) {
   if (!container) return "down";
   if (container->paused()) return "frozen";

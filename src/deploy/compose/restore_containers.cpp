@@ -30,7 +30,7 @@ struct SecondProject {
   std::string repo_inside{};
   int nodes = 0;
 
-  // Nothing that the first project writes to is shared: a folder of the host becomes a volume.
+  // Nothing that the original project writes to is shared: a host directory becomes a volume.
   JsonValue mounts_of(const std::string& service, const JsonValue& mounts) {
     JsonValue out = JsonValue::list();
     for (JsonValue mount : elements_of(mounts)) {

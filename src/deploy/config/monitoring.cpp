@@ -13,7 +13,7 @@ namespace pgdba::deploy {
 
 namespace {
 
-constexpr uint32_t kFirstEphemeral = 32768;  // what the kernel hands out to clients
+constexpr uint32_t kFirstEphemeral = 32768;  // start of the kernel's ephemeral port range
 
 std::string prometheus_folder(const ClusterFile& cluster) {
   return cluster.node_folder(kPrometheus);

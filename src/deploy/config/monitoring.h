@@ -1,6 +1,5 @@
-// Debian's Prometheus beside a cluster of `up`, and an exporter for each node: programs, ports, files and command
-// lines. What is measured and which alarms there are stands in deployments/monitoring, whose files the program brings
-// along.
+// Debian's Prometheus for a cluster of `up`, and an exporter for each node: programs, ports, files and command lines.
+// The queries and alerts are defined in deployments/monitoring, whose files are embedded in the program.
 //
 // They are supervised as everything else is. Nothing of Debian's services is used or changed.
 #pragma once
@@ -15,7 +14,7 @@
 
 namespace pgdba::deploy {
 
-inline constexpr const char* kPrometheus = "prometheus";      // its name among the processes, and of its folder
+inline constexpr const char* kPrometheus = "prometheus";      // the name of its process and its directory
 inline constexpr const char* kMonitorUser = "pgdba_monitor";  // the exporters log in as this role
 
 std::string exporter_name(const ClusterFile::Node& node);
@@ -27,7 +26,7 @@ std::vector<std::string> monitors(const ClusterFile& cluster);
 Result<void> choose_monitoring(ClusterFile& cluster, const std::set<uint16_t>& avoid,
                                const std::function<bool(uint16_t)>& is_free);
 
-// Configuration and folders; written anew by each `up`. Nothing where the cluster is not monitored.
+// Each `up` rewrites the configuration and creates the directories. Does nothing if the cluster is not monitored.
 Result<void> write_monitoring_files(const ClusterFile& cluster);
 // From then on the supervisor starts them.
 Result<void> write_monitoring_specs(const ClusterFile& cluster);

@@ -1,7 +1,7 @@
-// pgBackRest restores the files into the first node's folder, a private PostgreSQL replays the WAL to the moment and
-// gets the new cluster's passwords, and what is left is a stopped server, which `up` brings in as it does any other
-// (docs/existing-server.md). Until then there is no cluster.json, so a restore that was killed is no cluster, and the
-// next one removes what it left. The other nodes fetch the same backup by themselves (backup/job_origin.cpp).
+// pgBackRest restores the files into the first node's directory. A temporary server replays the WAL to the recovery
+// target and sets the new cluster's passwords. The result is a stopped server, which `up` adopts like any other
+// (docs/existing-server.md). Until then there is no cluster.json, so a killed restore leaves no cluster, and the next
+// restore removes its files. The other nodes fetch the same backup themselves (backup/job_origin.cpp).
 #include <fmt/format.h>
 
 #include <ranges>
@@ -18,7 +18,7 @@ namespace {
 
 constexpr const char* kRestoreWork = "/restore";
 
-// A restore that was killed leaves no cluster, only its folder.
+// A killed restore leaves only its directory, not a cluster.
 void remove_leftover(const std::string& root, const std::string& work) {
   if (!os::exists(work + "/pgbackrest.conf") || os::exists(cluster_file_path(root))) return;
   auto lock = os::FileLock::take(root + "/lock", 1s);
@@ -63,7 +63,7 @@ Outcome<ClusterFile> plan_restore(Context& context, RestoreRequest& request) {
   return made->cluster;
 }
 
-// From an empty folder to a cluster that was never started.
+// Turns an empty directory into a cluster that has not been started yet.
 Result<backup::Restored> make_cluster(Context& context, const RestoreRequest& request, const ClusterFile& cluster) {
   backup::Repository repository = request.repository;
   repository.work = cluster.root + kRestoreWork;

@@ -52,7 +52,7 @@ MachineSight look_at_machine(const Machine& machine) {
   return out;
 }
 
-// A clone that fails again and again looks like one that takes long.
+// Without this, a clone that fails repeatedly is indistinguishable from a slow one.
 void explain_clones(Sight& sight, const ClusterFile& cluster) {
   for (const MemberSight& member : sight.members) {
     const std::string why = why_unusable(cluster, member.name);

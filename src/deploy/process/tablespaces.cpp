@@ -18,7 +18,7 @@ namespace pgdba::deploy {
 
 namespace {
 
-using Place = std::pair<dev_t, ino_t>;  // the folder itself, by whatever path
+using Place = std::pair<dev_t, ino_t>;  // identifies the directory regardless of its path
 
 struct Tablespace {
   std::string folder;
@@ -83,7 +83,7 @@ SharedTablespaces find_shared_tablespaces(const ClusterFile& cluster) {
   if (out.keeper.empty()) return out;
   for (const auto& node : cluster.nodes) {
     if (node.name == out.keeper || !os::exists(cluster.data_dir(node.name) + "/PG_VERSION")) continue;
-    // Also one that has yet to replay the creation, and would make the link to the keeper's folder then.
+    // Includes a node that has not replayed the creation yet, and would then link to the keeper's directory.
     const auto& own = all[node.name];
     const bool apart = std::ranges::all_of(all[out.keeper], [&](const auto& kept) {
       auto copy = own.find(kept.first);

@@ -1,10 +1,10 @@
 // Tablespaces of a cluster whose nodes share this machine.
 //
-// A tablespace is an absolute path, the same for the primary and all that replay its WAL: on one machine they write
-// into one folder, each its own state of the pages. A node of `up` therefore creates none (pg/datadir/elsewhere.h).
-// Clusters of earlier versions may have some. Then the last primary keeps the folder, and every other node gets a copy
-// of its own: by a new clone, since nothing tells whose pages are in the folder now, and before anything of it is
-// started, since a standby writes when it starts.
+// A tablespace has the same absolute path on the primary and on every standby, so on one machine they all write
+// different page versions to one directory. A node of `up` therefore creates none (pg/datadir/elsewhere.h), but
+// clusters of earlier versions may have some. The last primary then keeps the directory, and every other node gets its
+// own copy. That requires a new clone, because it is unknown which node wrote the current pages. It must happen before
+// the node starts, because a standby writes at startup.
 #pragma once
 
 #include <string>
@@ -18,19 +18,19 @@ namespace pgdba::deploy {
 struct SharedTablespaces {
   std::vector<std::string> folders;  // none: nothing is shared, and the rest is empty
   std::string keeper;                // the last primary; empty: the files of the nodes do not tell which that was
-  std::vector<std::string> others;   // which have to be cloned anew
+  std::vector<std::string> others;   // must be cloned again
 };
 SharedTablespaces find_shared_tablespaces(const ClusterFile& cluster);
 
 // For nodes that are down. Their agents then clone as they do after an interrupted clone: once the leader answers.
 Result<void> order_own_tablespaces(const ClusterFile& cluster, const SharedTablespaces& shared);
 
-// The agents that run are of an earlier version, and their clone of a replica empties the folder into which the leader
-// writes.
+// Whether the running agents are of an earlier version, whose clone of a replica would empty the leader's tablespace
+// directory.
 bool clone_deletes_leaders(const ClusterFile& cluster, const std::string& leader);
 
-// Before the folder of a cluster that is down is deleted: makes that possible (nobody may write to pg_tblspc), and
-// deletes what its nodes have put elsewhere. Comes back with what stays there, since others may use it.
+// Prepares the deletion of a stopped cluster's directory: makes pg_tblspc writable, and deletes the nodes' files
+// outside of it. Returns the directories that are kept because other servers may use them.
 Result<std::vector<std::string>> remove_outside(const ClusterFile& cluster);
 
 }  // namespace pgdba::deploy

@@ -52,7 +52,7 @@ Outcome<void> start_monitoring(Context& context, const Machine& machine, const T
   if (leader == nullptr)
     return give_up(Exit::partly, "could not start monitoring: the cluster has no leader",
                    "pgdba up --monitoring" + target.flag());
-  net::forget_libpq_environment();  // PGPASSWORD of whoever calls would beat the passfile
+  net::forget_libpq_environment();  // the caller's PGPASSWORD would override the password file
   backup::Runner runner(context.loop, os::current_identity());
   const auto role = role_sql(cluster).and_then([&](const std::string& sql) -> Result<void> {
     if (sight.standby_cluster()) return {};  // its roles are replicated

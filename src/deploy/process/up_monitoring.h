@@ -13,7 +13,8 @@ Outcome<void> plan_monitoring(const Context& context, ClusterFile& cluster);
 // The pooler that runs answers Prometheus from now on, without losing a client.
 void tell_pooler(const Machine& machine);
 
-// The cluster takes writes: makes the exporters' role, starts what is not there, and waits until Prometheus answers.
+// Requires a writable cluster. Creates the exporters' role, starts the missing processes, and waits until Prometheus
+// responds.
 Outcome<void> start_monitoring(Context& context, const Machine& machine, const Target& target, const Sight& sight);
 
 }  // namespace pgdba::deploy

@@ -1,4 +1,4 @@
-// Private to `up`: a cluster of an earlier version whose nodes have tablespaces in one folder gets a folder for each.
+// Private to `up`: gives each node its own tablespace directories, if an earlier version let the nodes share them.
 #pragma once
 
 #include "base/outcome.h"

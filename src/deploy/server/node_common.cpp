@@ -80,7 +80,7 @@ Target node_target(const NodeFile& node) {
     if (server.has_data()) out.members.push_back({server.name, https(server.address, kRestPort)});
   }
   out.cacert = node.authority_certificate();
-  // Only root and the cluster's user may read it; everybody else may look, and change nothing.
+  // Only root and the cluster's user can read the password; other users have read-only access.
   if (auto password = os::read_file(node.folder() + "/secrets/rest", 4096))
     out.credentials = {kRestUser, Secret(std::string(trim(*password)))};
   std::string problem;
@@ -250,7 +250,7 @@ Outcome<void> wait_write(Context& context, const NodeFile& as_known, BootTime de
     const auto leader =
         std::ranges::find_if(node.servers, [&](const Server& server) { return sight.leader == server.name; });
     if (leader == node.servers.end()) {
-      // Others may have joined since this server last heard of it.
+      // Other servers may have joined since the local list was updated.
       node.servers = newest_servers(context, node);
       target.members = node_target(node).members;
       return fail(Errc::unavailable, sight.problems.empty() ? "no primary yet" : join(sight.problems, "; "));
@@ -279,7 +279,7 @@ Outcome<std::string> join_line(const Context& context, const NodeFile& node, int
     if (!read) return tl::unexpected(as_failure(read.error()));
     tokens = std::move(*read);
   }
-  // Old ones are kept for a day, so that whoever comes late hears why.
+  // Expired tokens are kept for a day, so that a late request gets a specific error.
   const WallTime now = context.loop.wall_now();
   std::erase_if(tokens, [&](const IssuedToken& token) { return token.ends + std::chrono::hours(24) < now; });
   auto secret = generate_secret();

@@ -1,5 +1,4 @@
-// What the commands of `pgdba node` share: which server and cluster, what has to hold before anything is changed, and
-// the proof that it works.
+// Shared by the `pgdba node` commands: finding the server and its cluster, preliminary checks, and final verification.
 #pragma once
 
 #include <functional>
@@ -46,23 +45,24 @@ Done verify_services(Context& context, NodeFile node, const os::Identity& owner,
 
 // Name, address and programs of this server for a cluster that it is about to belong to.
 Outcome<NodeFile> plan_node(const NodeOptions& options, const std::string& cluster);
-// A server whose `create` or `join` ended half-way goes on where it stopped.
+// Whether `create` or `join` was interrupted. Rerunning the command resumes it.
 bool half_made(const NodeFile& node);
 Result<void> mark_half_made(const NodeFile& node, bool half);
-// Ports, disk, locale, names, etcd's version, and what is in the way. Every problem at once; nothing is changed.
+// Checks ports, disk, locale, names, etcd's version and conflicting files. Reports all problems at once and changes
+// nothing.
 Outcome<void> check_server(const NodeFile& node);
 // Whether ProtectHome in the systemd units covers this path or its target. False without systemd.
 bool in_protected_home(const std::string& path);
-// What works today and may hurt later: etcd's version, the host name, the clock, a firewall.
+// Warns about possible later problems: etcd's version, the host name, the clock, a firewall.
 void warn_about_server(const Context& context, const NodeFile& node);
 
-// Asks again until it holds. A failure has the last reason, and where the logs are.
+// Polls until the condition holds. A timeout error contains the last reason and the command that shows the logs.
 Outcome<void> wait_until(const NodeFile& node, BootTime deadline, const std::string& what,
                          const std::function<Result<void>()>& holds);
 // Retries until the agent at `address` has stored the patch; as the cluster's user.
 Outcome<void> patch_dynamic_config(Context& context, const NodeFile& node, const std::string& address,
                                    const wire::JsonValue& patch, BootTime deadline, const std::string& what);
-// Puts this server on the list in a new etcd, as soon as that answers.
+// Adds this server to the server list of a new etcd cluster, as soon as that responds.
 Outcome<void> enlist_self(Context& context, const NodeFile& node, BootTime deadline);
 // A write through this server's pooler, acknowledged; as the cluster's user. In a standby cluster, a read.
 // Unless `report` is empty, prints it after a write, or a corresponding line after a read.

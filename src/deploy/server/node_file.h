@@ -1,5 +1,5 @@
-// What one server knows about itself and its cluster: node.json in /etc/pgdba/CLUSTER, and where everything else lies.
-// Holds no secret; everybody on the server may read it, so that `pgdba status` works for them.
+// A server's description of itself and its cluster: node.json in /etc/pgdba/CLUSTER, and the paths of its other files.
+// It contains no secrets and is world-readable, so that `pgdba status` works for all users.
 #pragma once
 
 #include <cstdint>
@@ -15,7 +15,7 @@ namespace pgdba::deploy {
 
 inline constexpr int kNodeFileFormat = 1;  // of node.json and the files beside it
 
-// The same on each server of each cluster: one line in a firewall, and nothing to look up.
+// Fixed for all servers and clusters, which keeps firewall rules simple.
 inline constexpr uint16_t kPostgresPort = 5432;
 inline constexpr uint16_t kRestPort = 8008;
 inline constexpr uint16_t kPoolerPort = 6432;
@@ -32,8 +32,8 @@ inline constexpr int64_t kMaxConnections = 200;  // of a new cluster
 struct Server {
   std::string name;
   std::string address;           // IPv4 or IPv6, that the others reach
-  bool etcd = true;              // has a member of it
-  bool authority = false;        // has the authority's key, and so lets servers join
+  bool etcd = true;              // runs an etcd member
+  bool authority = false;        // has the authority's key, and can therefore admit servers
   std::string certificate_ends;  // in UTC
   Role role = Role::data;
   [[nodiscard]] bool has_data() const { return role == Role::data; }
@@ -47,8 +47,8 @@ struct NodeFile {
   std::string bin_dir;          // PostgreSQL's programs
   int pg_major = 0;
   std::string etcd_program;                    // empty where there is none
-  std::string data_dir;                        // of a PostgreSQL that was here before; empty: in state()
-  std::map<std::string, std::string> adopted;  // the settings that one ran with; known only while the cluster is made
+  std::string data_dir;                        // of an adopted server; empty: in state()
+  std::map<std::string, std::string> adopted;  // the adopted server's settings; known only during creation
   wire::JsonValue tuning = {};                 // the initial settings; known only while the cluster is created
   std::vector<Server> poolers = {};            // pooler hosts, which are not in `servers`
   bool retry_transactions = false;             // the default of transaction_recovery, fixed when the cluster is created
@@ -90,7 +90,7 @@ bool follow_upgrade(NodeFile& node);
 Result<void> write_node_file(const NodeFile& node);
 std::vector<std::string> clusters_here();  // names of those that this server belongs to
 
-// Two servers' view of one server: what is kept below /pgdba/CLUSTER/servers/ in etcd.
+// A server's entry below /pgdba/CLUSTER/servers/ in etcd.
 std::string format_server(const Server& server);
 wire::JsonValue json_of(const Server& server);
 Server server_of(const wire::JsonValue& value);

@@ -14,7 +14,7 @@ namespace pgdba::deploy {
 
 using wire::servers_prefix;
 
-// As the superuser, with the authority's word that it is the right server. Wants who may read the passfile.
+// Connects as the superuser and verifies the server's certificate. The caller must be able to read the password file.
 net::PgTarget superuser_at(const NodeFile& node, const std::string& host, uint16_t port);
 
 Result<std::unique_ptr<dcs::Store>> open_store(net::Loop& loop, const NodeFile& node);

@@ -13,7 +13,7 @@
 namespace pgdba::ops {
 
 struct RepositoryOptions {
-  std::string repo;  // a folder or s3://bucket/prefix; empty: the cluster's own
+  std::string repo;  // a directory or s3://bucket/prefix; empty: the cluster's own
   std::string endpoint, region, store_ca;
   std::string stanza;
   std::string uri_style;    // "host", "path" or "auto"
@@ -33,7 +33,7 @@ struct BackupOptions {
   deploy::TargetOptions target;
   RepositoryOptions place;
   bool full = false;  // now: everything again, not only what has changed
-  // Of enable. What is not given stays as it is.
+  // For `enable`. An option that is not given keeps its value.
   std::optional<bool> encrypt, clone;
   std::optional<int> keep;
   std::string every, at;

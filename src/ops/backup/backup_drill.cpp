@@ -38,7 +38,7 @@ Done backup_drill(Context& context, const BackupOptions& options) {
   context.progress.restart_clock();
   auto done = site->run_on_leader(job("flush"));
   if (done) done = drill_somewhere(*site, (*done)["xid"]);
-  // Every member notes the result, since any may lead next. A drill that did not take place has none.
+  // Every member records the result, since any may become the leader. A drill that did not run has no result.
   wire::JsonValue note = job("drilled");
   if (done || done.error().exit == Exit::failed) note.set("ok", done.has_value());
   site->action->before = site->action->look_again(2s);

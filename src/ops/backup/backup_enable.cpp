@@ -24,7 +24,7 @@ constexpr const char* kNoArchive = "true";
 
 struct Setup {
   backup::Repository repository;
-  bool takes_over = false;  // a stanza that somebody else has made
+  bool takes_over = false;  // a stanza that pgdba did not create
   bool new_key = false;
   bool restarts = false;  // archive_mode is new
 };
@@ -115,7 +115,7 @@ Outcome<void> check_setup(const BackupSite& site, const Setup& setup) {
   return site.run_on_all(job("examine", setup.repository));
 }
 
-// Retention must not delete what somebody has kept so far, unless that person says so.
+// Retention must not delete existing backups unless the operator requests it.
 Outcome<void> keep_what_is_there(const BackupSite& site, backup::Repository& repository) {
   auto catalog = site.run(site.any_member(), job("catalog", repository)).map(backup::catalog_of);
   if (!catalog) return give_up(Exit::refused, catalog.error().text, "pgdba backup list --repo " + repository.plan.repo);
@@ -124,7 +124,7 @@ Outcome<void> keep_what_is_there(const BackupSite& site, backup::Repository& rep
   return {};
 }
 
-// Members with a folder of their own each would leave a part of the archive on each leader.
+// If the members had separate directories, each leader would hold only a part of the archive.
 Outcome<void> check_one_folder(const BackupSite& site, const std::string& folder) {
   if (auto made = site.action->deployment->create_repository(folder); !made) return made;
   wire::JsonValue mark = job("mark").set("folder", folder).set("word", backup::random_word());

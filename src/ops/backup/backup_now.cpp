@@ -1,4 +1,4 @@
-// `pgdba backup`: a backup by whoever leads.
+// `pgdba backup`: takes a backup on the leader.
 #include <fmt/format.h>
 
 #include "ops/backup/backup_parts.h"

@@ -12,7 +12,7 @@ namespace pgdba::ops {
 
 namespace {
 
-// What a member on this machine has kept.
+// The repository settings that a member on this machine has stored.
 std::optional<backup::Repository> kept_here(const Deployment& deployment) {
   std::optional<backup::Repository> newest;
   for (const auto& data_dir : deployment.files().data_dirs) {
@@ -22,7 +22,7 @@ std::optional<backup::Repository> kept_here(const Deployment& deployment) {
   return newest;
 }
 
-// The cluster's user, else the owner of the folder.
+// The cluster's user, otherwise the owner of the directory.
 Outcome<void> choose_reader(Origin& origin) {
   const auto reader = origin.deployment ? origin.deployment->backup_environment().reader : std::nullopt;
   auto identity =

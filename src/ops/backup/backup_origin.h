@@ -1,5 +1,4 @@
-// The backups that `restore` and `backup list` are about: of a cluster that runs, of one that is stopped, or of one
-// that is gone.
+// The backups that `restore` and `backup list` use. Their cluster may be running, stopped or deleted.
 #pragma once
 
 #include <optional>
@@ -12,9 +11,9 @@
 namespace pgdba::ops {
 
 struct Origin {
-  std::string name;                              // of the cluster that they were made of
+  std::string name;                              // of the cluster that was backed up
   std::shared_ptr<const Deployment> deployment;  // if it is known here
-  os::Identity identity;                         // who reads them on this machine
+  os::Identity identity;                         // the user that reads them on this machine
   backup::Repository repository;
   backup::Catalog catalog;
   bool grows = false;     // the cluster has just archived all that it has
@@ -28,7 +27,7 @@ Outcome<Origin> find_origin(Context& context, const deploy::TargetOptions& targe
 // As the members of this cluster see the repository, which may be another one's.
 Outcome<Origin> origin_for(const BackupSite& site, const RepositoryOptions& place, bool flush);
 
-// The moment of --to, and the backup that leads there.
+// The recovery target of --to, and the backup from which it can be reached.
 Outcome<backup::Moment> read_moment(const Progress& progress, const RestoreOptions& options, WallTime now);
 Outcome<backup::RestoreOrder> choose_order(const Origin& origin, backup::Moment moment, const std::string& label);
 std::string describe(const Origin& origin, const backup::RestoreOrder& order);

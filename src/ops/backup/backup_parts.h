@@ -1,5 +1,5 @@
-// What the commands of `pgdba backup` and `pgdba restore` share. The members do the work (backup/job.h), so it is the
-// same for processes, containers and servers.
+// Shared by `pgdba backup` and `pgdba restore`. The members do the work (backup/job.h), so it is the same for
+// processes, containers and servers.
 #pragma once
 
 #include <memory>
@@ -44,7 +44,7 @@ struct BackupSite {
     return plan && config[wire::kBackupKey].text(kClosedStanza) == plan->stanza;
   }
 
-  // Shows what the job says, and returns its result. Exit::unreachable: the member or the job was lost on the way.
+  // Prints the job's progress and returns its result. Exit::unreachable: the member or the job was lost while it ran.
   [[nodiscard]] Outcome<wire::JsonValue> run(const MemberSight& member, const wire::JsonValue& order) const;
   [[nodiscard]] Outcome<void> run_on_all(const wire::JsonValue& order) const;  // that answer
   // Begins again on the next leader if this one stops leading.

@@ -1,5 +1,4 @@
-// The repository that a person means: from options, the environment, the .env of containers, and questions for what is
-// secret.
+// Determines the repository from options, the environment, the .env file of containers, and prompts for secrets.
 #pragma once
 
 #include <optional>
@@ -12,8 +11,8 @@
 
 namespace pgdba::ops {
 
-// `deployment`: nullptr where the cluster is gone. If that is the place of `known`, what nobody says stays as it is
-// there.
+// `deployment`: nullptr if the cluster no longer exists. If the location is that of `known`, unspecified settings keep
+// their values.
 Outcome<backup::Repository> name_repository(const Progress& progress, const RepositoryOptions& options,
                                             const Deployment* deployment,
                                             const std::optional<backup::Repository>& known = {});

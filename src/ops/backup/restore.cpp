@@ -1,4 +1,4 @@
-// `pgdba restore`: a new cluster beside the old one, with the old one's data of a moment.
+// `pgdba restore`: creates a new cluster beside the original, with the data as of a recovery target.
 #include <fmt/format.h>
 
 #include "base/text.h"

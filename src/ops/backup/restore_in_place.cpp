@@ -1,5 +1,5 @@
-// `pgdba restore --in-place`: one member restores beside its data while the cluster serves. Only then, and after the
-// person has seen its last transaction, all members exchange their data (agent/replacement.h).
+// `pgdba restore --in-place`: one member restores beside its data while the cluster keeps running. After the operator
+// has seen the last restored transaction, all members replace their data (agent/replacement.h).
 #include <fmt/format.h>
 
 #include <algorithm>

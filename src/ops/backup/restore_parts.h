@@ -12,7 +12,7 @@ namespace pgdba::ops {
 // restore_in_place.cpp
 Done restore_in_place(Context& context, const RestoreOptions& options, const backup::Moment& moment);
 Done discard_old_data(Context& context, const RestoreOptions& options);
-// Returns the result of stage_job(). `ask`: the person has to type the cluster's name before its data is replaced.
+// Returns the result of stage_job(). `ask`: the operator must type the cluster's name before its data is replaced.
 Outcome<wire::JsonValue> replace_data(BackupSite& site, const Origin& origin, const backup::RestoreOrder& order,
                                       Duration patience, bool ask);
 

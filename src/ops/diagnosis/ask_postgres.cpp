@@ -6,7 +6,7 @@ namespace pgdba::ops {
 
 namespace {
 
-// A program that is asked to look changes nothing, and nothing waits for it.
+// A diagnostic session is read-only and must not block other sessions.
 void only_look(net::PgTarget& target, Duration patience) {
   target.application_name = "pgdba_doctor";
   target.settings.insert(target.settings.end(),
@@ -74,7 +74,7 @@ deploy::Door inspection_connection(const deploy::Deployment& deployment, const w
 
 std::vector<Told> ask_postgres(net::Loop& loop, const std::vector<deploy::Door>& doors,
                                const std::vector<std::vector<std::string>>& questions, Duration patience) {
-  net::forget_libpq_environment();  // PGPASSWORD of whoever calls would beat the passfile
+  net::forget_libpq_environment();  // the caller's PGPASSWORD would override the password file
   const BootTime deadline = loop.after(patience);
   std::vector<Task<Told>> tasks;
   std::vector<size_t> asked;

@@ -1,4 +1,4 @@
-// Asks the PostgreSQL of several members at once, as a superuser who changes nothing.
+// Queries several members concurrently, in read-only superuser sessions.
 #pragma once
 
 #include <optional>
@@ -18,9 +18,9 @@ struct Told {
   std::vector<std::optional<net::Rows>> answers;  // one for each question
   std::string problem;                            // why some are missing; empty: none is
   bool connected = false;
-  std::optional<double> ahead;  // seconds that its clock is before ours
+  std::optional<double> ahead;  // seconds by which its clock is ahead of the local one
 };
-// `questions` has one list for each door. The results are in the order of the doors, at the latest after `patience`.
+// `questions` has one list per connection. The results are in the same order, and are returned within `timeout`.
 std::vector<Told> ask_postgres(net::Loop& loop, const std::vector<deploy::Door>& doors,
                                const std::vector<std::vector<std::string>>& questions, Duration patience);
 

@@ -40,7 +40,7 @@ std::pair<std::string, std::string> part_of(const deploy::FullSight& full, const
 void problem_facts(const deploy::FullSight& full, const std::string& reason, const Commands& commands, Facts& facts) {
   std::vector<std::string> texts = full.sight.problems;
   if (!reason.empty()) texts.push_back(reason);
-  // Whether somebody leads is not known then.
+  // In that case it is unknown whether there is a leader.
   if (full.sight.answers == 0)
     std::ranges::replace(texts, std::string("no leader"), std::string("no member is reachable"));
   for (const std::string& text : texts) {
@@ -74,7 +74,7 @@ void flow_facts(const Sight& sight, const Commands& commands, Facts& facts) {
   }
 }
 
-// What members say of etcd they all say; members of `up`'s own have just been asked themselves.
+// All members report the same about etcd, and the etcd members of `up` have just been queried directly.
 void warning_facts(const deploy::FullSight& full, const Commands& commands, Facts& facts) {
   std::set<std::string> etcd;
   const bool asked = full.machine && std::ranges::any_of(full.machine->etcd, [](const deploy::EtcdSight& member) {
@@ -136,7 +136,7 @@ std::string differing(const std::vector<std::pair<std::string, std::string>>& ve
   return different.size() > 1 ? join(out, ", ") : "";
 }
 
-// What goes wrong with them the leader says by itself.
+// The leader itself reports failures of backups.
 void backup_facts(const Sight& sight, const std::string& config, const Commands& commands, Facts& facts) {
   const auto json = wire::parse_json_value(config);
   if (!json || !sight.leader_answers || !sight.leader_sight()->status->pgdba) return;
@@ -220,7 +220,8 @@ void status_facts(const deploy::FullSight& full, const std::string& config, cons
 void quorum_facts(const deploy::FullSight& full, WallTime now, const Commands& commands, Facts& facts) {
   const std::string lost = "etcd has no quorum";
   const Sight& sight = full.sight;
-  // Where etcd is not ours to ask, the members tell. A lock that has just ended is no sign: they have heard of that.
+  // If etcd cannot be queried directly, the members' reports are used. A lock that has just expired does not count,
+  // because etcd reported that expiry.
   const auto deaf = [&](const MemberSight& member) {
     if (!member.status) return true;
     const auto heard = member.status->dcs_last_seen;
@@ -245,7 +246,7 @@ void quorum_facts(const deploy::FullSight& full, WallTime now, const Commands& c
     return;
   }
   facts[doctor::kQuorum].push_back(std::move(fact));
-  // `recover` needs etcd, and may give up writes that come back with it.
+  // `recover` needs etcd, and may discard writes that would be available again once etcd is.
   std::erase_if(facts[doctor::kProblems], [&](const Fact& problem) {
     return problem.text("text").starts_with(lost) || problem.is("text", "no leader") ||
            problem.text("text").find("cluster recover") != std::string::npos;
@@ -278,7 +279,7 @@ void certificate_facts(const std::vector<deploy::CertificateExpiry>& certificate
   }
 }
 
-// Against the one in the middle: the clock of whoever asks may be the wrong one.
+// Compares with the median, because the local clock may be the wrong one.
 void clock_facts(const std::vector<deploy::Door>& doors, const std::vector<Told>& told, const Commands& commands,
                  Facts& facts) {
   std::vector<double> all = {0};

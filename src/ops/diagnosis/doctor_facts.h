@@ -1,4 +1,4 @@
-// What `status` has seen, as rows for doctor/. Pure but for disk_facts().
+// Converts the cluster status to rows for doctor/. No I/O, except in disk_facts().
 #pragma once
 
 #include <optional>
@@ -28,7 +28,7 @@ class Commands {
   std::string flag_;
 };
 
-// `config`: what members share, as JSON; `reason`: why nobody leads.
+// `config`: the dynamic configuration, as JSON; `reason`: why there is no leader.
 void status_facts(const deploy::FullSight& full, const std::string& config, const std::string& reason,
                   const Commands& commands, doctor::Facts& facts);
 // Free space where this machine keeps the cluster.
@@ -37,7 +37,7 @@ void disk_facts(const deploy::LocalFiles& files, const Commands& commands, docto
 void quorum_facts(const deploy::FullSight& full, WallTime now, const Commands& commands, doctor::Facts& facts);
 void certificate_facts(const std::vector<deploy::CertificateExpiry>& certificates, WallTime now,
                        const Commands& commands, doctor::Facts& facts);
-// `ahead`: of each door's clock before ours.
+// `ahead`: the offset of each member's clock from the local one.
 void clock_facts(const std::vector<deploy::Door>& doors, const std::vector<Told>& told, const Commands& commands,
                  doctor::Facts& facts);
 // One query's answer of one member.

@@ -39,7 +39,7 @@ std::vector<std::string> questions_for(bool primary) {
   return out;
 }
 
-// Where nothing runs nobody needs to be waited for.
+// Avoids waiting for a member that is known not to run.
 void close_doors(Examination& seen) {
   for (deploy::Door& door : seen.doors) {
     const MemberSight* member = seen.full.sight.find(door.member);
@@ -146,7 +146,7 @@ void note_silence(Examination& seen) {
   }
 }
 
-// The leader lists the repository a moment after it was elected or after a backup has finished.
+// The leader lists the repository shortly after its election and after each backup.
 void await_backup_figures(Rest& rest, const Deployment& deployment, Examination& seen, Duration patience) {
   const auto plan =
       wire::parse_backup_plan(wire::parse_json_value(seen.config).value_or(wire::JsonValue())[wire::kBackupKey]);

@@ -1,6 +1,6 @@
-// What `pgdba doctor` and `pgdba report` know of a cluster: the sight of `pgdba status`, the settings that members
-// share, and the answers of each PostgreSQL to the queries of the checks, as facts. Nothing is changed. Nobody is
-// waited for longer than `patience`, but PostgreSQL for 5 s at least.
+// Collects the facts for `pgdba doctor` and `pgdba report`: the cluster status, the dynamic configuration, and each
+// server's results for the queries of the checks. Nothing is changed. Each request is limited by `timeout`, but
+// PostgreSQL gets at least 5 s.
 #pragma once
 
 #include <optional>
@@ -16,19 +16,19 @@ namespace pgdba::ops {
 
 struct Unknown {
   std::string member;
-  std::string text;  // "does not answer: …", or what nobody could look at from here
+  std::string text;  // "does not answer: …", or what could not be checked from here
 };
 
 struct Examination {
   deploy::FullSight full;
-  std::string config;  // JSON; empty: nobody gave it
+  std::string config;  // JSON; empty: no member returned it
   deploy::LocalFiles files;
   std::vector<deploy::Door> doors;
   doctor::Facts facts;
   std::vector<Unknown> unknown;
 };
 
-// Who looks for faults had rather wait for a busy member than call it silent: 2 s, or what was asked for.
+// The requested timeout, or 2 s: long enough that a busy member is not reported as unresponsive.
 Duration patience_for(std::optional<double> seconds);
 // The caller acts as the cluster's user.
 Examination examine(Context& context, Rest& rest, const Deployment& deployment, Duration patience);

@@ -1,4 +1,4 @@
-// `pgdba report`: one file for whoever is asked for help.
+// `pgdba report`: creates one file to attach to a support request.
 #include <fmt/format.h>
 #include <unistd.h>
 
@@ -15,7 +15,7 @@ namespace {
 
 constexpr size_t kMostOfAReport = size_t{1} << 30;
 
-// What only this user may read, for as long as this lives.
+// A private temporary directory, which the destructor removes.
 class ScratchFolder {
  public:
   ScratchFolder() {

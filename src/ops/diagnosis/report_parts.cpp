@@ -25,7 +25,7 @@ struct Question {
   const char* sql;
 };
 
-// No text of a query: it may be anybody's data. A setting that PostgreSQL does not know itself may hold a key.
+// Excludes query texts, which may contain user data, and custom settings, which may contain keys.
 constexpr Question kQuestions[] = {
     {"settings",
      "SELECT name, CASE WHEN category = 'Customized Options' AND vartype = 'string' AND setting <> '' THEN '***' ELSE "

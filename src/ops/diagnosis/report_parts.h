@@ -1,4 +1,4 @@
-// What goes into `pgdba report`, as it is: nothing of this may be written before a Redactor has seen it.
+// The raw contents of `pgdba report`. None of it may be written before a Redactor has processed it.
 #pragma once
 
 #include <functional>
@@ -28,16 +28,17 @@ using RenderViews = std::function<std::vector<Part>(const Deployment&, const Exa
 Outcome<WrittenReport> write_report(Context& context, const ReportOptions& options, const RenderViews& render);
 
 // The caller acts as the cluster's user.
-void add_states(Context& context, Rest& rest, const Examination& seen, std::vector<Part>& parts);  // what members say
+void add_states(Context& context, Rest& rest, const Examination& seen,
+                std::vector<Part>& parts);                               // the members' status
 void add_files(const Deployment& deployment, std::vector<Part>& parts);  // configuration and logs on this machine
 
-// Of whoever calls: PGPASSWORD and the like. Before anything connects, for then they are forgotten.
+// Collects PGPASSWORD and similar variables. Call it before the first connection, which unsets them.
 void learn_environment(doctor::Redactor& redactor);
 // Every other password that this user could read anyway: where they are kept, and where they stand in settings.
 void learn_secrets(const Target& target, const Examination& seen, const std::vector<Part>& parts,
                    doctor::Redactor& redactor);
 
-// A name that comes from the cluster, which may be anybody's.
+// Sanitizes a name from the cluster, which is untrusted.
 std::string as_file_name(std::string text);
 std::string redacted(const doctor::Redactor& redactor, const Part& part);
 

@@ -1,4 +1,4 @@
-// Where passwords are kept. None of these files goes into a report; they tell what to look for in the others.
+// The files that store passwords. They are not included in a report; they supply the values to redact in other files.
 #include <unistd.h>
 
 #include <cstdlib>

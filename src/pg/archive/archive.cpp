@@ -31,7 +31,7 @@ constexpr Duration kOneCommand = 1h;
 constexpr Duration kGapCheck =
     60s;  // after a promotion the old primary, or its agent, has so long at least for its own WAL
 constexpr int kRefusalsInARow =
-    3;  // then the command itself seems to be at fault: no use in asking it for all the others
+    3;  // after that the command itself is probably failing, so the remaining files are skipped
 
 std::string folder(const Layout& layout) {
   return layout.in_state("unarchived");
@@ -73,8 +73,7 @@ net::ProcessSpec shell(const Layout& layout, std::string command) {
   return spec;
 }
 
-// By restore_command; without one nothing is known, which counts as no. `ours`: the file that it must be equal to; or
-// empty.
+// Uses restore_command; without one, returns false. `ours`: the file that the archived one must equal, or empty.
 Task<bool> archive_has(Server& server, std::string name, std::string ours) {
   const Layout& layout = server.settings().layout;
   std::string command;
@@ -100,11 +99,11 @@ Task<bool> archive_has(Server& server, std::string name, std::string ours) {
 }
 
 struct GapCheck {
-  uint32_t seen = 1;  // the timeline of the last look
+  uint32_t seen = 1;  // the timeline at the last poll
   uint32_t done = 1;  // and the one for which nothing is missing any more
 };
 
-// What a primary that was lost had not archived (archive_gap.h).
+// Archives the WAL that a failed primary had not archived (archive_gap.h).
 Task<void> fill_gap(Server& server, GapCheck& check) {
   const Layout& layout = server.settings().layout;
   if (!living_postmaster(layout)) co_return;
@@ -135,8 +134,8 @@ Task<void> fill_gap(Server& server, GapCheck& check) {
 
 }  // namespace
 
-// Before a former primary's WAL is in the hands of a standby, or of a job. Without it archive_mode=on would lose what
-// is marked .ready; with archive_mode=always a standby archives as a primary does.
+// Call before a former primary starts as a standby or a job modifies its WAL. Otherwise archive_mode=on would lose the
+// segments marked .ready. With archive_mode=always, a standby archives like a primary.
 Task<Result<void>> Server::keep_unarchived(NextUse next, BootTime deadline) {
   const Layout layout = settings_.layout;
   if (next == NextUse::written) {
@@ -171,7 +170,7 @@ Archiver::Archiver(Server& server) : server_(server), due_(server.loop()) {
   server.on_set_aside = [this] { due_.notify(); };
 }
 
-// A command that an earlier agent has begun goes on without it: two of them would write the same file of the archive.
+// A command started by an earlier agent may still be running, and two commands would write the same archive file.
 Task<void> Archiver::wait_for_the_last_agents() {
   auto text = os::read_data_file(last_child(server_.settings().layout), 256);
   if (!text) co_return;

@@ -1,16 +1,15 @@
 // WAL that this member's PostgreSQL wrote as a primary and had not archived when it stopped being one.
 //
-// Only a primary archives (archive_mode=on). A standby neither archives the segments that are still marked .ready nor
-// keeps them, and the new primary, which has streamed them, marks them .done: nobody would archive them, and no
-// point-in-time recovery gets across the hole. So before a former primary is started as a standby, rewound or cloned
-// over, what is marked .ready is set aside here, and the agent runs archive_command for it beside whatever else it
-// does.
+// Only a primary archives (archive_mode=on). A standby neither archives nor keeps the segments that are still marked
+// .ready, and the new primary, which streamed them, marks them .done. They would never be archived, and point-in-time
+// recovery could not cross the gap. So before a former primary is started as a standby, rewound or cloned again, the
+// segments marked .ready are set aside here, and the agent runs archive_command for them in the background.
 //
 //   <state_dir>/unarchived/                 the files; tools that look for archive_status beside the file find it
 //   <state_dir>/unarchived/archive_status/  NAME.ready for each
 //
-// Invariant: a file is whole and durable in `unarchived` before PostgreSQL's own mark says .done. It leaves once the
-// command has succeeded, or restore_command gives the same bytes, or kKept is over, which is logged.
+// Invariant: a file is complete and durable in `unarchived` before PostgreSQL's status file becomes .done. It is
+// removed when the command has succeeded, when restore_command returns the same bytes, or after kKept, which is logged.
 //
 // On one file system nothing is copied: the segment moves, and a symbolic link in pg_wal stands for it, which
 // PostgreSQL follows, and never recycles (it takes such a link for one to an archive). So the disk holds each segment
@@ -36,7 +35,7 @@ class Server;
 // Then a segment that archive_command refuses is given up: the disk is needed for the living.
 inline constexpr Duration kKept = 7 * 24h;
 
-// What follows: a start as a standby reads pg_wal, pg_rewind also writes into the files that are there.
+// The next use of pg_wal: a standby only reads the existing files, but pg_rewind also writes to them.
 enum class NextUse { read, written };
 // Sets everything aside that is marked .ready, and gives the names. Blocking. What has failed is marked .ready as
 // before.
@@ -62,7 +61,7 @@ class Archiver {
   Archiver(const Archiver&) = delete;
   Archiver& operator=(const Archiver&) = delete;
 
-  Task<void> run();  // until cancelled; a command under way goes on to its end, which the next agent waits for
+  Task<void> run();  // until canceled; a running command continues, and the next agent waits for it
 
   struct Standing {
     int waiting = 0;

@@ -50,7 +50,7 @@ Error archive_error(std::string_view doing, const std::string& path) {
   return Error{Errc::unavailable, fmt::format("cannot {} {}: {}", doing, path, std::strerror(errno))};
 }
 
-// One of ours in pg_wal, which stands for a file that was set aside.
+// Whether this is pgdba's placeholder in pg_wal for a file that was set aside.
 bool stands_for(const Layout& layout, const std::string& wal, const std::string& name) {
   std::error_code none;
   const fs::path target = fs::read_symlink(wal, none);
@@ -72,7 +72,7 @@ bool linked(const std::string& wal, const std::string& kept) {
 Result<void> set_one_aside(const Layout& layout, const std::string& name, NextUse next) {
   const std::string wal = layout.in_data("pg_wal/" + name);
   const std::string kept = aside(layout, name);
-  // Histories are small, and everybody reads them: they stay as they are.
+  // History files are small and always needed, so they stay in place.
   const bool moves = next == NextUse::read && !name.ends_with(".history");
   if (stands_for(layout, wal, name)) {
     // From a time before that was cut short; its mark follows below.

@@ -50,7 +50,7 @@ std::optional<Assignment> parse_assignment(std::string_view line) {
   return out;
 }
 
-// What names places of one node or is pgdba's to say.
+// Settings that are specific to one node's paths, or that pgdba manages.
 bool stays_behind(std::string_view name) {
   static constexpr std::array<std::string_view, 5> kPlaces = {"data_directory", "external_pid_file", "hba_file",
                                                               "ident_file", "config_file"};

@@ -12,7 +12,8 @@ namespace pgdba::pg {
 
 // On the command line of a postmaster that only finishes a recovery for us.
 inline constexpr std::string_view kRecoveryJob = "pgdba.job=recovery";
-// Beside the data directory while it is brought in: a standby.signal is our own then. Says kRecovery of a backup.
+// A marker file beside the data directory during adoption, which shows that pgdba created standby.signal. For a backup,
+// it contains kRecovery.
 inline constexpr std::string_view kRecovery = "recovery\n";
 inline std::string bring_in_mark(const Layout& layout) {
   return layout.in_state("bring-in");

@@ -33,9 +33,8 @@ constexpr std::array<std::pair<std::string_view, int64_t>, 5> kBounded = {{{"max
                                                                            {"max_worker_processes", 8}}};
 constexpr std::array<std::string_view, 4> kMore = {kSlots, "track_commit_timestamp", kWalLevel, "wal_log_hints"};
 
-// Of a replication slot: whether it belongs to a database, which makes it a logical one. Its state file begins with
-// magic, checksum, version and length (4 bytes each), the name (64 bytes) and the database's oid, in every version
-// from 9.4 on.
+// Whether a replication slot belongs to a database, which makes it logical. In every version since 9.4, its state file
+// begins with magic, checksum, version and length (4 bytes each), the name (64 bytes) and the database's OID.
 bool is_logical_slot(const fs::path& slot) {
   constexpr size_t kDatabase = 16 + 64;
   auto state = os::read_data_file((slot / "state").string(), 64 << 10);

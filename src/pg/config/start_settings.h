@@ -1,13 +1,13 @@
 // Settings that a postmaster gets on its command line, and the least that each must be for its data directory to start.
 //
-// On the command line stand the settings on which all members agree (Patroni does the same): nothing that is read
-// later, ALTER SYSTEM's file included, changes them. What is configured stays in postgresql.conf as well, so wherever a
-// greater value had to be taken, PostgreSQL itself shows the setting as waiting for a restart.
+// The settings that all members share are passed on the command line, as in Patroni, so that no file can override them,
+// not even ALTER SYSTEM's. The configured values also stay in postgresql.conf, so wherever a higher value had to be
+// used, PostgreSQL itself shows a pending restart.
 //
-// A greater value is taken where the configured one would keep the server down:
-//   a standby            five settings may not be smaller than its primary's, which pg_control has (and its WAL may
-//   raise) a primary            no fewer prepared transactions than there may be to restore both                 no
-//   fewer replication slots than lie on the disk; wal_level = logical while one of them is logical
+// A higher value is used if the configured one would prevent the start:
+// - Standby: five settings must not be lower than the primary's, which are in pg_control (and which its WAL may raise).
+// - Primary: max_prepared_transactions must cover the transactions to restore.
+// - Both: max_replication_slots must cover the slots on disk, and wal_level is logical while one of them is logical.
 #pragma once
 
 #include <cstddef>
@@ -25,7 +25,7 @@ namespace pgdba::pg {
 bool is_bounded_by_primary(std::string_view name);
 bool goes_to_command_line(std::string_view name);
 
-// What lies in the data directory, beside pg_control.
+// Facts from the data directory, in addition to pg_control.
 struct StartFacts {
   size_t slots = 0;    // before version 18, replication origins need as many
   size_t origins = 0;  // from version 18 on; 0 if a configuration file sets their limit

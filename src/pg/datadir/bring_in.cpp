@@ -1,4 +1,4 @@
-// What is done to a server or backup that pgdba has not made; see newcomer.h.
+// Adopts a server or backup that pgdba did not create; see newcomer.h.
 #include <fmt/format.h>
 #include <signal.h>
 
@@ -47,7 +47,7 @@ std::string own_lines(const model::PgConfig& config, const std::string& generati
   return out;
 }
 
-// What somebody has set by ALTER SYSTEM stays, but for what own_lines() decides.
+// Settings from ALTER SYSTEM are kept, except those that own_lines() sets.
 bool is_in_own_lines(const std::string& name) {
   static constexpr std::string_view kNames[] = {"lc_messages", "primary_conninfo", "restart_after_crash",
                                                 "synchronous_standby_names"};
@@ -86,7 +86,7 @@ Result<void> write_behind(const std::string& path, const std::string& text) {
   return {};
 }
 
-// Behind what is there, so that nobody who comes in today is turned away.
+// Appended after the existing lines, so that no existing client loses access.
 void add_hba_lines(const Settings& settings, const FileInputs& inputs, const std::string& hba_file, int major,
                    std::vector<std::string>& warnings) {
   if (inputs.pg_hba.empty()) return;
@@ -142,7 +142,7 @@ Task<Result<Applied>> apply_elsewhere(Server& server, model::PgConfig config, Bo
   auto files = co_await files_of_running(server, deadline);
   if (!files) co_return tl::unexpected(files.error());
   const Layout layout = server.settings().layout;
-  config.gate_closed = false;  // who is in stays in
+  config.gate_closed = false;  // existing clients keep their access
   config.upstream = model::PgConfig::Upstream::none;
   struct Made {
     std::vector<std::string> warnings;
@@ -196,7 +196,7 @@ Task<Result<void>> begin_guard(Server& server, BootTime deadline) {
 
 }  // namespace
 
-// What waits for the restart, in the words of an operator.
+// Describes, for the operator, what requires the restart.
 Task<Result<Attended>> shortcomings(Server& server, BootTime deadline) {
   Attended out;
   auto rows = co_await server.query(
@@ -270,7 +270,7 @@ std::vector<std::string> recovery_command(const Server& server, const OwnFiles& 
   out.emplace_back("-c");
   out.emplace_back(kRecoveryJob);
   set("config_file", files.config_file.empty() ? "/dev/null" : files.config_file);
-  set("hot_standby", "off");  // nobody reads, and so smaller settings than its primary's do
+  set("hot_standby", "off");  // without queries, its settings can be lower than the primary's
   if (!prepared.empty()) set("max_prepared_transactions", prepared);
   set("data_directory", layout.data_dir);
   set("hba_file", layout.in_run("recovery.hba"));
@@ -290,14 +290,14 @@ std::vector<std::string> recovery_command(const Server& server, const OwnFiles& 
 
 Result<void> prepare_recovery(const Layout& layout) {
   if (auto marked = os::write_durably(bring_in_mark(layout), kRecovery); !marked) return marked;
-  // No address listens, and the folder of its socket is closed to everybody else: only this agent comes in.
+  // The server listens only on a socket in a private directory, so only this agent can connect.
   if (auto written = os::write_durably(layout.in_run("recovery.hba"), "local all all trust\n"); !written)
     return written;
   return os::remove_durably(layout.standby_signal());
 }
 
-// Until it takes connections and pg_control says that it is a primary. (The copy in a backup says so from the
-// beginning, until the recovery has begun.)
+// Waits until the server accepts connections and pg_control shows a primary. (A backup's pg_control also shows that
+// until recovery has begun.)
 Task<Result<void>> recovered(Server& server, int64_t log_start, BootTime deadline) {
   for (Duration pause = 20ms;; pause = std::min<Duration>(pause * 2, 1s)) {
     const GuardStatus status = server.guard().status();
@@ -321,8 +321,8 @@ Task<Result<void>> recovered(Server& server, int64_t log_start, BootTime deadlin
 Task<Result<void>> finish_recovery(Server& server, std::string config_dir, Progress* progress, BootTime deadline) {
   const Layout layout = server.settings().layout;
   if (auto stopped = co_await server.make_sure_stopped(deadline); !stopped) co_return stopped;
-  // A member's backup looks like a directory at rest. A reading would put standby.signal back, and the recovery would
-  // never end.
+  // A member's backup resembles a stopped data directory. A status poll would recreate standby.signal, and recovery
+  // would never finish.
   const Server::JobMark job(server);
   if (progress != nullptr) progress->step = "recovery of the backup";
   std::function<Result<void>()> prepare = [layout] { return prepare_recovery(layout); };
@@ -339,7 +339,7 @@ Task<Result<void>> finish_recovery(Server& server, std::string config_dir, Progr
     co_return launched;
   auto done = co_await begin_guard(server, server.loop().after(10s));
   if (done) done = co_await recovered(server, log_start, deadline);
-  // Also a failed one: whatever is left of it must not stand in the way of the next attempt.
+  // Also after a failure, so that no remaining process blocks the next attempt.
   auto ended = co_await server.stop(done ? Server::StopMode::fast : Server::StopMode::immediate, 10min, deadline);
   std::function<Result<void>()> tidy = [layout] { return os::remove_durably(layout.standby_signal()); };
   auto tidied = co_await server.on_files(tidy);

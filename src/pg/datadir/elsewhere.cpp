@@ -34,8 +34,7 @@ bool is_key(std::string_view name) {
   return name.size() == kPrefix.size() + 16 && name.starts_with(kPrefix) && is_hex(name.substr(kPrefix.size()));
 }
 
-// Without the folder of some member at its end ("/disk/fast.pgdba-…", "/disk/fast/pgdba-…"): a clone may come from a
-// member that has its copy in one.
+// Strips a member's suffix ("/disk/fast.pgdba-…", "/disk/fast/pgdba-…"), because the source of a clone may have one.
 std::string base_of(std::string path) {
   while (path.size() > 1 && path.ends_with('/')) path.pop_back();
   const std::string name = fs::path(path).filename().string();
@@ -56,7 +55,7 @@ bool is_inside(const std::string& path, const std::string& folder) {
   return (path + "/").starts_with(folder + "/");
 }
 
-// PostgreSQL's names in a tablespace and in pg_wal. Whatever else is there somebody has put there.
+// The names that PostgreSQL uses in a tablespace and in pg_wal. Any other file belongs to the operator.
 bool is_of_tablespace(const std::string& name) {
   return name.starts_with("PG_") || name == kToken;
 }
@@ -78,16 +77,15 @@ Result<void> remove(const std::string& path) {
   return os::remove_tree(path, Errc::unavailable);
 }
 
-// Which folder this is, whatever came to bear its name since: inode numbers are given again, so with the time of its
-// birth.
+// Identifies a directory independently of its name. Inode numbers are reused, so the creation time is included.
 std::string identity_of(const std::string& path) {
   struct statx info {};
   if (::statx(AT_FDCWD, path.c_str(), AT_SYMLINK_NOFOLLOW, STATX_INO | STATX_BTIME, &info) != 0) return {};
   return fmt::format("{}.{}.{}", info.stx_ino, info.stx_btime.tv_sec, info.stx_btime.tv_nsec);
 }
 
-// The member's key, and the tablespace folders that it has filled. A tablespace that was dropped and created again has
-// another: replay has made that one, perhaps of several nodes at once.
+// The member's key and the tablespace directories that it has filled. A tablespace that was dropped and recreated has a
+// different directory, which replay created, possibly on several nodes at once.
 std::string token_for(const std::string& key, const std::string& folder) {
   std::string out = key + "\n";
   auto names = names_in(folder);
@@ -218,7 +216,7 @@ Result<std::vector<std::string>> remove_elsewhere(const Layout& layout) {
       if (auto removed = empty_own(link.target); !removed) return tl::unexpected(removed.error());
       const std::string where = real(link.target);
       std::error_code in_use;
-      if (where != base_of(where)) fs::remove(where, in_use);  // made by us, too
+      if (where != base_of(where)) fs::remove(where, in_use);  // also created by this member
       continue;
     }
     auto names = names_in(link.target);
@@ -255,7 +253,7 @@ Result<std::string> take_folder(const Layout& layout, const std::string& wanted,
   auto names = names_in(base);
   if (!names) return tl::unexpected(names.error());
   if (names->empty()) return base;
-  // Beside it where that is possible: what is below a folder, pg_rewind of its owner takes for the owner's.
+  // Preferably beside it, because the owner's pg_rewind treats everything below a directory as the owner's.
   const std::string key = member_key(layout), above = os::folder_of(base);
   struct stat here {
   }, there{};

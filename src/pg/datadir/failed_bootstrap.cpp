@@ -21,7 +21,7 @@ std::string mark_of(const Layout& layout) {
   return layout.in_state("bootstrap_failed");
 }
 
-// To `path`.failed. Only what is as much a data directory, or a part of one, as the folder itself makes room for it.
+// Renames to `path`.failed. An existing directory of that name is replaced only if it also contains `witness`.
 Result<std::string> rename_failed(const fs::path& path, const char* witness) {
   const fs::path to = path.string() + ".failed";
   std::error_code error;
@@ -56,7 +56,7 @@ Result<void> set_wal_aside(const Layout& layout) {
   std::error_code error;
   const fs::path link = layout.in_data("pg_wal");
   const fs::path target = fs::read_symlink(link, error);
-  if (error) return {};  // it is a folder of the data directory
+  if (error) return {};  // a subdirectory of the data directory
   auto now = rename_failed(target, "archive_status");
   if (!now) return tl::unexpected(now.error());
   fs::remove(link, error);
@@ -65,7 +65,8 @@ Result<void> set_wal_aside(const Layout& layout) {
   return {};
 }
 
-// The same for a new CREATE TABLESPACE. The locations are people's; only PostgreSQL's own folder in each is ours.
+// The same for a new CREATE TABLESPACE. The locations belong to the operator; only PostgreSQL's subdirectory in each is
+// renamed.
 void set_tablespaces_aside(const Layout& layout) {
   const std::string version = fmt::format("PG_{}_", data_dir_major(layout.data_dir));
   std::error_code ignored;
@@ -84,7 +85,7 @@ void set_tablespaces_aside(const Layout& layout) {
 
 Result<std::string> set_aside(const Layout& layout) {
   std::string now;
-  if (data_dir_major(layout.data_dir) != 0) {  // initdb removes what it made when it fails
+  if (data_dir_major(layout.data_dir) != 0) {  // initdb removes its own files when it fails
     set_tablespaces_aside(layout);
     auto wal = set_wal_aside(layout);
     std::error_code error;
@@ -99,7 +100,7 @@ Result<std::string> set_aside(const Layout& layout) {
     if (marked && renamed) marked = clear_unusable(layout);
     if (!marked) return tl::unexpected(marked.error());
   }
-  for (const char* file : {"post_bootstrap", "cluster.json"}) {  // the cluster that it tells of was never made
+  for (const char* file : {"post_bootstrap", "cluster.json"}) {  // these describe a cluster that was never created
     if (auto removed = os::remove_durably(layout.in_state(file)); !removed) return tl::unexpected(removed.error());
   }
   if (auto removed = os::remove_durably(mark_of(layout)); !removed) return tl::unexpected(removed.error());

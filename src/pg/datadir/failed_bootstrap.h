@@ -1,8 +1,8 @@
-// A bootstrap that failed for good: initdb or post_bootstrap said no, and would say it again. Patroni's contract: the
-// data is kept aside for whoever looks for the cause, and nothing of the cluster is left.
+// A permanent bootstrap failure: initdb or post_bootstrap failed and would fail again. As in Patroni, the data is kept
+// for diagnosis, and nothing else of the cluster remains.
 //
-// Order: the mark first, before anybody is told; set_aside() last, when etcd knows nothing of this cluster any more. So
-// an agent that ends in between goes on with it when it starts. Blocking.
+// Order: write the marker file before reporting the failure, and call set_aside() after the cluster's keys are deleted
+// from etcd. An agent that exits in between then resumes at its next start. Blocking.
 #pragma once
 
 #include <optional>
@@ -16,10 +16,10 @@ namespace pgdba::pg {
 Result<void> mark_failed_bootstrap(const Layout& layout, const std::string& why);
 std::optional<std::string> failed_bootstrap(const Layout& layout);  // why; nullopt: none failed
 
-// Renames the data directory to NAME.failed, a pg_wal elsewhere and its folders in tablespaces likewise, and takes the
-// mark away. What an earlier failed bootstrap left under that name is replaced. A data directory that cannot be renamed
-// (it is a mount point) stays where it is, marked unusable: the next initdb empties it. Returns where it is now; empty:
-// there is nothing to keep.
+// Renames the data directory to NAME.failed, likewise an external pg_wal and its directories in tablespaces, and
+// removes the marker file. The remains of an earlier failed bootstrap are replaced. A data directory that cannot be
+// renamed (a mount point) stays in place, marked unusable, and the next initdb empties it. Returns the new path; empty
+// if there is nothing to keep.
 Result<std::string> set_aside(const Layout& layout);
 
 }  // namespace pgdba::pg

@@ -35,7 +35,7 @@ std::optional<pid_t> postmaster_elsewhere(const Layout& layout) {
   for (const std::string& word : split(*text, '\0')) {
     if (word == "config_file=" + layout.ha_conf() || word == kRecoveryJob) return std::nullopt;
   }
-  // With the files of a server at rest it is a member that somebody has started behind its agent's back (G2).
+  // With the files of a stopped member, this is a member that was started without its agent (G2).
   if (has_our_conf(layout)) return std::nullopt;
   return pid;
 }

@@ -1,11 +1,11 @@
-// A data directory and a server that pgdba has not made: how they are told apart from a member's, and on which files
-// they run.
+// A data directory and a server that pgdba did not create: how they are recognized, and which configuration files they
+// use.
 //
-// Invariant: a postmaster that somebody else has started keeps the files that it was started with until pgdba restarts
-// it. Until then ApplyConfig writes postgresql.auto.conf alone, which wins over them, and lines for the other members
-// behind those of its own pg_hba.conf: whoever could connect still can, and whoever takes pgdba away again has the old
-// files. Its settings are copied to postgresql.base.conf and pg_hba.base.conf, wherever they were, so that clones and
-// the next start have them.
+// Invariant: a postmaster that another program started keeps its configuration files until pgdba restarts it. Until
+// then ApplyConfig writes only postgresql.auto.conf, which overrides them, and appends lines for the other members to
+// its pg_hba.conf. Existing clients can still connect, and the old files remain if pgdba is removed. Its settings are
+// copied to postgresql.base.conf and pg_hba.base.conf from their original location, so that clones and the next start
+// have them.
 #pragma once
 
 #include <sys/types.h>
@@ -24,19 +24,19 @@
 
 namespace pgdba::pg {
 
-// Whether a cluster has left its record in this data directory. What has none is not ours to make a standby of (G2).
+// Whether this data directory has a cluster record. Data without one must not be turned into a standby (G2).
 bool has_record(const Layout& layout);
 // The postmaster that runs here on files of its own; nullopt: none, or one that pgdba has started.
 std::optional<pid_t> postmaster_elsewhere(const Layout& layout);
 // All but `obstacle`. Blocking, a handful of small files.
 model::Newcomer look_for_newcomer(const Layout& layout);
 std::string port_obstacle(const model::Newcomer& newcomer, uint16_t configured);
-// What ApplyConfig has made of a server that runs on files of its own; not_found if there has been none.
+// The configuration that ApplyConfig has applied to a server with its own files; not_found if there is none.
 Result<model::PgConfig> config_applied_elsewhere(const Layout& layout);
 // The same, or else the configuration of a standalone primary.
 Result<model::PgConfig> config_elsewhere(const Layout& layout);
 
-// It belongs to a cluster from now on: its record is in the data directory, and it is no newcomer any more.
+// Completes the adoption: the data directory now has the cluster's record.
 Result<void> brought_in(const Layout& layout);
 
 // The files that a server runs on or, stopped, would be started with.
@@ -49,7 +49,7 @@ struct OwnFiles {
 // `config_dir`: as configured, or empty. Looks there, in the data directory, and in /etc/postgresql for one that names
 // it.
 OwnFiles find_own_files(const Layout& layout, const std::string& config_dir);
-// The folders of a server's own unix sockets, as far as they can be used here; empty: it names none.
+// The server's own Unix socket directories that are usable here; empty if it specifies none.
 std::string own_socket_folders(const Layout& layout, const std::string& custom_conf = {});
 // Copies them into the data directory, includes and all, once more when they have changed. Does nothing after the first
 // start by pgdba. Blocking.
@@ -59,7 +59,7 @@ Result<void> take_own_files(const Layout& layout, const OwnFiles& files);
 Task<Result<Applied>> apply_elsewhere(Server& server, model::PgConfig config, BootTime deadline);
 // AttendPg: its files are taken over, and a guardian watches it from now on (guardian/stranger.h).
 struct Attended {
-  std::vector<std::string> lacks;                   // what will not work before its restart
+  std::vector<std::string> lacks;                   // features that require its restart
   std::map<std::string, model::ValueChange> waits;  // settings that its restart changes, as configured for the cluster
 };
 Task<Result<Attended>> attend(Server& server, BootTime deadline);

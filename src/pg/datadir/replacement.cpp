@@ -38,7 +38,7 @@ Result<void> keep_aside(const Layout& layout, const std::string& kept) {
 }  // namespace
 
 Result<void> replace_data(const Layout& layout, const std::string& id, bool source) {
-  // The mark outlives the kept data: an etcd that comes back from a snapshot may give the same order again.
+  // The marker file outlives the kept data, because an etcd restored from a snapshot may repeat the order.
   const std::string mark = layout.in_state("backup.replaced." + id);
   if (!os::target_exists(mark)) {
     if (source && !os::target_exists(staged_data(layout, id)))

@@ -1,5 +1,5 @@
-// The folders of a restore in place, all in the member's state_dir. Blocking, and only while no PostgreSQL runs on
-// them.
+// The directories of an in-place restore, all in the member's state_dir. The functions block, and require that no
+// PostgreSQL runs on them.
 //
 // Invariant: nothing is deleted. The data of before and what the member remembered about it move by rename, so each
 // step may be repeated after a crash.
@@ -17,7 +17,7 @@ inline std::string staged_data(const Layout& layout, const std::string& id) {
 }
 inline std::string kept_data(const Layout& layout) {
   return layout.in_state("backup.before");
-}  // a folder for each restore
+}  // one directory per restore
 // While this file is there, the member's next clone comes from the backup that it names.
 inline std::string restored_origin(const Layout& layout) {
   return layout.in_state("backup.origin");
@@ -25,7 +25,7 @@ inline std::string restored_origin(const Layout& layout) {
 
 // Afterwards the member is a new one: with the data staged under `id` if it is the `source`, else with none.
 Result<void> replace_data(const Layout& layout, const std::string& id, bool source);
-// What a restore that nobody confirmed has left.
+// Removes the data of a restore that was not confirmed.
 Result<void> discard_staged(const Layout& layout);
 
 }  // namespace pgdba::pg

@@ -32,7 +32,7 @@ std::string in_mb(uint64_t bytes) {
 }  // namespace
 
 Result<void> room_for(const std::string& data_dir, uint64_t need) {
-  // Where blocks are compressed, sizes of files say nothing about the room that they take.
+  // On a compressing file system, file sizes do not indicate disk usage.
   constexpr long kZfs = 0x2fc12fc1;
   struct statfs kind {};
   if (::statfs(data_dir.c_str(), &kind) == 0 && (kind.f_type == kZfs || kind.f_type == BTRFS_SUPER_MAGIC)) return {};

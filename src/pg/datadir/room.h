@@ -1,5 +1,5 @@
-// Is there room for a copy of the source's data? Asked before the old data goes: a clone that ends for lack of space
-// has deleted one copy and made none, and fills a disk that others may write to.
+// Checks for enough disk space before the old data is deleted. A clone that runs out of space has destroyed one copy
+// without creating another, and fills a disk that other programs may use.
 #pragma once
 
 #include <cstdint>
@@ -9,9 +9,9 @@
 
 namespace pgdba::pg {
 
-// `need`: bytes of the source's data directory without WAL. unavailable: the disk of `data_dir` has less, even without
-// what is in `data_dir` now; the text has the figures. Reads every file's size there: blocking. What cannot be measured
-// is no obstacle.
+// `need`: the size of the source's data directory without WAL. unavailable: the disk of `data_dir` has less space, even
+// after emptying `data_dir`; the text has the figures. Blocks while it reads all file sizes. Succeeds if the space
+// cannot be measured.
 Result<void> room_for(const std::string& data_dir, uint64_t need);
 
 }  // namespace pgdba::pg

@@ -219,7 +219,7 @@ bool is_being_separated(const Layout& layout) {
 }
 
 Result<void> check_unused(const Layout& layout, const std::string& original) {
-  // The server of a killed separate() exits a moment after it.
+  // The server of a killed separate() exits shortly after it.
   for (int i = 0; i < 50 && is_being_separated(layout) && !processes_in(layout.data_dir).empty(); ++i)
     std::this_thread::sleep_for(100ms);
   if (!processes_in(layout.data_dir).empty())

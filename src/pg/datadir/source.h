@@ -1,4 +1,4 @@
-// What a clone has to know of its source beforehand: how large it is, and which folders it has elsewhere.
+// What a clone needs to know about its source in advance: its size and its external directories.
 #pragma once
 
 #include <cstdint>
@@ -17,7 +17,7 @@ struct SourceData {
 // Another member's server, with the rewind login and without the timeouts that an operator has set for all roles.
 net::PgTarget source_target(const Server& server, const HostPort& source);
 
-// Whoever may not ask gets none of it: then pg_basebackup fails where a folder is not empty, and overwrites nothing.
+// Empty without the privilege to query this. pg_basebackup then fails on a nonempty directory, and overwrites nothing.
 Task<SourceData> ask_source(Server& server, HostPort source, BootTime deadline);
 
 }  // namespace pgdba::pg

@@ -33,7 +33,7 @@ constexpr const char* kReplayProgressQuery =
     "pg_is_in_recovery() AS in_recovery FROM pg_snapshot_xmax(pg_current_snapshot()) x";
 constexpr int kPollsPerProgress = 16;  // keeps the search of the WAL short after a long replay
 
-// Counts the sessions whose commits might not wait, and ends them if $1 says so.
+// Counts the sessions whose commits might not wait, and terminates them if $1 is true.
 std::string sessions_question(bool had_no_sync_names) {
   return fmt::format(
       "SELECT count(CASE WHEN $1::bool THEN pg_terminate_backend(pid) ELSE false END) AS sessions FROM "
@@ -46,7 +46,8 @@ std::string sessions_question(bool had_no_sync_names) {
 
 }  // namespace
 
-// A backend reads the catalogue for each function and operator that is new to it. That is done while nobody waits.
+// A backend reads the catalog at its first use of each function and operator. This does it before a failover needs
+// them.
 Task<void> Server::rehearse_promotion(BootTime deadline) {
   const std::vector<std::optional<std::string>> nothing(3, std::string());
   (void)co_await db_->query(std::string(kWrongRules), {}, deadline);

@@ -48,13 +48,12 @@ std::vector<std::optional<std::string>> with_both(const std::string& first, cons
   return out;
 }
 
-// What stays as it is until the next time is no error: in use, there already, gone already, ahead of where it should
-// go.
+// Conditions that are not errors: the slot is in use, already exists, is already dropped, or is past the target.
 bool is_harmless(std::string_view sqlstate) {
   return sqlstate == "55006" || sqlstate == "42710" || sqlstate == "42704" || sqlstate == "55000";
 }
 
-// Each statement on its own; the first problem is told when all have had their turn.
+// Runs each statement separately, and reports the first error after all have run.
 class Statements {
  public:
   Statements(Server& server, BootTime deadline) : db_(server.loop()), server_(server), deadline_(deadline) {}

@@ -1,7 +1,7 @@
 // Replication slots of the local server, as ha/slots.h wants them.
 //
-// Every name is noted beside the data directory before its slot is made, so that an agent that starts later knows which
-// slots it may drop. Everything here may be repeated: what is so already is left as it is.
+// Each name is recorded beside the data directory before its slot is created, so that a later agent knows which slots
+// it may drop. All functions are idempotent.
 #pragma once
 
 #include <map>
@@ -19,7 +19,7 @@
 
 namespace pgdba::pg {
 
-// The names that pgdba has made. Of a version that is newer than this program: none, so that nothing is dropped.
+// The names of the slots that pgdba created. Empty if a newer version wrote the record, so that nothing is dropped.
 // Blocking.
 std::set<std::string> read_made_slots(const Layout& layout);
 
@@ -33,13 +33,13 @@ struct SlotWork {
 // SyncSlots: in this order.
 Task<Result<void>> sync_slots(Server& server, SlotWork work, BootTime deadline);
 
-// TendLogicalSlots: makes them on a primary, and advances them on a standby, which decodes all that lies between. As
-// long as that takes; on connections of its own.
+// TendLogicalSlots: creates the slots on a primary, and advances them on a standby, which decodes all WAL in between.
+// Takes as long as that needs, on separate connections.
 Task<Result<void>> tend_logical_slots(Server& server, model::DeclaredSlots make, std::map<std::string, Lsn> advance,
                                       BootTime deadline);
 
-// CopySlots, on a standby: the state of logical slots as the primary has it, which no SQL can make here. Stops the
-// server when it has them; whoever follows starts it again.
+// CopySlots, on a standby: copies the state of the primary's logical slots, which SQL cannot create here. Stops the
+// server once it has them; the next action starts it again.
 Task<Result<void>> copy_slots(Server& server, std::string conn_url, std::set<std::string> names, BootTime deadline);
 
 // Whether the server there has removed the WAL segment that holds `next`.

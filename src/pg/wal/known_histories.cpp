@@ -12,7 +12,7 @@ namespace pgdba::pg {
 
 namespace {
 
-// Of a file or folder: its inode and when it was changed last.
+// The inode and change time of a file or directory.
 using Stamp = std::pair<ino_t, std::chrono::nanoseconds>;
 
 // None: it cannot be seen, or has just changed. A second change within one tick of the clock would leave the stamp as

@@ -1,6 +1,5 @@
-// The history files of a data directory, remembered from one reading to the next. Each lists all timelines before it,
-// so their size grows with the square of the number of failovers, and an agent looks every few milliseconds while
-// clients wait.
+// Caches the history files of a data directory between polls. Each lists all earlier timelines, so their total size
+// grows with the square of the number of failovers, and an agent polls every few milliseconds while clients wait.
 #pragma once
 
 #include <memory>
@@ -20,7 +19,7 @@ struct Histories {
 // For any number of threads; none waits for another one's disk.
 class KnownHistories {
  public:
-  // The same object as last time, as long as the files say the same. An error: one of them cannot be read. Blocking.
+  // Returns the same object while the files are unchanged. Fails if one cannot be read. Blocking.
   Result<std::shared_ptr<const Histories>> read(const Layout& layout);
 
   struct Reading;

@@ -69,7 +69,7 @@ TEST_F(Stranger, GoesOnUntilTheDeadlineAndNotLonger) {
   EXPECT_NE(late.wait().status, 0);
 }
 
-// Its backends are nobody's descendants of ours: without a search by folder and program they went on committing.
+// Its backends are not descendants of the guardian: without a search by directory and program, they kept committing.
 TEST_F(Stranger, NobodyCommitsAfterItsPostmasterWasKilled) {
   attend();
   std::vector<std::unique_ptr<Program>> busy;

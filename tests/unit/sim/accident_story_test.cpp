@@ -4,7 +4,7 @@
 namespace pgdba::sim {
 namespace {
 
-// The event befalls the member in the moment in which it has the lock and is no primary yet.
+// The event occurs while the member holds the lock but is not yet a primary.
 Story::Event when_elected(const Story::Event& event) {
   return [event](World& world, int member) {
     world.when([&world, member] { return world.leader() == member; }, [&world, member, event] { event(world, member); },

@@ -258,8 +258,8 @@ std::string Story::run(std::string_view script) {
 
 namespace {
 
-// What happened, in order, and what each member decided, in order. Decisions of two members at the same moment may
-// change places whenever the world draws one random number more.
+// The events in order, and each member's decisions in order. Simultaneous decisions of two members may be reordered
+// whenever the simulation draws an additional random number.
 std::map<std::string, std::string> by_teller(const std::string& story) {
   std::map<std::string, std::string> out;
   std::istringstream lines(story);

@@ -1,4 +1,4 @@
-// What has to hold on a server before `pgdba node create` and `join` change anything, and what they warn about.
+// The checks and warnings that precede any change by `pgdba node create` and `join`.
 #include <arpa/inet.h>
 #include <fmt/format.h>
 #include <netinet/in.h>
@@ -47,14 +47,14 @@ std::string said_by(const std::vector<std::string>& command) {
   return output ? *output : "";
 }
 
-// They came with 3.4. A version that cannot be read is no reason to refuse.
+// etcd 3.4 introduced learners. An unreadable version is accepted.
 bool lacks_learners(const std::string& version) {
   const auto parts = split(version, '.');
   return parts.size() >= 2 && std::pair(parse_int(parts[0]).value_or(3), parse_int(parts[1]).value_or(4)) <
                                   std::pair<int64_t, int64_t>(3, 4);
 }
 
-// By a program, since the C library's own look-up has no deadline.
+// Runs a program, because the C library's lookup has no timeout.
 std::vector<std::string> addresses_of_name(const std::string& name) {
   std::vector<std::string> out;
   for (const std::string& line : split(run_for_output({"getent", "ahostsv4", name}, 2s).value_or(""), '\n')) {
@@ -63,7 +63,7 @@ std::vector<std::string> addresses_of_name(const std::string& name) {
   return out;
 }
 
-// The servers call each other by address. The name is in the certificate, for applications and people.
+// The servers connect to each other by address. The certificate includes the name for clients.
 std::optional<std::string> name_hint(const Server& self) {
   const auto found = addresses_of_name(self.name);
   if (std::ranges::any_of(found, [](const std::string& address) { return can_listen(address, 0); }))
@@ -73,7 +73,7 @@ std::optional<std::string> name_hint(const Server& self) {
                      self.address);
 }
 
-// The rules are the operator's; we only say what they have to let through.
+// pgdba does not change firewall rules; it only lists the ports that must be open.
 std::optional<std::string> firewall_hint(Role role) {
   if (role == Role::pooler) return std::nullopt;
   std::vector<std::string> ports;

@@ -1,5 +1,5 @@
-// `pgdba node create`: the first server of a cluster that can grow. Checks, files, services, then the proof: an
-// acknowledged write through the pooler. It ends with the line that the next servers need.
+// `pgdba node create`: sets up the first server of a cluster. It runs the checks, writes the files, starts the services
+// and verifies a write through the pooler. Finally it prints the command with which other servers join.
 #include <fmt/format.h>
 
 #include "base/text.h"
@@ -18,7 +18,7 @@ std::string first_member(const NodeFile& node) {
   return fmt::format("{}={}", node.self.name, https(node.self.address, kEtcdPeerPort));
 }
 
-// Everything that would be written, with *** for what is secret.
+// Prints every file that would be written, with secrets replaced by ***.
 void print_plan(const Context& context, const NodeFile& node, const os::Identity& identity) {
   Secrets hidden;
   for (Secret* secret : {&hidden.superuser, &hidden.replication, &hidden.rewind, &hidden.rest, &hidden.pooler})
@@ -114,7 +114,7 @@ Outcome<void> finish(Context& context, NodeFile& node, bool require_tls, BootTim
   if (!node.data_dir.empty())
     context.progress.say("The adopted server keeps its settings. To review them: sudo pgdba cluster config tune");
   auto secrets = ensure_secrets(node);
-  // From now on no server makes a database anew.
+  // From now on, no server runs initdb.
   auto done = secrets ? write_settings(node, *secrets, false) : Result<void>(tl::unexpected(secrets.error()));
   if (done) done = mark_half_made(node, false);
   if (done) done = os::remove_tree(StandbySite::offer_file(node));

@@ -1,5 +1,5 @@
-// `pgdba node join TOKEN`: this server becomes one of the cluster that made the token. Nothing is changed here before
-// that cluster has proved who it is and has let this server in.
+// `pgdba node join TOKEN`: adds this server to the cluster that issued the token. Nothing is changed here until that
+// cluster has been authenticated and has admitted this server.
 #include <fmt/format.h>
 #include <pwd.h>
 #include <unistd.h>
@@ -95,7 +95,7 @@ Result<void> write_files(const NodeFile& node, const Admitted& admitted) {
   return write_settings(node, admitted.admission.secrets, false);
 }
 
-// One step at a time, each seen before the next: who else joins at this moment finds its own turn.
+// Each step is confirmed before the next, so that several servers can join concurrently.
 class EtcdEntry {
  public:
   EtcdEntry(Context& context, const NodeFile& node, const os::Identity& identity)
@@ -179,12 +179,12 @@ Result<os::Identity> create_service_user(const NodeFile& node) {
 
 Outcome<Token> read_token(const Context& context, const std::string& text) {
   std::string line = text;
-  if (text == "-") std::getline(std::cin, line);  // not for everybody to see in the list of processes
+  if (text == "-") std::getline(std::cin, line);  // keeps the token out of the process list
   auto token = parse_token(line);
   if (!token)
     return give_up(Exit::usage, token.error().text,
                    "sudo pgdba node token   on a server of the cluster creates a new token");
-  // Else the server that made it decides, by its own clock, and has the attempt in its log.
+  // Otherwise the issuing server decides by its own clock, and logs the attempt.
   if (context.progress.dry_run() && context.loop.wall_now() >= token->ends)
     return give_up(Exit::refused, fmt::format("the token expired at {}", format_utc(token->ends)),
                    fmt::format("sudo pgdba node token   on {}", token->address));

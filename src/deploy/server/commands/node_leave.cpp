@@ -1,5 +1,5 @@
-// `pgdba node leave`: a server goes, and the others keep a quorum of etcd. This one while it lives, or another one that
-// is gone. `pgdba node replace`: the same for a dead one, and the line for the machine that takes its place.
+// `pgdba node leave`: removes this server or a failed one, and preserves etcd's quorum.
+// `pgdba node replace`: removes a failed server, and prints the join command for its replacement.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -17,7 +17,7 @@ namespace pgdba::deploy {
 namespace {
 
 struct Places {
-  std::optional<uint64_t> leaving;    // its member of etcd; none: it has none
+  std::optional<uint64_t> leaving;    // its etcd member, if it has one
   std::optional<uint64_t> successor;  // a learner that gets its vote
   size_t voters = 0;                  // that are left, the successor among them
 };
@@ -134,7 +134,7 @@ Outcome<void> leave_here(Context& context, const NodeFile& node, const os::Ident
                                                self.has_data() ? "copy of the data" : "etcd data", data));
       !sure)
     return sure;
-  // The agent hands over before it ends, for which it needs etcd.
+  // The agent needs etcd for its switchover before it exits.
   if (auto done = stop_services(node, {"agent", "pooler", "keeper"}, identity, patience); !done)
     return tl::unexpected(as_failure(done.error()));
   if (auto own = refuse_registered_copy(context, node, patience); !own) return own;

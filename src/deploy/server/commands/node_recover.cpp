@@ -1,8 +1,8 @@
-// `pgdba node recover`: the majority of the servers is gone for good, and this one goes on alone.
+// `pgdba node recover`: continues with this server alone after the permanent loss of most servers.
 //
-// It gets a new, empty etcd instead of the old one with fewer members: that works for a learner and for a server
-// without etcd as well, and no member of before can rejoin it. To the agent this is a loss of etcd's data after which a
-// person has decided (D3).
+// It creates a new, empty etcd cluster instead of shrinking the old one. That also works for a learner and for a server
+// without etcd, and no former member can rejoin. The agent treats it as a loss of etcd's data followed by the
+// operator's decision (D3).
 #include <fmt/format.h>
 
 #include "base/text.h"
@@ -24,7 +24,7 @@ std::string recovery_mark(const NodeFile& node) {
   return node.in_folder("recovering");
 }
 
-// Not by REST alone: an agent that waits for etcd does not listen yet.
+// The REST API alone is not sufficient: an agent that is waiting for etcd does not listen yet.
 bool still_runs(Context& context, const Server& server) {
   for (const uint16_t port : {kEtcdPort, kPoolerPort, kPostgresPort, kRestPort}) {
     const auto url = net::parse_url("http://" + host_port(server.address, port));

@@ -55,8 +55,8 @@ EtcdMembers::EtcdMembers(net::Loop& loop, const NodeFile& node, const Server& en
   urls_ = {https(endpoint.address, kEtcdPort)};
 }
 
-// Each address in turn, as long as nothing was sent or the member says that it cannot: a learner answers nothing of
-// this, and which one leads is etcd's own affair.
+// Tries the next address if nothing was sent or the member cannot serve the request, as with a learner. etcd forwards
+// the request to its leader.
 Task<Result<std::string>> EtcdMembers::post(std::vector<std::string> origins, std::string target, std::string body,
                                             BootTime deadline) {
   auto tls = net::TlsContext::client(tls_);

@@ -24,7 +24,7 @@ struct EtcdStep {
   uint64_t member = 0;  // whom to promote
   bool operator==(const EtcdStep&) const = default;
 };
-// What brings the member with this peer address further.
+// The next step in adding the member with this peer address.
 EtcdStep next_step(const std::vector<EtcdMember>& members, const std::string& my_peer_url);
 // The `initial-cluster` value for this server, whose new member is the one without a name.
 std::string initial_cluster(const std::vector<EtcdMember>& members, const NodeFile& node);

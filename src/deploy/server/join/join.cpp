@@ -165,7 +165,7 @@ std::optional<std::string> problem_with_address(const std::string& address) {
 }
 
 Task<Result<std::string>> fetch_authority(net::Loop& loop, Token token, BootTime deadline) {
-  // Nobody is trusted yet: only what the fingerprint fits is taken from this answer, and nothing secret is sent.
+  // The server is not trusted yet: only a certificate that matches the fingerprint is accepted, and no secret is sent.
   net::TlsClientOptions tls;
   tls.verify = false;
   net::Request request;

@@ -1,4 +1,5 @@
-// What a joining server and the keeper of another one say to each other, over TLS whose authority the token names.
+// The protocol between a joining server and another server's keeper. It uses TLS with the authority that the token
+// identifies.
 //
 //   GET  /authority   the authority's certificate, which the new server compares with the token's fingerprint
 //   POST /requirements  a JoinRequest without a key; 200 with Requirements, or a refusal. 404 from an older keeper
@@ -33,7 +34,7 @@ struct JoinRequest {
   bool operator==(const JoinRequest&) const = default;
 };
 
-// What a server compares itself with before it joins.
+// The cluster's properties that a server checks before it joins.
 struct Requirements {
   std::vector<std::string> addresses;  // of the other servers
   std::string etcd_version;            // major.minor; empty: unknown, or the server will not run etcd
@@ -62,7 +63,7 @@ Result<Admission> parse_admission(std::string_view text);
 
 Result<void> check_major_version(const NodeFile& node, const JoinRequest& request);
 
-// Both end up in certificates and files. nullopt: good; else what is wrong.
+// Both values are written to certificates and files. Returns the problem, or nullopt if the value is valid.
 std::optional<std::string> problem_with_server_name(std::string_view name);
 std::optional<std::string> problem_with_address(const std::string& address);
 

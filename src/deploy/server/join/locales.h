@@ -1,5 +1,5 @@
-// A server that lacks the locale of a database streams it well, and lets nobody into it. That would show at a failover,
-// so it is asked when the server joins.
+// A server that lacks a database's locale replicates it but rejects connections to it. That would be noticed only after
+// a failover, so it is checked when the server joins.
 #pragma once
 
 #include <string>
@@ -12,7 +12,7 @@ namespace pgdba::deploy {
 
 std::vector<std::string> installed_locales();  // empty: this machine does not tell
 
-// Of the databases and settings of this server's PostgreSQL.
+// The locales that the databases and settings of this server's PostgreSQL use.
 Task<Result<std::vector<std::string>>> locales_in_use(net::Loop& loop, NodeFile node, BootTime deadline);
 
 // invalid: it names those that are missing, and how to get them. "en_US.UTF-8" is "en_US.utf8"; nothing is missing

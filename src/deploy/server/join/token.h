@@ -1,7 +1,8 @@
-// What a person carries from one server to the next: "pgdba1.CLUSTER-AND-ADDRESS.FINGERPRINT.SECRET".
+// The join token: "pgdba1.CLUSTER-AND-ADDRESS.FINGERPRINT.SECRET".
 //
-// By the fingerprint the new server knows the authority, by the secret the authority's server knows the new one. It
-// ends after an hour and lets a number of servers in. Its maker keeps only a hash of the secret.
+// The fingerprint authenticates the authority to the new server, and the secret authenticates the new server to the
+// issuer. A token expires after an hour and admits a limited number of servers. The issuer stores only a hash of the
+// secret.
 #pragma once
 
 #include <algorithm>

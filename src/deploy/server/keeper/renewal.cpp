@@ -26,7 +26,8 @@ std::string cluster_key(const NodeFile& node, const char* name) {
   return fmt::format("/pgdba/{}/{}", node.cluster, name);
 }
 
-// Says that etcd still goes by the former certificate of the authority. A file: the keeper may end in between.
+// Marks that etcd still uses the authority's previous certificate. It is a file so that it survives a restart of the
+// keeper.
 std::string stale_mark(const NodeFile& node) {
   return node.in_state("etcd.stale");
 }
@@ -101,7 +102,7 @@ Task<Result<void>> Renewal::follow_authority(const NodeFile& node) {
   if (!own) co_return tl::unexpected(own.error());
   const std::string key = cluster_key(node, "authority");
   auto range = co_await store_.range_prefix(key, dcs::Read::linearizable, loop_.after(5s));
-  if (!range) co_return Result<void>{};  // etcd is away; there are years left
+  if (!range) co_return Result<void>{};  // etcd is unreachable; the certificate is valid for years
   std::string fresh;
   int64_t revision = 0;
   for (const auto& entry : range->kvs) {
@@ -122,13 +123,13 @@ Task<Result<void>> Renewal::follow_authority(const NodeFile& node) {
   if (!renewed) co_return tl::unexpected(renewed.error());
   dcs::Txn txn({revision == 0 ? dcs::Compare::absent(key) : dcs::Compare::mod_is(key, revision)},
                {dcs::Op::put(key, renewed->certificate)}, {});
-  auto put =
-      co_await store_.txn(std::move(txn), loop_.after(5s));  // another one may have been first; the next look takes it
+  auto put = co_await store_.txn(
+      std::move(txn), loop_.after(5s));  // if another server was first, the next poll fetches its certificate
   if (!put) co_return tl::unexpected(put.error());
   co_return Result<void>{};
 }
 
-// Whoever gets the key restarts; the others come when it is back.
+// The server that acquires the key restarts its member; the others wait until it is back.
 Task<Result<void>> Renewal::restart_etcd(const NodeFile& node) {
   if (!os::exists(stale_mark(node))) co_return Result<void>{};
   auto lease = co_await store_.lease_grant(kRestartTakes, loop_.after(3s));
@@ -154,7 +155,7 @@ Task<Result<void>> Renewal::restart_alone(const NodeFile& node) {
   const auto process = find_service_process(node, "etcd");
   if (!process) co_return fail(Errc::not_found, "could not find the etcd process on this server");
   log::info("keeper", "restarting etcd to load the new CA certificate");
-  os::send_signal(*process, SIGTERM);  // whoever has started it does so again
+  os::send_signal(*process, SIGTERM);  // its supervisor restarts it
   for (const BootTime give_up = loop_.after(kRestartTakes - 10s); loop_.now() < give_up;) {
     co_await loop_.sleep_for(200ms);
     if (os::alive(*process) || !co_await members.healthy(node.self.address, loop_.after(2s))) continue;

@@ -1,10 +1,10 @@
-// What a server does by itself about its certificates, long before they end.
+// Renews this server's certificates automatically, long before they expire.
 //
-// A server's new certificate is for the key that it has (certificates.h). Who has the authority's key signs its own;
-// others ask a server that has it, and show their present certificate. Programs take the new file for their next
-// connection; only PostgreSQL and the pooler have to be told. The authority renews its certificate with its key, too.
-// The first one to do so puts it into etcd, from where everybody takes it. etcd's members read it only when they start,
-// so they are restarted, one at a time and only while all are well.
+// A server's new certificate is issued for its existing key (certificates.h). A server with the authority's key signs
+// its own; the others request one from such a server and authenticate with their current certificate. Programs use the
+// new file for their next connection; only PostgreSQL and the pooler need a reload. The authority's certificate is also
+// renewed with the same key. The first server to do so stores it in etcd, from where the others fetch it. etcd members
+// read it only at startup, so they are restarted one at a time, and only while all are healthy.
 #pragma once
 
 #include <optional>
@@ -24,7 +24,7 @@ class Renewal {
  public:
   Renewal(net::Loop& loop, dcs::Store& store) : loop_(loop), store_(store) {}
 
-  // Takes every step that is due now. What fails is logged once, and tried again by the next call.
+  // Performs every step that is due. A failure is logged once, and the next call retries.
   Task<void> look(NodeFile node);
 
  private:
@@ -35,7 +35,7 @@ class Renewal {
 
   net::Loop& loop_;
   dcs::Store& store_;
-  std::optional<net::TlsFiles> postgres_has_, pooler_has_;  // none: unknown, so they are told once
+  std::optional<net::TlsFiles> postgres_has_, pooler_has_;  // nullopt: unknown, so they are reloaded once
   std::string problem_;
 };
 

@@ -19,7 +19,7 @@ namespace {
 
 constexpr std::string_view kGiven = "pgdba:given=", kOldHash = "pgdba:old=";
 
-// Single-user mode takes a statement a line, goes on after an error, and prints values as `name = "value"`.
+// Single-user mode reads one statement per line, continues after an error, and prints values as `name = "value"`.
 Result<std::string> statements(const Secrets& secrets) {
   std::string out, verifiers;
   for (const auto& [user, password, rights] : {std::tuple{kSuperuser, &secrets.superuser, "SUPERUSER"},

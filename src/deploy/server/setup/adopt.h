@@ -17,13 +17,14 @@
 
 namespace pgdba::deploy {
 
-std::optional<int> data_major(const std::string& data_dir);  // none: it is no data directory
+std::optional<int> data_major(const std::string& data_dir);  // nullopt: not a data directory
 // Why it cannot be adopted as it is, and what to do; none: it can. As its owner.
 std::optional<std::string> problem_with_data(const std::string& data_dir);
-// What its primary ran with, by the names of the settings: standbys may not have less of some.
+// The primary's settings by name. Some of them must not be lower on a standby.
 Result<std::map<std::string, std::string>> settings_of_data(const NodeFile& node);
 
-// Gives the passwords. The answer: roles that have to set theirs again, since nobody logs in here by an MD5 hash. Root.
+// Sets the passwords of the cluster's roles. Returns the roles that must set their passwords again, because MD5 hashes
+// are not accepted here. Requires root.
 Task<Result<std::vector<std::string>>> let_members_in(net::Loop& loop, NodeFile node, Secrets secrets,
                                                       os::Identity identity, BootTime deadline);
 

@@ -25,7 +25,7 @@ namespace {
 
 constexpr const char* kUnits = "/etc/systemd/system/";
 
-// secrets.h keeps the passwords of a cluster below its root; here that is the folder of the settings.
+// secrets.h stores a cluster's passwords below its root, which here is the configuration directory.
 ClusterFile as_cluster(const NodeFile& node) {
   ClusterFile out;
   out.name = node.cluster;
@@ -87,7 +87,7 @@ Result<void> stop_one(const Supervised& supervised, const Spec& spec, const std:
     // etcd can hang during its shutdown, and loses nothing when it is killed. Its systemd unit has the same limit.
     os::wait_gone({*id}, name == "etcd" ? std::min<Duration>(patience, 15s) : patience);
   }
-  // A guardian follows its PostgreSQL within moments; what is left after that hangs.
+  // A guardian exits right after its PostgreSQL; any process that remains is hung.
   auto killed = os::kill_node({node_marker(spec.folder), data}, 10s);
   if (!killed) return tl::unexpected(killed.error());
   return {};
@@ -110,7 +110,7 @@ Result<void> give_folder(const std::string& path, mode_t mode, const os::Identit
 }
 
 Result<void> make_folders(const NodeFile& node, const os::Identity& identity) {
-  // The certificate of the authority is for everybody; what is secret has a mode of its own.
+  // The authority's certificate is world-readable; secret files have their own mode.
   if (auto done = give_folder(os::real_path(node.folder()), 0755, identity); !done) return done;
   if (auto done = give_folder(os::real_path(node.state()), 0700, identity); !done) return done;
   return make_state_directories(node, identity);

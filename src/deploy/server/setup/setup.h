@@ -1,5 +1,5 @@
-// Writes a server's files and runs its services. Call it as the cluster's user (os/identity.h) but for what says
-// root. Everything may be repeated.
+// Writes a server's files and runs its services. Call these functions as the cluster's user (os/identity.h), unless
+// they require root. All are idempotent.
 #pragma once
 
 #include <string>
@@ -14,7 +14,7 @@
 
 namespace pgdba::deploy {
 
-// The two folders of this cluster, given to its user. Root.
+// Creates the cluster's two directories, owned by its user. Requires root.
 Result<void> make_folders(const NodeFile& node, const os::Identity& identity);
 Result<void> make_state_directories(const NodeFile& node, const os::Identity& identity);
 // Creates the directory if necessary, and sets its owner and mode. Root.
@@ -34,7 +34,7 @@ inline const std::vector<std::string> kAllServices = {"etcd", "agent", "pooler",
 bool has_systemd();
 // By systemd's units where it runs, else by a supervisor of our own. Root; `names` as in texts.h.
 Result<void> start_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity);
-// The last first, each for good. With all of them the supervisor ends, too.
+// Stops the services permanently, in reverse order. If all are stopped, the supervisor exits too.
 Result<void> stop_services(const NodeFile& node, const std::vector<std::string>& names, const os::Identity& identity,
                            Duration patience);
 std::optional<os::ProcessId> find_service_process(const NodeFile& node, const std::string& name);
@@ -42,7 +42,7 @@ std::optional<os::ProcessId> find_service_process(const NodeFile& node, const st
 Result<int64_t> service_restarts(const NodeFile& node, const std::string& name);
 std::string how_to_see_logs(const NodeFile& node);
 
-// Both folders, after stop_services(). Root.
+// Removes both directories; call after stop_services(). Requires root.
 Result<void> remove_everything(const NodeFile& node);
 
 }  // namespace pgdba::deploy

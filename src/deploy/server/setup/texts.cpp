@@ -126,7 +126,7 @@ std::string etcd_text(const NodeFile& node, const EtcdStart& start) {
 
 std::vector<Service> services(const NodeFile& node) {
   std::vector<Service> out;
-  // etcd says that it is ready only with a majority, for which the boot of a server must not wait.
+  // etcd reports readiness only with a quorum, and the server's boot must not wait for that.
   if (node.self.etcd) out.push_back({"etcd", "etcd", {node.etcd_program, "--config-file=" + node.etcd_yaml()}, false});
   if (node.self.has_data())
     out.push_back({"agent", "PostgreSQL and its HA agent", {"self", "agent", node.yaml()}, true, true});
@@ -146,20 +146,20 @@ std::string unit_text(const NodeFile& node, const Service& service, const std::s
   if (argv.front() == "self") argv.front() = program;
   // etcd and keeper lose nothing by being killed, and must not hold up the shutdown of a server that is cut off.
   const int stop_s = service.name == "pooler" ? 90 : 15;
-  // The agent's SIGTERM hands over and stops PostgreSQL, which may have much to write. SIGUSR2 and SIGKILL take the
-  // agent alone: what it has started goes on, and the next agent adopts it.
+  // On SIGTERM the agent switches over and stops PostgreSQL, which may have much to write. SIGUSR2 and SIGKILL stop
+  // only the agent: its child processes keep running, and the next agent adopts them.
   std::string own = service.keeps_children
                         ? "KillMode=process\nRestartKillSignal=SIGUSR2\nTimeoutStopSec=10min\nOOMScoreAdjust=-900\n"
                         : fmt::format("TimeoutStopSec={}\nOOMScoreAdjust=-500\n", stop_s);
-  // systemd deletes a private /tmp when the main process ends, also under a PostgreSQL that goes on.
+  // systemd deletes a private /tmp when the main process exits, even if PostgreSQL keeps running.
   if (!service.keeps_children) own += "PrivateTmp=yes\n";
   // On SIGTERM the pooler would wait for idle clients, which an application's own pool never closes; on SIGINT only for
   // transactions.
   if (service.name == "pooler") own += "KillSignal=SIGINT\n";
-  // PostgreSQL has tablespaces, archives and backups in folders that are named later: only /usr, /boot, /etc and homes
-  // are closed.
+  // The directories of tablespaces, archives and backups are not known in advance, so only /usr, /boot, /etc and the
+  // home directories are protected.
   const char* system = service.keeps_children ? "full" : "strict";
-  // Adopted data may lie just there, as in /usr/local/pgsql, and the agent has a folder beside it.
+  // Adopted data may be stored in one of those, as in /usr/local/pgsql, with the agent's state directory beside it.
   const auto data_in = [&](const char* top) { return service.keeps_children && node.data_dir.starts_with(top); };
   const bool at_home = service.keeps_children && node.data_in_home();
   if (at_home || data_in("/usr/"))

@@ -13,13 +13,13 @@ namespace pgdba::deploy {
 
 inline constexpr const char* kLocale = kInitdbLocale;
 
-// patroni.yml. `first`: this server may make the database, and waits for nobody who has one.
+// patroni.yml. `first`: this server may run initdb without waiting for a member that has data.
 std::string agent_text(const NodeFile& node, const Secrets& secrets, bool first);
 std::string pooler_text(const NodeFile& node);
 std::string passfile_text(const Secrets& secrets);
 
-// What a member of etcd is told when it starts for the first time. Later it knows better by itself, and only its
-// addresses and files count.
+// The bootstrap settings of an etcd member. After its first start, etcd uses its stored membership and reads only its
+// addresses and file names.
 struct EtcdStart {
   std::string members;    // "db1=https://10.0.0.1:2380,db2=…", this one among them
   bool joins = false;     // an etcd that exists
@@ -30,7 +30,7 @@ std::string etcd_text(const NodeFile& node, const EtcdStart& start);
 // One of a server's processes, as systemd or our own supervisor starts it.
 struct Service {
   std::string name;   // "etcd", "agent", "pooler", "keeper"
-  std::string about;  // for people
+  std::string about;  // a description for the operator
   std::vector<std::string> argv;
   bool notifies = true;         // systemd waits for its READY=1
   bool keeps_children = false;  // its end is not that of what it has started
